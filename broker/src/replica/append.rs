@@ -109,7 +109,7 @@ impl Partition {
         self.lock().waiters.remove(key);
     }
 
-    /// Decision 10a: before a cut, those who wait for an acknowledgement learn that there is none.
+    /// rules.md#cut-after-the-fetcher: before a cut, producers that wait for an acknowledgement get an error.
     pub fn fail_waiting_produces_read_only(&self) {
         self.lock().waiters.fail_all(WaitFailure::ReadOnlyTopic);
     }

@@ -216,7 +216,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Decision 10d. From the moment a partition is suspended until it has its new role, nothing that was
+    /// rules.md#cut-before-fetch.
+    /// From the moment a partition is suspended until it has its new role, nothing that was
     /// asked for under the old epoch is appended.
     fn apply_cuts(&self, hosted: &[(&LocalReplica, Arc<Partition>)]) {
         let mut truncate = Vec::new();

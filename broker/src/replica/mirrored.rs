@@ -99,7 +99,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Decision 10b: the highest offset at or below the last stable one at which no transaction is open.
+    /// rules.md#stopping-cut: the highest offset at or below the last stable one at which no transaction is open.
     pub fn decided_cut_point(&self) -> Result<Offset, LogError> {
         let inner = self.lock();
         let log = inner.log.read();

@@ -163,7 +163,7 @@ impl Partition {
         }
     }
 
-    /// Decision 10e.
+    /// rules.md#cut-is-done.
     pub fn fetched_under_epoch(&self, epoch: LeaderEpoch) -> bool {
         self.inner.lock().state.fetched_under_epoch(epoch)
     }

@@ -137,7 +137,7 @@ impl ReplicaState {
         self.isr.len() >= self.effective_min_isr()
     }
 
-    /// Decision 10e: enough members, each of which has fetched under this or a later epoch and so
+    /// rules.md#cut-is-done: enough members, each of which has fetched under this or a later epoch and so
     /// applied every cut up to it.
     pub fn fetched_under_epoch(&self, epoch: LeaderEpoch) -> bool {
         let Some(leader) = self.leader() else { return false };

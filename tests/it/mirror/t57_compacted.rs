@@ -1,4 +1,4 @@
-//! Case 57: logs that are compacted, each at its own time. `kagami verify` tells what a cleaner has dropped from
+//! Logs that are compacted, each at its own time. `kagami verify` tells what a cleaner has dropped from
 //! what is missing.
 
 use std::time::Duration;
@@ -61,7 +61,7 @@ fn only_in(some: &[i64], other: &[i64]) -> bool {
 }
 
 #[tokio::test]
-async fn case_57_logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> {
+async fn logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> {
     let mut pair = Pair::start(cleans(), cleans()).await?;
     pair.source.client.create_topic(TOPIC, 1, 1, &CONFIGS).await?;
     pair.mirror(TOPIC, 1).await?;
@@ -84,7 +84,7 @@ async fn case_57_logs_that_are_compacted_each_at_its_own_time_are_equal() -> Res
 
 /// Compaction by the broker's default at the source; here nothing is compacted.
 #[tokio::test]
-async fn case_57_a_source_that_compacts_by_default() -> Result<()> {
+async fn a_source_that_compacts_by_default() -> Result<()> {
     let source = cleans().with("log.cleanup.policy", "compact");
     let mut pair = Pair::start(source, cleans()).await?;
     pair.source.client.create_topic(TOPIC, 1, 1, &CONFIGS[1..]).await?;

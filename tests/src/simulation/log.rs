@@ -251,7 +251,7 @@ impl ModelLog {
         self.ghost.clear();
     }
 
-    /// Decision 10b, by the product's own walk.
+    /// rules.md#stopping-cut, by the product's own walk.
     pub fn decided_cut_point(&self, at_most: i64) -> i64 {
         let found = decided_cut(Offset(at_most), Offset(self.start), Offset(self.end()), |cut| {
             let kept = &self.batches[..self.index_of(cut.0)];

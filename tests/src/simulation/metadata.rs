@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// Decision 10d: before it fetches or leads under the epoch that a cut raised.
+    /// rules.md#cut-before-fetch: before the replica fetches or leads under the epoch that a cut raised.
     fn apply_cuts(&mut self, node: Node, local: &LocalReplica) {
         let partition = local.id.partition as usize;
         if self.is(Mutation::CutIsNotApplied) && self.random.chance(300) {

@@ -1,4 +1,4 @@
-//! PURE: what one partition's part of a fetch answer means (E.3 of the reference). Everything in it is
+//! PURE: what one partition's part of a fetch answer means. Everything in it is
 //! untrusted; records are only looked at by their headers here, their CRC is checked once, on append.
 
 use bytes::Bytes;

@@ -17,7 +17,8 @@ pub fn high_watermark_at_end(status: &LocalStatus) -> bool {
     status.is_leader && status.high_watermark >= status.log_end_offset
 }
 
-/// Decision 10e. `fetched_under_epoch`: the ISR is large enough and each member has fetched under the epoch.
+/// rules.md#cut-is-done.
+/// `fetched_under_epoch`: the ISR is large enough and each member has fetched under the epoch.
 pub fn replicas_aligned(
     status: &LocalStatus,
     epoch: LeaderEpoch,

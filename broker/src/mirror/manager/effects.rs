@@ -163,7 +163,7 @@ impl ManagerTask {
         let _ = self.messages.send(Message::Event(id, event));
     }
 
-    /// Decision 10 (a). The fetcher's slot is closed when `stop` returns: no append is under way.
+    /// rules.md#cut-after-the-fetcher. The fetcher's slot is closed when `stop` returns: no append is under way.
     fn quiesce(&mut self, id: TopicIdPartition, token: Token) {
         self.fetchers.stop(id);
         let Some(partition) = self.deps.partition(id) else {

@@ -26,7 +26,7 @@ pub(super) enum CheckDecision {
     Fail(FailureReason),
 }
 
-/// Decision 20: nothing is ever cut because the source is shorter; that is an error with the data kept.
+/// rules.md#source-epochs: if the source is shorter, the partition fails and keeps its records.
 pub(super) fn decide_check(check: &SourceCheck) -> CheckDecision {
     let local_end = check.local_end;
     if let Some(cut) = check.cuts.and_then(|cuts| cuts.lowest_since).filter(|cut| *cut < local_end) {

@@ -58,7 +58,8 @@ impl fmt::Display for Waiting {
     }
 }
 
-/// Decisions 11 and 12. The rule behind all arms: nothing is cut on a guess, no record goes unseen, and the last
+/// rules.md#preparing-cut and rules.md#last-mirrored-offsets.
+/// The rule behind all arms: nothing is cut on a guess, no record goes unseen, and the last
 /// copy is never emptied. A log that never held anything has nothing to lose, so its cut at 0 is always right.
 pub fn decide_cut(position: &SourcePosition, facts: &MirrorFacts) -> CutDecision {
     let local = position.local;

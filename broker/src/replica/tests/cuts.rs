@@ -223,7 +223,8 @@ async fn counterexample_03_a_replica_reassigned_away_and_back_applies_the_cuts_i
     assert_eq!(bytes_of(&third), bytes_of(&leader));
 }
 
-/// Decision 10, LOSS with the suffix: no second STOPPING cut takes an open transaction away, and its marker
+/// rules.md#loss-is-compared.
+/// LOSS with the suffix: no second STOPPING cut takes an open transaction away, and its marker
 /// stays at the source.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_loss_cut_of_a_stopping_copy_keeps_only_what_is_decided() {

@@ -147,7 +147,7 @@ async fn a_lost_session_is_opened_anew() {
     fixture.manager.shutdown();
 }
 
-/// Decision 10 (a): once it is stopped nothing is appended, whatever is still on its way.
+/// rules.md#cut-after-the-fetcher: a stopped fetcher appends nothing, whatever is still on its way.
 #[tokio::test]
 async fn nothing_is_appended_after_a_stop() {
     let mut fixture = Fixture::new(FakeSource::new(vec![batch(0, 3, 1)]));
@@ -167,7 +167,7 @@ async fn nothing_is_appended_after_a_stop() {
     assert_eq!(fixture.partition.state.lock().appends, appends);
 }
 
-/// Decision 8: nothing of a batch above our own epoch is appended; a raise under a running fetcher
+/// rules.md#byte-identical: nothing of a batch above our own epoch is appended; a raise under a running fetcher
 /// changes what the next append names.
 #[tokio::test]
 async fn a_batch_above_our_epoch_is_handed_back() {

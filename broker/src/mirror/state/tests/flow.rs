@@ -1,4 +1,4 @@
-//! The main path as a transcript, and the numbered cases of the reference.
+//! The main path as a transcript, and the numbered cases of docs/mirror-cases.md.
 
 use super::*;
 
