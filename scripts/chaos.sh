@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks]
+# chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
 #
 # Breaks a cluster of three controllers and three brokers under load: kill -9 of one process or of all brokers at once,
 # SIGSTOP, clean restarts, links that are cut, slow or half-open, full disks. A second cluster copies from it and is
 # killed too. Afterwards the clients' history is checked, by the program itself and by an independent checker, and so
 # are all replicas' logs, the copy's bytes, and all nodes' metadata images. Ends with one line: faults by kind,
 # acknowledged, lost, duplicate, inconsistent. The seed in the first line gives the same plan again.
+#
+# A part of the load moves money in transactions, and the books have to balance (docs/transactions.md). With --money,
+# every fault is kill -9 of one broker.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,8s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,11s/^# \{0,1\}//p' "$0"; exit ;; esac
 cd "$here/.."
 cargo build --release --locked --quiet
 cargo build --release --locked --quiet -p kagami-tests --bin chaos

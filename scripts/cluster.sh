@@ -38,7 +38,9 @@ up)
     node() { # NAME ID LISTENER-LINES
       mkdir -p "$dir/$1/data"
       { printf 'node.id=%s\ncontroller.quorum.voters=%s\nlog.dirs=%s\n%s\n' "$2" "$voters" "$dir/$1/data" "$3"
-        printf 'default.replication.factor=%s\nmin.insync.replicas=%s\nmirror.state.topic.replication.factor=%s\nmirror.state.topic.min.isr=%s\nmirror.state.topic.num.partitions=8\noffsets.topic.replication.factor=%s\n%s\n' "$rf" "$isr" "$rf" "$isr" "$rf" "${KAGAMI_PROPS:-}"; } >"$dir/$1/node.properties"
+        printf 'default.replication.factor=%s\nmin.insync.replicas=%s\nmirror.state.topic.replication.factor=%s\nmirror.state.topic.min.isr=%s\nmirror.state.topic.num.partitions=8\noffsets.topic.replication.factor=%s\n' "$rf" "$isr" "$rf" "$isr" "$rf"
+        for topic in transaction.state.log share.coordinator.state.topic; do printf '%s.replication.factor=%s\n%s.min.isr=%s\n' $topic "$rf" $topic "$isr"; done
+        printf '%s\n' "${KAGAMI_PROPS:-}"; } >"$dir/$1/node.properties"
       "$bin/kagami" storage format --config "$dir/$1/node.properties" --cluster-id "$id" >/dev/null
       echo "$1" >>"$dir/nodes"
     }

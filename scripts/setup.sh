@@ -1,12 +1,19 @@
 #!/usr/bin/env bash
-# setup.sh: installs what the interop runs need beside the build itself: kcat, and Python's venv.
+# setup.sh: installs what the interop runs need beside the build itself: clients, their tools, and headers.
 # Kafka's jars, npm and PyPI packages are fetched by the scripts that use them.
 set -euo pipefail
 missing=()
 command -v kcat >/dev/null 2>&1 || missing+=(kcat)
 [ -f /usr/include/librdkafka/rdkafka.h ] || missing+=(librdkafka-dev)
-command -v java >/dev/null 2>&1 || missing+=(default-jdk-headless)
+# For the build of librdkafka's own tests.
+command -v g++ >/dev/null 2>&1 && command -v make >/dev/null 2>&1 || missing+=(g++ make)
+[ -f /usr/include/openssl/ssl.h ] || missing+=(libssl-dev)
+[ -f /usr/include/zlib.h ] || missing+=(zlib1g-dev)
+[ -f /usr/include/zstd.h ] || missing+=(libzstd-dev)
+[ -d /usr/include/rapidjson ] || missing+=(rapidjson-dev)
+command -v javac >/dev/null 2>&1 || missing+=(default-jdk-headless)
 command -v mvn >/dev/null 2>&1 || missing+=(maven)
+command -v go >/dev/null 2>&1 || missing+=(golang-go)
 command -v node >/dev/null 2>&1 || missing+=(nodejs npm)
 python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || missing+=(python3-venv)
 [ ${#missing[@]} -gt 0 ] || exit 0

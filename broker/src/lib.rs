@@ -13,3 +13,5 @@ pub mod metadata;
 pub mod mirror;
 pub mod replica;
 pub mod server;
+pub mod share;
+pub mod transaction;

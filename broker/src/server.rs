@@ -26,7 +26,7 @@ use common::process::clock::SystemClock;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
 use common::process::telemetry::Metrics;
-use common::service::{Node, Role};
+use common::service::{Node, Quotas, Role};
 use futures::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -42,6 +42,7 @@ use self::opening::{Bound, Storage, open_logs};
 use self::serving::{serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
 use crate::coordinator::ProducerIds;
+use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
 use crate::log::{LogError, LogManager};
 use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is_unfenced};
@@ -55,6 +56,9 @@ use crate::replica::controller_link::ControllerLink;
 use crate::replica::fetcher::FetcherConfig;
 use crate::replica::fetcher::leader_endpoint::BrokerConnector;
 use crate::replica::{ReplicaManager, ReplicaManagerConfig};
+use crate::share::delivery::{ShareDelivery, Surroundings};
+use crate::share::state::ShareCoordinator;
+use crate::transaction::TransactionCoordinator;
 use common::client::{Dialer, Timeouts};
 
 /// Shares of the 10 s that a shutdown may take: leaders are moved, then what runs ends, then there has to be
@@ -100,6 +104,8 @@ pub struct BrokerServer {
     cleaning: Cleaning,
     mirroring: Arc<Mirroring>,
     groups: Arc<GroupCoordinator>,
+    transactions: Arc<TransactionCoordinator>,
+    share_coordinator: Arc<ShareCoordinator>,
     _mirror_runtime: MirrorRuntime,
     listeners: TaskGroup,
     control: TaskGroup,
@@ -135,6 +141,19 @@ impl BrokerServer {
         let mirror_runtime = MirrorRuntime::new().map_err(StartError::Threads)?;
         let mirroring =
             mirroring::start(&mirror_runtime, &config, &storage.cluster_id, &cache, &channel, &replicas);
+        let peers = mirroring.peers.clone();
+        let share_states = ShareStates::new(config.node_id, cache.clone(), peers.clone());
+        let share_coordinator =
+            ShareCoordinator::start(&config, cache.clone(), replicas.clone(), Arc::new(SystemClock::new()));
+        let producer_ids = Arc::new(ProducerIds::new(channel.clone()));
+        let transactions = TransactionCoordinator::start(
+            &config,
+            cache.clone(),
+            replicas.clone(),
+            peers.clone(),
+            producer_ids.clone(),
+            Arc::new(SystemClock::new()),
+        );
         let groups = GroupCoordinator::start(
             config.node_id,
             config.groups.clone(),
@@ -142,14 +161,21 @@ impl BrokerServer {
             replicas.clone(),
             Arc::new(SystemClock::new()),
         );
-        metrics::register(&metrics, config.node_id, &applied, &mirroring);
+        metrics::register(&metrics, config.node_id, &applied, &replicas, &mirroring);
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
         let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &metrics);
 
         // Coordinators and mirror last: they append to partitions that must lead by then.
         let publisher = MetadataPublisher::new(
             cache.clone(),
-            vec![replicas.clone(), dynamic_config.clone(), mirroring.clone(), groups.clone()],
+            vec![
+                replicas.clone(),
+                dynamic_config.clone(),
+                mirroring.clone(),
+                groups.clone(),
+                transactions.clone(),
+                share_coordinator.clone(),
+            ],
             applied.clone(),
         );
         let (registered, registered_receiver) = watch::channel(None);
@@ -183,12 +209,22 @@ impl BrokerServer {
         control
             .spawn_critical("log-directories", watch.run(logs.failed_directories, control.shutdown_token()));
 
+        let share_delivery = ShareDelivery::new(Surroundings {
+            config: dynamic_config.clone(),
+            metadata: applied.clone(),
+            replicas: replicas.clone(),
+            states: share_states.clone(),
+            peers: peers.clone(),
+            clock: Arc::new(SystemClock::new()),
+            tasks: control.clone(),
+        });
         let context = Arc::new(BrokerContext {
             node: Node {
                 role: Role::Broker,
                 id: config.node_id.0,
                 cluster_id: storage.cluster_id.as_str().into(),
                 metrics: metrics.requests(),
+                quotas: Quotas::new(config.quota_burst, &metrics),
             },
             config: dynamic_config,
             metadata: applied.clone(),
@@ -196,7 +232,12 @@ impl BrokerServer {
             replicas: replicas.clone(),
             mirroring: mirroring.clone(),
             groups: groups.clone(),
-            producer_ids: ProducerIds::new(channel.clone()),
+            transactions: transactions.clone(),
+            share_coordinator: share_coordinator.clone(),
+            share_delivery,
+            share_states,
+            peers,
+            producer_ids,
             auto_creation: Default::default(),
         });
         let listeners = TaskGroup::new();
@@ -220,6 +261,8 @@ impl BrokerServer {
             cleaning,
             mirroring,
             groups,
+            transactions,
+            share_coordinator,
             _mirror_runtime: mirror_runtime,
             listeners,
             control,
@@ -279,7 +322,9 @@ impl BrokerServer {
         if timeout(task_timeout(), self.mirroring.shutdown()).await.is_err() {
             warn!("mirroring did not end in time");
         }
+        self.transactions.shutdown().await;
         self.groups.shutdown().await;
+        self.share_coordinator.shutdown().await;
         self.control.shutdown(task_timeout()).await;
         self.cleaning.shutdown(task_timeout()).await;
         self.replicas.shutdown(task_timeout()).await;
@@ -324,7 +369,7 @@ fn start_replicas(
                 .unwrap_or(0)
                 .saturating_add(usize::try_from(config.socket_request_max_bytes).unwrap_or(0)),
             keep_buffer: true,
-            ..Dialer::new(format!("broker-{}-fetcher", config.node_id))
+            ..Dialer::new(common::names::follower_client_id(config.node_id.0))
         },
     };
     let manager_config = ReplicaManagerConfig {

@@ -72,6 +72,12 @@ impl Embedded {
             "mirror.state.topic.replication.factor",
             "offsets.topic.num.partitions",
             "offsets.topic.replication.factor",
+            "share.coordinator.state.topic.min.isr",
+            "share.coordinator.state.topic.num.partitions",
+            "share.coordinator.state.topic.replication.factor",
+            "transaction.state.log.min.isr",
+            "transaction.state.log.num.partitions",
+            "transaction.state.log.replication.factor",
         ] {
             common.set(key, "1");
         }

@@ -6,11 +6,13 @@
 
 pub mod client;
 pub mod config;
+mod expression;
 pub mod ids;
 pub mod metadata;
 pub mod mirror_state;
 pub mod names;
 pub mod network;
 pub mod process;
+pub mod rate;
 pub mod service;
 pub mod topic_patterns;

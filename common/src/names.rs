@@ -2,6 +2,10 @@
 
 /// Where groups and their offsets are stored.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// Where transaction coordinators store the state of transactional ids.
+pub const TRANSACTION_TOPIC: &str = "__transaction_state";
+/// Where share coordinators store which records a share group has acknowledged.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// As Kafka: metrics and directories are named after topics.
 pub const MAX_TOPIC_NAME_LENGTH: usize = 249;
@@ -18,6 +22,22 @@ pub fn is_valid_topic_name(name: &str) -> bool {
 /// The characters of topic names, and of mirror names.
 pub fn has_legal_characters(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-'))
+}
+
+/// The client id with which a broker follows the leaders of its own cluster.
+pub fn follower_client_id(broker: i32) -> String {
+    format!("broker-{broker}-fetcher")
+}
+
+/// The client id with which a broker calls coordinators and leaders of its own cluster.
+pub fn peer_client_id(broker: i32) -> String {
+    format!("broker-{broker}-coordinator")
+}
+
+/// Whether one of the two functions above has made the id.
+pub fn is_client_id_of_a_broker(client_id: &str) -> bool {
+    let parts = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
+    matches!(parts, Some((broker, "fetcher" | "coordinator")) if broker.parse::<u32>().is_ok())
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use common::process::clock::SystemClock;
 use common::process::storage::{self, DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
 use common::process::telemetry::{Metrics, NetworkMetrics, Status, serve_http};
-use common::service::{Dispatcher, Node, Role};
+use common::service::{Dispatcher, Node, Quotas, Role};
 use futures::future::BoxFuture;
 use protocol::frame::MAX_REQUEST_BYTES;
 use protocol::proto::controller::controller_server::ControllerServer as ControllerService;
@@ -145,6 +145,7 @@ impl ControllerServer {
                 id: config.node_id.0,
                 cluster_id: meta.cluster_id.as_str().into(),
                 metrics: all_metrics.requests(),
+                quotas: Quotas::new(config.quota_burst, &all_metrics),
             },
             peers: Peers::new(meta.cluster_id, config.node_id.0),
             settings,

@@ -1,12 +1,18 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them. A key begins with its record type, a
 //! value with its version.
 
+pub mod classic_consumer;
+pub mod consumer_group;
+pub mod share_group;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::error::{DecodeError, EncodeError};
 use crate::wire::{Field, Reader, Writer, structure};
+
+pub mod applied_cuts;
 
 /// Written before Kafka 0.9, and read like the type after it.
 const OLD_OFFSET: i16 = 0;

@@ -19,6 +19,9 @@ pub mod produce;
 pub mod quorum;
 pub mod record_batch;
 pub mod replica;
+pub mod share_state;
+mod throttle;
+pub mod transaction_state;
 mod wire;
 
 pub use api::{ApiKey, ApiSpec};

@@ -210,6 +210,12 @@ messages! {
     DeleteRecords: DeleteRecordsRequest by Kafka, DeleteRecordsResponse by Kafka;
     InitProducerId: InitProducerIdRequest by Kafka, InitProducerIdResponse by Kafka;
     OffsetForLeaderEpoch: OffsetForLeaderEpochRequest by Kafka, OffsetForLeaderEpochResponse by Kafka;
+    AddPartitionsToTxn: AddPartitionsToTxnRequest by Kafka, AddPartitionsToTxnResponse by Kafka;
+    AddOffsetsToTxn: AddOffsetsToTxnRequest by Kafka, AddOffsetsToTxnResponse by Kafka;
+    EndTxn: EndTxnRequest by Kafka, EndTxnResponse by Kafka;
+    // The response of 2 is that of 1.
+    WriteTxnMarkers: WriteTxnMarkersRequest by Own, WriteTxnMarkersResponse by KafkaUpTo<1>;
+    TxnOffsetCommit: TxnOffsetCommitRequest by Own, TxnOffsetCommitResponse by Own;
     // The request of 3 is that of 2.
     DeleteGroups: DeleteGroupsRequest by KafkaUpTo<2>, DeleteGroupsResponse by Own;
     OffsetDelete: OffsetDeleteRequest by Kafka, OffsetDeleteResponse by Kafka;
@@ -225,13 +231,31 @@ messages! {
         AlterPartitionReassignmentsRequest by Kafka, AlterPartitionReassignmentsResponse by Kafka;
     ListPartitionReassignments:
         ListPartitionReassignmentsRequest by Kafka, ListPartitionReassignmentsResponse by Kafka;
+    DescribeClientQuotas: DescribeClientQuotasRequest by Kafka, DescribeClientQuotasResponse by Kafka;
+    AlterClientQuotas: AlterClientQuotasRequest by Kafka, AlterClientQuotasResponse by Kafka;
     DescribeQuorum: DescribeQuorumRequest by Kafka, DescribeQuorumResponse by Kafka;
     DescribeCluster: DescribeClusterRequest by Kafka, DescribeClusterResponse by Kafka;
     DescribeProducers: DescribeProducersRequest by Kafka, DescribeProducersResponse by Kafka;
     DescribeTransactions: DescribeTransactionsRequest by Kafka, DescribeTransactionsResponse by Kafka;
     ListTransactions: ListTransactionsRequest by Kafka, ListTransactionsResponse by Kafka;
+    ConsumerGroupHeartbeat: ConsumerGroupHeartbeatRequest by Kafka, ConsumerGroupHeartbeatResponse by Kafka;
+    ConsumerGroupDescribe: ConsumerGroupDescribeRequest by Kafka, ConsumerGroupDescribeResponse by Kafka;
     ListConfigResources: ListConfigResourcesRequest by Kafka, ListConfigResourcesResponse by Kafka;
     DescribeTopicPartitions: DescribeTopicPartitionsRequest by Kafka, DescribeTopicPartitionsResponse by Kafka;
+    ShareGroupHeartbeat: ShareGroupHeartbeatRequest by Kafka, ShareGroupHeartbeatResponse by Kafka;
+    ShareGroupDescribe: ShareGroupDescribeRequest by Kafka, ShareGroupDescribeResponse by Kafka;
+    AlterShareGroupOffsets: AlterShareGroupOffsetsRequest by Kafka, AlterShareGroupOffsetsResponse by Kafka;
+    DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest by Kafka, DeleteShareGroupOffsetsResponse by Kafka;
+    // The request of 1 is that of 0.
+    DescribeShareGroupOffsets:
+        DescribeShareGroupOffsetsRequest by KafkaUpTo<0>, DescribeShareGroupOffsetsResponse by Own;
+    InitializeShareGroupState: InitializeShareGroupStateRequest by Own, InitializeShareGroupStateResponse by Own;
+    ReadShareGroupState: ReadShareGroupStateRequest by Own, ReadShareGroupStateResponse by Own;
+    WriteShareGroupState: WriteShareGroupStateRequest by Own, WriteShareGroupStateResponse by Own;
+    DeleteShareGroupState: DeleteShareGroupStateRequest by Own, DeleteShareGroupStateResponse by Own;
+    ReadShareGroupStateSummary: ReadShareGroupStateSummaryRequest by Own, ReadShareGroupStateSummaryResponse by Own;
+    ShareFetch: ShareFetchRequest by Own, ShareFetchResponse by Own;
+    ShareAcknowledge: ShareAcknowledgeRequest by Own, ShareAcknowledgeResponse by Own;
     CreateMirror: CreateMirrorRequest by Own, CreateMirrorResponse by Own;
     DeleteMirror: DeleteMirrorRequest by Own, DeleteMirrorResponse by Own;
     AddTopicsToMirror: AddTopicsToMirrorRequest by Own, AddTopicsToMirrorResponse by Own;

@@ -6,9 +6,13 @@
 mod admin;
 mod clients;
 mod groups;
+mod share_groups;
+mod transactions;
 
 use kafka_protocol::protocol::StrBytes;
 
+pub use self::admin::altered_quotas;
+pub use self::transactions::{added_partitions, written_markers};
 use crate::error_code::ErrorCode;
 use crate::message::{ApiRequest, Request, Response};
 use crate::messages::InitProducerIdResponse;
@@ -47,18 +51,27 @@ macro_rules! top_level_errors {
 
 top_level_errors! {
     with_message:
+        DescribeClientQuotas
+        ShareAcknowledge ShareFetch
+        AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
+        ConsumerGroupHeartbeat
         AddRaftVoter AddTopicsToMirror AlterPartitionReassignments CreateMirror DeleteMirror DescribeCluster
         DescribeQuorum FindCoordinator LastMirroredOffsets ListMirrors ListPartitionReassignments ListSourceTopics
         PlanMirror RemoveRaftVoter RemoveTopicsFromMirror TransferQuorumLeader UnregisterBroker UpdateFeatures
         VerifyMirror;
     code_alone:
+        AddOffsetsToTxn AddPartitionsToTxn EndTxn
         ApiVersions DescribeBatches DescribeLogDirs ElectLeaders Fetch Heartbeat InitProducerId JoinGroup LeaveGroup
         ListConfigResources ListGroups ListTransactions Metadata OffsetDelete OffsetFetch ReadMirrorStates SyncGroup
         UpdateRaftVoter WriteMirrorStates;
     none:
+        AlterClientQuotas
+        DeleteShareGroupState DescribeShareGroupOffsets InitializeShareGroupState ReadShareGroupState
+        ReadShareGroupStateSummary ShareGroupDescribe WriteShareGroupState
+        ConsumerGroupDescribe
         AlterConfigs AlterReplicaLogDirs CreatePartitions CreateTopics DeleteGroups DeleteRecords DeleteTopics
         DescribeConfigs DescribeGroups DescribeMirrors DescribeProducers DescribeTopicPartitions DescribeTransactions
-        IncrementalAlterConfigs ListOffsets OffsetCommit OffsetForLeaderEpoch Produce;
+        IncrementalAlterConfigs ListOffsets OffsetCommit OffsetForLeaderEpoch Produce TxnOffsetCommit WriteTxnMarkers;
 }
 
 /// The error of a response, else that of the first thing that it lists: where `refuse` puts it. `None`: no error.
@@ -90,14 +103,32 @@ fn first_listed(response: &Response) -> Option<(i16, Option<StrBytes>)> {
             None => bare!(response.topics.first()?.partitions.first()),
         },
         Response::OffsetCommit(response) => bare!(response.topics.first()?.partitions.first()),
+        Response::TxnOffsetCommit(response) => bare!(response.topics.first()?.partitions.first()),
+        Response::WriteTxnMarkers(response) => {
+            bare!(response.markers.first()?.topics.first()?.partitions.first())
+        }
         Response::DescribeGroups(response) => told!(response.groups.first()),
+        Response::ConsumerGroupDescribe(response) => told!(response.groups.first()),
         Response::DeleteGroups(response) => told!(response.results.first()),
+        Response::AddPartitionsToTxn(response) => {
+            let partition = response.results_by_topic_v3_and_below.first()?.results_by_partition.first()?;
+            Some((partition.partition_error_code, None))
+        }
+        Response::DescribeTransactions(response) => bare!(response.transaction_states.first()),
+        Response::ShareGroupDescribe(response) => told!(response.groups.first()),
+        Response::DescribeShareGroupOffsets(response) => told!(response.groups.first()),
+        Response::InitializeShareGroupState(response) => told!(response.first()),
+        Response::ReadShareGroupState(response) => told!(response.first()),
+        Response::WriteShareGroupState(response) => told!(response.first()),
+        Response::DeleteShareGroupState(response) => told!(response.first()),
+        Response::ReadShareGroupStateSummary(response) => told!(response.first()),
         Response::CreateTopics(response) => told!(response.topics.first()),
         Response::DeleteTopics(response) => told!(response.responses.first()),
         Response::CreatePartitions(response) => told!(response.results.first()),
         Response::DeleteRecords(response) => bare!(response.topics.first()?.partitions.first()),
         Response::DescribeProducers(response) => told!(response.topics.first()?.partitions.first()),
         Response::DescribeConfigs(response) => told!(response.results.first()),
+        Response::AlterClientQuotas(response) => told!(response.entries.first()),
         Response::AlterConfigs(response) => told!(response.responses.first()),
         Response::IncrementalAlterConfigs(response) => told!(response.responses.first()),
         Response::AlterReplicaLogDirs(response) => bare!(response.results.first()?.partitions.first()),
@@ -136,19 +167,35 @@ pub fn refuse(request: &Request, version: i16, code: ErrorCode, message: Option<
         Request::ApiVersions(_) => clients::api_versions(code).into(),
         Request::FindCoordinator(request) => clients::find_coordinator(request, version, code, why).into(),
         Request::OffsetFetch(request) => groups::offset_fetch(request, version, code).into(),
-        Request::OffsetCommit(request) => groups::offset_commit(request, code).into(),
+        Request::OffsetCommit(request) => groups::offset_commit(&request.topics, code).into(),
+        Request::TxnOffsetCommit(request) => transactions::offset_commit(request, code).into(),
+        Request::WriteTxnMarkers(request) => written_markers(request, || code).into(),
         Request::JoinGroup(_) => groups::join(version, code).into(),
         Request::DescribeGroups(request) => groups::describe(request, version, code, &why).into(),
+        Request::ConsumerGroupDescribe(request) => groups::describe_consumers(request, code, &why).into(),
         Request::DeleteGroups(request) => groups::delete(request, code, &why).into(),
         Request::InitProducerId(_) => {
             InitProducerIdResponse::default().with_error_code(code).with_producer_epoch(-1).into()
         }
+        Request::AddPartitionsToTxn(request) => transactions::add_partitions(request, version, code).into(),
+        Request::DescribeTransactions(request) => transactions::describe(request, code).into(),
+        Request::ShareGroupDescribe(request) => share_groups::describe(request, code, &why).into(),
+        Request::DescribeShareGroupOffsets(request) => {
+            share_groups::describe_offsets(request, code, &why).into()
+        }
+        Request::InitializeShareGroupState(request) => request.refusal(code, &why).into(),
+        Request::ReadShareGroupState(request) => request.refusal(code, &why).into(),
+        Request::WriteShareGroupState(request) => request.refusal(code, &why).into(),
+        Request::DeleteShareGroupState(request) => request.refusal(code, &why).into(),
+        Request::ReadShareGroupStateSummary(request) => request.refusal(code, &why).into(),
         Request::CreateTopics(request) => admin::create_topics(request, code, &why).into(),
         Request::DeleteTopics(request) => admin::delete_topics(request, code, &why).into(),
         Request::CreatePartitions(request) => admin::create_partitions(request, code, &why).into(),
         Request::DeleteRecords(request) => clients::delete_records(request, code).into(),
         Request::DescribeProducers(request) => clients::describe_producers(request, code, &why).into(),
         Request::DescribeConfigs(request) => admin::describe_configs(request, code, &why).into(),
+        Request::DescribeClientQuotas(_) => admin::describe_quotas(code, why).into(),
+        Request::AlterClientQuotas(request) => altered_quotas(request, |_| (code, why.clone())).into(),
         Request::AlterConfigs(request) => admin::alter_configs(request, code, &why).into(),
         Request::IncrementalAlterConfigs(request) => {
             admin::incremental_alter_configs(request, code, &why).into()

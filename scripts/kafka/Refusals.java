@@ -58,6 +58,7 @@ public class Refusals {
             case "UINT16": return 9092;
             case "INT32": return isPartition ? 7 : name.equals("session_id") ? 5 : 1;
             case "INT64": return 9L;
+            case "FLOAT64": return 1.0;
             case "BOOLEAN": return false;
             case "UUID": return new Uuid(1, 2);
             case "STRING": case "COMPACT_STRING": case "NULLABLE_STRING": case "COMPACT_NULLABLE_STRING":

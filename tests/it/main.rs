@@ -10,12 +10,16 @@ mod durability;
 mod failover;
 mod fuzzing;
 mod groups;
+mod markers;
 mod metadata;
 mod mirror;
 mod operation;
 mod quorum;
 mod replication;
+mod share_delivery;
 mod simulation;
 mod storage;
 mod structure;
 mod support;
+#[cfg(debug_assertions)]
+mod transactions;

@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["config"],
             &["metadata"],
             &["topic_patterns"],
-            &["mirror_state", "names", "ids"],
+            &["mirror_state", "names", "ids", "rate", "expression"],
         ],
     ),
     (
@@ -35,7 +35,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["main"],
             &["server"],
             &["api"],
-            &["mirror", "group"],
+            &["mirror", "group", "transaction", "share"],
             &["coordinator"],
             &["replica"],
             &["log", "metadata"],

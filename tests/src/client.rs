@@ -61,6 +61,8 @@ pub struct Fetched {
     pub error_code: i16,
     pub high_watermark: i64,
     pub last_stable_offset: i64,
+    /// The first offset and the producer id of each aborted transaction.
+    pub aborted: Vec<(i64, i64)>,
     pub records: Bytes,
 }
 
@@ -359,10 +361,12 @@ impl Client {
                 ensure!(response.error_code == 0, "Fetch: {}", error_name(response.error_code));
                 let result = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
                 let result = result.context("an empty answer")?;
+                let aborted = result.aborted_transactions.iter().flatten();
                 Ok(Fetched {
                     error_code: result.error_code,
                     high_watermark: result.high_watermark,
                     last_stable_offset: result.last_stable_offset,
+                    aborted: aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect(),
                     records: result.records.unwrap_or_default(),
                 })
             }

@@ -209,9 +209,11 @@ impl Cluster {
         set("default.replication.factor", replicas.to_string());
         set("min.insync.replicas", (replicas - 1).max(1).to_string());
         set("num.partitions", "1".to_owned());
-        set("mirror.state.topic.num.partitions", "3".to_owned());
-        set("mirror.state.topic.replication.factor", replicas.to_string());
-        set("mirror.state.topic.min.isr", (replicas - 1).max(1).to_string());
+        for topic in ["mirror.state.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+            set(&format!("{topic}.num.partitions"), "3".to_owned());
+            set(&format!("{topic}.replication.factor"), replicas.to_string());
+            set(&format!("{topic}.min.isr"), (replicas - 1).max(1).to_string());
+        }
         set("offsets.topic.num.partitions", "3".to_owned());
         set("offsets.topic.replication.factor", replicas.to_string());
         set("group.initial.rebalance.delay.ms", "100".to_owned());

@@ -15,8 +15,9 @@ const PORT: u16 = 19_092;
 const UP_LIMIT: Duration = Duration::from_secs(150);
 /// Small: the machine that runs this has servers of ours to carry as well.
 const HEAP: &str = "-Xms256M -Xmx512M";
-/// A dead broker is noticed soon.
-const PROPERTIES: &str = "broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500";
+/// A dead broker is noticed soon. Records with old timestamps stay, however long a scenario takes.
+const PROPERTIES: &str =
+    "broker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500\nlog.initial.task.delay.ms=3600000";
 
 /// A cluster, killed and removed when dropped.
 pub struct RealKafka {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::metadata::quotas::Quota;
 use common::network::{Chunk, Share};
 use common::service::{Answer, Call};
 use protocol::ErrorCode;
@@ -36,7 +37,7 @@ const READ_COMMITTED: i8 = 1;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, share: Share) -> Answer {
     let (replicas, version) = (&broker.replicas, call.version());
-    let params = params(&request, version, share.bytes());
+    let mut params = params(&request, version, share.bytes());
     let session = if version >= FIRST_VERSION_WITH_SESSION {
         SessionMetadata { session_id: request.session_id, session_epoch: request.session_epoch }
     } else {
@@ -49,6 +50,16 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
         // would count as that of a replica here.
         let response = FetchResponse::default().with_error_code(ErrorCode::RebootstrapRequired.code());
         return splice(&response, version, call.header.correlation_id, Vec::new());
+    }
+    let quotas = &broker.node.quotas;
+    if let Some(allowance) = quotas.fetch_allowance(call) {
+        // Else a client could escape its mute by a new connection, and get one more batch each time.
+        if allowance.overdrawn && session.session_epoch <= 0 {
+            quotas.charge(call, Quota::FetchedBytes, 0);
+            return Answer::Response(FetchResponse::default().into());
+        }
+        params.max_bytes = params.max_bytes.min(allowance.bytes);
+        params.min_bytes = params.min_bytes.min(allowance.bytes);
     }
     let mut fetching = pin!(replicas.fetch(params, session, partitions, forgotten));
     let answer = match futures::poll!(fetching.as_mut()) {
@@ -75,7 +86,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     if let Some(code) = first_error {
         broker.node.metrics.observe_error(call.spec.name, code.name());
     }
+    quotas.charge(call, Quota::FetchedBytes, slices.iter().flatten().map(|slice| slice.length).sum());
     let response = FetchResponse::default()
+        .with_throttle_time_ms(call.session.throttle_time_ms())
         .with_error_code(answer.error.code())
         .with_session_id(answer.session_id)
         .with_responses(topics)

@@ -13,7 +13,6 @@ use super::BrokerContext;
 
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
 
 pub async fn handle(
     call: &Call,
@@ -30,8 +29,9 @@ pub fn list(
 ) -> ListConfigResourcesResponse {
     let topic = ConfigResourceType::Topic.code();
     let broker = ConfigResourceType::Broker.code();
+    let group = ConfigResourceType::Group.code();
     let mirror = ConfigResourceType::Mirror.code();
-    let all = [topic, broker, BROKER_LOGGER, CLIENT_METRICS, GROUP, mirror];
+    let all = [topic, broker, BROKER_LOGGER, CLIENT_METRICS, group, mirror];
     let mut response = ListConfigResourcesResponse::default();
     let asked: &[i8] = match (version, request.resource_types.as_slice()) {
         (0, _) => &[CLIENT_METRICS],
@@ -48,6 +48,9 @@ pub fn list(
         } else if resource_type == broker || resource_type == BROKER_LOGGER {
             let alive = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
             alive.map(|(id, _)| id.to_string()).collect()
+        } else if resource_type == group {
+            let groups = image.configs.keys().filter(|resource| resource.resource_type.code() == group);
+            groups.map(|resource| resource.name.to_string()).collect()
         } else if resource_type == mirror {
             image.mirrors.keys().map(|name| name.to_string()).collect()
         } else {

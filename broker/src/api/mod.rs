@@ -10,6 +10,7 @@ mod authorized_operations;
 mod current_leader;
 pub mod delete_records;
 pub mod describe_batches;
+pub mod describe_client_quotas;
 pub mod describe_cluster;
 mod describe_configs;
 pub mod describe_log_dirs;
@@ -19,29 +20,36 @@ pub mod error;
 pub mod fetch;
 pub mod find_coordinator;
 pub mod group;
-pub mod init_producer_id;
 pub mod list_config_resources;
 pub mod list_offsets;
 pub mod metadata;
 pub mod mirror;
 pub mod offset_for_leader_epoch;
 pub mod produce;
+mod repeats;
+pub mod share;
 pub mod topic_names;
+pub mod transaction;
 
 use std::sync::Arc;
 
 use common::metadata::MetadataImage;
+use common::metadata::quotas::Quota;
 use common::network::Frame;
 use common::service::{Answer, Call, Node, Service};
 use protocol::api::ApiKey;
 use protocol::{Request, Response};
 
 use self::admin::auto_create::InFlight;
-use crate::coordinator::ProducerIds;
+use crate::coordinator::share_states::ShareStates;
+use crate::coordinator::{Peers, ProducerIds};
 use crate::group::GroupCoordinator;
 use crate::metadata::{ControllerChannel, DynamicBrokerConfig, MetadataCache};
 use crate::mirror::subsystem::Mirroring;
 use crate::replica::ReplicaManager;
+use crate::share::delivery::ShareDelivery;
+use crate::share::state::ShareCoordinator;
+use crate::transaction::TransactionCoordinator;
 
 /// What the handlers need of the broker.
 pub struct BrokerContext {
@@ -53,7 +61,12 @@ pub struct BrokerContext {
     pub replicas: Arc<ReplicaManager>,
     pub mirroring: Arc<Mirroring>,
     pub groups: Arc<GroupCoordinator>,
-    pub producer_ids: ProducerIds,
+    pub transactions: Arc<TransactionCoordinator>,
+    pub share_coordinator: Arc<ShareCoordinator>,
+    pub share_delivery: Arc<ShareDelivery>,
+    pub share_states: Arc<ShareStates>,
+    pub peers: Arc<Peers>,
+    pub producer_ids: Arc<ProducerIds>,
     pub auto_creation: InFlight,
 }
 
@@ -68,6 +81,7 @@ impl Service for BrokerContext {
 
     async fn answer(&self, call: &Call, frame: Frame) -> Answer {
         if call.spec.key == ApiKey::Produce {
+            self.node.quotas.charge(call, Quota::ProducedBytes, frame.body.len());
             // Its batches are patched where they lie in the frame.
             return produce::handle(call, self, frame).await;
         }
@@ -82,7 +96,13 @@ impl Service for BrokerContext {
             Ok(Request::Fetch(request)) => fetch::handle(call, self, request, share).await,
             Ok(request) => {
                 // These wait for other members, whose requests need room in the budget.
-                let waits = matches!(request, Request::JoinGroup(_) | Request::SyncGroup(_));
+                let waits = matches!(
+                    request,
+                    Request::JoinGroup(_)
+                        | Request::SyncGroup(_)
+                        | Request::ShareFetch(_)
+                        | Request::ShareAcknowledge(_)
+                );
                 let _share = (!waits).then_some(share);
                 match answer(call, self, request).await {
                     Some(response) => Answer::Response(response),
@@ -95,20 +115,31 @@ impl Service for BrokerContext {
 }
 
 /// `None`: an API that no broker answers.
-async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {
+async fn answer(call: &Call, broker: &BrokerContext, mut request: Request) -> Option<Response> {
     use Request as R;
+    repeats::remove(&mut request);
     Some(match request {
         R::ListOffsets(request) => list_offsets::handle(call, broker, request).await.into(),
         R::Metadata(request) => metadata::handle(call, broker, request).await.into(),
         R::FindCoordinator(request) => find_coordinator::handle(call, broker, request).await.into(),
         R::DeleteRecords(request) => delete_records::handle(call, broker, request).await.into(),
-        R::InitProducerId(request) => init_producer_id::handle(call, broker, request).await.into(),
+        R::InitProducerId(_)
+        | R::AddPartitionsToTxn(_)
+        | R::AddOffsetsToTxn(_)
+        | R::EndTxn(_)
+        | R::WriteTxnMarkers(_)
+        | R::TxnOffsetCommit(_)
+        | R::DescribeTransactions(_)
+        | R::ListTransactions(_) => return Box::pin(transaction::answer(call, broker, request)).await,
         R::OffsetForLeaderEpoch(request) => {
             offset_for_leader_epoch::handle(call, broker, request).await.into()
         }
         R::DescribeConfigs(request) => describe_configs::handle(call, broker, request).await.into(),
         R::AlterReplicaLogDirs(request) => alter_replica_log_dirs::handle(call, broker, request).await.into(),
         R::DescribeLogDirs(request) => describe_log_dirs::handle(call, broker, request).await.into(),
+        R::DescribeClientQuotas(request) => {
+            describe_client_quotas::handle(call, broker, request).await.into()
+        }
         R::DescribeCluster(request) => describe_cluster::handle(call, broker, request).await.into(),
         R::DescribeProducers(request) => describe_producers::handle(call, broker, request).await.into(),
         R::ListConfigResources(request) => list_config_resources::handle(call, broker, request).await.into(),

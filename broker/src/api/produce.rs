@@ -1,14 +1,15 @@
 //! Produce. 9 is flexible, 10 names the new leader where this broker is not (KIP-951), 13 names topics
 //! by id.
 //!
-//! Batches are patched and written where they lie in the frame, before the future first waits: so the
-//! requests of one connection reach the log in their order.
+//! Batches are patched and written where they lie in the frame. A transactional batch may first have to wait for its
+//! coordinator. The requests of one connection therefore take turns, so that they reach the log in their order.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use common::ids::*;
+use common::metadata::MetadataImage;
 use common::network::Frame;
 use common::process::fault;
 use common::service::{Answer, Call};
@@ -24,7 +25,10 @@ use tracing::debug;
 
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
+use super::error::ApiError;
+use super::transaction::writes::{Verified, verify};
 use crate::log::{AppendError, AppendOrigin, RecordError};
+use crate::replica::permits::TransactionStep;
 use crate::replica::{AppendFailure, AppendOptions, ReplicaManager, Waiting};
 
 const ALL_IN_SYNC: i16 = -1;
@@ -40,14 +44,31 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    let mut produce = Produce { replicas, call, leaders: CurrentLeaders::default(), waiting: Vec::new() };
+    let turn = call.session.turn_to_append().await;
+    let image = replicas.image();
+    let verified = match &request.transactional_id {
+        _ if !(-1..=1).contains(&request.acks) => Err(ErrorCode::InvalidRequiredAcks),
+        None => Ok(Verified::new()),
+        // Boxed: every request allocates the size of the largest handler.
+        Some(id) => {
+            Box::pin(verify(call, broker, id, transactional_batches(&image, &request.topics, &body))).await
+        }
+    };
+    let refused = verified.as_ref().err().copied();
+    let mut produce = Produce {
+        replicas,
+        call,
+        image: &image,
+        verified: verified.unwrap_or_default(),
+        leaders: CurrentLeaders::default(),
+        waiting: Vec::new(),
+    };
     let mut responses = Vec::with_capacity(request.topics.len());
-    let refused = produce.refusal(request.acks, request.transactional_id.is_some());
     for (place, topic) in request.topics.iter().enumerate() {
         responses.push(produce.topic(topic, place, request.acks, refused, &mut body));
     }
     // What was written is on its way; the frame is not needed while followers fetch it.
-    drop((body, share));
+    drop((turn, body, share));
     if request.acks == 0 {
         return without_answer(&responses);
     }
@@ -64,6 +85,37 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
         });
     }
     Answer::Response(response.into())
+}
+
+fn writable_topic(image: &MetadataImage, topic: &ProduceTopic) -> Result<TopicId, ErrorCode> {
+    let known = match &topic.name {
+        Some(name) => image.topic(&name.0).ok_or(ErrorCode::UnknownTopicOrPartition)?,
+        None => image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?,
+    };
+    // Clients do not write what belongs to the cluster's own coordinators.
+    if super::topic_names::is_internal(&known.name) {
+        Err(ErrorCode::InvalidTopicException)
+    } else {
+        Ok(known.id)
+    }
+}
+
+/// Leaves out the batches that are refused later in any case.
+fn transactional_batches(
+    image: &MetadataImage,
+    topics: &[ProduceTopic],
+    body: &[u8],
+) -> Vec<(TopicIdPartition, BatchHeader)> {
+    let mut batches = Vec::new();
+    for topic in topics {
+        let Ok(topic_id) = writable_topic(image, topic) else { continue };
+        for partition in &topic.partitions {
+            let header = body.get(partition.records.clone()).and_then(|batch| BatchHeader::parse(batch).ok());
+            let header = header.filter(|header| header.is_transactional() && header.has_producer_id());
+            batches.extend(header.map(|header| (TopicIdPartition::new(topic_id, partition.index), header)));
+        }
+    }
+    batches
 }
 
 /// With acks=0 the producer waits for no answer. An error closes the connection, so that the producer notices it.
@@ -86,20 +138,13 @@ struct Pending {
 struct Produce<'a> {
     replicas: &'a Arc<ReplicaManager>,
     call: &'a Call,
+    image: &'a MetadataImage,
+    verified: Verified,
     leaders: CurrentLeaders,
     waiting: Vec<Pending>,
 }
 
 impl Produce<'_> {
-    /// Why nothing of the request is written at all.
-    fn refusal(&self, acks: i16, is_transactional: bool) -> Option<ErrorCode> {
-        if !(-1..=1).contains(&acks) {
-            return Some(ErrorCode::InvalidRequiredAcks);
-        }
-        // There is no transaction coordinator to end it.
-        is_transactional.then_some(ErrorCode::InvalidTxnState)
-    }
-
     fn topic(
         &mut self,
         topic: &ProduceTopic,
@@ -108,21 +153,13 @@ impl Produce<'_> {
         refused: Option<ErrorCode>,
         body: &mut BytesMut,
     ) -> TopicProduceResponse {
-        let image = self.replicas.image();
-        let known = match &topic.name {
-            Some(name) => image.topic(&name.0).ok_or(ErrorCode::UnknownTopicOrPartition),
-            None => image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId),
-        };
+        let known = writable_topic(self.image, topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let answered = match (refused, known) {
                 (Some(code), _) | (None, Err(code)) => failed(partition.index, code, None),
-                // Clients do not write what belongs to the cluster's own coordinators.
-                (None, Ok(known)) if super::topic_names::is_internal(&known.name) => {
-                    failed(partition.index, ErrorCode::InvalidTopicException, None)
-                }
                 (None, Ok(known)) => {
-                    let id = TopicIdPartition::new(known.id, partition.index);
+                    let id = TopicIdPartition::new(known, partition.index);
                     self.partition(id, partition, acks, (place, partitions.len()), body)
                 }
             };
@@ -142,7 +179,12 @@ impl Produce<'_> {
         place: (usize, usize),
         body: &mut BytesMut,
     ) -> PartitionProduceResponse {
-        let options = AppendOptions { acks, origin: AppendOrigin::Client, expected_leader_epoch: None };
+        let (origin, step) = match self.verified.get(&id).cloned() {
+            None => (AppendOrigin::Client, None),
+            Some(Ok(permit)) => (AppendOrigin::VerifiedClient, Some(TransactionStep::Write(permit))),
+            Some(Err(error)) => return self.refused(id, error),
+        };
+        let options = AppendOptions { acks, origin, expected_leader_epoch: None };
         let Some(records) = body.get_mut(wanted.records.clone()) else {
             return failed(wanted.index, ErrorCode::InvalidRequest, None);
         };
@@ -151,7 +193,7 @@ impl Produce<'_> {
         {
             return failed(wanted.index, ErrorCode::UnsupportedCompressionType, None);
         }
-        match self.replicas.append(id, records, options) {
+        match self.replicas.append_step(id, records, options, step) {
             Ok(appended) => {
                 let info = &appended.info;
                 let answer = PartitionProduceResponse::default()
@@ -165,25 +207,25 @@ impl Produce<'_> {
                 }
                 answer
             }
-            Err(failure) => self.append_failed(id, wanted.index, failure),
+            Err(failure) => self.append_failed(id, failure),
         }
     }
 
-    fn append_failed(
-        &mut self,
-        id: TopicIdPartition,
-        index: i32,
-        failure: AppendFailure,
-    ) -> PartitionProduceResponse {
-        let code = failure.code();
-        debug!(client = %self.call.session.caller.address, partition = %id, error = code.name(), reason = %failure, "append refused");
-        let mut answer = failed(index, code, Some(failure.to_string()));
+    fn append_failed(&mut self, id: TopicIdPartition, failure: AppendFailure) -> PartitionProduceResponse {
+        let mut answer = self.refused(id, ApiError::new(failure.code(), failure.to_string()));
         if let AppendFailure::Log(
             AppendError::InvalidRecord { records, .. } | AppendError::InvalidTimestamp { records, .. },
         ) = failure
         {
             answer.record_errors = records.into_iter().map(record_error).collect();
         }
+        answer
+    }
+
+    fn refused(&mut self, id: TopicIdPartition, error: ApiError) -> PartitionProduceResponse {
+        let (client, ApiError { code, message }) = (self.call.session.caller.address, error);
+        debug!(%client, partition = %id, error = code.name(), reason = message.as_deref(), "append refused");
+        let mut answer = failed(id.partition, code, message);
         if self.call.version() >= FIRST_VERSION_WITH_LEADER && leads_elsewhere(code) {
             let listener = self.call.listener();
             if let Some((leader, epoch)) = self.leaders.of(&self.replicas.image(), id, listener) {

@@ -12,12 +12,16 @@ use tokio::runtime::Handle;
 
 use super::BrokerContext;
 use crate::coordinator::ProducerIds;
+use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
 use crate::metadata::{ControllerChannel, DynamicBrokerConfig, MetadataCache, QuorumVoter};
 use crate::mirror::manager::MirrorManagerConfig;
 use crate::mirror::state::RetryPolicy;
 use crate::mirror::subsystem::Mirroring;
 use crate::replica::ReplicaManager;
+use crate::share::delivery::{ShareDelivery, Surroundings};
+use crate::share::state::ShareCoordinator;
+use crate::transaction::TransactionCoordinator;
 
 pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) -> BrokerContext {
     let file = [("node.id", "1"), ("controller.quorum.voters", "10@c:1"), ("log.dirs", "/data")];
@@ -32,6 +36,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         fetchers_per_source: 1,
         fetch_memory_bytes: 1 << 20,
         refresh_interval: Duration::from_secs(3600),
+        offsets_retention_ms: 60_000,
         retry: RetryPolicy { initial_ms: 1_000, maximum_ms: 1_000 },
     };
     let mirroring = Mirroring::start(
@@ -42,6 +47,19 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         replicas.clone(),
         Arc::new(SystemClock::new()),
     );
+    let peers = mirroring.peers.clone();
+    let share_states = ShareStates::new(config.node_id, metadata.clone(), peers.clone());
+    let share_coordinator =
+        ShareCoordinator::start(&config, metadata.clone(), replicas.clone(), Arc::new(SystemClock::new()));
+    let producer_ids = Arc::new(ProducerIds::new(controller.clone()));
+    let transactions = TransactionCoordinator::start(
+        &config,
+        metadata.clone(),
+        replicas.clone(),
+        peers.clone(),
+        producer_ids.clone(),
+        Arc::new(SystemClock::new()),
+    );
     let groups = GroupCoordinator::start(
         id,
         config.groups.clone(),
@@ -49,17 +67,32 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         replicas.clone(),
         Arc::new(SystemClock::new()),
     );
+    let config = Arc::new(DynamicBrokerConfig::new(Arc::new(config)));
+    let share_delivery = ShareDelivery::new(Surroundings {
+        config: config.clone(),
+        metadata: metadata.clone(),
+        replicas: replicas.clone(),
+        states: share_states.clone(),
+        peers: peers.clone(),
+        clock: Arc::new(SystemClock::new()),
+        tasks: Default::default(),
+    });
     BrokerContext {
         node: Node {
             role: Role::Broker,
             id: id.0,
             cluster_id: cluster_id.into(),
-
+            quotas: Default::default(),
             metrics: Default::default(),
         },
-        config: Arc::new(DynamicBrokerConfig::new(Arc::new(config))),
+        config,
         metadata,
-        producer_ids: ProducerIds::new(controller.clone()),
+        transactions,
+        share_coordinator,
+        share_delivery,
+        share_states,
+        peers,
+        producer_ids,
         controller,
         replicas: replicas.clone(),
         mirroring,

@@ -1,12 +1,11 @@
 //! Which topics are the cluster's own.
 
 use common::mirror_state::MIRROR_STATE_TOPIC;
-use common::names::OFFSETS_TOPIC;
 pub use common::names::is_valid_topic_name as is_valid;
+use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 
 /// Topics that clients do not write: Kafka's three, and the mirror coordinators'.
-const INTERNAL_TOPICS: [&str; 4] =
-    [OFFSETS_TOPIC, "__transaction_state", "__share_group_state", MIRROR_STATE_TOPIC];
+const INTERNAL_TOPICS: [&str; 4] = [OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC, MIRROR_STATE_TOPIC];
 
 pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)

@@ -1,5 +1,6 @@
 //! How the caller of an operation hears of its result, at once or much later.
 
+use protocol::ErrorCode;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
@@ -18,10 +19,30 @@ pub enum CoordinatorError {
     TimedOut,
     #[error("too few replicas of the coordinator's partition are in sync")]
     NotEnoughReplicas,
+    /// The producer or its transaction coordinator is fenced.
+    #[error("the log refuses the step of the transaction: {}", .0.name())]
+    Refused(ErrorCode),
     #[error("the records take {bytes} bytes, and a batch may have {most}")]
     TooLarge { bytes: usize, most: usize },
     #[error("the coordinator's log: {0}")]
     Storage(String),
+}
+
+impl CoordinatorError {
+    /// What the clients of groups and of share states understand.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            CoordinatorError::NotCoordinator | CoordinatorError::Storage(_) => ErrorCode::NotCoordinator,
+            CoordinatorError::Loading | CoordinatorError::LoadFailed(_) => {
+                ErrorCode::CoordinatorLoadInProgress
+            }
+            CoordinatorError::TimedOut | CoordinatorError::NotEnoughReplicas => {
+                ErrorCode::CoordinatorNotAvailable
+            }
+            CoordinatorError::Refused(code) => *code,
+            CoordinatorError::TooLarge { .. } => ErrorCode::UnknownServerError,
+        }
+    }
 }
 
 impl From<CoordinatorLogError> for CoordinatorError {
@@ -29,6 +50,7 @@ impl From<CoordinatorLogError> for CoordinatorError {
         match error {
             CoordinatorLogError::NotLeader => CoordinatorError::NotCoordinator,
             CoordinatorLogError::NotEnoughReplicas => CoordinatorError::NotEnoughReplicas,
+            CoordinatorLogError::Refused(code) => CoordinatorError::Refused(code),
             CoordinatorLogError::Storage(why) => CoordinatorError::Storage(why),
         }
     }

@@ -3,7 +3,7 @@
 use std::io;
 
 use common::ids::*;
-use protocol::record_batch::{Batch, BatchError, Records, TimestampType, batches};
+use protocol::record_batch::{Batch, BatchError, Records, TimestampType, batches, read_end_txn_marker};
 
 use super::log::{CoordinatorLog, CoordinatorLogError};
 use super::shard::{ReplayError, Replayed, Shard, StoredRecord};
@@ -15,6 +15,7 @@ const UNPACKED_BYTES: usize = 64 * 1024 * 1024;
 /// Records left out that are told one by one; the rest are counted.
 const EXAMPLES: usize = 10;
 
+#[derive(Default)]
 pub(super) struct Loaded<S> {
     pub state: S,
     pub records: u64,
@@ -38,7 +39,7 @@ pub(super) enum LoadError {
 }
 
 pub(super) async fn load<S: Shard>(log: &dyn CoordinatorLog, end: Offset) -> Result<Loaded<S>, LoadError> {
-    let mut loaded = Loaded { state: S::default(), records: 0, left_out: 0, examples: Vec::new() };
+    let mut loaded = Loaded::default();
     let mut next = log.log_start_offset();
     while next < end {
         let bytes = log.read(next, READ_BYTES)?;
@@ -57,16 +58,22 @@ pub(super) async fn load<S: Shard>(log: &dyn CoordinatorLog, end: Offset) -> Res
 }
 
 impl<S: Shard> Loaded<S> {
-    fn replay(&mut self, batch: &Batch<'_>) -> Result<(), LoadError> {
+    pub fn replay(&mut self, batch: &Batch<'_>) -> Result<(), LoadError> {
         let header = &batch.header;
         if header.is_control() {
+            // The cleaner empties a marker when no record of its transaction is left.
+            if header.records_count > 0
+                && let Some(marker) = read_end_txn_marker(batch)?
+            {
+                self.state.transaction_ended(ProducerId(header.producer_id), marker.committed);
+            }
             return Ok(());
         }
         // Coordinators do not compress. An operator may have told the topic to.
         let body = unpacked(header.compression()?, batch.body(), UNPACKED_BYTES)
             .map_err(|error| LoadError::Compression { at: Offset(header.base_offset), error })?;
         let producer = header
-            .has_producer_id()
+            .is_transactional()
             .then_some((ProducerId(header.producer_id), ProducerEpoch(header.producer_epoch)));
         for record in Records::new(&body, header.records_count) {
             let record = record?;

@@ -34,6 +34,15 @@ impl Locator {
         }
     }
 
+    /// The broker that coordinates a key. `None`: there is no such broker now.
+    pub fn coordinator(&self, image: &MetadataImage, key: &str) -> Option<BrokerId> {
+        match self.place(image, key) {
+            Place::Here(_) => Some(self.broker),
+            Place::At(broker) => Some(broker),
+            Place::Nowhere => None,
+        }
+    }
+
     /// The partition that keeps a key, whoever leads it.
     pub fn partition(&self, image: &MetadataImage, key: &str) -> Option<i32> {
         image.topic(self.topic).map(|topic| partition_in(topic, key))
@@ -45,7 +54,7 @@ fn partition_in(topic: &TopicImage, key: &str) -> i32 {
 }
 
 /// Java's string hash, as Kafka's coordinators use it, so that every broker computes the same partition.
-fn partition_for(key: &str, partitions: i32) -> i32 {
+pub fn partition_for(key: &str, partitions: i32) -> i32 {
     // Kafka's Utils.abs: the sign bit is dropped, so that the lowest number has a place too.
     (java_hash(key) & i32::MAX) % partitions.max(1)
 }

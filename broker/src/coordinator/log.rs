@@ -5,7 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::*;
 use futures::future::BoxFuture;
+use protocol::ErrorCode;
 use thiserror::Error;
+
+use crate::replica::permits::TransactionStep;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum CoordinatorLogError {
@@ -13,6 +16,8 @@ pub enum CoordinatorLogError {
     NotLeader,
     #[error("too few replicas are in sync")]
     NotEnoughReplicas,
+    #[error("the log refuses the step of the transaction: {}", .0.name())]
+    Refused(ErrorCode),
     #[error("{0}")]
     Storage(String),
 }
@@ -27,7 +32,12 @@ pub trait CoordinatorLog: Send + Sync {
     fn read(&self, from: Offset, max_bytes: usize) -> Result<Bytes, CoordinatorLogError>;
     /// Appends one batch under the leader epoch that the state was loaded under, and returns the log end
     /// behind it. After an error nothing of the batch is in the log.
-    fn append(&self, under: LeaderEpoch, batch: &mut [u8]) -> Result<Offset, CoordinatorLogError>;
+    fn append(
+        &self,
+        under: LeaderEpoch,
+        batch: &mut [u8],
+        step: Option<TransactionStep>,
+    ) -> Result<Offset, CoordinatorLogError>;
     /// Resolves when the high watermark has reached `end`, however long it takes.
     fn committed(&self, under: LeaderEpoch, end: Offset) -> BoxFuture<'_, Result<(), CoordinatorLogError>>;
 }

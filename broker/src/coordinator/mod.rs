@@ -11,8 +11,10 @@ pub mod peers;
 pub mod producer_ids;
 pub mod replica_log;
 mod runtime;
+pub mod search;
 mod serving;
 pub mod shard;
+pub mod share_states;
 mod task;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -14,13 +14,15 @@ use crate::metadata::MetadataCache;
 
 /// Answers between brokers hold states, never records.
 const PEER_ANSWER_BYTES: usize = 16 * 1024 * 1024;
+/// For each broker. More calls than these may run at once, and their connections are closed afterwards.
+const IDLE_CONNECTIONS: usize = 32;
 
-/// Keeps one idle connection to each broker.
+/// Keeps connections open between calls. A connection carries one call at a time.
 pub struct Peers {
     metadata: Arc<MetadataCache>,
     cluster_id: String,
     client_id: String,
-    idle: Mutex<HashMap<BrokerId, (String, Connection)>>,
+    idle: Mutex<HashMap<BrokerId, Vec<(String, Connection)>>>,
 }
 
 impl Peers {
@@ -28,7 +30,7 @@ impl Peers {
         Peers {
             metadata,
             cluster_id: cluster_id.to_owned(),
-            client_id: format!("broker-{broker}-mirror-coordinator"),
+            client_id: common::names::peer_client_id(broker.0),
             idle: Mutex::default(),
         }
     }
@@ -63,10 +65,10 @@ impl Peers {
         let endpoint = endpoint.ok_or_else(|| format!("broker {broker} is not registered"))?;
         let address = format!("{}:{}", endpoint.host, endpoint.port);
         loop {
-            let idle = self.idle.lock().remove(&broker).filter(|(known, _)| *known == address);
+            let idle = self.take_idle(broker, &address);
             let was_idle = idle.is_some();
             let mut connection = match idle {
-                Some((_, connection)) => connection,
+                Some(connection) => connection,
                 None => self.connect(broker, &address, timeout).await?,
             };
             let key = request.key();
@@ -74,7 +76,7 @@ impl Peers {
             let version = version.ok_or_else(|| format!("broker {broker} does not serve {}", key.name()))?;
             match connection.call_within(request.clone(), version, timeout).await {
                 Ok(response) => {
-                    self.idle.lock().insert(broker, (address, connection));
+                    self.keep_idle(broker, address, connection);
                     return Ok(response);
                 }
                 // The other broker may have closed the connection while it idled. One that is silent would let the
@@ -82,6 +84,21 @@ impl Peers {
                 Err(error) if was_idle && !matches!(error, ClientError::Timeout { .. }) => continue,
                 Err(error) => return Err(error.to_string()),
             }
+        }
+    }
+
+    fn take_idle(&self, broker: BrokerId, address: &str) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        let connections = idle.get_mut(&broker)?;
+        connections.retain(|(known, _)| known == address);
+        connections.pop().map(|(_, connection)| connection)
+    }
+
+    fn keep_idle(&self, broker: BrokerId, address: String, connection: Connection) {
+        let mut idle = self.idle.lock();
+        let connections = idle.entry(broker).or_default();
+        if connections.len() < IDLE_CONNECTIONS {
+            connections.push((address, connection));
         }
     }
 

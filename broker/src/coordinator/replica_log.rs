@@ -6,11 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::*;
 use futures::future::BoxFuture;
+use protocol::ErrorCode;
 use tokio::time::Instant;
 
 use super::log::{CoordinatorLog, CoordinatorLogError, CoordinatorLogs};
-use crate::log::AppendOrigin;
+use crate::log::{AppendError, AppendOrigin};
 use crate::replica::manager::{AppendOptions, Waiting};
+use crate::replica::permits::TransactionStep;
 use crate::replica::{AppendFailure, Partition, ReplicaManager, WaitFailure};
 
 /// A wait is begun anew after this time.
@@ -53,13 +55,25 @@ impl CoordinatorLog for ReplicaLog {
         }
     }
 
-    fn append(&self, under: LeaderEpoch, batch: &mut [u8]) -> Result<Offset, CoordinatorLogError> {
+    fn append(
+        &self,
+        under: LeaderEpoch,
+        batch: &mut [u8],
+        step: Option<TransactionStep>,
+    ) -> Result<Offset, CoordinatorLogError> {
         let options =
             AppendOptions { acks: -1, origin: AppendOrigin::Coordinator, expected_leader_epoch: Some(under) };
-        match self.replicas.append(self.id, batch, options) {
+        match self.replicas.append_step(self.id, batch, options, step) {
             Ok(appended) => Ok(appended.info.last_offset.plus(1)),
             Err(AppendFailure::Partition(_)) => Err(CoordinatorLogError::NotLeader),
             Err(AppendFailure::NotEnoughReplicas { .. }) => Err(CoordinatorLogError::NotEnoughReplicas),
+            // After this error the client repeats its request at the same broker.
+            Err(AppendFailure::PermitEnded) => {
+                Err(CoordinatorLogError::Refused(ErrorCode::CoordinatorLoadInProgress))
+            }
+            Err(error) if step.is_some() && !matches!(error, AppendFailure::Log(AppendError::Storage(_))) => {
+                Err(CoordinatorLogError::Refused(error.code()))
+            }
             Err(error) => Err(CoordinatorLogError::Storage(error.to_string())),
         }
     }

@@ -20,7 +20,7 @@ use super::answer::{CoordinatorError, Responder};
 use super::elections::{Leadership, led_by, may_have_moved};
 use super::log::CoordinatorLogs;
 use super::shard::{At, Outcome, Shard};
-use super::task::{Changes, Operation, ShardTask, Surroundings, View};
+use super::task::{Changes, NewSoft, Operation, ShardTask, Surroundings, View};
 use crate::metadata::{MetadataCache, MetadataSubscriber};
 
 /// Operations that may wait for one shard. Callers beyond them wait for room.
@@ -30,6 +30,7 @@ const SHUTDOWN: Duration = Duration::from_secs(5);
 pub struct CoordinatorRuntime<S: Shard> {
     broker: BrokerId,
     surroundings: Arc<Surroundings>,
+    new_soft: NewSoft<S>,
     runtime: Handle,
     tasks: TaskGroup,
     shards: Mutex<BTreeMap<i32, Running<S>>>,
@@ -54,10 +55,24 @@ impl<S: Shard> CoordinatorRuntime<S> {
         clock: Arc<dyn Clock>,
         write_timeout: Duration,
     ) -> Arc<CoordinatorRuntime<S>> {
+        CoordinatorRuntime::with_soft(topic, broker, logs, metadata, clock, write_timeout, S::Soft::default)
+    }
+
+    /// Each leadership begins with the soft state of `new_soft`. This is how the events of a shard get settings.
+    pub fn with_soft(
+        topic: &'static str,
+        broker: BrokerId,
+        logs: Arc<dyn CoordinatorLogs>,
+        metadata: Arc<MetadataCache>,
+        clock: Arc<dyn Clock>,
+        write_timeout: Duration,
+        new_soft: impl Fn() -> S::Soft + Send + Sync + 'static,
+    ) -> Arc<CoordinatorRuntime<S>> {
         let left_out = AtomicU64::new(0);
         Arc::new(CoordinatorRuntime {
             broker,
             surroundings: Arc::new(Surroundings { topic, logs, metadata, clock, write_timeout, left_out }),
+            new_soft: Arc::new(new_soft),
             runtime: Handle::current(),
             tasks: TaskGroup::new(),
             shards: Mutex::default(),
@@ -85,6 +100,17 @@ impl<S: Shard> CoordinatorRuntime<S> {
     pub fn read<R>(&self, partition: i32, look: impl FnOnce(&S) -> R) -> Result<R, CoordinatorError> {
         let committed = self.with(partition, |shard| shard.view.borrow().committed.clone())?;
         Ok(look(&*committed.ok_or(CoordinatorError::Loading)?))
+    }
+
+    /// Waits until the committed state is as wanted, also through a load. Fails when the leadership ends.
+    pub async fn committed_when(
+        &self,
+        partition: i32,
+        is_wanted: impl Fn(&S) -> bool,
+    ) -> Result<Arc<S>, CoordinatorError> {
+        let mut view = self.with(partition, |shard| shard.view.clone())?;
+        let found = view.wait_for(move |view| view.committed.as_deref().is_some_and(&is_wanted)).await;
+        found.ok().and_then(|view| view.committed.clone()).ok_or(CoordinatorError::NotCoordinator)
     }
 
     /// Waits while the state of a partition is being loaded.
@@ -141,6 +167,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
         let stop = CancellationToken::new();
         let task = ShardTask::<S> {
             surroundings: self.surroundings.clone(),
+            new_soft: self.new_soft.clone(),
             partition: TopicIdPartition::new(leadership.topic_id, partition),
             leader_epoch: leadership.leader_epoch,
             operations: receiver,

@@ -14,8 +14,9 @@ use common::metadata::MetadataImage;
 use protocol::record_batch::BatchBuilder;
 
 use super::answer::{Answer, CoordinatorError};
-use super::shard::{At, CoordinatorRecord, Event, Outcome, Shard};
+use super::shard::{At, CoordinatorRecord, Event, Outcome, Shard, StoredRecord};
 use super::timers::Timers;
+use crate::replica::permits::TransactionStep;
 
 /// From this size on a batch is appended, although more operations wait.
 const FULL_BATCH_BYTES: usize = 512 * 1024;
@@ -79,13 +80,21 @@ struct Work<T> {
 struct Batch<T> {
     builder: BatchBuilder,
     records: i64,
+    /// A step of a transaction has a batch of its own, because the header of a batch names the producer.
+    step: Option<TransactionStep>,
     answers: Vec<Answer>,
     events: Vec<Event<T>>,
 }
 
 impl<T> Default for Batch<T> {
     fn default() -> Batch<T> {
-        Batch { builder: BatchBuilder::new(), records: 0, answers: Vec::new(), events: Vec::new() }
+        Batch {
+            builder: BatchBuilder::new(),
+            records: 0,
+            step: None,
+            answers: Vec::new(),
+            events: Vec::new(),
+        }
     }
 }
 
@@ -98,11 +107,11 @@ struct Waiting {
 
 impl<S: Shard> Serving<S> {
     /// `loaded` is the state of the log up to `log_end`, all of it committed.
-    pub fn new(loaded: S, log_end: Offset, write_timeout_ms: i64) -> Serving<S> {
+    pub fn new(loaded: S, soft: S::Soft, log_end: Offset, write_timeout_ms: i64) -> Serving<S> {
         Serving {
             appended: Arc::new(loaded.clone()),
             state: loaded,
-            soft: S::Soft::default(),
+            soft,
             timers: Timers::default(),
             events: VecDeque::from([Event::Loaded]),
             events_pause_until_ms: i64::MIN,
@@ -153,18 +162,20 @@ impl<S: Shard> Serving<S> {
         turn: &Turn,
         operation: impl FnOnce(&S, &mut S::Soft, &mut At<'_, S::Timer>) -> Outcome,
     ) -> Outcome {
-        let Turn { now_ms, steady_ms, .. } = *turn;
-        let mut at = At { now_ms, steady_ms, image: &turn.image, timers: &mut self.timers };
+        let Turn { now_ms, steady_ms, most_bytes, .. } = *turn;
+        let mut at = At { now_ms, steady_ms, most_bytes, image: &turn.image, timers: &mut self.timers };
         operation(&self.state, &mut self.soft, &mut at)
     }
 
-    fn take(&mut self, turn: &Turn, work: Work<S::Timer>) {
-        debug_assert!(self.next.is_none(), "the batch is full");
-        let records = &work.outcome.records;
-        if self.batch.records == 0 && records.is_empty() {
+    fn take(&mut self, turn: &Turn, mut work: Work<S::Timer>) {
+        debug_assert!(self.next.is_none() && self.batch.step.is_none(), "the batch is full");
+        let Outcome { records, transaction, .. } = &mut work.outcome;
+        transaction.take_if(|step| records.is_empty() && matches!(step, TransactionStep::Write(_)));
+        let is_step = transaction.is_some();
+        if self.batch.records == 0 && records.is_empty() && !is_step {
             // The operation saw nothing but what was appended.
             self.wait(turn, work.outcome.answers);
-        } else if self.batch.records > 0 && self.batch.size_with(records) > turn.most_bytes {
+        } else if self.batch.records > 0 && (is_step || self.batch.size_with(records) > turn.most_bytes) {
             self.next = Some(work);
         } else {
             self.add(turn, work);
@@ -174,6 +185,10 @@ impl<S: Shard> Serving<S> {
     fn add(&mut self, turn: &Turn, work: Work<S::Timer>) {
         let Work { outcome, event } = work;
         let is_first = self.batch.records == 0;
+        if let Some(step) = outcome.transaction {
+            self.batch.builder = step.batch(turn.now_ms);
+            self.batch.step = Some(step);
+        }
         for record in &outcome.records {
             self.batch.builder.push(turn.now_ms, Some(&record.key), record.value.as_deref(), &[]);
         }
@@ -183,10 +198,15 @@ impl<S: Shard> Serving<S> {
         if is_first && bytes > turn.most_bytes {
             return self.refuse(turn, &CoordinatorError::TooLarge { bytes, most: turn.most_bytes });
         }
+        if let Some(TransactionStep::End(marker)) = outcome.transaction {
+            self.batch.records += 1;
+            self.state.transaction_ended(marker.producer.id, marker.end.committed);
+        }
+        let producer = outcome.transaction.map(|step| (step.producer().id, step.producer().epoch));
         for record in &outcome.records {
             let stored = record.stored(self.log_end.plus(self.batch.records), turn.now_ms);
             self.batch.records += 1;
-            if let Err(error) = self.state.replay(&stored) {
+            if let Err(error) = self.state.replay(&StoredRecord { producer, ..stored }) {
                 return self.refuse(turn, &CoordinatorError::Storage(error.to_string()));
             }
         }
@@ -194,12 +214,15 @@ impl<S: Shard> Serving<S> {
 
     /// Nothing more can be run before the batch is appended.
     pub fn is_full(&self) -> bool {
-        self.next.is_some() || self.batch.builder.size_bytes() >= FULL_BATCH_BYTES
+        self.next.is_some()
+            || self.batch.step.is_some()
+            || self.batch.builder.size_bytes() >= FULL_BATCH_BYTES
     }
 
     /// What is to be appended now; `appended` has to be told the result.
-    pub fn batch(&mut self) -> Option<BytesMut> {
-        (self.batch.records > 0).then(|| std::mem::take(&mut self.batch.builder).build_mut())
+    pub fn batch(&mut self) -> Option<(BytesMut, Option<TransactionStep>)> {
+        (self.batch.records > 0)
+            .then(|| (std::mem::take(&mut self.batch.builder).build_mut(), self.batch.step))
     }
 
     /// The new log end, or why nothing was written. `false`: the log holds records of another writer, which the

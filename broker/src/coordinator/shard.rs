@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::answer::{Answer, Responder};
 use super::timers::Timers;
+use crate::replica::permits::TransactionStep;
 
 /// The state of the keys that hash to one partition. The partition's leader holds it in memory, and its log
 /// holds the records that it was made of. Operations and events look at the state and leave records; only
@@ -23,6 +24,10 @@ pub trait Shard: Clone + Default + Send + Sync + 'static {
     type Timer: Ord + Clone + Send;
 
     fn replay(&mut self, record: &StoredRecord<'_>) -> Result<Replayed, ReplayError>;
+
+    /// A marker has ended the transaction of a producer. Like `replay`, this method changes the state. Only a shard
+    /// that writes records in transactions needs the method.
+    fn transaction_ended(&mut self, _producer: ProducerId, _committed: bool) {}
 
     /// If the records of an event are refused, the same event comes again after a pause.
     fn event(
@@ -49,6 +54,8 @@ pub struct At<'a, T> {
     pub now_ms: i64,
     /// The clock of `timers`, which never goes back. It means nothing to another broker.
     pub steady_ms: i64,
+    /// The log refuses larger batches.
+    pub most_bytes: usize,
     pub image: &'a MetadataImage,
     pub timers: &'a mut Timers<T>,
 }
@@ -58,6 +65,8 @@ pub struct At<'a, T> {
 pub struct Outcome {
     /// They are stored together or not at all, so they have to fit into one batch.
     pub records: Vec<CoordinatorRecord>,
+    /// The records belong to the transaction of a client, or the outcome is a marker without records.
+    pub transaction: Option<TransactionStep>,
     pub(super) answers: Vec<Answer>,
 }
 

@@ -32,6 +32,8 @@ const WAITING_CHANGES: usize = 1_024;
 pub(super) type Operation<S> =
     Box<dyn FnOnce(&S, &mut <S as Shard>::Soft, &mut At<'_, <S as Shard>::Timer>) -> Outcome + Send>;
 
+pub(super) type NewSoft<S> = Arc<dyn Fn() -> <S as Shard>::Soft + Send + Sync>;
+
 /// What callers see of a shard without asking its task.
 pub(super) struct View<S> {
     /// `None` while it is being loaded.
@@ -79,6 +81,7 @@ pub(super) struct Surroundings {
 
 pub(super) struct ShardTask<S: Shard> {
     pub surroundings: Arc<Surroundings>,
+    pub new_soft: NewSoft<S>,
     pub partition: TopicIdPartition,
     pub leader_epoch: LeaderEpoch,
     pub operations: mpsc::Receiver<Operation<S>>,
@@ -145,7 +148,8 @@ impl<S: Shard> ShardTask<S> {
         info!(topic, partition, records, left_out, end = end.0, epoch, "coordinator shard loaded");
         self.show(Arc::new(state.clone()));
         let timeout_ms = i64::try_from(around.write_timeout.as_millis()).unwrap_or(i64::MAX);
-        self.operate(log, Serving::new(state, end, timeout_ms)).await
+        let soft = (self.new_soft)();
+        self.operate(log, Serving::new(state, soft, end, timeout_ms)).await
     }
 
     fn show(&self, committed: Arc<S>) {
@@ -227,8 +231,8 @@ impl<S: Shard> ShardTask<S> {
         serving: &mut Serving<S>,
         turn: &Turn,
     ) -> Result<(), Stopped> {
-        while wanted && let Some(mut batch) = serving.batch() {
-            let result = match log.append(self.leader_epoch, &mut batch) {
+        while wanted && let Some((mut batch, step)) = serving.batch() {
+            let result = match log.append(self.leader_epoch, &mut batch, step) {
                 Err(CoordinatorLogError::NotLeader) => return Err(CoordinatorLogError::NotLeader.into()),
                 result => result.map_err(CoordinatorError::from),
             };

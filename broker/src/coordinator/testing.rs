@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::answer::Responder;
 use super::log::{CoordinatorLog, CoordinatorLogError, CoordinatorLogs};
 use super::shard::{At, CoordinatorRecord, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
+use crate::replica::permits::TransactionStep;
 
 pub const TOPIC: &str = "__tables";
 pub const ME: BrokerId = BrokerId(1);
@@ -198,7 +199,12 @@ impl CoordinatorLog for FakeLog {
         Ok(found.map_or(Bytes::new(), |batch| Bytes::copy_from_slice(batch.bytes)))
     }
 
-    fn append(&self, _: LeaderEpoch, batch: &mut [u8]) -> Result<Offset, CoordinatorLogError> {
+    fn append(
+        &self,
+        _: LeaderEpoch,
+        batch: &mut [u8],
+        _: Option<TransactionStep>,
+    ) -> Result<Offset, CoordinatorLogError> {
         if self.refuses.load(Ordering::SeqCst) {
             return Err(CoordinatorLogError::NotEnoughReplicas);
         }

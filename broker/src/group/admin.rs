@@ -9,13 +9,13 @@ use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{GroupId, ListGroupsRequest};
 
 use super::join::assignment_of;
+use super::kind::GroupKind;
+use super::member::{CONSUMER, Members};
 use super::offsets::tombstone;
 use super::rebalance::{State, code, group_record, text};
 use super::shard::{AllMembers, GroupShard};
 use crate::coordinator::{Outcome, Responder};
 
-/// The only type of groups that there is so far.
-const CLASSIC: &str = "classic";
 const DEAD: &str = "Dead";
 
 impl GroupShard {
@@ -23,24 +23,26 @@ impl GroupShard {
         let passes = |filter: &[protocol::StrBytes], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        if !passes(&request.types_filter, CLASSIC) {
-            return Vec::new();
-        }
-        let ids: BTreeSet<_> = self.groups.keys().chain(soft.0.keys()).collect();
+        let ids: BTreeSet<_> = self.groups.keys().chain(soft.classic.keys()).collect();
         let listed = ids.into_iter().filter_map(|id| {
-            let state = self.state_of(soft, id)?.name();
+            let kind = self.kind_of(soft, id).filter(|kind| passes(&request.types_filter, kind.name()))?;
+            let (protocol_type, state) = match kind {
+                GroupKind::Classic => (self.protocol_type(soft, id), self.state_of(soft, id)?.name()),
+                GroupKind::Consumer => (CONSUMER, self.consumer_group(id)?.state().name()),
+                GroupKind::Share => (kind.name(), self.share_group(id)?.state()),
+            };
             let listed = ListedGroup::default()
                 .with_group_id(GroupId(text(id)))
-                .with_protocol_type(text(self.protocol_type(soft, id)))
+                .with_protocol_type(text(protocol_type))
                 .with_group_state(text(state))
-                .with_group_type(text(CLASSIC));
+                .with_group_type(text(kind.name()));
             passes(&request.states_filter, state).then_some(listed)
         });
         listed.collect()
     }
 
     fn protocol_type<'a>(&'a self, soft: &'a AllMembers, id: &str) -> &'a str {
-        match (soft.0.get(id), self.stored(id)) {
+        match (soft.classic.get(id), self.stored(id)) {
             (Some(members), _) => &members.protocol_type,
             (None, Some(stored)) => &stored.protocol_type,
             (None, None) => "",
@@ -50,18 +52,22 @@ impl GroupShard {
     /// A group that does not exist is dead. Since version 6 this is also an error.
     pub fn describe(&self, soft: &AllMembers, id: &GroupId) -> DescribedGroup {
         let described = DescribedGroup::default().with_group_id(id.clone());
-        let Some(state) = self.state_of(soft, id) else {
+        let kind = self.kind_of(soft, id);
+        let Some(state) = self.state_of(soft, id).filter(|_| kind == Some(GroupKind::Classic)) else {
+            let why = if kind.is_some() { "is not a classic group" } else { "not found" };
             return described
                 .with_group_state(text(DEAD))
                 .with_error_code(code(ErrorCode::GroupIdNotFound))
-                .with_error_message(Some(text(&format!("Group {} not found.", id.as_str()))));
+                .with_error_message(Some(text(&format!("Group {} {why}.", id.as_str()))));
         };
         let described = described
             .with_group_state(text(state.name()))
             .with_protocol_type(text(self.protocol_type(soft, id)));
-        let Some(members) = soft.0.get(id.as_str()) else { return described };
-        // What members tell and get means something only while the group is stable.
-        let stored = self.stored(id).filter(|_| state == State::Stable);
+        let in_memory = soft.classic.get(id.as_str());
+        let recorded = self.stored(id).filter(|_| in_memory.is_none()).map(Members::stored);
+        let Some(members) = in_memory.or(recorded.as_ref()) else { return described };
+        // What members tell means something only while the group is stable.
+        let is_stable = state == State::Stable;
         let protocol = members.protocol.as_deref().unwrap_or_default();
         let listed = members.all.iter().map(|(member_id, member)| {
             let listed = DescribedGroupMember::default()
@@ -69,14 +75,11 @@ impl GroupShard {
                 .with_group_instance_id(member.instance.clone())
                 .with_client_id(member.client_id.clone())
                 .with_client_host(member.client_host.clone());
-            match stored {
-                Some(stored) => listed
-                    .with_member_metadata(member.metadata(protocol))
-                    .with_member_assignment(assignment_of(stored, member_id, member)),
-                None => listed,
-            }
+            let assignment = self.stored(id).map(|stored| assignment_of(stored, member_id, member));
+            let listed = listed.with_member_assignment(assignment.unwrap_or_default());
+            if is_stable { listed.with_member_metadata(member.metadata(protocol)) } else { listed }
         });
-        let protocol = if stored.is_some() { protocol } else { "" };
+        let protocol = if is_stable { protocol } else { "" };
         described.with_protocol_data(text(protocol)).with_members(listed.collect())
     }
 
@@ -89,14 +92,21 @@ impl GroupShard {
         let mut outcome = Outcome::default();
         let why = match self.state_of(soft, id) {
             None => ErrorCode::GroupIdNotFound,
-            Some(State::Empty) => {
-                soft.0.remove(id.as_str());
+            // `delete_share_group` came first, so a client has created this group a moment ago.
+            Some(_) if self.share_group(id).is_some() => ErrorCode::NonEmptyGroup,
+            Some(_) if !self.has_members(soft, id) => {
+                soft.classic.remove(id.as_str());
                 if let Some(group) = self.groups.get(id.as_str()) {
+                    let pending = group.pending.partitions();
+                    outcome.records.extend(pending.filter_map(|(topic, index)| tombstone(id, topic, index)));
                     for (topic, partitions) in &group.topics {
                         let keys = partitions.keys();
                         outcome.records.extend(keys.filter_map(|partition| tombstone(id, topic, *partition)));
                     }
-                    outcome.records.extend(group_record(id, None));
+                    match &group.consumer {
+                        Some(consumers) => outcome.records.extend(consumers.tombstones(id)),
+                        None => outcome.records.extend(group_record(id, None)),
+                    }
                 }
                 ErrorCode::None
             }

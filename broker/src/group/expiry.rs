@@ -26,11 +26,16 @@ impl GroupShard {
             if outcome.records.len() >= MOST_RECORDS {
                 break;
             }
-            let members = soft.0.get(id);
+            // A tombstone would also delete the offset of an open transaction.
+            if !group.pending.is_empty() {
+                continue;
+            }
+            let members = soft.classic.get(id);
             let Some(rule) = Rule::of(group, members) else { continue };
-            let mut is_empty = members.is_none();
+            let mut is_empty = members.is_none() && !self.has_members(soft, id);
+            let is_subscribed = self.subscribed(soft, id);
             for (topic, partitions) in &group.topics {
-                let is_read = members.is_some_and(|members| members.subscribe_to(topic));
+                let is_read = is_subscribed(topic);
                 for (partition, committed) in partitions.iter() {
                     if is_read
                         || !rule.has_expired(committed, now_ms, retention_ms)
@@ -41,6 +46,9 @@ impl GroupShard {
                         outcome.records.extend(tombstone(id, topic, *partition));
                     }
                 }
+            }
+            if is_empty && let Some(consumers) = &group.consumer {
+                outcome.records.extend(consumers.tombstones(id));
             }
             if is_empty && group.classic.is_some() {
                 outcome.records.extend(group_record(id, None));
@@ -55,14 +63,19 @@ impl GroupShard {
     pub fn forget_topic(&self, at: &mut At<'_, Timer>, topic: &std::sync::Arc<str>, id: TopicId) -> Outcome {
         let mut outcome = Outcome::default();
         for (group_id, group) in &self.groups {
-            let offsets = group.topics.get(topic).into_iter().flat_map(|partitions| partitions.iter());
-            for (partition, committed) in offsets {
+            let offsets = group.topics.get(topic);
+            let committed = offsets.into_iter().flat_map(|offsets| offsets.keys().copied());
+            let pending =
+                group.pending.partitions().filter(|(name, _)| *name == topic).map(|(_, index)| index);
+            for partition in committed.chain(pending) {
                 if outcome.records.len() >= MOST_RECORDS {
                     at.timers.set(Timer::Forget(topic.clone(), id), at.steady_ms);
                     return outcome;
                 }
-                if committed.topic_id == id || committed.topic_id.is_zero() {
-                    outcome.records.extend(tombstone(group_id, topic, *partition));
+                // A tombstone deletes all offsets of the partition, so none may belong to a newer topic.
+                let committed = offsets.and_then(|offsets| offsets.get(&partition));
+                if group.pending.of(topic, partition).chain(committed).all(|offset| offset.is_of(id)) {
+                    outcome.records.extend(tombstone(group_id, topic, partition));
                 }
             }
         }
@@ -82,7 +95,7 @@ impl Rule {
         let stored: Option<&GroupValue> = group.classic.as_deref();
         match (stored, members) {
             (None, None) => Some(Rule::Committed),
-            // If members are stored and none is in memory, the record of the empty group was refused.
+            // If members are stored and none is in memory, the group has just changed its protocol.
             (Some(stored), None) if !stored.members.is_empty() => None,
             (Some(stored), None) if stored.protocol_type.is_empty() || stored.state_since_ms < 0 => {
                 Some(Rule::Committed)

@@ -14,11 +14,13 @@ use crate::coordinator::Responder;
 
 /// From this version on a new client first gets an id, and joins with it (KIP-394). Otherwise a client that repeats its
 /// request would leave a member behind for each of them.
-const FIRST_VERSION_WITH_INVITATION: i16 = 4;
+pub const FIRST_VERSION_WITH_INVITATION: i16 = 4;
 /// From this version on a leader can be told that the assignment of its generation stays (KIP-814).
 const FIRST_VERSION_WITH_SKIP: i16 = 9;
 /// A record holds shorter texts than some requests.
-const LONGEST_TEXT: usize = 30_000;
+pub const LONGEST_TEXT: usize = 30_000;
+/// The coordinator compares each protocol of a member with each protocol of the other members.
+const MOST_PROTOCOLS: usize = 32;
 
 /// A JoinGroup, and what the client does not write into it.
 #[derive(Debug)]
@@ -39,7 +41,12 @@ pub struct Client {
 type Caller = Responder<JoinGroupResponse>;
 
 impl Join {
-    fn rebalance_timeout_ms(&self) -> i32 {
+    pub(super) fn fresh_member_id(&self) -> MemberId {
+        let named_after = self.request.group_instance_id.as_ref().unwrap_or(&self.client.id);
+        format!("{}-{}", named_after.as_str(), self.fresh).into()
+    }
+
+    pub(super) fn rebalance_timeout_ms(&self) -> i32 {
         // Version 0 does not have it.
         match self.request.rebalance_timeout_ms {
             -1 => self.request.session_timeout_ms,
@@ -60,12 +67,16 @@ impl Join {
         let names = request.protocols.iter().map(|protocol| &protocol.name);
         let mut texts = names.chain(&request.group_instance_id).chain([
             &request.group_id.0,
+            &request.member_id,
             &request.protocol_type,
             &self.client.id,
         ]);
         if request.group_id.is_empty() {
             Err(ErrorCode::InvalidGroupId)
-        } else if texts.any(|text| text.len() > LONGEST_TEXT) || self.rebalance_timeout_ms() < 0 {
+        } else if request.protocols.len() > MOST_PROTOCOLS
+            || texts.any(|text| text.len() > LONGEST_TEXT)
+            || self.rebalance_timeout_ms() < 0
+        {
             Err(ErrorCode::InvalidRequest)
         } else if !(config.min_session_timeout_ms..=config.max_session_timeout_ms)
             .contains(&request.session_timeout_ms)
@@ -81,7 +92,7 @@ impl Room<'_, '_> {
     pub fn join(&mut self, join: &Join, config: &GroupConfig, caller: Caller) {
         let request = &join.request;
         let id = request.member_id.as_str();
-        if self.is_full(id, config) {
+        if self.is_full(id, config) || self.outgrows_record(join) {
             self.remove(&id.into());
             self.form_if_all_joined();
             return self.refuse_join(caller, ErrorCode::GroupMaxSizeReached, id);
@@ -95,8 +106,7 @@ impl Room<'_, '_> {
         if !id.is_empty() {
             return self.join_again(join, caller);
         }
-        let named_after = request.group_instance_id.as_ref().unwrap_or(&join.client.id);
-        let fresh: MemberId = format!("{}-{}", named_after.as_str(), join.fresh).into();
+        let fresh = join.fresh_member_id();
         let former =
             request.group_instance_id.as_ref().and_then(|instance| self.members.statics.get(instance));
         match former.cloned() {
@@ -127,6 +137,22 @@ impl Room<'_, '_> {
             Phase::Formed => (all.contains_key(id), all.len()),
         };
         !is_in && count >= usize::try_from(config.max_size).unwrap_or(usize::MAX)
+    }
+
+    /// All members share one record. If that record cannot be stored, the group rebalances for ever. The assignments
+    /// are not known yet, so a quarter of the batch stays free for them.
+    fn outgrows_record(&self, join: &Join) -> bool {
+        let request = &join.request;
+        let others = self.members.all.iter().filter(|(id, member)| {
+            let is_replaced = member.instance.is_some() && member.instance == request.group_instance_id;
+            ***id != *request.member_id && !is_replaced
+        });
+        let bytes = others.map(|(id, member)| {
+            let told = member.protocols.iter().map(|(_, metadata)| metadata.len()).max().unwrap_or(0);
+            id.len() + member.client_id.len() + member.client_host.len() + told
+        });
+        let told = request.protocols.iter().map(|protocol| protocol.metadata.len()).max().unwrap_or(0);
+        bytes.sum::<usize>() + told > self.at.most_bytes / 4 * 3
     }
 
     fn admit(&mut self, id: MemberId, join: &Join, config: &GroupConfig, caller: Caller) {
@@ -259,5 +285,11 @@ pub fn assignment_of(stored: &GroupValue, id: &str, member: &Member) -> Bytes {
         Some(instance) => other.group_instance_id.as_ref() == Some(instance),
         None => *other.member_id == *id,
     };
-    stored.members.iter().find(is_same).map(|member| member.assignment.clone()).unwrap_or_default()
+    // This broker writes the members in the order of their ids, so the second search is rare.
+    let place = stored.members.binary_search_by(|other| other.member_id.as_str().cmp(id)).ok();
+    let found = place.map(|place| &stored.members[place]).filter(is_same);
+    found
+        .or_else(|| stored.members.iter().find(is_same))
+        .map(|member| member.assignment.clone())
+        .unwrap_or_default()
 }

@@ -78,15 +78,6 @@ pub struct Member {
 }
 
 impl Members {
-    /// Of a group that no member has joined since this broker coordinates it.
-    pub fn none(stored: Option<&GroupValue>) -> Members {
-        Members {
-            generation: stored.map_or(0, |group| group.generation),
-            protocol_type: stored.map(|group| group.protocol_type.clone()).unwrap_or_default(),
-            ..Members::default()
-        }
-    }
-
     /// Those that a former coordinator has stored.
     pub fn stored(group: &GroupValue) -> Members {
         let protocol = group.protocol.clone().unwrap_or_default();
@@ -94,7 +85,9 @@ impl Members {
             phase: if group.members.is_empty() { Phase::Empty } else { Phase::Formed },
             protocol: group.protocol.clone(),
             leader: group.leader.as_ref().map(|leader| leader.as_str().into()),
-            ..Members::none(Some(group))
+            generation: group.generation,
+            protocol_type: group.protocol_type.clone(),
+            ..Members::default()
         };
         for member in &group.members {
             let id: MemberId = member.member_id.as_str().into();
@@ -159,16 +152,16 @@ impl Members {
         self.invited.is_empty() && self.all.values().all(|member| member.joining.is_some())
     }
 
-    /// Whether a consumer of the group reads that topic. If a subscription cannot be read, it may be any topic.
-    pub fn subscribe_to(&self, topic: &str) -> bool {
-        *self.protocol_type == *CONSUMER
-            && self.all.values().any(|member| {
+    /// The topics that the consumers of the group read. `None`: a subscription cannot be read, and may name any topic.
+    pub fn topics(&self) -> Option<BTreeSet<StrBytes>> {
+        let mut topics = BTreeSet::new();
+        if *self.protocol_type == *CONSUMER {
+            for member in self.all.values() {
                 let metadata = member.metadata(self.protocol.as_deref().unwrap_or_default());
-                match subscribed_topics(&metadata) {
-                    Ok(topics) => topics.iter().any(|subscribed| **subscribed == *topic),
-                    Err(_) => true,
-                }
-            })
+                topics.extend(subscribed_topics(&metadata).ok()?);
+            }
+        }
+        Some(topics)
     }
 }
 

@@ -1,24 +1,37 @@
-//! Groups of the classic protocol, and committed offsets. Their coordinators are the leaders of `__consumer_offsets`,
+//! Groups of all kinds, and committed offsets. Their coordinators are the leaders of `__consumer_offsets`,
 //! whose records are Kafka's (`protocol::consumer_offsets`).
 //!
 //! - `shard.rs`: what the records of one partition say, and the events that need no caller.
-//! - `member.rs`: the members of one group, who may be ahead of the records.
+//! - `kind.rs`, `routing.rs`, `fencing.rs`: which kind a group has, and what the kind means for a request.
+//! - `consumer/`: groups of the consumer protocol.
+//! - `member.rs`: the members of one classic group, who may be ahead of the records.
 //! - `rebalance.rs`: the steps that all members take together. `join.rs`, `sync.rs` and `leave.rs` are the members'
 //!   requests.
 //! - `offsets.rs`, `expiry.rs`, `admin.rs`: commits, the end of offsets, and what administrators ask.
+//! - `pending.rs`: offsets of open transactions.
+//! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
+//! - `share/`: the members of share groups.
 //! - `service.rs`: runs these operations at the coordinator of a group.
 
 mod admin;
+mod consumer;
 mod expiry;
+mod fencing;
 mod join;
+mod kind;
 mod leave;
 mod member;
+mod mirrored;
 mod offsets;
+mod pending;
 mod rebalance;
+mod routing;
 mod service;
 mod shard;
+mod share;
 mod sync;
 
+pub use consumer::Heartbeat as ConsumerHeartbeat;
 pub use join::{Client, Join};
 pub use rebalance::refused_join;
 pub use service::GroupCoordinator;

@@ -16,31 +16,68 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, StrBytes};
 
+use super::fencing::Committer;
+use super::kind::GroupKind;
 use super::member::CONSUMER;
-use super::rebalance::{Room, State, code, text};
-use super::shard::{AllMembers, Committed, GroupShard};
-use crate::coordinator::{CoordinatorRecord, Outcome, Responder};
+use super::rebalance::{code, text};
+use super::shard::{AllMembers, Committed, GroupShard, Timer};
+use crate::coordinator::{At, CoordinatorRecord, Outcome, Responder};
+use crate::replica::permits::{Permit, TransactionStep};
 
 const NO_OFFSET: i64 = -1;
 
-impl Room<'_, '_> {
-    /// Each topic of the request has its name and its id.
+/// OffsetCommit, or TxnOffsetCommit in the same form.
+pub struct Commit<'a> {
+    /// Each topic has its name and its id.
+    pub request: &'a OffsetCommitRequest,
+    pub version: i16,
+    /// Of the transaction that the offsets belong to.
+    pub permit: Option<Permit>,
+}
+
+impl GroupShard {
     pub fn commit(
-        &mut self,
-        request: &OffsetCommitRequest,
+        &self,
+        soft: &mut AllMembers,
+        at: &mut At<'_, Timer>,
+        commit: Commit<'_>,
         config: &GroupConfig,
         caller: Responder<OffsetCommitResponse>,
-    ) {
-        let allowed = self.check_commit(request);
+    ) -> Outcome {
+        let Commit { request, version, permit } = commit;
+        let committer = Committer {
+            member_id: &request.member_id,
+            instance: request.group_instance_id.as_ref(),
+            epoch: request.generation_id_or_member_epoch,
+            version,
+            is_transactional: permit.is_some(),
+        };
+        let named = request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|partition| (TopicId(topic.topic_id), partition.partition_index))
+        });
+        let allowed = self.check_commit(soft, at, &request.group_id, &committer, named);
+        let marked = request.topics.iter().map(|topic| (topic.name.as_str(), &topic.unknown_tagged_fields));
+        let mut allowed = allowed.and_then(|()| self.admit_offsets(soft, at, &request.group_id, marked));
+        let mut outcome = Outcome::default();
+        let mut key_bytes = 0;
+        outcome.transaction = permit.map(TransactionStep::Write);
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
+            let image = at.image.topic_by_id(TopicId(topic.topic_id)).map(|image| &**image);
             for partition in &topic.partitions {
-                let stored = allowed.and_then(|()| self.offset_record(request, topic, partition, config));
+                let stored = allowed.and_then(|()| self.behind_cuts(image, partition)).and_then(|position| {
+                    offset_record(at.now_ms, request, topic, partition, position, config)
+                });
                 let answer = OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
                     .with_error_code(code(stored.as_ref().err().copied().unwrap_or(ErrorCode::None)));
-                self.outcome.records.extend(stored);
+                // Each key repeats the group id. The runtime refuses more than one batch, so further records are useless.
+                key_bytes += stored.as_ref().map_or(0, |record| record.key.len());
+                if key_bytes > at.most_bytes {
+                    allowed = Err(ErrorCode::InvalidCommitOffsetSize);
+                }
+                outcome.records.extend(stored);
                 partitions.push(answer);
             }
             let answer = OffsetCommitResponseTopic::default()
@@ -49,60 +86,33 @@ impl Room<'_, '_> {
                 .with_partitions(partitions);
             topics.push(answer);
         }
-        self.outcome.answer(caller, OffsetCommitResponse::default().with_topics(topics));
+        outcome.answer(caller, OffsetCommitResponse::default().with_topics(topics));
+        outcome
     }
+}
 
-    fn check_commit(&mut self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
-        let generation = request.generation_id_or_member_epoch;
-        let state = self.state();
-        let is_member =
-            generation >= 0 || !request.member_id.is_empty() || request.group_instance_id.is_some();
-        if generation < 0 && state == State::Empty {
-            // An administrator, or a client that assigns its partitions itself.
-            return Ok(());
-        }
-        if !is_member {
-            return Err(ErrorCode::UnknownMemberId);
-        }
-        self.members.check(&request.member_id, request.group_instance_id.as_ref())?;
-        if generation != self.members.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
-        if state == State::CompletingRebalance {
-            return Err(ErrorCode::RebalanceInProgress);
-        }
-        self.restart_session(&request.member_id.as_str().into());
-        Ok(())
+fn offset_record(
+    now_ms: i64,
+    request: &OffsetCommitRequest,
+    topic: &OffsetCommitRequestTopic,
+    partition: &OffsetCommitRequestPartition,
+    (offset, leader_epoch): (i64, i32),
+    config: &GroupConfig,
+) -> Result<CoordinatorRecord, ErrorCode> {
+    let metadata = partition.committed_metadata.clone().unwrap_or_default();
+    let most = usize::try_from(config.offset_metadata_max_bytes).unwrap_or(0);
+    if metadata.len() > most && metadata.encode_utf16().count() > most {
+        return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-
-    fn offset_record(
-        &self,
-        request: &OffsetCommitRequest,
-        topic: &OffsetCommitRequestTopic,
-        partition: &OffsetCommitRequestPartition,
-        config: &GroupConfig,
-    ) -> Result<CoordinatorRecord, ErrorCode> {
-        let metadata = partition.committed_metadata.clone().unwrap_or_default();
-        let most = usize::try_from(config.offset_metadata_max_bytes).unwrap_or(0);
-        if metadata.len() > most && metadata.encode_utf16().count() > most {
-            return Err(ErrorCode::OffsetMetadataTooLarge);
-        }
-        let now_ms = self.at.now_ms;
-        let value = OffsetValue {
-            offset: partition.committed_offset,
-            leader_epoch: partition.committed_leader_epoch,
-            metadata,
-            committed_ms: now_ms,
-            topic_id: topic.topic_id,
-        };
-        let retention_ms = Some(request.retention_time_ms).filter(|retention_ms| *retention_ms >= 0);
-        let value = value.encode(retention_ms.map(|retention_ms| now_ms.saturating_add(retention_ms)));
-        let key = offset_key(&request.group_id.0, &topic.name.0, partition.partition_index);
-        match (key, value) {
-            (Some(key), Ok(value)) => Ok(CoordinatorRecord { key, value: Some(value) }),
-            // A name of more than 32,767 bytes.
-            _ => Err(ErrorCode::InvalidRequest),
-        }
+    let value =
+        OffsetValue { offset, leader_epoch, metadata, committed_ms: now_ms, topic_id: topic.topic_id };
+    let retention_ms = Some(request.retention_time_ms).filter(|retention_ms| *retention_ms >= 0);
+    let value = value.encode(retention_ms.map(|retention_ms| now_ms.saturating_add(retention_ms)));
+    let key = offset_key(&request.group_id.0, &topic.name.0, partition.partition_index);
+    match (key, value) {
+        (Some(key), Ok(value)) => Ok(CoordinatorRecord { key, value: Some(value) }),
+        // A name of more than 32,767 bytes.
+        _ => Err(ErrorCode::InvalidRequest),
     }
 }
 
@@ -118,19 +128,34 @@ pub fn tombstone(group: &str, topic: &str, partition: i32) -> Option<Coordinator
 
 impl Committed {
     /// Not if the topic was deleted since, and made again under another id.
-    fn is_of(&self, topic_id: TopicId) -> bool {
+    pub(super) fn is_of(&self, topic_id: TopicId) -> bool {
         self.topic_id.is_zero() || topic_id.is_zero() || self.topic_id == topic_id
     }
 }
 
 impl GroupShard {
     /// Each topic of the request has its name, and its id if there is such a topic. Without topics: all offsets.
+    /// With `require_stable` a partition has no offset to tell while an open transaction may change that offset.
     pub fn fetch(
         &self,
         image: &MetadataImage,
         request: &OffsetFetchRequestGroup,
+        require_stable: bool,
     ) -> OffsetFetchResponseGroup {
+        let response = OffsetFetchResponseGroup::default().with_group_id(request.group_id.clone());
+        if let Err(why) =
+            self.check_fetch(&request.group_id, request.member_id.as_deref(), request.member_epoch)
+        {
+            return response.with_error_code(code(why));
+        }
         let group = self.groups.get(request.group_id.as_str());
+        let tell = |topic: &str, index: i32, committed: Option<&Committed>| {
+            if require_stable && group.is_some_and(|group| group.pending.contains(topic, index)) {
+                answer(index, None).with_error_code(code(ErrorCode::UnstableOffsetCommit))
+            } else {
+                answer(index, committed)
+            }
+        };
         let topics = match &request.topics {
             Some(topics) => topics
                 .iter()
@@ -139,7 +164,7 @@ impl GroupShard {
                     let offsets = group.and_then(|group| group.topics.get(topic.name.as_str()));
                     let partitions = topic.partition_indexes.iter().map(|index| {
                         let committed = offsets.and_then(|offsets| offsets.get(index));
-                        answer(*index, committed.filter(|committed| committed.is_of(topic_id)))
+                        tell(&topic.name, *index, committed.filter(|committed| committed.is_of(topic_id)))
                     });
                     (topic.name.clone(), topic_id, partitions.collect())
                 })
@@ -150,7 +175,7 @@ impl GroupShard {
                 .map(|(name, offsets)| {
                     let topic_id = image.topic(name).map_or(TopicId::ZERO, |topic| topic.id);
                     let offsets = offsets.iter().filter(|(_, committed)| committed.is_of(topic_id));
-                    let partitions = offsets.map(|(index, committed)| answer(*index, Some(committed)));
+                    let partitions = offsets.map(|(index, committed)| tell(name, *index, Some(committed)));
                     (TopicName(text(name)), topic_id, partitions.collect())
                 })
                 .filter(|(_, _, partitions): &(_, _, Vec<_>)| !partitions.is_empty())
@@ -162,9 +187,7 @@ impl GroupShard {
                 .with_topic_id(topic_id.0)
                 .with_partitions(partitions)
         });
-        OffsetFetchResponseGroup::default()
-            .with_group_id(request.group_id.clone())
-            .with_topics(topics.collect())
+        self.with_cuts(image, response.with_topics(topics.collect()))
     }
 
     pub fn delete_offsets(
@@ -175,9 +198,9 @@ impl GroupShard {
     ) -> Outcome {
         let mut outcome = Outcome::default();
         let id = request.group_id.as_str();
-        let members = soft.0.get(id).filter(|members| !members.all.is_empty());
-        let why = match self.state_of(soft, id) {
-            None => Some(ErrorCode::GroupIdNotFound),
+        let members = soft.classic.get(id).filter(|members| !members.all.is_empty());
+        let why = match self.kind_of(soft, id) {
+            None | Some(GroupKind::Share) => Some(ErrorCode::GroupIdNotFound),
             // Only for consumers the broker knows which topics are in use.
             Some(_) if members.is_some_and(|members| *members.protocol_type != *CONSUMER) => {
                 Some(ErrorCode::NonEmptyGroup)
@@ -189,14 +212,18 @@ impl GroupShard {
             return outcome;
         }
         let mut topics = Vec::with_capacity(request.topics.len());
+        let is_subscribed = self.subscribed(soft, id);
         for topic in &request.topics {
-            let is_read = members.is_some_and(|members| members.subscribe_to(&topic.name));
-            let offsets = self.groups.get(id).and_then(|group| group.topics.get(topic.name.as_str()));
+            let is_read = is_subscribed(&topic.name);
+            let group = self.groups.get(id);
+            let offsets = group.and_then(|group| group.topics.get(topic.name.as_str()));
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let index = partition.partition_index;
                 let why = if is_read { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
-                if !is_read && offsets.is_some_and(|offsets| offsets.contains_key(&index)) {
+                let exists = offsets.is_some_and(|offsets| offsets.contains_key(&index))
+                    || group.is_some_and(|group| group.pending.contains(&topic.name, index));
+                if !is_read && exists {
                     outcome.records.extend(tombstone(id, &topic.name, index));
                 }
                 let answer = OffsetDeleteResponsePartition::default().with_partition_index(index);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::GroupConfig;
-use common::ids::BrokerId;
+use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::Clock;
@@ -22,22 +22,26 @@ use protocol::messages::{
 };
 
 use super::join::Join;
-use super::rebalance::Room;
+use super::offsets::Commit;
+use super::pending::end_transaction;
 use super::shard::{AllMembers, GroupShard, Timer};
 use crate::coordinator::locator::{Locator, Place};
 use crate::coordinator::replica_log::ReplicaLogs;
 use crate::coordinator::{At, CoordinatorError, CoordinatorRuntime, Outcome, Responder};
 use crate::metadata::{MetadataCache, MetadataSubscriber};
 use crate::replica::ReplicaManager;
+use crate::replica::permits::{Marker, Permit};
 
 const SHUTDOWN: Duration = Duration::from_secs(1);
+/// ListGroups compares each group with each filter. There are far fewer states and types.
+const MOST_FILTERS: usize = 100;
 
 pub struct GroupCoordinator {
-    runtime: Arc<CoordinatorRuntime<GroupShard>>,
-    locator: Locator,
-    metadata: Arc<MetadataCache>,
-    config: Arc<GroupConfig>,
-    tasks: TaskGroup,
+    pub(super) runtime: Arc<CoordinatorRuntime<GroupShard>>,
+    pub(super) locator: Locator,
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) config: Arc<GroupConfig>,
+    pub(super) tasks: TaskGroup,
 }
 
 impl GroupCoordinator {
@@ -50,13 +54,15 @@ impl GroupCoordinator {
     ) -> Arc<GroupCoordinator> {
         let logs = Arc::new(ReplicaLogs(replicas));
         let write_timeout = milliseconds(config.offsets_commit_timeout_ms.into());
-        let runtime = CoordinatorRuntime::<GroupShard>::new(
+        let shared = Arc::new(config.clone());
+        let runtime = CoordinatorRuntime::<GroupShard>::with_soft(
             OFFSETS_TOPIC,
             broker,
             logs,
             metadata.clone(),
             clock,
             write_timeout,
+            move || AllMembers { config: shared.clone(), ..AllMembers::default() },
         );
         let tasks = TaskGroup::new();
         let (shutdown, expiry) = (tasks.shutdown_token(), expire(runtime.clone(), config.clone()));
@@ -86,39 +92,83 @@ impl GroupCoordinator {
 
     pub async fn join(&self, join: Join) -> Result<JoinGroupResponse, ErrorCode> {
         join.check(&self.config)?;
-        let (group, config) = (join.request.group_id.clone(), self.config.clone());
-        self.step(group, move |room, caller| room.join(&join, &config, caller)).await
+        let group = join.request.group_id.clone();
+        let answer =
+            self.run(&group, move |shard, soft, at, caller| shard.join(soft, at, &join, caller)).await?;
+        if answer.error_code == ErrorCode::GroupMaxSizeReached.code() {
+            tracing::warn!(
+                group = group.as_str(),
+                "a client cannot join: the group has its most members, or their subscriptions come near \
+                 max.message.bytes of {OFFSETS_TOPIC}"
+            );
+        }
+        Ok(answer)
     }
 
     pub async fn sync(&self, request: SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
         check_id(&request.group_id)?;
-        self.step(request.group_id.clone(), move |room, caller| room.sync(&request, caller)).await
+        let group = request.group_id.clone();
+        self.run(&group, move |shard, soft, at, caller| shard.sync(soft, at, &request, caller)).await
     }
 
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> Result<HeartbeatResponse, ErrorCode> {
         check_id(&request.group_id)?;
-        self.step(request.group_id.clone(), move |room, caller| room.heartbeat(&request, caller)).await
+        let group = request.group_id.clone();
+        self.run(&group, move |shard, soft, at, caller| shard.heartbeat(soft, at, &request, caller)).await
     }
 
     pub async fn leave(&self, request: LeaveGroupRequest) -> Result<LeaveGroupResponse, ErrorCode> {
         check_id(&request.group_id)?;
-        self.step(request.group_id.clone(), move |room, caller| room.leave(&request, caller)).await
+        let group = request.group_id.clone();
+        self.run(&group, move |shard, soft, at, caller| shard.leave(soft, at, &request, caller)).await
     }
 
-    /// Each topic has its name and its id.
-    pub async fn commit(&self, request: Arc<OffsetCommitRequest>) -> Result<OffsetCommitResponse, ErrorCode> {
+    /// Each topic has its name and its id. With a permit the offsets belong to a transaction, and `version` is the
+    /// version of TxnOffsetCommit.
+    pub async fn commit(
+        &self,
+        request: Arc<OffsetCommitRequest>,
+        version: i16,
+        permit: Option<Permit>,
+    ) -> Result<OffsetCommitResponse, ErrorCode> {
         let config = self.config.clone();
-        self.step(request.group_id.clone(), move |room, caller| room.commit(&request, &config, caller)).await
+        self.run(&request.group_id.clone(), move |shard, soft, at, caller| {
+            shard.commit(soft, at, Commit { request: &request, version, permit }, &config, caller)
+        })
+        .await
+    }
+
+    /// The partition of `__consumer_offsets` that keeps a group, if this broker leads that partition.
+    pub fn partition_of(
+        &self,
+        image: &MetadataImage,
+        group: &GroupId,
+    ) -> Result<TopicIdPartition, ErrorCode> {
+        check_id(group)?;
+        match (image.topic(OFFSETS_TOPIC), self.locator.place(image, group)) {
+            (Some(topic), Place::Here(partition)) => Ok(TopicIdPartition::new(topic.id, partition)),
+            _ => Err(ErrorCode::NotCoordinator),
+        }
+    }
+
+    /// Writes a marker into a partition of `__consumer_offsets`. The errors are those of a partition's leader.
+    pub async fn end_transaction(&self, partition: i32, marker: Marker) -> Result<(), ErrorCode> {
+        let ended = self.runtime.write(partition, move |_, _, _, caller| end_transaction(marker, caller));
+        ended.await.map_err(|error| match error {
+            CoordinatorError::Refused(code) => code,
+            _ => ErrorCode::NotLeaderOrFollower,
+        })
     }
 
     /// Each topic has its name, and its id if there is such a topic.
     pub async fn fetch(
         &self,
         request: OffsetFetchRequestGroup,
+        require_stable: bool,
     ) -> Result<OffsetFetchResponseGroup, ErrorCode> {
         // An operation, not a look at the committed state: it cannot miss a commit that was answered before.
         self.run(&request.group_id.clone(), move |shard, _, at, caller| {
-            answered(caller, shard.fetch(at.image, &request))
+            answered(caller, shard.fetch(at.image, &request, require_stable))
         })
         .await
     }
@@ -135,6 +185,9 @@ impl GroupCoordinator {
 
     /// The groups that this broker coordinates.
     pub async fn list(&self, request: ListGroupsRequest) -> Result<Vec<ListedGroup>, ErrorCode> {
+        if request.states_filter.len() + request.types_filter.len() > MOST_FILTERS {
+            return Err(ErrorCode::InvalidRequest);
+        }
         let mut listed = Vec::new();
         for partition in self.runtime.partitions() {
             let request = request.clone();
@@ -145,7 +198,7 @@ impl GroupCoordinator {
                 Ok(groups) => listed.extend(groups),
                 // Another broker lists them.
                 Err(CoordinatorError::NotCoordinator) => {}
-                Err(error) => return Err(error_code(&error)),
+                Err(error) => return Err(error.code()),
             }
         }
         Ok(listed)
@@ -161,19 +214,7 @@ impl GroupCoordinator {
         self.run(&group.clone(), move |shard, soft, _, caller| shard.delete(soft, &group, caller)).await
     }
 
-    /// Runs a step of one group's members.
-    async fn step<R: Send + 'static>(
-        &self,
-        group: GroupId,
-        step: impl FnOnce(&mut Room<'_, '_>, Responder<R>) + Send + 'static,
-    ) -> Result<R, ErrorCode> {
-        self.run(&group.clone(), move |shard, soft, at, caller| {
-            shard.with(soft, at, &group, |room| step(room, caller))
-        })
-        .await
-    }
-
-    async fn run<R: Send + 'static>(
+    pub(super) async fn run<R: Send + 'static>(
         &self,
         group: &GroupId,
         operation: impl FnOnce(&GroupShard, &mut AllMembers, &mut At<'_, Timer>, Responder<R>) -> Outcome
@@ -182,7 +223,12 @@ impl GroupCoordinator {
     ) -> Result<R, ErrorCode> {
         match self.locator.place(&self.metadata.image(), group) {
             Place::Here(partition) => {
-                self.runtime.write(partition, operation).await.map_err(|error| error_code(&error))
+                let group = group.clone();
+                let written = self.runtime.write(partition, move |shard, soft, at, caller| {
+                    shard.note_members(soft, &group, at);
+                    operation(shard, soft, at, caller)
+                });
+                written.await.map_err(|error| error.code())
             }
             Place::At(_) | Place::Nowhere => Err(ErrorCode::NotCoordinator),
         }
@@ -196,11 +242,11 @@ impl MetadataSubscriber for GroupCoordinator {
 }
 
 /// Offsets may belong to a group without a name, as in Kafka. Members may not.
-fn check_id(group: &GroupId) -> Result<(), ErrorCode> {
+pub(super) fn check_id(group: &GroupId) -> Result<(), ErrorCode> {
     if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
 }
 
-fn answered<R: Send + 'static>(caller: Responder<R>, answer: R) -> Outcome {
+pub(super) fn answered<R: Send + 'static>(caller: Responder<R>, answer: R) -> Outcome {
     let mut outcome = Outcome::default();
     outcome.answer(caller, answer);
     outcome
@@ -220,18 +266,6 @@ async fn expire(runtime: Arc<CoordinatorRuntime<GroupShard>>, config: GroupConfi
             // What could not be removed now is found again after the interval.
             while expire().await == Ok(true) {}
         }
-    }
-}
-
-/// What clients of groups understand.
-fn error_code(error: &CoordinatorError) -> ErrorCode {
-    match error {
-        CoordinatorError::NotCoordinator | CoordinatorError::Storage(_) => ErrorCode::NotCoordinator,
-        CoordinatorError::Loading | CoordinatorError::LoadFailed(_) => ErrorCode::CoordinatorLoadInProgress,
-        CoordinatorError::TimedOut | CoordinatorError::NotEnoughReplicas => {
-            ErrorCode::CoordinatorNotAvailable
-        }
-        CoordinatorError::TooLarge { .. } => ErrorCode::UnknownServerError,
     }
 }
 

@@ -3,24 +3,50 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use common::config::GroupConfig;
 use common::ids::*;
+use protocol::consumer_offsets::applied_cuts::AppliedCuts;
+use protocol::consumer_offsets::consumer_group::ConsumerKey;
+use protocol::consumer_offsets::share_group::ShareRecord;
 use protocol::consumer_offsets::{GroupValue, Key, OffsetValue};
 
+use super::consumer::{ConsumerGroup, Seen};
+use super::kind::GroupKind;
 use super::member::{MemberId, Members};
+use super::mirrored::LastUses;
+use super::pending::{OpenTransactions, PendingOffsets};
 use super::rebalance::{Room, State, is_stored};
+use super::share::{ShareGroup, ShareTimer};
 use crate::coordinator::{At, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 
 /// What the records say.
 #[derive(Clone, Default)]
 pub struct GroupShard {
     pub(super) groups: imbl::HashMap<Arc<str>, Arc<Group>>,
+    pub(super) transactions: OpenTransactions,
+    /// The offsets were lowered for all cuts up to this cut.
+    pub(super) applied_cut: Option<CutId>,
 }
 
 #[derive(Clone, Default)]
 pub struct Group {
     /// `None`: no member has ever joined. Clients that assign their partitions themselves only commit offsets.
     pub classic: Option<Arc<GroupValue>>,
+    pub consumer: Option<Arc<ConsumerGroup>>,
+    pub share: Option<Arc<ShareGroup>>,
     pub topics: BTreeMap<Arc<str>, Arc<BTreeMap<i32, Committed>>>,
+    pub pending: PendingOffsets,
+}
+
+impl Group {
+    /// No record speaks of the group, so the shard forgets the group.
+    pub fn is_empty(&self) -> bool {
+        self.classic.is_none()
+            && self.consumer.is_none()
+            && self.share.is_none()
+            && self.topics.is_empty()
+            && self.pending.is_empty()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,9 +61,16 @@ pub struct Committed {
     pub topic_id: TopicId,
 }
 
-/// Members of the groups that have some, and of groups whose last record is not stored yet.
+/// What the coordinator knows without a record.
 #[derive(Default)]
-pub struct AllMembers(pub(super) HashMap<Arc<str>, Members>);
+pub struct AllMembers {
+    pub(super) config: Arc<GroupConfig>,
+    /// Of the consumer groups that have members.
+    pub(super) consumers: HashMap<Arc<str>, Seen>,
+    /// Members of the classic groups that have some, and of groups whose last record is not stored yet.
+    pub(super) classic: HashMap<Arc<str>, Members>,
+    pub(super) last_uses: LastUses,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
@@ -47,6 +80,11 @@ pub enum Timer {
     Phase(Arc<str>),
     /// More offsets of a deleted topic are to be removed.
     Forget(Arc<str>, TopicId),
+    /// Offsets may lie above a cut.
+    Cuts,
+    Share(Arc<str>, ShareTimer),
+    /// A member of a consumer group has not done its part of a rebalance.
+    Overdue(Arc<str>, MemberId),
 }
 
 impl Shard for GroupShard {
@@ -57,12 +95,15 @@ impl Shard for GroupShard {
         match Key::decode(record.key) {
             Ok(Key::Offset { group, topic, partition }) => {
                 let committed = record.value.map(OffsetValue::decode).transpose();
-                match committed {
-                    Ok(committed) => {
+                match (committed, record.producer) {
+                    (Ok(Some(offset)), Some((producer, _))) => {
+                        self.replay_pending(producer, (&group, &topic, partition), offset.into())
+                    }
+                    (Ok(committed), _) => {
                         self.replay_offset(&group, &topic, partition, committed.map(Committed::from))
                     }
                     // An offset before this one repeats records. Without any offset a consumer could skip some.
-                    Err(error) => {
+                    (Err(error), _) => {
                         let why = format!("offset of group {group} for {topic}-{partition}: {error}");
                         return Ok(Replayed::LeftOut(why));
                     }
@@ -76,24 +117,53 @@ impl Shard for GroupShard {
                     return Ok(Replayed::LeftOut(format!("group {group}: {error}")));
                 }
             },
+            Ok(Key::Other(record_type)) if ConsumerKey::has_type(record_type) => {
+                return Ok(self.replay_consumer(record));
+            }
+            Ok(Key::Other(record_type)) if ShareRecord::has_type(record_type) => {
+                return Ok(self.replay_share(record));
+            }
+            Ok(Key::Other(AppliedCuts::TYPE)) => return Ok(self.replay_applied_cuts(record)),
             Ok(Key::Other(_)) => {}
             Err(error) => return Ok(Replayed::LeftOut(format!("key: {error}"))),
         }
         Ok(Replayed::Taken)
     }
 
+    fn transaction_ended(&mut self, producer: ProducerId, committed: bool) {
+        self.replay_marker(producer, committed);
+    }
+
     fn event(&self, soft: &mut AllMembers, event: Event<Timer>, at: &mut At<'_, Timer>) -> Outcome {
+        self.set_share_timers(soft, &event, at);
         match event {
-            Event::Loaded => self.members_loaded(soft, at),
+            Event::Loaded => {
+                self.members_loaded(soft, at);
+                self.uses_loaded(soft, at);
+                at.timers.set(Timer::Cuts, at.steady_ms);
+            }
             Event::Metadata(delta) => {
+                if self.brings_cuts(at.image, &delta) {
+                    at.timers.set(Timer::Cuts, at.steady_ms);
+                }
                 for topic in &delta.topics_deleted {
                     at.timers.set(Timer::Forget(topic.name.clone(), topic.id), at.steady_ms);
                 }
+            }
+            Event::Due(Timer::Overdue(group, member)) => return self.expel(soft, at, &group, &member),
+            // Classic members have joined, but the records that made the group classic were refused.
+            Event::Due(Timer::Phase(group)) if self.kind_of(soft, &group) != Some(GroupKind::Classic) => {
+                soft.classic.remove(&group);
+            }
+            Event::Due(Timer::Session(group, member)) if self.consumer_group(&group).is_some() => {
+                return self.expel(soft, at, &group, &member);
             }
             Event::Due(Timer::Session(group, member)) => {
                 return self.with(soft, at, &group, |room| room.session_ended(&member));
             }
             Event::Due(Timer::Phase(group)) => return self.with(soft, at, &group, |room| room.phase_ended()),
+            Event::Due(Timer::Share(group, timer)) => return self.share_timer_due(soft, at, &group, timer),
+            Event::Due(Timer::Cuts) => return self.follow_cuts(at),
             Event::Due(Timer::Forget(topic, id)) => return self.forget_topic(at, &topic, id),
         }
         Outcome::default()
@@ -101,19 +171,19 @@ impl Shard for GroupShard {
 }
 
 impl GroupShard {
-    fn change(&mut self, id: &str, change: impl FnOnce(&mut Group)) {
+    pub(super) fn change(&mut self, id: &str, change: impl FnOnce(&mut Group)) {
         match self.groups.get_mut(id) {
             Some(group) => {
                 let group = Arc::make_mut(group);
                 change(group);
-                if group.classic.is_none() && group.topics.is_empty() {
+                if group.is_empty() {
                     self.groups.remove(id);
                 }
             }
             None => {
                 let mut group = Group::default();
                 change(&mut group);
-                if group.classic.is_some() || !group.topics.is_empty() {
+                if !group.is_empty() {
                     self.groups.insert(id.into(), Arc::new(group));
                 }
             }
@@ -121,37 +191,53 @@ impl GroupShard {
     }
 
     fn replay_offset(&mut self, group: &str, topic: &str, partition: i32, committed: Option<Committed>) {
-        self.change(group, |group| match (committed, group.topics.get_mut(topic)) {
-            (Some(committed), Some(partitions)) => {
-                Arc::make_mut(partitions).insert(partition, committed);
-            }
-            (Some(committed), None) => {
-                group.topics.insert(topic.into(), Arc::new(BTreeMap::from([(partition, committed)])));
-            }
-            (None, Some(partitions)) => {
-                let partitions = Arc::make_mut(partitions);
-                partitions.remove(&partition);
-                if partitions.is_empty() {
-                    group.topics.remove(topic);
+        self.change(group, |group| {
+            group.pending.overtake(topic, partition, committed.is_none());
+            match (committed, group.topics.get_mut(topic)) {
+                (Some(committed), Some(partitions)) => {
+                    Arc::make_mut(partitions).insert(partition, committed);
                 }
+                (Some(committed), None) => {
+                    group.topics.insert(topic.into(), Arc::new(BTreeMap::from([(partition, committed)])));
+                }
+                (None, Some(partitions)) => {
+                    let partitions = Arc::make_mut(partitions);
+                    partitions.remove(&partition);
+                    if partitions.is_empty() {
+                        group.topics.remove(topic);
+                    }
+                }
+                (None, None) => {}
             }
-            (None, None) => {}
         });
     }
 
     /// The members of a former coordinator have a whole session to be heard.
     fn members_loaded(&self, soft: &mut AllMembers, at: &mut At<'_, Timer>) {
         for (id, group) in &self.groups {
-            let Some(stored) = group.classic.as_deref().filter(|stored| !stored.members.is_empty()) else {
-                continue;
-            };
-            let members = Members::stored(stored);
-            for (member_id, member) in &members.all {
-                let timer = Timer::Session(id.clone(), member_id.clone());
+            if group.consumer.is_some() {
+                self.draft(soft, at, id).start_timers();
+            } else if self.has_stored_members(id) {
+                soft.classic.insert(id.clone(), self.stored_members(at, id));
+            }
+        }
+    }
+
+    fn has_stored_members(&self, group: &str) -> bool {
+        self.stored(group).is_some_and(|stored| !stored.members.is_empty())
+    }
+
+    /// The classic members of the group's record, with their sessions running. The record is ahead of the memory after
+    /// a load, and after the group has changed its protocol.
+    fn stored_members(&self, at: &mut At<'_, Timer>, group: &str) -> Members {
+        let members = self.stored(group).map(Members::stored).unwrap_or_default();
+        for (member_id, member) in &members.all {
+            let timer = Timer::Session(group.into(), member_id.clone());
+            if !at.timers.contains(&timer) {
                 at.timers.set(timer, at.steady_ms + i64::from(member.session_timeout_ms));
             }
-            soft.0.insert(id.clone(), members);
         }
+        members
     }
 
     pub(super) fn stored(&self, group: &str) -> Option<&GroupValue> {
@@ -168,22 +254,25 @@ impl GroupShard {
         step: impl FnOnce(&mut Room<'_, '_>),
     ) -> Outcome {
         let stored = self.stored(group);
-        let (id, mut members) =
-            soft.0.remove_entry(group).unwrap_or_else(|| (group.into(), Members::none(stored)));
+        let (id, mut members) = soft
+            .classic
+            .remove_entry(group)
+            .unwrap_or_else(|| (group.into(), self.stored_members(at, group)));
         let mut outcome = Outcome::default();
         step(&mut Room { id: &id, stored, members: &mut members, at, outcome: &mut outcome });
         let is_needed =
             !members.all.is_empty() || !members.invited.is_empty() || !is_stored(&members, stored);
         if is_needed {
-            soft.0.insert(id, members);
+            soft.classic.insert(id, members);
         }
         outcome
     }
 
-    /// `None`: there is no such group.
+    /// Of a classic group. `None`: there is no group of any kind.
     pub(super) fn state_of(&self, soft: &AllMembers, group: &str) -> Option<State> {
-        match soft.0.get(group) {
+        match soft.classic.get(group) {
             Some(members) => Some(State::of(members, self.stored(group))),
+            None if self.has_stored_members(group) => Some(State::Stable),
             None => self.groups.contains_key(group).then_some(State::Empty),
         }
     }

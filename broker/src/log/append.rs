@@ -21,8 +21,16 @@ use super::validator;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     Client,
+    /// A client whose transaction coordinator knows that the client writes to this partition.
+    VerifiedClient,
     /// A coordinator in this broker: state records, transaction markers.
     Coordinator,
+}
+
+impl AppendOrigin {
+    pub fn is_client(self) -> bool {
+        self != AppendOrigin::Coordinator
+    }
 }
 
 /// How a leader appends.
@@ -94,7 +102,7 @@ impl Log {
         }
         for batch in &batches {
             let Some(producer_batch) = ProducerBatch::of(&batch.header, batch.content) else { continue };
-            if append.origin == AppendOrigin::Client
+            if append.origin.is_client()
                 && let Some(first) = self.producers.duplicate_of(&producer_batch)
             {
                 return Ok(AppendInfo {

@@ -1,52 +1,49 @@
 //! Producer state at an earlier offset, and where a log can be cut without losing the decision of a
 //! transaction (rules.md#stopping-cut).
 
-use common::ids::Offset;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use common::ids::{Offset, ProducerId};
 
 use super::error::LogError;
 use super::log::Log;
 use super::producer_snapshot;
-use super::producer_state::{ProducerBatch, ProducerState};
+use super::producer_state::{BatchContent, ProducerBatch, ProducerState};
 use super::scanner::SWEEP_BYTES;
 
-/// PURE. `open_below` tells for an offset where a cut at it would really cut (a batch goes whole), and
-/// the first offset of the oldest transaction that would be open then.
-pub fn decided_cut<E>(
-    at_most: Offset,
-    log_start: Offset,
-    log_end: Offset,
-    open_below: impl Fn(Offset) -> Result<(Offset, Option<Offset>), E>,
-) -> Result<Offset, E> {
-    let mut cut = at_most.min(log_end);
-    while cut > log_start {
-        let (real, first_open) = open_below(cut)?;
-        cut = real;
-        match first_open {
-            Some(first) if first < cut => cut = first,
-            _ => break,
-        }
-    }
-    // At the log start nothing is left, so nothing is open.
-    Ok(cut.max(log_start).min(at_most))
+/// PURE. Where a failover cuts. `at_last_stable` is the state of producers that a cut at `last_stable` would leave.
+///
+/// If a transaction is open in that state, its marker stands above `last_stable`, and readers have seen its records.
+/// The marker has to stay, so the whole log stays.
+pub fn stopping_cut(last_stable: Offset, at_last_stable: &ProducerState, log_end: Offset) -> Offset {
+    if at_last_stable.first_open_offset().is_some() { log_end } else { last_stable }
 }
 
 impl Log {
-    /// The highest offset at or below `at_most` at which no transaction is open. Cutting at the last
-    /// stable offset can take a marker that stood above it and so reopen an older transaction;
-    /// hence again, until it stays.
-    pub fn decided_cut_point(&self, at_most: Offset) -> Result<Offset, LogError> {
-        let (start, end) = (Offset(self.log_start), Offset(self.log_end));
-        decided_cut(at_most, start, end, |cut| {
-            // A cut inside a batch takes all of it.
-            let place = self.holding(self.segment_for(cut.0), cut.0)?;
-            let cut = place.map_or(cut, |place| Offset(place.first_offset).min(cut));
-            let first_open = if cut == end {
-                self.producers.first_open_offset()
-            } else {
-                self.producer_state_at(cut.0)?.first_open_offset()
-            };
-            Ok((cut, first_open))
-        })
+    /// rules.md#stopping-cut.
+    pub fn stopping_cut_point(&self, high_watermark: Offset) -> Result<Offset, LogError> {
+        let (last_stable, end) = (self.last_stable_offset(high_watermark), Offset(self.log_end));
+        if last_stable == end {
+            return Ok(end);
+        }
+        Ok(stopping_cut(last_stable, &self.producer_state_at(last_stable.0)?, end))
+    }
+
+    /// The offset behind the markers of all transactions that are open at `offset`. At least `offset`.
+    pub(super) fn end_of_markers(&self, offset: i64) -> Result<i64, LogError> {
+        let mut open: BTreeSet<ProducerId> =
+            self.producer_state_at(offset)?.open_transactions().map(|(_, id)| id).collect();
+        let mut end = offset;
+        if !open.is_empty() {
+            self.each_producer_batch(offset, self.log_end, |batch| {
+                if batch.content != BatchContent::Data && open.remove(&batch.producer_id) {
+                    end = batch.last_offset.0 + 1;
+                }
+                if open.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })?;
+        }
+        Ok(end)
     }
 
     /// The state of producers as of `end`: the newest snapshot at or below, and the batches since.
@@ -55,6 +52,21 @@ impl Log {
         let snapshot = producer_snapshot::load_newest(&self.directory, &self.snapshots, Offset(end))?;
         let mut state = snapshot.unwrap_or_else(|| ProducerState::at(Offset(first)));
         let from = state.end_offset.0.max(first);
+        self.each_producer_batch(from, end, |batch| {
+            state.apply(batch);
+            ControlFlow::Continue(())
+        })?;
+        state.end_offset = Offset(end);
+        state.forget_replicated(Offset(i64::MAX));
+        Ok(state)
+    }
+
+    fn each_producer_batch(
+        &self,
+        from: i64,
+        end: i64,
+        mut visit: impl FnMut(&ProducerBatch) -> ControlFlow<()>,
+    ) -> Result<(), LogError> {
         for segment in &self.segments[self.segment_for(from)..] {
             if segment.base_offset() >= end || segment.size_bytes() == 0 {
                 break;
@@ -72,13 +84,11 @@ impl Log {
                     continue;
                 }
                 let content = scanner.content(position, &header)?;
-                if let Some(batch) = ProducerBatch::of(&header, content) {
-                    state.apply(&batch);
+                if ProducerBatch::of(&header, content).is_some_and(|batch| visit(&batch).is_break()) {
+                    return Ok(());
                 }
             }
         }
-        state.end_offset = Offset(end);
-        state.forget_replicated(Offset(i64::MAX));
-        Ok(state)
+        Ok(())
     }
 }

@@ -81,8 +81,8 @@ pub enum AppendError {
     #[error("{message}")]
     InvalidRecord { message: String, records: Vec<RecordError> },
     /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED, as Kafka answers a batch without its transactional id.
-    #[error("transactions of clients are not supported yet")]
-    TransactionsUnsupported,
+    #[error("the batch is transactional, and the request has no transactional id")]
+    NoTransactionalId,
     /// INVALID_TIMESTAMP
     #[error("{message}")]
     InvalidTimestamp { message: String, records: Vec<RecordError> },

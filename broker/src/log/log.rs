@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use common::ids::{LeaderEpoch, Offset, TopicId};
+use common::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
 
 use super::config::LogConfig;
 use super::epoch_cache::EpochCache;
 use super::error::{AppendError, LogError};
-use super::producer_state::{ActiveProducer, ProducerState};
+use super::producer_state::{ActiveProducer, ProducerEntry, ProducerState};
 use super::recent_batches::RecentBatches;
 use super::recovery::RecoveryReport;
 use super::segment::Segment;
@@ -162,6 +162,14 @@ impl Log {
 
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         self.producers.active()
+    }
+
+    pub fn producer_state(&self) -> &ProducerState {
+        &self.producers
+    }
+
+    pub fn producer(&self, id: ProducerId) -> Option<&ProducerEntry> {
+        self.producers.get(id)
     }
 
     /// No batch at or above the log start.

@@ -66,7 +66,7 @@ pub use agreement::{Agreement, AgreementSearch, LogRange, MARKS_AT_ONCE, SearchS
 pub use append::{AppendInfo, AppendOrigin, LeaderAppend};
 pub use cleaner::{CleanerMetrics, CleanerSettings, LogCleaner};
 pub use config::{LogConfig, TimestampType};
-pub use cut_point::decided_cut;
+pub use cut_point::stopping_cut;
 pub use directory::{LogDirectory, LogDirectoryFailure};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError, ReadError, RecordError};

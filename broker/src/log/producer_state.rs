@@ -111,6 +111,14 @@ impl ProducerEntry {
         self.batches[REMEMBERED_BATCHES - 1] = Some(batch);
     }
 
+    pub fn check_epoch(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> Result<(), AppendError> {
+        let current_epoch = self.producer_epoch;
+        if epoch < current_epoch {
+            return Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current_epoch });
+        }
+        Ok(())
+    }
+
     fn enter_epoch(&mut self, epoch: ProducerEpoch) {
         if epoch != self.producer_epoch {
             self.producer_epoch = epoch;
@@ -170,6 +178,10 @@ impl ProducerState {
         self.producers.is_empty()
     }
 
+    pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
+        self.producers.get(&producer_id)
+    }
+
     /// The remembered batch that `batch` repeats.
     pub fn duplicate_of(&self, batch: &ProducerBatch) -> Option<RememberedBatch> {
         let entry = self.producers.get(&batch.producer_id)?;
@@ -186,13 +198,7 @@ impl ProducerState {
     pub fn check(&self, batch: &ProducerBatch, origin: AppendOrigin) -> Result<(), AppendError> {
         let Some(entry) = self.producers.get(&batch.producer_id) else { return Ok(()) };
         let producer_id = batch.producer_id;
-        if batch.producer_epoch < entry.producer_epoch {
-            return Err(AppendError::InvalidProducerEpoch {
-                producer_id,
-                epoch: batch.producer_epoch,
-                current_epoch: entry.producer_epoch,
-            });
-        }
+        entry.check_epoch(producer_id, batch.producer_epoch)?;
         if let BatchContent::Marker { coordinator_epoch, .. } = batch.content {
             if coordinator_epoch < entry.coordinator_epoch {
                 return Err(AppendError::TransactionCoordinatorFenced {
@@ -203,7 +209,7 @@ impl ProducerState {
             }
             return Ok(());
         }
-        if origin == AppendOrigin::Client {
+        if origin.is_client() {
             let sequence = batch.base_sequence;
             let last_sequence = entry.last_sequence();
             let in_order = if batch.producer_epoch != entry.producer_epoch {
@@ -270,6 +276,11 @@ impl ProducerState {
                 None
             }
         }
+    }
+
+    /// The first offset and the producer of each open transaction, the oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (Offset, ProducerId)> {
+        self.open.iter().map(|(first_offset, id)| (*first_offset, *id))
     }
 
     /// First offset of the oldest open transaction.

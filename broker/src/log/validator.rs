@@ -36,7 +36,7 @@ pub(crate) fn validate(
             return Err(AppendError::corrupt(position, "the batch is cut off"));
         };
         // One batch a partition, since version 3 of Produce.
-        if append.origin == AppendOrigin::Client && position > 0 {
+        if append.origin.is_client() && position > 0 {
             return Err(AppendError::invalid("a Produce request may hold one batch a partition"));
         }
         if bytes > config.max_message_bytes as usize {
@@ -86,14 +86,13 @@ fn check_header(header: &BatchHeader, origin: AppendOrigin) -> Result<(), Append
     if header.has_producer_id() && header.producer_epoch < 0 {
         return invalid(format!("producer epoch {}", header.producer_epoch));
     }
-    if origin == AppendOrigin::Client {
+    if origin.is_client() {
         if header.is_control() {
             return invalid("clients do not write control batches".into());
         }
-        // Without a transaction coordinator nothing here could ever end the transaction, and readers of
-        // committed records would wait behind it for ever.
-        if header.is_transactional() {
-            return Err(AppendError::TransactionsUnsupported);
+        // No coordinator would end the transaction, and readers of committed records would wait for ever.
+        if header.is_transactional() && origin != AppendOrigin::VerifiedClient {
+            return Err(AppendError::NoTransactionalId);
         }
         if header.base_offset != 0 {
             return invalid(format!("the base offset is {} instead of 0", header.base_offset));
@@ -120,13 +119,13 @@ fn settle_timestamps(
     if header.is_control() {
         return Ok(header);
     }
-    if append.origin == AppendOrigin::Client && header.timestamp_type() == TimestampType::LogAppendTime {
+    if append.origin.is_client() && header.timestamp_type() == TimestampType::LogAppendTime {
         return Err(AppendError::InvalidTimestamp {
             message: "producers do not set the append time".into(),
             records: vec![RecordError { batch_index: 0, message: "timestamp type is LogAppendTime".into() }],
         });
     }
-    let found = if append.relaxed && append.origin == AppendOrigin::Client {
+    let found = if append.relaxed && append.origin.is_client() {
         header.max_timestamp
     } else {
         check_records(&batch[HEADER_BYTES..], &header, config, append.now_ms)?

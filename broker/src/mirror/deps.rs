@@ -36,7 +36,7 @@ pub trait LocalPartition: Send + Sync {
     fn fail_waiting_produces_read_only(&self);
     /// The source's log start moved up within our log: ours follows.
     fn raise_log_start(&self, under: LeaderEpoch, offset: Offset);
-    fn decided_cut_point(&self) -> Result<Offset, LocalReadError>;
+    fn stopping_cut_point(&self) -> Result<Offset, LocalReadError>;
     fn fetched_under_epoch(&self, epoch: LeaderEpoch) -> bool;
     fn log_range(&self) -> LogRange;
     /// Headers of at most `most` batches, from the one that holds `from` on, or from the next one.

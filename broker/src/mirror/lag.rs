@@ -22,11 +22,17 @@ pub struct Contact {
     answered_ms: AtomicI64,
     /// When the answer to the question under way is overdue.
     overdue_ms: AtomicI64,
+    /// Until when a quota at the source keeps this connection waiting.
+    throttled_until_ms: AtomicI64,
 }
 
 impl Default for Contact {
     fn default() -> Contact {
-        Contact { answered_ms: AtomicI64::new(i64::MIN), overdue_ms: AtomicI64::new(NOTHING_ASKED) }
+        Contact {
+            answered_ms: AtomicI64::new(i64::MIN),
+            overdue_ms: AtomicI64::new(NOTHING_ASKED),
+            throttled_until_ms: AtomicI64::new(i64::MIN),
+        }
     }
 }
 
@@ -44,6 +50,17 @@ impl Contact {
     pub fn answered(&self, now_ms: i64) {
         self.answered_ms.store(now_ms, Ordering::Release);
         self.overdue_ms.store(NOTHING_ASKED, Ordering::Release);
+    }
+
+    /// The source has answered that it reads no question before that time.
+    pub fn throttled(&self, until_ms: i64) {
+        self.throttled_until_ms.store(until_ms, Ordering::Release);
+        self.overdue_ms.store(NOTHING_ASKED, Ordering::Release);
+    }
+
+    /// When the pause is over, the source has the usual time for its answer.
+    fn is_throttled(&self, now_ms: i64) -> bool {
+        now_ms <= self.throttled_until_ms.load(Ordering::Acquire) + PATIENCE_MS
     }
 
     fn is_asked(&self) -> bool {
@@ -87,6 +104,8 @@ pub enum Silence {
     Source,
     /// This broker has not asked: it still appends what came before, or has no memory for more.
     Here,
+    /// A quota at the source makes this broker wait.
+    Throttled,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,11 +178,12 @@ impl Known {
             (None, Some(contact)) if !contact.is_asked() => NOTHING_ASKED,
             _ => self.overdue_ms,
         };
-        if now_ms > overdue_ms {
+        let throttled = self.fetcher.as_ref().is_some_and(|contact| contact.is_throttled(now_ms));
+        if now_ms > overdue_ms && !throttled {
             return Some(Silence::Source);
         }
         let heard_ms = self.answered_ms().unwrap_or(self.told_ms).max(self.begun_ms);
-        (now_ms > heard_ms + FRESH_MS).then_some(Silence::Here)
+        (now_ms > heard_ms + FRESH_MS).then_some(if throttled { Silence::Throttled } else { Silence::Here })
     }
 }
 
@@ -354,6 +374,21 @@ mod tests {
         lag.source_is_at(2, Offset(10), Offset(10), 20_000);
         contact.answered(20_000);
         assert_eq!((lag.reading(20_000).source, lag.reading(20_000).silence), (Some(Offset(10)), None));
+    }
+
+    #[test]
+    fn a_source_that_throttles_is_silent_only_when_its_pause_is_over() {
+        let (lag, contact) = copying();
+        told(&lag, &contact, 10, 0);
+        lag.destination_is_at(Offset(10));
+        contact.throttled(90_000);
+        assert_eq!(lag.reading(10_000).lag(), Some(0));
+        contact.asked(60_000, 500);
+        assert_eq!(
+            (lag.reading(95_000).silence, lag.reading(95_000).lag()),
+            (Some(Silence::Throttled), None)
+        );
+        assert_eq!(lag.reading(95_001).silence, Some(Silence::Source));
     }
 
     #[test]

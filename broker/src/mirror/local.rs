@@ -106,8 +106,8 @@ impl LocalPartition for Partition {
         let _ = Partition::raise_log_start(self, under, offset);
     }
 
-    fn decided_cut_point(&self) -> Result<Offset, LocalReadError> {
-        Partition::decided_cut_point(self).map_err(|error| LocalReadError::Storage(error.to_string()))
+    fn stopping_cut_point(&self) -> Result<Offset, LocalReadError> {
+        Partition::stopping_cut_point(self).map_err(|error| LocalReadError::Storage(error.to_string()))
     }
 
     fn fetched_under_epoch(&self, epoch: LeaderEpoch) -> bool {

@@ -38,7 +38,7 @@ use super::metrics::MirrorMetrics;
 use super::source::SourceClient;
 use super::state::{MirrorEffect, MirrorEvent, MirrorFacts, MirrorPartition, Moment, RetryPolicy, step};
 use super::view::{MirrorView, Now};
-use crate::coordinator::Timers;
+use crate::coordinator::{Peers, Timers};
 use crate::metadata::MetadataCache;
 use crate::replica::ReplicaManager;
 
@@ -54,6 +54,7 @@ pub struct MirrorDeps {
     pub replicas: Arc<ReplicaManager>,
     pub controller: MirrorController,
     pub states: Arc<MirrorStateService>,
+    pub peers: Arc<Peers>,
     pub connector: Arc<dyn SourceConnector>,
 }
 
@@ -73,6 +74,8 @@ pub struct MirrorManagerConfig {
     pub fetch_memory_bytes: usize,
     /// `mirror.metadata.refresh.interval.ms`.
     pub refresh_interval: Duration,
+    /// `offsets.retention.minutes`.
+    pub offsets_retention_ms: i64,
     pub retry: RetryPolicy,
 }
 

@@ -64,6 +64,7 @@ impl Mirroring {
             replicas: replicas.clone(),
             controller: MirrorController(channel),
             states: states.clone(),
+            peers: peers.clone(),
             connector: Arc::new(PlaintextConnector),
         };
         let manager = MirrorManager::start(runtime, config, deps);

@@ -388,7 +388,7 @@ impl LocalPartition for FakePartition {
         state.log_start = state.log_start.max(offset.0.min(committed));
     }
 
-    fn decided_cut_point(&self) -> Result<Offset, LocalReadError> {
+    fn stopping_cut_point(&self) -> Result<Offset, LocalReadError> {
         Ok(Offset(self.state.lock().log_end))
     }
 

@@ -83,6 +83,9 @@ fn hindrance(reading: &LagReading, now: Now) -> Option<String> {
             "this broker has not asked the source since {}: its disks or mirror.fetch.memory.bytes hold it up",
             since()
         )),
+        Some(Silence::Throttled) => {
+            Some(format!("a client quota at the source holds the copy up since {}", since()))
+        }
         None => reading.held_back_at().map(|offset| {
             format!("an open transaction at the source holds the copy back at offset {offset} until it ends")
         }),

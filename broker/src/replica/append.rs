@@ -6,6 +6,7 @@ use common::ids::*;
 
 use super::error::{AppendFailure, WaitFailure};
 use super::partition::{Inner, Partition};
+use super::permits::TransactionStep;
 use super::purgatory::{ProduceWait, WaitKey};
 use super::state::{ReplicaEvent, ReplicaState};
 use crate::log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend};
@@ -16,6 +17,7 @@ pub(super) struct Append {
     pub(super) all_in_sync: bool,
     pub(super) origin: AppendOrigin,
     pub(super) expected_leader_epoch: Option<LeaderEpoch>,
+    pub(super) step: Option<TransactionStep>,
 }
 
 /// Whether an append has been replicated.
@@ -31,9 +33,17 @@ impl Partition {
         records: &mut [u8],
         append: Append,
     ) -> Result<(AppendInfo, LeaderEpoch), AppendFailure> {
-        let mut inner = self.lock();
-        Partition::check_leader(&inner, append.expected_leader_epoch)?;
-        if append.origin == AppendOrigin::Client && !inner.writable {
+        self.append_locked(&mut self.lock(), records, append)
+    }
+
+    pub(super) fn append_locked(
+        &self,
+        inner: &mut Inner,
+        records: &mut [u8],
+        append: Append,
+    ) -> Result<(AppendInfo, LeaderEpoch), AppendFailure> {
+        Partition::check_leader(inner, append.expected_leader_epoch)?;
+        if append.origin.is_client() && !inner.writable {
             return Err(AppendFailure::ReadOnlyTopic);
         }
         if append.all_in_sync && !inner.state.has_enough_in_sync() {
@@ -43,6 +53,9 @@ impl Partition {
             });
         }
         let leader_epoch = inner.state.leader_epoch();
+        if let Some(step) = &append.step {
+            inner.permits.check(step, inner.log.read().producer(step.producer().id), leader_epoch)?;
+        }
         let options = LeaderAppend {
             leader_epoch,
             origin: append.origin,
@@ -50,9 +63,12 @@ impl Partition {
             relaxed: self.context.config.relaxed_validation,
         };
         let appended = inner.log.write().append_as_leader(records, options);
-        let info = appended.map_err(|error| self.append_failed(&mut inner, error))?;
+        let info = appended.map_err(|error| self.append_failed(inner, error))?;
         if !info.duplicate {
-            self.appended(&mut inner);
+            if let Some(step) = &append.step {
+                inner.permits.appended(step);
+            }
+            self.appended(inner);
         }
         Ok((info, leader_epoch))
     }

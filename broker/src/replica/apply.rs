@@ -245,22 +245,7 @@ impl ReplicaManager {
             }
             inner.compares_for = compares_for;
             partition.apply(&mut inner, ReplicaEvent::Suspended);
-            let mut truncate_to = plan.truncate_to;
-            if plan.loss == Some(LossPart::Leads)
-                && cut::stopping_cut_stands(&replica.topic, replica.id.partition)
-            {
-                // Its log stays as far as every transaction in it is decided.
-                let log = inner.log.read();
-                match log.decided_cut_point(log.log_end_offset()) {
-                    Ok(decided) => truncate_to = Some(truncate_to.map_or(decided, |to| to.min(decided))),
-                    Err(error) => {
-                        drop(log);
-                        partition.fail_storage(&mut inner, &error);
-                        continue;
-                    }
-                }
-            }
-            match truncate_to {
+            match plan.truncate_to {
                 Some(offset) => {
                     info!(%partition, %offset, cut = %plan.note,
                         log_end_offset = %inner.state.log_end_offset(), "applies a cut");
@@ -333,6 +318,7 @@ impl ReplicaManager {
                 continue;
             }
             let effects = partition.apply(&mut inner, ReplicaEvent::Assigned { assignment, now_ms });
+            partition.abort_copied_transactions(&mut inner);
             drop(inner);
             for effect in effects {
                 match effect {

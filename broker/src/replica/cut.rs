@@ -1,8 +1,12 @@
-//! PURE. Which of a partition's cuts a replica still has to apply (rules.md#cut-before-fetch).
+//! PURE. Which of a partition's cuts a replica still has to apply (rules.md#cut-before-fetch), and which
+//! transactions a failover has left open (rules.md#copied-transactions-end).
 
 use common::ids::*;
-use common::metadata::image::TopicImage;
 use common::metadata::record::{Cut, CutKind};
+use protocol::record_batch::EndTxnMarker;
+
+use super::permits::{Marker, Producer};
+use crate::log::ProducerState;
 
 /// What a replica does before it fetches or leads under an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,13 +52,27 @@ pub fn plan(cuts: &[Cut], last_applied: Option<CutId>, replica: CutReplica) -> O
     Some(CutPlan { truncate_to, loss, note })
 }
 
-/// A copy that has made its STOPPING cut and is not released. No second one comes after an unclean
-/// election, so the leader drops what was left undecided with its LOSS (rules.md#loss-is-compared).
-pub fn stopping_cut_stands(topic: &TopicImage, partition: i32) -> bool {
-    let of_partition = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
-    topic.mirror.as_ref().is_some_and(|mirror| mirror.removed)
-        && !topic.is_writable(partition)
-        && of_partition.is_some_and(|partition| partition.mirror.stopping_cut.is_some())
+/// The markers that the leader of a writable partition owes: an ABORT for each open transaction that was copied.
+/// `epoch_at` gives the leader epoch of the batch at an offset, if the log still knows that epoch.
+pub fn owed_markers(
+    cuts: &[Cut],
+    producers: &ProducerState,
+    epoch_at: impl Fn(Offset) -> Option<LeaderEpoch>,
+) -> Vec<Marker> {
+    let Some(stop) = cuts.iter().rfind(|cut| cut.kind == CutKind::Stopping) else { return Vec::new() };
+    // After an unclean election this cluster's own transactions can begin below the cut, but not under an older epoch.
+    let is_copied = |first: Offset| first < stop.offset && epoch_at(first) < Some(stop.leader_epoch);
+    let copied = producers.open_transactions().filter(|(first, _)| is_copied(*first));
+    let markers = copied.filter_map(|(_, id)| {
+        // A failback copies the marker to the source. Higher epochs would fence the producer or its coordinator there.
+        let known = producers.get(id)?;
+        Some(Marker {
+            producer: Producer { id, epoch: known.producer_epoch },
+            end: EndTxnMarker { committed: false, coordinator_epoch: known.coordinator_epoch.max(0) },
+            raises_epoch: false,
+        })
+    });
+    markers.collect()
 }
 
 #[cfg(test)]

@@ -48,6 +48,12 @@ pub enum AppendFailure {
     ReadOnlyTopic,
     #[error("{in_sync} replicas are in sync, {needed} are needed")]
     NotEnoughReplicas { in_sync: usize, needed: usize },
+    #[error(
+        "a marker or a new leader came while the transaction coordinator was asked; send the batch again"
+    )]
+    PermitEnded,
+    #[error("the marker belongs to an earlier transaction of its producer")]
+    LateMarker,
     #[error(transparent)]
     Log(#[from] AppendError),
 }
@@ -58,6 +64,9 @@ impl AppendFailure {
             AppendFailure::Partition(error) => error.code(),
             AppendFailure::ReadOnlyTopic => ErrorCode::ReadOnlyTopic,
             AppendFailure::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            // Every client repeats its request after this error.
+            AppendFailure::PermitEnded => ErrorCode::NotEnoughReplicas,
+            AppendFailure::LateMarker => ErrorCode::InvalidProducerEpoch,
             AppendFailure::Log(error) => append_code(error),
         }
     }
@@ -69,7 +78,7 @@ pub fn append_code(error: &AppendError) -> ErrorCode {
         // Kafka's answer to a produce in an old format.
         AppendError::UnsupportedFormat { .. } => ErrorCode::InvalidRecord,
         AppendError::InvalidRecord { .. } => ErrorCode::InvalidRecord,
-        AppendError::TransactionsUnsupported => ErrorCode::TransactionalIdAuthorizationFailed,
+        AppendError::NoTransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
         AppendError::InvalidTimestamp { .. } => ErrorCode::InvalidTimestamp,
         AppendError::MessageTooLarge { .. } => ErrorCode::MessageTooLarge,
         AppendError::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,

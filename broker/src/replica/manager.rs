@@ -19,6 +19,7 @@ use super::deps::{IsrProposalItem, ReplicaDeps};
 use super::error::{AppendFailure, PartitionError, WaitFailure};
 use super::fetch_session::FetchSession;
 use super::partition::Partition;
+use super::permits::TransactionStep;
 use super::purgatory::{FetchWatch, ProduceWait};
 use super::session_cache::{SessionCache, SessionLimits};
 use super::state::{IsrOutcome, ReplicaEvent};
@@ -340,11 +341,23 @@ impl ReplicaManager {
         records: &mut [u8],
         options: AppendOptions,
     ) -> Result<Appended, AppendFailure> {
+        self.append_step(id, records, options, None)
+    }
+
+    /// As `append`, for a batch that may belong to a transaction.
+    pub fn append_step(
+        &self,
+        id: TopicIdPartition,
+        records: &mut [u8],
+        options: AppendOptions,
+        step: Option<TransactionStep>,
+    ) -> Result<Appended, AppendFailure> {
         let partition = self.local_partition(id)?;
         let append = Append {
             all_in_sync: options.acks == -1,
             origin: options.origin,
             expected_leader_epoch: options.expected_leader_epoch,
+            step,
         };
         let (info, leader_epoch) = partition.append(records, append)?;
         Ok(Appended { info, partition, leader_epoch })

@@ -99,11 +99,11 @@ impl Partition {
         Ok(())
     }
 
-    /// rules.md#stopping-cut: the highest offset at or below the last stable one at which no transaction is open.
-    pub fn decided_cut_point(&self) -> Result<Offset, LogError> {
+    /// rules.md#stopping-cut.
+    pub fn stopping_cut_point(&self) -> Result<Offset, LogError> {
         let inner = self.lock();
         let log = inner.log.read();
-        log.decided_cut_point(log.last_stable_offset(inner.state.high_watermark()))
+        log.stopping_cut_point(inner.state.high_watermark())
     }
 }
 

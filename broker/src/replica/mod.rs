@@ -20,6 +20,7 @@ mod log_dir_moves;
 pub mod manager;
 pub mod mirrored;
 pub mod partition;
+pub mod permits;
 pub mod position;
 pub mod purgatory;
 pub mod read;
@@ -30,6 +31,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod throttle;
+mod transactions;
 mod waiting_fetches;
 
 pub use deps::{IsrProposalItem, LossCut, ReplicaDeps, ReplicaLogEnd};

@@ -15,6 +15,7 @@ use tracing::{debug, error, info, warn};
 use super::append::replicated_result;
 use super::error::{PartitionError, WaitFailure};
 use super::manager::Context;
+use super::permits::Permits;
 use super::purgatory::{FetchWatch, Interest, ProduceWaiters, Watchers};
 use super::state::*;
 use super::{IsrProposalItem, LossCut, ReplicaLogEnd};
@@ -74,6 +75,7 @@ pub(super) struct Inner {
     pub(super) follower_throttled: bool,
     pub(super) watchers: Watchers,
     pub(super) waiters: ProduceWaiters,
+    pub(super) permits: Permits,
     /// Raised by whatever a fetch could see.
     pub(super) version: u64,
     /// The leader epoch since which every appended offset has kept its meaning here.
@@ -111,6 +113,7 @@ impl Partition {
             follower_throttled: false,
             watchers: Watchers::default(),
             waiters: ProduceWaiters::default(),
+            permits: Permits::default(),
             version: 0,
             tenure: LeaderEpoch::UNKNOWN,
             compares_for: None,
@@ -267,23 +270,9 @@ impl Partition {
     }
 
     fn propose_loss_cut(&self, inner: &Inner, leader_epoch: LeaderEpoch, offset: Offset) {
-        let image = self.context.image.load();
-        let topic = image.topic_by_id(self.id.topic_id);
-        let (log_end, decided, highest_batch_epoch) = {
+        let (log_end, highest_batch_epoch) = {
             let log = inner.log.read();
-            let decided = topic
-                .filter(|topic| super::cut::stopping_cut_stands(topic, self.id.partition))
-                .map(|_| log.decided_cut_point(log.log_end_offset()));
-            let highest_batch_epoch = log.latest_epoch().unwrap_or(LeaderEpoch::UNKNOWN);
-            (log.log_end_offset(), decided.transpose(), highest_batch_epoch)
-        };
-        let log_end = match decided {
-            Ok(decided) => decided.unwrap_or(log_end),
-            // Proposed again with the next tick, should the log be readable then.
-            Err(error) => {
-                inner.log.directory().report(&error);
-                return error!(partition = %self, %error, "cannot tell what is decided in the log");
-            }
+            (log.log_end_offset(), log.latest_epoch().unwrap_or(LeaderEpoch::UNKNOWN))
         };
         let offset = offset.min(log_end);
         info!(partition = %self, %leader_epoch, high_watermark = %offset, %log_end,

@@ -79,7 +79,7 @@ impl ReplicaManager {
         });
     }
 
-    /// Only leaders with followers have anything to look at, and replicas without a leader something to tell.
+    /// Leaders look at their followers and at copied transactions. Replicas without a leader tell their log ends.
     pub(super) fn tick(&self) {
         let now_ms = self.context.steady_ms();
         let mut leaderless = Vec::new();
@@ -96,6 +96,7 @@ impl ReplicaManager {
                     absent.filter_map(|broker| self.context.active_broker(partition.id, broker)).collect();
                 partition.apply(&mut inner, ReplicaEvent::LagCheck { now_ms, active });
             }
+            partition.abort_copied_transactions(&mut inner);
         }
         if !leaderless.is_empty() {
             self.context.deps.report_log_ends(leaderless);

@@ -2,6 +2,7 @@
 
 mod apis;
 mod cluster;
+mod copied_transactions;
 mod cuts;
 mod fetching;
 mod identity;

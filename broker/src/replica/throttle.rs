@@ -5,66 +5,46 @@
 //! because of a move.
 
 use common::ids::*;
+use common::rate::Bucket;
 
 /// No throttle: Kafka's default of the rates.
 pub const UNLIMITED: i64 = i64::MAX;
 /// An idle throttle saves up this much of its rate.
-const BURST_MS: i128 = 1_000;
+const BURST_MS: u64 = 1_000;
 /// The longest pause before looking again: the rate may have been changed.
-const MAX_WAIT_MS: i128 = 1_000;
+const MAX_WAIT_MS: u64 = 1_000;
 
 /// Bytes a second, and what may pass now.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Throttle {
-    bytes_per_second: i64,
-    /// In thousandths of a byte, so that every millisecond counts.
-    credit: i128,
-    refilled_ms: u64,
-}
-
-impl Default for Throttle {
-    fn default() -> Self {
-        Throttle { bytes_per_second: UNLIMITED, credit: 0, refilled_ms: 0 }
-    }
+    /// `None`: no limit.
+    bucket: Option<Bucket>,
 }
 
 impl Throttle {
     /// A change forgets what passed before.
     pub fn set_rate(&mut self, bytes_per_second: i64, now_ms: u64) {
-        if bytes_per_second != self.bytes_per_second {
-            let credit = i128::from(bytes_per_second) * BURST_MS;
-            *self = Throttle { bytes_per_second, credit, refilled_ms: now_ms };
+        let rate = (bytes_per_second != UNLIMITED).then_some(bytes_per_second as f64);
+        if rate != self.bucket.as_ref().map(Bucket::per_second) {
+            self.bucket = rate.map(|rate| Bucket::full(rate, BURST_MS, now_ms));
         }
     }
 
-    fn refill(&mut self, now_ms: u64) {
-        let rate = i128::from(self.bytes_per_second);
-        let elapsed_ms = i128::from(now_ms.saturating_sub(self.refilled_ms));
-        self.credit = (self.credit + rate * elapsed_ms).min(rate * BURST_MS);
-        self.refilled_ms = self.refilled_ms.max(now_ms);
-    }
-
     pub fn record(&mut self, bytes: usize, now_ms: u64) {
-        if self.bytes_per_second != UNLIMITED {
-            self.refill(now_ms);
-            self.credit -= bytes as i128 * 1_000;
+        if let Some(bucket) = &mut self.bucket {
+            bucket.refill(now_ms);
+            bucket.take(bytes as f64);
         }
     }
 
     /// How long to wait before more may pass; `None`: not at all.
     pub fn wait_ms(&mut self, now_ms: u64) -> Option<u64> {
-        if self.bytes_per_second == UNLIMITED {
-            return None;
+        let bucket = self.bucket.as_mut()?;
+        if bucket.per_second() == 0.0 {
+            return Some(MAX_WAIT_MS);
         }
-        self.refill(now_ms);
-        if self.credit > 0 {
-            return None;
-        }
-        let wait = match i128::from(self.bytes_per_second) {
-            0 => MAX_WAIT_MS,
-            rate => (-self.credit / rate + 1).min(MAX_WAIT_MS),
-        };
-        Some(wait as u64)
+        bucket.refill(now_ms);
+        (bucket.credit() <= 0.0).then(|| bucket.debt_ms().saturating_add(1).min(MAX_WAIT_MS))
     }
 }
 

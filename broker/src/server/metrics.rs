@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use common::ids::BrokerId;
+use common::ids::{BrokerId, TopicIdPartition};
 use common::metadata::MetadataImage;
+use common::names::OFFSETS_TOPIC;
 use common::process::telemetry::Metrics;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -19,9 +20,16 @@ use crate::mirror::Mirroring;
 use crate::mirror::coordinator::MirrorShard;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::view::MirrorLag;
+use crate::replica::ReplicaManager;
 
-pub fn register(metrics: &Metrics, broker_id: BrokerId, cache: &Arc<MetadataCache>, mirroring: &Mirroring) {
-    let image = ImageMetrics { broker_id, cache: cache.clone() };
+pub fn register(
+    metrics: &Metrics,
+    broker_id: BrokerId,
+    cache: &Arc<MetadataCache>,
+    replicas: &Arc<ReplicaManager>,
+    mirroring: &Mirroring,
+) {
+    let image = ImageMetrics { broker_id, cache: cache.clone(), replicas: replicas.clone() };
     let metrics_of_mirrors = mirroring.manager.metrics().clone();
     let mirror = MirrorCollector { metrics: metrics_of_mirrors, states: mirroring.coordinator.clone() };
     metrics.register(|registry| {
@@ -33,6 +41,18 @@ pub fn register(metrics: &Metrics, broker_id: BrokerId, cache: &Arc<MetadataCach
 struct ImageMetrics {
     broker_id: BrokerId,
     cache: Arc<MetadataCache>,
+    replicas: Arc<ReplicaManager>,
+}
+
+impl ImageMetrics {
+    /// The cleaner cannot compact these records, and each new group coordinator has to load all of them.
+    fn unstable_offset_records(&self, image: &MetadataImage) -> i64 {
+        let Some(topic) = image.topic(OFFSETS_TOPIC) else { return 0 };
+        let ids = (0..).take(topic.partitions.len()).map(|index| TopicIdPartition::new(topic.id, index));
+        let statuses = ids.filter_map(|id| self.replicas.partition(id)).map(|partition| partition.status());
+        let led = statuses.filter(|status| status.is_leader());
+        led.map(|status| status.high_watermark.0 - status.last_stable_offset.0).sum()
+    }
 }
 
 impl fmt::Debug for ImageMetrics {
@@ -85,6 +105,11 @@ impl Collector for ImageMetrics {
             ("leader_partitions", "Partitions led by this broker", counts.leaders),
             ("under_replicated_partitions", "Led here, with replicas out of sync", counts.under_replicated),
             ("offline_partitions", "Replicas here of partitions without a leader", counts.offline),
+            (
+                "offsets_topic_unstable_records",
+                "Records above the last stable offset in the partitions of __consumer_offsets that are led here",
+                self.unstable_offset_records(&image),
+            ),
             ("metadata_offset", "Last metadata batch applied", image.offset.0),
             ("broker_fenced", "1 while the controller fences this broker", i64::from(fenced)),
         ];

@@ -57,6 +57,7 @@ pub fn start(
         refresh_interval: Duration::from_millis(
             u64::try_from(config.mirror_metadata_refresh_interval_ms).unwrap_or(5_000),
         ),
+        offsets_retention_ms: i64::from(config.groups.offsets_retention_minutes) * 60_000,
         retry: RetryPolicy {
             initial_ms: config.mirror_failed_retry_initial_backoff_ms,
             maximum_ms: config.mirror_failed_retry_max_backoff_ms,

@@ -62,7 +62,7 @@ pub fn quorum_request() -> DescribeQuorumRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idempotent_producers_get_ids_of_this_cluster_and_transactions_are_refused() {
+async fn idempotent_producers_get_ids_of_this_cluster_and_transactions_need_their_coordinator() {
     let cluster = Cluster::start().await;
     let mut connection = cluster.connect().await;
     let ask = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1_000);
@@ -79,6 +79,6 @@ async fn idempotent_producers_get_ids_of_this_cluster_and_transactions_are_refus
     let transactional = ask.with_transactional_id(Some(TransactionalId(text("t"))));
     let response = connection.call_latest(Request::InitProducerId(transactional)).await.unwrap();
     let Response::InitProducerId(response) = response else { panic!("{response:?}") };
-    assert_eq!(response.error_code, 35, "UNSUPPORTED_VERSION");
+    assert_eq!(response.error_code, 16, "NOT_COORDINATOR");
     cluster.stop().await;
 }

@@ -75,12 +75,36 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::DescribeGroups => {
             DescribeGroupsRequest::default().with_groups(vec![GroupId(text("group"))]).into()
         }
+        ApiKey::ConsumerGroupHeartbeat => {
+            ConsumerGroupHeartbeatRequest::default().with_group_id(GroupId(text("group"))).into()
+        }
+        ApiKey::ConsumerGroupDescribe => {
+            ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text("group"))]).into()
+        }
         ApiKey::ListGroups => ListGroupsRequest::default().into(),
         ApiKey::DeleteGroups => {
             DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("group"))]).into()
         }
         ApiKey::OffsetDelete => OffsetDeleteRequest::default().with_group_id(GroupId(text("group"))).into(),
         ApiKey::InitProducerId => InitProducerIdRequest::default().with_transactional_id(None).into(),
+        ApiKey::TxnOffsetCommit => {
+            let Request::OffsetCommit(plain) = sample(ApiKey::OffsetCommit, version, topic_id)? else {
+                return None;
+            };
+            TxnOffsetCommitRequest { group_id: plain.group_id, topics: plain.topics, ..Default::default() }
+                .into()
+        }
+        ApiKey::WriteTxnMarkers => WriteTxnMarkersRequest { markers: vec![Default::default()] }.into(),
+        ApiKey::AddPartitionsToTxn if version < 4 => AddPartitionsToTxnRequest::default().into(),
+        ApiKey::AddPartitionsToTxn => {
+            AddPartitionsToTxnRequest::default().with_transactions(vec![Default::default()]).into()
+        }
+        ApiKey::AddOffsetsToTxn => AddOffsetsToTxnRequest::default().into(),
+        ApiKey::EndTxn => EndTxnRequest::default().into(),
+        ApiKey::DescribeTransactions => {
+            DescribeTransactionsRequest::default().with_transactional_ids(vec![text("pay").into()]).into()
+        }
+        ApiKey::ListTransactions => ListTransactionsRequest::default().into(),
         ApiKey::OffsetForLeaderEpoch => {
             let partition =
                 offset_for_leader_epoch_request::OffsetForLeaderPartition::default().with_leader_epoch(0);
@@ -118,6 +142,8 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::DescribeLogDirs => DescribeLogDirsRequest::default().with_topics(None).into(),
         ApiKey::CreatePartitions => CreatePartitionsRequest::default().with_timeout_ms(1_000).into(),
         ApiKey::IncrementalAlterConfigs => IncrementalAlterConfigsRequest::default().into(),
+        ApiKey::DescribeClientQuotas => DescribeClientQuotasRequest::default().into(),
+        ApiKey::AlterClientQuotas => AlterClientQuotasRequest::default().into(),
         ApiKey::DescribeQuorum => crate::metadata::quorum_request().into(),
         ApiKey::DescribeCluster => DescribeClusterRequest::default().into(),
         ApiKey::DescribeProducers => {
@@ -148,6 +174,36 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
             .with_cursor(None)
             .with_response_partition_limit(10)
             .into(),
+        ApiKey::ShareFetch => {
+            let topics = vec![share_delivery::AskedTopic { topic_id, partitions: vec![Default::default()] }];
+            let (group_id, member_id) = (Some(text("workers")), Some(text("member")));
+            ShareFetchRequest { group_id, member_id, topics, ..Default::default() }.into()
+        }
+        ApiKey::ShareAcknowledge => ShareAcknowledgeRequest::default().into(),
+        ApiKey::InitializeShareGroupState => {
+            InitializeShareGroupStateRequest::of(text("g"), topic_id, Default::default()).into()
+        }
+        ApiKey::ReadShareGroupState => {
+            ReadShareGroupStateRequest::of(text("g"), topic_id, Default::default()).into()
+        }
+        ApiKey::WriteShareGroupState => {
+            WriteShareGroupStateRequest::of(text("g"), topic_id, Default::default()).into()
+        }
+        ApiKey::DeleteShareGroupState => {
+            DeleteShareGroupStateRequest::of(text("g"), topic_id, Default::default()).into()
+        }
+        ApiKey::ReadShareGroupStateSummary => {
+            ReadShareGroupStateSummaryRequest::of(text("g"), topic_id, Default::default()).into()
+        }
+        ApiKey::ShareGroupHeartbeat => ShareGroupHeartbeatRequest::default().into(),
+        ApiKey::ShareGroupDescribe => {
+            ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(text("g"))]).into()
+        }
+        ApiKey::DescribeShareGroupOffsets => {
+            DescribeShareGroupOffsetsRequest::default().with_groups(vec![Default::default()]).into()
+        }
+        ApiKey::AlterShareGroupOffsets => AlterShareGroupOffsetsRequest::default().into(),
+        ApiKey::DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest::default().into(),
         ApiKey::CreateMirror => CreateMirrorRequest::default().into(),
         ApiKey::DeleteMirror => DeleteMirrorRequest::default().into(),
         ApiKey::AddTopicsToMirror => AddTopicsToMirrorRequest::default().into(),

@@ -71,7 +71,7 @@ impl DemoClient {
         Ok(DemoClient { connection, topic_ids: Default::default() })
     }
 
-    async fn call<R: ApiRequest>(&mut self, request: R) -> Result<R::Response, Failure> {
+    pub async fn call<R: ApiRequest>(&mut self, request: R) -> Result<R::Response, Failure> {
         self.connection.ask(request).await.map_err(|error| Failure::refused(error.to_string()))
     }
 
@@ -113,6 +113,13 @@ impl DemoClient {
         Err(Failure::refused(format!("topic {topic} has no leaders")))
     }
 
+    pub async fn topic_id(&mut self, topic: &str) -> Result<Uuid, Failure> {
+        if !self.topic_ids.contains_key(topic) {
+            self.await_leaders(topic, super::PARTITIONS as i32).await?;
+        }
+        self.topic_ids.get(topic).copied().ok_or_else(|| Failure::not_told(topic))
+    }
+
     /// One batch with acks=all; gives the offset of its first record. Errors that Kafka calls retriable
     /// are retried, as every client does.
     pub async fn produce(&mut self, topic: &str, partition: i32, batch: Bytes) -> Result<i64, Failure> {
@@ -137,11 +144,7 @@ impl DemoClient {
         partition: i32,
         batch: Bytes,
     ) -> Result<(i16, Option<StrBytes>, i64), Failure> {
-        if !self.topic_ids.contains_key(topic) {
-            let partitions = 1 + partition.max(3);
-            self.await_leaders(topic, partitions).await?;
-        }
-        let topic_id = self.topic_ids.get(topic).copied().unwrap_or_default();
+        let topic_id = self.topic_id(topic).await?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let mut topic_data = TopicProduceData::default().with_partition_data(vec![data]);
         // Version 13 names topics by id.

@@ -1,8 +1,10 @@
 //! `kagami demo`: two clusters in this process. Keyed data in five codecs is mirrored from one to the other,
-//! the source is stopped, the mirror fails over, a client writes, and the logs of both are compared.
+//! the source is stopped, the mirror fails over, a client writes, a consumer group goes on where it was, and the logs
+//! of both are compared.
 
 mod client;
 mod compare;
+mod consumer;
 mod data;
 mod report;
 
@@ -13,12 +15,14 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use self::client::{DemoClient, Lag};
+use self::consumer::{Consumer, await_committed};
 use self::data::{CODECS, RECORDS_PER_BATCH};
 use self::report::Report;
 use crate::embedded::{Embedded, Ports};
 use crate::failure::Failure;
 
 const TOPIC: &str = "orders";
+const GROUP: &str = "billing";
 const MIRROR: &str = "demo";
 const PARTITIONS: usize = 4;
 /// The demo ends by itself within this.
@@ -118,6 +122,8 @@ async fn failover(
     let rate = report::bytes((produced as f64 / took.as_secs_f64()) as u64);
     report.step("mirrored", &format!("{expected} records, {rate}/s with the mirror's set-up"), took);
 
+    let read_at_source = consume_at_source(report, &source, &mut at_destination).await?;
+
     let started = Instant::now();
     let mut live = Vec::new();
     let mut number = batches;
@@ -174,7 +180,34 @@ async fn failover(
         total == expected,
         &format!("at offsets {offsets:?}: right behind the {expected} mirrored records"),
     );
-    Ok(offsets.iter().map(|offset| offset + RECORDS_PER_BATCH as i64).collect())
+    let end_offsets: Vec<i64> = offsets.iter().map(|offset| offset + RECORDS_PER_BATCH as i64).collect();
+    consume_at_copy(report, destination, end_offsets.iter().sum::<i64>() - read_at_source).await?;
+    Ok(end_offsets)
+}
+
+/// Gives the number of records that the group has read.
+async fn consume_at_source(
+    report: &mut Report,
+    source: &Embedded,
+    at_destination: &mut DemoClient,
+) -> Result<i64, Failure> {
+    let started = Instant::now();
+    let mut consumer = Consumer::join(&source.bootstrap).await?;
+    let read = consumer.read_all().await?;
+    report.step("consumed at the source", &format!("group {GROUP} read {read} records"), started.elapsed());
+    let started = Instant::now();
+    await_committed(at_destination, consumer.offsets).await?;
+    report.step("group offsets mirrored", &format!("{:?}", consumer.offsets), started.elapsed());
+    Ok(read)
+}
+
+async fn consume_at_copy(report: &mut Report, destination: &Embedded, unread: i64) -> Result<(), Failure> {
+    let mut consumer = Consumer::join(&destination.bootstrap).await?;
+    let from = consumer.offsets;
+    let read = consumer.read_all().await?;
+    let what = format!("from {from:?}: read {read} of {unread} unread records");
+    report.check("the group goes on", read == unread, &what);
+    Ok(())
 }
 
 fn now_ms() -> i64 {

@@ -1,12 +1,15 @@
 //! list and describe.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::StrBytes;
+use protocol::mirror::describe_mirrors::GroupOffsets;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::gather::{DescribedPartition, describe_all};
+use super::gather::{DescribedPartition, describe_with_groups};
+use super::group_offsets;
 use super::selection::Selection;
 use crate::failure::Failure;
 use crate::output;
@@ -26,10 +29,15 @@ pub async fn describe(
     };
     loop {
         let mut session = target.session()?;
-        let mut partitions = describe_all(&mut session, mirror.as_deref()).await?;
+        let (mut partitions, groups) = describe_with_groups(&mut session, mirror.as_deref()).await?;
         let topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
         partitions.retain(|partition| topics.contains(&partition.topic));
-        print(&partitions, target.common.json)?;
+        if target.common.json {
+            output::print_json(&as_value(&partitions, &groups))?;
+        } else {
+            print_partitions(&partitions);
+            print_groups(&partitions, &groups);
+        }
         if !watch {
             return Ok(());
         }
@@ -41,19 +49,39 @@ pub async fn describe(
     }
 }
 
-fn print(partitions: &[DescribedPartition], as_json: bool) -> Result<(), Failure> {
-    if as_json {
-        let rows = partitions.iter().map(|row| {
-            json!({
-                "mirror": row.mirror, "topic": row.topic, "partition": row.partition,
-                "source_offset": row.source_offset, "destination_offset": row.destination_offset,
-                "lag": row.lag, "state": row.state, "reason": row.reason, "writable": row.writable,
-                "source_silent": row.source_silent, "source_answered_ms_ago": row.source_answered_ms_ago,
-                "complete_ms_ago": row.complete_ms_ago,
-            })
+fn by_mirror(partitions: &[DescribedPartition]) -> impl Iterator<Item = &[DescribedPartition]> {
+    partitions.chunk_by(|one, next| one.mirror == next.mirror)
+}
+
+/// One object for each partition. The first object of each mirror also tells of the mirror's group offsets.
+fn as_value(partitions: &[DescribedPartition], groups: &BTreeMap<String, GroupOffsets>) -> Value {
+    let rows = by_mirror(partitions).flat_map(|rows| rows.iter().enumerate()).map(|(index, row)| {
+        let mut value = json!({
+            "mirror": row.mirror, "topic": row.topic, "partition": row.partition,
+            "source_offset": row.source_offset, "destination_offset": row.destination_offset,
+            "lag": row.lag, "state": row.state, "reason": row.reason, "writable": row.writable,
+            "source_silent": row.source_silent, "source_answered_ms_ago": row.source_answered_ms_ago,
+            "complete_ms_ago": row.complete_ms_ago,
         });
-        return output::print_json(&rows.collect());
+        if index == 0 {
+            value["group_offsets"] = groups.get(&row.mirror).map_or(Value::Null, group_offsets::as_value);
+        }
+        value
+    });
+    rows.collect()
+}
+
+/// After a failover of all its topics a mirror copies no offsets, so there is nothing to tell.
+fn print_groups(partitions: &[DescribedPartition], groups: &BTreeMap<String, GroupOffsets>) {
+    for copied in by_mirror(partitions).filter_map(|rows| rows.iter().find(|row| !row.writable)) {
+        println!();
+        group_offsets::lines(&copied.mirror, groups.get(&copied.mirror))
+            .iter()
+            .for_each(|line| println!("{line}"));
     }
+}
+
+fn print_partitions(partitions: &[DescribedPartition]) {
     let with_reasons = partitions.iter().any(|row| row.reason.is_some());
     let mut headings =
         vec!["mirror", "topic", "partition", "source-offset", "destination-offset", "lag", "state"];
@@ -76,7 +104,6 @@ fn print(partitions: &[DescribedPartition], as_json: bool) -> Result<(), Failure
         cells
     });
     output::print_table(&headings, rows.collect());
-    Ok(())
 }
 
 pub async fn list(target: AnyTarget) -> Result<(), Failure> {

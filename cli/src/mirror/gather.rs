@@ -9,7 +9,9 @@ use common::client::QUICK;
 use common::mirror_state::MirrorState;
 use futures::future::join_all;
 use protocol::messages::BrokerId;
-use protocol::mirror::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse, PartitionDetail};
+use protocol::mirror::describe_mirrors::{
+    DescribeMirrorsRequest, DescribeMirrorsResponse, GroupOffsets, PartitionDetail,
+};
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
@@ -50,6 +52,20 @@ pub async fn describe_all(
     session: &mut Session,
     mirror: Option<&str>,
 ) -> Result<Vec<DescribedPartition>, Failure> {
+    gather_answers(session, mirror).await?.partitions()
+}
+
+/// As `describe_all`, and what brokers have told of group offsets, by mirror.
+pub async fn describe_with_groups(
+    session: &mut Session,
+    mirror: Option<&str>,
+) -> Result<(Vec<DescribedPartition>, BTreeMap<String, GroupOffsets>), Failure> {
+    let mut gathered = gather_answers(session, mirror).await?;
+    let group_offsets = std::mem::take(&mut gathered.group_offsets);
+    Ok((gathered.partitions()?, group_offsets))
+}
+
+async fn gather_answers(session: &mut Session, mirror: Option<&str>) -> Result<Gathered, Failure> {
     let request = DescribeMirrorsRequest {
         mirror_names: mirror.map(|name| vec![StrBytes::from_string(name.to_owned())]),
         include_authorized_operations: false,
@@ -58,7 +74,7 @@ pub async fn describe_all(
     let mut gathered = Gathered::default();
     if session.are_controllers() {
         gathered.take(Answerer::Controller, session.call(request).await?);
-        return gathered.partitions();
+        return Ok(gathered);
     }
     let brokers = brokers(session).await?;
     let addresses: Vec<_> =
@@ -83,7 +99,7 @@ pub async fn describe_all(
     if !answered {
         return Err(Failure::refused(format!("no broker answered: {}", failures.join("; "))));
     }
-    gathered.partitions()
+    Ok(gathered)
 }
 
 #[derive(Clone, Copy)]
@@ -116,6 +132,7 @@ fn worth(answerer: Answerer, detail: &PartitionDetail) -> Worth {
 #[derive(Default)]
 struct Gathered {
     partitions: BTreeMap<(String, String, i32), (Worth, DescribedPartition)>,
+    group_offsets: BTreeMap<String, GroupOffsets>,
     /// Some answer knew the mirror: that of a broker that lags behind counts for nothing then.
     known: bool,
     refusal: Option<Failure>,
@@ -131,6 +148,7 @@ impl Gathered {
                 continue;
             }
             self.known = true;
+            self.group_offsets.extend(mirror.group_offsets.map(|told| (name.clone(), told)));
             for topic in mirror.topics {
                 for detail in topic.partitions {
                     let key = (name.clone(), topic.topic_name.to_string(), detail.partition_index);
@@ -156,7 +174,7 @@ impl Gathered {
 }
 
 /// -1 on the wire: not known.
-fn not_negative(value: i64) -> Option<i64> {
+pub fn not_negative(value: i64) -> Option<i64> {
     (value >= 0).then_some(value)
 }
 

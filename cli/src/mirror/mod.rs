@@ -4,6 +4,7 @@ mod add;
 mod change;
 mod describe;
 mod gather;
+mod group_offsets;
 mod missing;
 mod plan;
 mod remove;

@@ -106,7 +106,9 @@ fn the_demo_mirrors_fails_over_and_finds_both_logs_equal() {
     let output = kagami(&["demo", "--records", "5000"]);
     assert!(output.status.success(), "{}\n{}", text(&output.stdout), text(&output.stderr));
     let out = text(&output.stdout);
-    for line in ["READ_ONLY_TOPIC", "every partition takes writes", "equal, byte for byte"] {
+    for line in
+        ["READ_ONLY_TOPIC", "every partition takes writes", "the group goes on", "equal, byte for byte"]
+    {
         assert!(out.contains(line), "{line} is not in\n{out}");
     }
 }

@@ -18,6 +18,7 @@ use super::properties::Properties;
 use super::reader::{Reader, find};
 use super::resolve::BrokerLevels;
 use super::topic::TopicConfig;
+use super::transactions::TransactionConfig;
 
 pub use super::broker_keys::BROKER_CONFIGS;
 
@@ -85,6 +86,8 @@ pub struct BrokerConfig {
     pub queued_max_request_bytes: i64,
     pub socket_request_max_bytes: i32,
     pub produce_validation: ProduceValidation,
+    /// A client may use its quota for this time at once.
+    pub quota_burst: Duration,
 
     pub log_cleaner_backoff_ms: i64,
     pub log_cleaner_dedupe_buffer_size: i64,
@@ -109,6 +112,7 @@ pub struct BrokerConfig {
     pub mirror_num_replica_fetchers: i32,
 
     pub groups: GroupConfig,
+    pub transactions: TransactionConfig,
     /// What topics have that set nothing themselves; all the `log.*` defaults are in it.
     pub topic_defaults: TopicConfig,
     /// The file, for the levels below a dynamic configuration.
@@ -172,6 +176,7 @@ impl BrokerConfig {
                 "relaxed" => ProduceValidation::Relaxed,
                 _ => ProduceValidation::Full,
             },
+            quota_burst: quota_burst(&reader)?,
             log_cleaner_backoff_ms: reader.number("log.cleaner.backoff.ms")?,
             log_cleaner_dedupe_buffer_size: reader.number("log.cleaner.dedupe.buffer.size")?,
             log_cleaner_enable: reader.boolean("log.cleaner.enable")?,
@@ -197,6 +202,7 @@ impl BrokerConfig {
             mirror_metadata_refresh_interval_ms: reader.number("mirror.metadata.refresh.interval.ms")?,
             mirror_num_replica_fetchers: reader.number("mirror.num.replica.fetchers")?,
             groups: GroupConfig::read(&reader)?,
+            transactions: TransactionConfig::read(&reader)?,
             topic_defaults,
             properties: properties.clone(),
         };
@@ -403,6 +409,12 @@ pub(super) fn queued_max_request_bytes(reader: &Reader<'_>) -> Result<i64, Confi
         }
         bytes => Ok(bytes),
     }
+}
+
+/// Kafka divides what a new client has used by all windows but one.
+fn quota_burst(reader: &Reader<'_>) -> Result<Duration, ConfigError> {
+    let windows = reader.number::<u64>("quota.window.num")?.saturating_sub(1).max(1);
+    Ok(Duration::from_secs(windows * reader.number::<u64>("quota.window.size.seconds")?))
 }
 
 pub(super) fn idle_timeout(connections_max_idle_ms: i64) -> Duration {

@@ -1,14 +1,18 @@
 //! The broker keys that Kagami uses: Kafka 4.4's names, defaults and ranges, and its own.
 
-use super::definition::{ConfigDef, ValueType, types};
+use super::definition::{ConfigDef, ValueType, joined, types};
+use super::groups::BROKER_KEYS as GROUP_KEYS;
 use super::shared_keys;
+use super::transactions;
 
 /// Kafka's names for the choices of `replica.selector.class`, which here are built in.
 const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
+pub static BROKER_CONFIGS: &[ConfigDef] = &joined::<{ KEYS.len() + GROUP_KEYS.len() }>(KEYS, GROUP_KEYS);
+
 /// In the order of their names, Kafka's first.
-pub static BROKER_CONFIGS: &[ConfigDef] = &[
+const KEYS: &[ConfigDef] = &[
     ConfigDef::new(
         "advertised.listeners",
         ValueType::List,
@@ -489,6 +493,18 @@ pub static BROKER_CONFIGS: &[ConfigDef] = &[
         "How long the state of a silent idempotent producer is kept.",
     ),
     shared_keys::QUEUED_MAX_REQUEST_BYTES,
+    ConfigDef::new(
+        "quota.window.num",
+        types::POSITIVE_INT,
+        Some("11"),
+        "Windows over which client quotas are measured. More windows allow a longer burst.",
+    ),
+    ConfigDef::new(
+        "quota.window.size.seconds",
+        types::POSITIVE_INT,
+        Some("1"),
+        "Length of a window of quota.window.num.",
+    ),
     shared_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE,
     ConfigDef::new(
         "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -566,7 +582,16 @@ pub static BROKER_CONFIGS: &[ConfigDef] = &[
         "Security protocol among brokers, where no listener is named.",
     ),
     shared_keys::SOCKET_REQUEST_MAX_BYTES,
+    transactions::ABORT_INTERVAL,
+    transactions::MAX_TIMEOUT,
+    transactions::VERIFICATION,
+    transactions::EXPIRY_INTERVAL,
+    transactions::MIN_ISR,
+    transactions::PARTITIONS,
+    transactions::REPLICATION_FACTOR,
+    transactions::SEGMENT_BYTES,
     shared_keys::TRANSACTION_TWO_PHASE_COMMIT_ENABLE,
+    transactions::ID_EXPIRATION,
     shared_keys::UNCLEAN_LEADER_ELECTION_ENABLE,
     shared_keys::METRICS_LISTENER,
     ConfigDef::new(

@@ -58,6 +58,8 @@ pub struct ControllerConfig {
     pub queued_max_request_bytes: i64,
     pub request_timeout_ms: i32,
     pub socket_request_max_bytes: i32,
+    /// A client may use its quota of mutations for this time at once.
+    pub quota_burst: Duration,
 
     /// What topics have that set nothing themselves.
     pub topic_defaults: TopicConfig,
@@ -108,6 +110,10 @@ impl ControllerConfig {
             queued_max_request_bytes: queued_max_request_bytes(&reader)?,
             request_timeout_ms: reader.number("request.timeout.ms")?,
             socket_request_max_bytes: reader.number("socket.request.max.bytes")?,
+            quota_burst: Duration::from_secs(
+                reader.number::<u64>("controller.quota.window.num")?
+                    * reader.number::<u64>("controller.quota.window.size.seconds")?,
+            ),
             topic_defaults,
             properties: properties.clone(),
         };

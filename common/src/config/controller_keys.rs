@@ -22,6 +22,18 @@ pub static CONTROLLER_CONFIGS: &[ConfigDef] = &[
     shared_keys::CONTROLLER_LISTENER_NAMES,
     shared_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE,
     shared_keys::CONTROLLER_QUORUM_VOTERS,
+    ConfigDef::new(
+        "controller.quota.window.num",
+        types::POSITIVE_INT,
+        Some("11"),
+        "Windows over which mutations are measured. More windows allow a longer burst.",
+    ),
+    ConfigDef::new(
+        "controller.quota.window.size.seconds",
+        types::POSITIVE_INT,
+        Some("1"),
+        "Length of a window of controller.quota.window.num.",
+    ),
     shared_keys::CREATE_TOPIC_POLICY_CLASS_NAME,
     shared_keys::DEFAULT_REPLICATION_FACTOR,
     shared_keys::DELETE_TOPIC_ENABLE,

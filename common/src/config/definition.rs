@@ -112,7 +112,7 @@ pub enum Dynamic {
 }
 
 /// A key.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ConfigDef {
     pub name: &'static str,
     pub value_type: ValueType,
@@ -188,6 +188,17 @@ impl ConfigDef {
             _ => left == right,
         }
     }
+}
+
+/// Two tables of keys as one table. `N` is the sum of their lengths.
+pub(super) const fn joined<const N: usize>(first: &[ConfigDef], second: &[ConfigDef]) -> [ConfigDef; N] {
+    let mut all = [first[0]; N];
+    let mut index = 0;
+    while index < N {
+        all[index] = if index < first.len() { first[index] } else { second[index - first.len()] };
+        index += 1;
+    }
+    all
 }
 
 /// Kafka trims every value but a password's before it reads it.

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use super::broker_keys::BROKER_CONFIGS;
 use super::definition::{ConfigDef, Dynamic, ValueType, trimmed};
+use super::groups::GROUP_CONFIGS;
 use super::mirror::MIRROR_CONFIGS;
 use super::properties::Properties;
+use super::reader::find;
 use super::resolve::{BrokerLevels, ConfigSource, Synonym};
 use super::topic::{MIRROR_NAME, TOPIC_CONFIGS, TopicConfigSources};
 
@@ -83,14 +85,38 @@ pub fn describe_broker(
     BROKER_CONFIGS
         .iter()
         .filter(|def| is_requested(requested, def.name))
-        .map(|def| {
-            let synonyms = levels.synonyms(def);
-            let first = synonyms.first();
-            let source = first.map_or(ConfigSource::Default, |first| first.source);
-            let value = first.map(|first| first.value.clone());
-            entry(def, value, source, synonyms, def.dynamic == Dynamic::ReadOnly)
-        })
+        .map(|def| first_of(def, levels.synonyms(def), def.dynamic == Dynamic::ReadOnly))
         .collect()
+}
+
+/// A group: its own values, then the broker's values for all groups.
+pub(super) fn describe_group(
+    group: Option<&BTreeMap<String, String>>,
+    levels: BrokerLevels<'_>,
+    requested: Requested<'_>,
+) -> Vec<ConfigEntry> {
+    let described = |def: &ConfigDef| {
+        let synonym = |value: &str, source| Synonym {
+            name: def.name.to_owned(),
+            value: value.trim().to_owned(),
+            source,
+        };
+        let own = group.and_then(|values| values.get(def.name));
+        let mut synonyms = Vec::from_iter(own.map(|value| synonym(value, ConfigSource::Group)));
+        match find(BROKER_CONFIGS, &format!("group.{}", def.name)) {
+            Some(of_broker) => synonyms.extend(levels.synonyms(of_broker)),
+            None => synonyms.extend(def.default.map(|value| synonym(value, ConfigSource::Default))),
+        }
+        first_of(def, synonyms, false)
+    };
+    GROUP_CONFIGS.iter().filter(|def| is_requested(requested, def.name)).map(described).collect()
+}
+
+fn first_of(def: &ConfigDef, synonyms: Vec<Synonym>, read_only: bool) -> ConfigEntry {
+    let first = synonyms.first();
+    let source = first.map_or(ConfigSource::Default, |first| first.source);
+    let value = first.map(|first| first.value.clone());
+    entry(def, value, source, synonyms, read_only)
 }
 
 /// The cluster default: only what is set in it.

@@ -1,4 +1,4 @@
-//! DescribeConfigs: every key of a topic, of a node, of the cluster default or of a mirror, with where its
+//! DescribeConfigs: every key of a topic, of a group, of a node, of the cluster default or of a mirror, with where its
 //! value comes from, from the image and the answering node's own file.
 //!
 //! Version 1 names sources and synonyms; 3 types and documentation. `mirror.name` shows only when it is
@@ -13,9 +13,11 @@ use protocol::messages::describe_configs_response::{
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::describe::{
-    ConfigEntry, Requested, describe_broker, describe_cluster_default, describe_mirror, describe_topic,
+    ConfigEntry, Requested, describe_broker, describe_cluster_default, describe_group, describe_mirror,
+    describe_topic,
 };
 use super::properties::Properties;
+use super::resolve::BrokerLevels;
 use super::topic::TopicConfigSources;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::ConfigMap;
@@ -94,6 +96,10 @@ fn describe(
         image.config(resource_type, name).map(|configs| &**configs)
     };
     let cluster = values(ConfigResourceType::Broker, "");
+    let broker = match describer {
+        Describer::Broker { id, .. } => values(ConfigResourceType::Broker, &id.to_string()),
+        Describer::Controller { .. } => None,
+    };
     match ConfigResourceType::from_code(resource.resource_type) {
         Some(ConfigResourceType::Topic) => {
             if image.topic(name).is_none() {
@@ -104,10 +110,6 @@ fn describe(
                 };
                 return refuse(code, code.message());
             }
-            let broker = match describer {
-                Describer::Broker { id, .. } => values(ConfigResourceType::Broker, &id.to_string()),
-                Describer::Controller { .. } => None,
-            };
             let topic = values(ConfigResourceType::Topic, name);
             Ok(describe_topic(&TopicConfigSources { topic, broker, cluster, file: describer.file() }, keys))
         }
@@ -116,6 +118,13 @@ fn describe(
             let nothing = Properties::default();
             let file = if is_of(describer, name)? { describer.file() } else { &nothing };
             Ok(describe_broker(values(ConfigResourceType::Broker, name), cluster, file, keys))
+        }
+        Some(ConfigResourceType::Group) if name.is_empty() => {
+            refuse(ErrorCode::InvalidRequest, "the name of a group must not be empty")
+        }
+        Some(ConfigResourceType::Group) => {
+            let levels = BrokerLevels { broker, cluster, file: describer.file() };
+            Ok(describe_group(values(ConfigResourceType::Group, name), levels, keys))
         }
         Some(ConfigResourceType::Mirror) => {
             if !image.mirrors.contains_key(name) {

@@ -4,23 +4,22 @@
 
 use std::collections::BTreeMap;
 
-use regex::Regex;
-
 use super::definition::{ConfigDef, ValueType, split_list, trimmed, types};
 use super::error::{ConfigError, nearest_key};
 use super::listener::HostPort;
 use super::reader::find;
 use super::topic::MIRROR_NAME;
+use crate::expression::{Alternative, Expression, ExpressionError, PROGRAM_BYTES};
 
 mod jaas;
 
 /// The longest value; certificates are the longest there are.
 pub const MAX_VALUE_BYTES: usize = 64 << 10;
 const MAX_BOOTSTRAP_SERVERS: usize = 64;
-/// A regular expression of the exclude list may compile to this much.
-const MAX_REGEX_BYTES: usize = 1 << 20;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+const GROUPS_EXCLUDE: &str = "mirror.groups.exclude";
+const GROUPS_INCLUDE: &str = "mirror.groups.include";
 const TOPIC_PROPERTIES_EXCLUDE: &str = "mirror.topic.properties.exclude";
 
 /// All keys that a mirror can have.
@@ -61,6 +60,37 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         types::int_range(0, 60_000),
         Some("500"),
         "How long a fetch from the source waits for data.",
+    ),
+    ConfigDef::new(
+        GROUPS_EXCLUDE,
+        ValueType::List,
+        Some(""),
+        "Groups whose offsets are not copied: regular expressions that must match a whole group id.",
+    ),
+    ConfigDef::new(
+        "mirror.groups.idle.ms",
+        types::NATURAL_INT,
+        Some("300000"),
+        "After a client has used a group here, the mirror leaves the group's offsets alone for so long.",
+    ),
+    ConfigDef::new(
+        GROUPS_INCLUDE,
+        ValueType::List,
+        Some(".*"),
+        "Groups whose offsets are copied: regular expressions that must match a whole group id. Empty means none.",
+    ),
+    ConfigDef::new(
+        "mirror.groups.sync.interval.ms",
+        types::int_from(50),
+        Some("1000"),
+        "Pause between two rounds in which group offsets are copied.",
+    ),
+    ConfigDef::new(
+        "mirror.groups.wait.max.ms",
+        types::NATURAL_INT,
+        Some("300000"),
+        "Group offsets wait until the records before them are copied. They do not wait for a partition that lags \
+         longer than this.",
     ),
     ConfigDef::new(
         TOPIC_PROPERTIES_EXCLUDE,
@@ -140,46 +170,64 @@ pub struct MirrorConfig {
     pub fetch_response_max_bytes: i32,
     pub fetch_wait_max_ms: i32,
     pub topic_properties_exclude: TopicPropertiesExclude,
+    pub groups: MirrorGroups,
 }
 
 /// Which keys of a topic are not copied from the source.
 #[derive(Clone, Debug)]
-pub struct TopicPropertiesExclude {
-    pattern: Regex,
-}
+pub struct TopicPropertiesExclude(Patterns);
 
 impl TopicPropertiesExclude {
-    fn parse(value: &str) -> Result<TopicPropertiesExclude, ConfigError> {
-        let invalid = |item: &str, reason: String| {
-            ConfigError::invalid(
-                TOPIC_PROPERTIES_EXCLUDE,
-                item,
-                format!("allowed are regular expressions: {reason}"),
-            )
-        };
-        let mut alternatives = String::new();
-        for item in split_list(value) {
-            // Each alone, so that no expression can close a group of the whole.
-            build(item).map_err(|reason| invalid(item, reason))?;
-            alternatives.push_str(&format!("(?:{item})|"));
-        }
-        alternatives.push_str(&regex::escape(MIRROR_NAME));
-        let pattern = build(&format!("^(?:{alternatives})$")).map_err(|reason| invalid(value, reason))?;
-        Ok(TopicPropertiesExclude { pattern })
-    }
-
     /// `mirror.name` is excluded whatever the list says.
     pub fn is_excluded(&self, key: &str) -> bool {
-        self.pattern.is_match(key)
+        key == MIRROR_NAME || self.0.is_match(key)
     }
 }
 
-fn build(expression: &str) -> Result<Regex, String> {
-    regex::RegexBuilder::new(expression).size_limit(MAX_REGEX_BYTES).build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => "it is too large".to_owned(),
-        // The message shows the expression on several lines; its last one says what is wrong.
-        error => error.to_string().lines().last().unwrap_or_default().trim().to_owned(),
-    })
+/// Which group offsets a mirror copies, and when (group-offsets.md).
+#[derive(Clone, Debug)]
+pub struct MirrorGroups {
+    include: Patterns,
+    exclude: Patterns,
+    pub idle_ms: i64,
+    pub sync_interval_ms: i32,
+    pub wait_max_ms: i64,
+}
+
+impl MirrorGroups {
+    pub fn is_chosen(&self, group: &str) -> bool {
+        self.include.is_match(group) && !self.exclude.is_match(group)
+    }
+
+    /// An empty `mirror.groups.include` turns the copying off.
+    pub fn is_off(&self) -> bool {
+        self.include.0.is_none()
+    }
+}
+
+/// A list of regular expressions, each of which has to match a whole name. `None`: the list is empty.
+#[derive(Clone, Debug)]
+struct Patterns(Option<Expression>);
+
+impl Patterns {
+    fn parse(key: &str, value: &str) -> Result<Patterns, ConfigError> {
+        let invalid = |item: &str, reason: ExpressionError| {
+            ConfigError::invalid(key, item, format!("allowed are regular expressions: {reason}"))
+        };
+        let mut alternatives = Vec::new();
+        for item in split_list(value) {
+            alternatives.push(Alternative::new(item).map_err(|reason| invalid(item, reason))?);
+        }
+        if alternatives.is_empty() {
+            return Ok(Patterns(None));
+        }
+        let whole = Expression::any_of(&alternatives, PROGRAM_BYTES);
+        Ok(Patterns(Some(whole.map_err(|reason| invalid(value, reason))?)))
+    }
+
+    fn is_match(&self, name: &str) -> bool {
+        self.0.as_ref().is_some_and(|pattern| pattern.is_match(name))
+    }
 }
 
 impl MirrorConfig {
@@ -194,6 +242,7 @@ impl MirrorConfig {
             value.parse().map_err(|_| ConfigError::invalid(key, value, "allowed is a number"))
         }
         let int = |key: &str| number::<i32>(key, value(key));
+        let patterns = |key: &str| Patterns::parse(key, value(key));
         Ok(MirrorConfig {
             bootstrap_servers: bootstrap_servers(value(BOOTSTRAP_SERVERS))?,
             request_timeout_ms: int("request.timeout.ms")?,
@@ -206,7 +255,14 @@ impl MirrorConfig {
             fetch_min_bytes: int("mirror.fetch.min.bytes")?,
             fetch_response_max_bytes: int("mirror.fetch.response.max.bytes")?,
             fetch_wait_max_ms: int("mirror.fetch.wait.max.ms")?,
-            topic_properties_exclude: TopicPropertiesExclude::parse(value(TOPIC_PROPERTIES_EXCLUDE))?,
+            topic_properties_exclude: TopicPropertiesExclude(patterns(TOPIC_PROPERTIES_EXCLUDE)?),
+            groups: MirrorGroups {
+                include: patterns(GROUPS_INCLUDE)?,
+                exclude: patterns(GROUPS_EXCLUDE)?,
+                idle_ms: int("mirror.groups.idle.ms")?.into(),
+                sync_interval_ms: int("mirror.groups.sync.interval.ms")?,
+                wait_max_ms: int("mirror.groups.wait.max.ms")?.into(),
+            },
         })
     }
 }
@@ -238,7 +294,7 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
     def.validate(value)?;
     match key {
         BOOTSTRAP_SERVERS => bootstrap_servers(plain).map(drop),
-        TOPIC_PROPERTIES_EXCLUDE => TopicPropertiesExclude::parse(plain).map(drop),
+        TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE => Patterns::parse(key, plain).map(drop),
         "sasl.jaas.config" => match jaas::check(value) {
             Ok(()) => Ok(()),
             Err(allowed) => refused(allowed),

@@ -13,7 +13,7 @@ pub mod definition;
 pub mod describe;
 pub mod describe_response;
 pub mod error;
-mod groups;
+pub mod groups;
 mod known_keys;
 pub mod listener;
 pub mod mirror;
@@ -23,14 +23,19 @@ mod resolve;
 mod shared_keys;
 pub mod topic;
 mod topic_keys;
+mod transactions;
 
 pub use broker::BrokerConfig;
 pub use controller::ControllerConfig;
 pub use definition::{ConfigDef, Dynamic, ValueType};
 pub use error::{ConfigError, Warning};
-pub use groups::GroupConfig;
+pub use groups::{
+    ConsumerConfig, ConsumerSettings, DeadLetter, GroupConfig, MigrationPolicy, OffsetReset, ShareConfig,
+    ShareCoordinatorConfig, ShareSettings,
+};
 pub use listener::{HostPort, ListenerEndpoint, QuorumVoter, SecurityProtocol};
 pub use mirror::MirrorConfig;
 pub use properties::{Properties, PropertiesError};
 pub use resolve::{ConfigSource, Resolved, Synonym};
 pub use topic::{TopicConfig, TopicConfigSources};
+pub use transactions::TransactionConfig;

@@ -13,6 +13,7 @@ pub enum ConfigSource {
     DynamicDefaultBroker,
     StaticBroker,
     Default,
+    Group,
     /// Ours: set on a mirror.
     Mirror,
 }
@@ -30,6 +31,7 @@ impl ConfigSource {
             ConfigSource::DynamicDefaultBroker => 3,
             ConfigSource::StaticBroker => 4,
             ConfigSource::Default => 5,
+            ConfigSource::Group => 8,
             // Stock clients read an unknown number as UNKNOWN.
             ConfigSource::Mirror => 64,
         }

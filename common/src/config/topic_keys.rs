@@ -46,8 +46,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         ValueType::Boolean,
         Some("false"),
         "Whether share groups may use this topic as their dead letter queue.",
-    )
-    .only("false"),
+    ),
     ConfigDef::new(
         "file.delete.delay.ms",
         types::NATURAL_LONG,

@@ -1,4 +1,4 @@
-//! PURE: configs of topics, brokers and mirrors.
+//! PURE: configs of topics, brokers, groups and mirrors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,12 @@ use super::record::MetadataRecord;
 pub enum ConfigResourceType {
     Topic,
     Broker,
+    Group,
     /// Ours: the configuration of a mirror.
     Mirror,
 }
 
-codes!(ConfigResourceType { 2 Topic, 4 Broker, 64 Mirror });
+codes!(ConfigResourceType { 2 Topic, 4 Broker, 32 Group, 64 Mirror });
 
 impl ConfigResourceType {
     /// Kafka's `ConfigResource.Type`.
@@ -28,6 +29,7 @@ impl ConfigResourceType {
         match self {
             ConfigResourceType::Topic => 2,
             ConfigResourceType::Broker => 4,
+            ConfigResourceType::Group => 32,
             ConfigResourceType::Mirror => 64,
         }
     }
@@ -36,13 +38,14 @@ impl ConfigResourceType {
         match code {
             2 => Some(ConfigResourceType::Topic),
             4 => Some(ConfigResourceType::Broker),
+            32 => Some(ConfigResourceType::Group),
             64 => Some(ConfigResourceType::Mirror),
             _ => None,
         }
     }
 }
 
-/// A topic, a broker (an empty name is the cluster-wide default) or a mirror.
+/// A topic, a broker (an empty name is the cluster-wide default), a group or a mirror.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     pub resource_type: ConfigResourceType,

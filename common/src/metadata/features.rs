@@ -13,6 +13,12 @@ use super::record::MetadataRecord;
 pub const METADATA_FEATURE: &str = "kagami.metadata.version";
 /// The newest level of it that this program knows. A new cluster starts with it.
 pub const METADATA_LEVEL: i16 = 1;
+/// Level 1 allows the consumer protocol (KIP-848).
+pub const GROUP_FEATURE: &str = "group.version";
+/// Level 1 brings flexible records. From level 2 on, each end of a transaction raises the epoch (KIP-890).
+pub const TRANSACTION_FEATURE: &str = "transaction.version";
+/// Level 1 allows share groups (KIP-932), level 2 their dead-letter topics (KIP-1191).
+pub const SHARE_FEATURE: &str = "share.version";
 
 /// A feature, and the levels of it that this program can work at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +32,11 @@ pub struct Feature {
 pub const FEATURES: &[Feature] = &[
     Feature { name: "metadata.version", lowest: 33, highest: 33 },
     Feature { name: METADATA_FEATURE, lowest: 1, highest: METADATA_LEVEL },
+    Feature { name: GROUP_FEATURE, lowest: 0, highest: 1 },
+    Feature { name: TRANSACTION_FEATURE, lowest: 0, highest: 2 },
+    Feature { name: SHARE_FEATURE, lowest: 0, highest: 2 },
+    // Streams groups are not served. Kafka Streams uses classic groups instead.
+    Feature { name: "streams.version", lowest: 0, highest: 0 },
 ];
 
 /// What a node says of its program: the lowest and the highest level of each feature that it knows.
@@ -73,8 +84,18 @@ impl MetadataImage {
         self.features.get(METADATA_FEATURE).copied().unwrap_or(1)
     }
 
+    /// 0: the feature is off.
+    pub fn feature_level(&self, name: &str) -> i16 {
+        self.features.get(name).copied().unwrap_or(0)
+    }
+
+    /// The image does not list a feature that is off, so a node need not know that feature.
     pub(super) fn set_feature_level(&mut self, name: &str, level: i16, delta: &mut MetadataDelta) {
-        self.features.insert(name.to_owned(), level);
+        if level == 0 {
+            self.features.remove(name);
+        } else {
+            self.features.insert(name.to_owned(), level);
+        }
         delta.features = true;
     }
 }

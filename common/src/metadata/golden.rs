@@ -14,6 +14,7 @@ use crate::mirror_state::SourceGone;
 
 use super::features::{KnownLevels, METADATA_LEVEL};
 use super::fields::{NeedsLevel, Reader, Writer};
+use super::quotas::{Entity, Name, Quota};
 use super::record::*;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
@@ -143,6 +144,15 @@ fn samples() -> Vec<MetadataRecord> {
         R::MirrorSourceGone { topic_id, association, gone: SourceGone::MadeAnew },
         R::ProducerIds { broker_id, broker_epoch, next_producer_id: ProducerId(5000) },
         R::Cluster { cluster_id: "cluster".into() },
+        R::ClientQuota {
+            entity: Entity {
+                user: Some(Name::Given("u".into())),
+                client_id: Some(Name::Default),
+                ip: Some(Name::Given("::1".into())),
+            },
+            quota: Quota::RequestTime,
+            per_second: Some(12.5),
+        },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {

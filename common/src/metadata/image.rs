@@ -12,6 +12,7 @@ use super::features::FeatureLevels;
 use super::lineage::Lineage;
 pub use super::mirrors::MirrorImage;
 use super::mirrors::{Mirrors, PendingMirrorTopics};
+use super::quotas::QuotaLimits;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
 
 /// Everything the metadata log says up to `offset`.
@@ -29,6 +30,7 @@ pub struct MetadataImage {
     pub brokers: Brokers,
     pub topics: TopicsImage,
     pub configs: Configs,
+    pub quotas: QuotaLimits,
     pub mirrors: Mirrors,
     pub pending_mirror_topics: PendingMirrorTopics,
     /// `None` until the first block was handed out.

@@ -1,7 +1,7 @@
 //! The metadata log: records, their bytes, and the image that replaying them gives.
 //!
-//! `brokers`, `configs`, `features`, `mirrors`, `producer_ids` and `topics` are the aspects of the image. Each holds
-//! its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
+//! `brokers`, `configs`, `features`, `mirrors`, `producer_ids`, `quotas` and `topics` are the aspects of the image.
+//! Each holds its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
 
 mod brokers;
 pub mod codec;
@@ -14,6 +14,7 @@ pub mod lineage;
 pub mod local_changes;
 mod mirrors;
 mod producer_ids;
+pub mod quotas;
 pub mod record;
 mod replay;
 pub mod snapshot;

@@ -13,6 +13,7 @@ pub use super::configs::{ConfigMap, ConfigResource, ConfigResourceType};
 use super::features::KnownLevels;
 use super::fields::{FieldError, Reader, Writer, put_field, take_field};
 pub use super::mirrors::{Cut, CutKind, MirrorImage, PartitionMirror, Release, TopicMirror};
+use super::quotas::{Entity, Quota};
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 
 /// The records of one request, in one atomic step of the log.
@@ -191,6 +192,9 @@ records! {
     /// The cluster that this log belongs to. If the log was copied for another cluster, the first batch of that
     /// cluster says so.
     22 @1 Cluster { cluster_id: Arc<str> },
+
+    /// A client quota was set. `None`: the quota was removed.
+    23 @1 ClientQuota { entity: Entity, quota: Quota, per_second: Option<f64> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

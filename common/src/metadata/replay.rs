@@ -122,6 +122,7 @@ impl MetadataImage {
                 self.set_config(at, resource, key, value.as_deref(), delta)?;
             }
             R::ConfigSnapshot { resource, configs } => self.set_configs(resource, configs.clone(), delta),
+            R::ClientQuota { entity, quota, per_second } => self.set_quota(entity, *quota, *per_second),
 
             R::Mirror { name } => self.create_mirror(at, name, delta)?,
             R::RemoveMirror { name } => self.remove_mirror(name, delta)?,

@@ -10,7 +10,7 @@ use super::fields::{Reader, Writer, fields};
 use super::image::MetadataImage;
 use super::lineage::Lineage;
 use super::record::MetadataRecord;
-use super::{brokers, configs, features, mirrors, producer_ids, topics};
+use super::{brokers, configs, features, mirrors, producer_ids, quotas, topics};
 
 /// Records a frame holds, so that no frame grows with the cluster.
 const RECORDS_PER_FRAME: usize = 512;
@@ -106,6 +106,7 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
         brokers,
         topics,
         configs,
+        quotas,
         mirrors,
         pending_mirror_topics,
         next_producer_id,
@@ -116,6 +117,7 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
     brokers::restate(brokers, &mut out);
     topics::restate(topics, &mut out);
     configs::restate(configs, &mut out);
+    quotas::restate(quotas, &mut out);
     mirrors::restate(mirrors, pending_mirror_topics, topics, &mut out);
     producer_ids::restate(*next_producer_id, &mut out);
     out

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use bytes::{BufMut, BytesMut};
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::limits::Limits;
@@ -48,6 +48,8 @@ pub(super) struct Connection<H: Handler> {
     writing: bool,
     last_active: Instant,
     timer: Pin<Box<Sleep>>,
+    /// While it runs, the connection begins no new frame.
+    mute: Option<Pin<Box<Sleep>>>,
     shutdown: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
@@ -85,6 +87,7 @@ impl<H: Handler> Connection<H> {
             writing: true,
             last_active: now,
             timer: Box::pin(sleep_until(now + limits.idle_timeout)),
+            mute: None,
             shutdown: Box::pin(shutdown.cancelled_owned()),
             limits,
         }
@@ -93,10 +96,14 @@ impl<H: Handler> Connection<H> {
     pub(super) async fn run(mut self) {
         loop {
             match poll_fn(|context| self.poll_event(context)).await {
-                Event::Frame(frame) => self.handle(frame).await,
+                Event::Frame(frame) => {
+                    self.handle(frame).await;
+                    self.ask_for_mute();
+                }
                 Event::Reply(answered) => {
                     self.pending_bytes -= answered.bytes;
                     self.stage(answered.reply);
+                    self.ask_for_mute();
                 }
                 Event::Flush => self.flush().await,
                 Event::ReadFailed(error) => {
@@ -105,6 +112,7 @@ impl<H: Handler> Connection<H> {
                         error => tracing::debug!("reading ends: {error}"),
                     }
                     self.reading = false;
+                    self.handler.hung_up(&self.context);
                 }
                 Event::TooSlow(what) => {
                     tracing::debug!("connection closed: {what}");
@@ -119,6 +127,7 @@ impl<H: Handler> Connection<H> {
         if let Poll::Ready(Some(answered)) = self.pending.poll_next_unpin(context) {
             return Poll::Ready(Event::Reply(answered));
         }
+        self.mute.take_if(|mute| mute.as_mut().poll(context).is_ready());
         // With the next request here already, its answer can leave together with these.
         let gathering = self.may_gather() && self.may_read() && self.reader.has_frame();
         if !self.out.is_empty() && !gathering {
@@ -140,8 +149,13 @@ impl<H: Handler> Connection<H> {
         self.poll_timer(context)
     }
 
+    fn ask_for_mute(&mut self) {
+        self.mute = self.handler.muted_for(&self.context).map(|time| Box::pin(sleep(time)));
+    }
+
     fn may_read(&self) -> bool {
         self.reading
+            && (self.mute.is_none() || self.reader.is_within_frame())
             && (self.pending.is_empty()
                 || self.pending.len() < self.limits.max_in_flight_requests_per_connection
                     && self.pending_bytes < self.limits.in_flight_bytes.total() / SHARE_OF_BUDGET)

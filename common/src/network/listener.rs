@@ -21,6 +21,8 @@ use super::{ConnectionInfo, Handler};
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// Out of descriptors or memory: accepting again at once would only spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// A client that is not admitted hears so only after this time. Else the client would connect again at once.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 static NEXT_CONNECTION_ID: AtomicU64 = AtomicU64::new(1);
 
@@ -118,6 +120,11 @@ async fn connection<H: Handler>(
     let span = tracing::debug_span!("connection", listener = %name, id, %peer);
     let context = Arc::new(handler.connected(ConnectionInfo { id, peer, local, listener_name: name }));
     let _open = Open::new(&*handler, &context, &limits);
+    if !handler.admits(&context) {
+        tracing::debug!(%peer, "connection not admitted");
+        shutdown.run_until_cancelled(tokio::time::sleep(REFUSAL_DELAY)).await;
+        return;
+    }
     Connection::new(Stream::Plain(stream), handler.clone(), context.clone(), limits.clone(), shutdown)
         .run()
         .instrument(span)

@@ -9,6 +9,7 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -60,12 +61,26 @@ pub trait Handler: Send + Sync + 'static {
 
     fn connected(&self, info: ConnectionInfo) -> Self::Connection;
 
+    /// `false`: the listener closes the new connection without reading from it.
+    fn admits(&self, _connection: &Self::Connection) -> bool {
+        true
+    }
+
+    /// For how long from now the connection reads no further request. Answers still go out. The connection asks when a
+    /// request has begun, and again when its answer is ready.
+    fn muted_for(&self, _connection: &Self::Connection) -> Option<Duration> {
+        None
+    }
+
     /// What must happen in the order of requests has to happen before the future first waits.
     fn handle(
         &self,
         connection: &Arc<Self::Connection>,
         frame: Frame,
     ) -> impl Future<Output = Reply> + Send + 'static;
+
+    /// The client has closed its side. Requests that have begun still run to their end.
+    fn hung_up(&self, _connection: &Arc<Self::Connection>) {}
 
     /// The connection is gone; futures that were not finished have been dropped.
     fn disconnected(&self, _connection: &Arc<Self::Connection>) {}

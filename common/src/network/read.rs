@@ -91,6 +91,11 @@ impl FrameReader {
             && usize::try_from(length).is_ok_and(|length| self.head.len() - 4 >= length)
     }
 
+    /// Whether a frame is begun that holds a part of the budget, or has a deadline.
+    pub(super) fn is_within_frame(&self) -> bool {
+        !matches!(self.state, State::Length) || self.waiting_since.is_some()
+    }
+
     /// When the frame that is being received has to be here.
     pub(super) fn deadline(&self, limits: &Limits) -> Option<Instant> {
         let length = match &self.state {

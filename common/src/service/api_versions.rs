@@ -13,6 +13,7 @@ use super::{Call, ClientSoftware, Node, Role};
 use crate::metadata::features::{FEATURES, Feature};
 
 const FIRST_VERSION_WITH_SOFTWARE: i16 = 3;
+const FIRST_VERSION_WITH_LEVEL_0: i16 = 4;
 const FIRST_VERSION_WITH_IDENTITY: i16 = 5;
 
 /// Also keeps in the session what the client says of itself.
@@ -33,9 +34,11 @@ pub fn answer(call: &Call, node: &Node, request: &ApiVersionsRequest) -> ApiVers
     }
     let software_name = call.session.software().map(|software| software.name.as_str());
     let features = &call.image.features;
+    // Older clients fail when they read a range that begins at 0.
+    let shown = FEATURES.iter().filter(|feature| feature.lowest > 0 || version >= FIRST_VERSION_WITH_LEVEL_0);
     ApiVersionsResponse::default()
         .with_api_keys(ranges(node.role, software_name))
-        .with_supported_features(FEATURES.iter().map(supported).collect())
+        .with_supported_features(shown.map(supported).collect())
         .with_finalized_features_epoch(call.image.offset.0)
         .with_finalized_features(features.iter().map(|(name, level)| finalized(name, *level)).collect())
 }
@@ -113,7 +116,13 @@ mod tests {
     use super::*;
 
     fn node(role: Role) -> Node {
-        Node { role, id: 1, cluster_id: "here".into(), metrics: Default::default() }
+        Node {
+            role,
+            id: 1,
+            cluster_id: "here".into(),
+            metrics: Default::default(),
+            quotas: Default::default(),
+        }
     }
 
     #[test]
@@ -131,7 +140,7 @@ mod tests {
         let keys = |role| ranges(role, None).iter().map(|range| range.api_key).collect::<Vec<_>>();
         let (broker, controller) = (keys(Role::Broker), keys(Role::Controller));
         assert!(broker.contains(&0) && broker.contains(&12790));
-        assert!(!broker.contains(&24), "AddPartitionsToTxn");
+        assert!(!broker.contains(&88), "StreamsGroupHeartbeat");
         assert!(controller.contains(&82) && !controller.contains(&0));
     }
 

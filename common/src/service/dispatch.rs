@@ -4,8 +4,9 @@
 //! does not know, bytes that are no request. Only ApiVersions has an answer to a version that the node does not know.
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Buf;
 use protocol::api::ApiKey;
@@ -14,7 +15,7 @@ use protocol::outcome::first_error;
 use protocol::{ErrorCode, Request, Response, encode_response_frame};
 use tracing::{error, info};
 
-use super::{Answer, Call, Service, Session, api_versions};
+use super::{Answer, Call, Role, Service, Session, api_versions};
 use crate::network::{ConnectionInfo, Frame, Handler, Reply};
 
 /// Serves the requests of all listeners of a node.
@@ -25,6 +26,24 @@ impl<S: Service> Handler for Dispatcher<S> {
 
     fn connected(&self, info: ConnectionInfo) -> Session {
         Session::of_connection(info)
+    }
+
+    fn hung_up(&self, session: &Arc<Session>) {
+        session.closed.cancel();
+    }
+
+    fn disconnected(&self, session: &Arc<Session>) {
+        session.closed.cancel();
+    }
+
+    /// A controller admits every address, so that an operator can always take a quota back.
+    fn admits(&self, session: &Session) -> bool {
+        let node = self.0.node();
+        node.role == Role::Controller || node.quotas.admits(&self.0.image(), session.caller.address.ip())
+    }
+
+    fn muted_for(&self, session: &Session) -> Option<Duration> {
+        session.muted_for()
     }
 
     fn handle(&self, session: &Arc<Session>, frame: Frame) -> impl Future<Output = Reply> + Send + 'static {
@@ -72,10 +91,12 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
             Err(error) => error.into(),
         }
     } else {
-        service.answer(&call, frame).await
+        let handler = pin!(service.answer(&call, frame));
+        node.quotas.timed(&call, handler).await
     };
     let reply = match answer {
-        Answer::Response(response) => {
+        Answer::Response(mut response) => {
+            response.set_throttle_time(call.session.throttle_time_ms());
             if let Some((code, _)) = first_error(&response) {
                 let name = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError).name();
                 node.metrics.observe_error(spec.name, name);

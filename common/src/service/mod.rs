@@ -8,6 +8,7 @@ pub mod api_versions;
 mod call;
 mod dispatch;
 pub mod forwarding;
+mod quota;
 mod session;
 
 use std::future::Future;
@@ -17,6 +18,7 @@ use protocol::{ApiSpec, DecodeError, Response};
 
 pub use call::Call;
 pub use dispatch::Dispatcher;
+pub use quota::{FetchAllowance, Quotas};
 pub use session::{Caller, ClientSoftware, Principal, Session};
 
 use crate::metadata::MetadataImage;
@@ -45,6 +47,7 @@ pub struct Node {
     pub id: i32,
     pub cluster_id: Arc<str>,
     pub metrics: RequestMetrics,
+    pub quotas: Quotas,
 }
 
 /// What becomes of a request.

@@ -2,8 +2,11 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
 
 use crate::ids::BrokerId;
 use crate::network::ConnectionInfo;
@@ -16,6 +19,11 @@ impl Principal {
     /// Of a client that has not logged in.
     pub fn anonymous() -> Principal {
         Principal("User:ANONYMOUS".into())
+    }
+
+    /// Without the kind.
+    pub fn name(&self) -> &str {
+        self.0.split_once(':').map_or(&*self.0, |(_, name)| name)
     }
 
     /// `None`: the text has no kind or no name.
@@ -54,8 +62,14 @@ pub struct Session {
     pub caller: Caller,
     /// The broker that the client is connected to; `None`: the client is connected to this node.
     pub sent_on_by: Option<BrokerId>,
+    /// Cancelled when no more requests can come over the connection.
+    pub closed: CancellationToken,
     software: OnceLock<ClientSoftware>,
     meant_for_this_node: AtomicBool,
+    began: Instant,
+    /// Microseconds after `began`. 0: no quota has ever muted the client.
+    muted_until_us: AtomicU64,
+    appending: tokio::sync::Mutex<()>,
 }
 
 impl Session {
@@ -63,8 +77,12 @@ impl Session {
         Session {
             caller,
             sent_on_by: None,
+            closed: CancellationToken::new(),
             software: OnceLock::new(),
             meant_for_this_node: AtomicBool::new(false),
+            began: Instant::now(),
+            muted_until_us: AtomicU64::new(0),
+            appending: tokio::sync::Mutex::default(),
         }
     }
 
@@ -85,6 +103,13 @@ impl Session {
         session
     }
 
+    /// Keeps the appends of a connection in order, although a request may wait before its append. Requests get their
+    /// turns in the order in which they first poll this future.
+    pub async fn turn_to_append(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        // A task that has used up its time would otherwise yield before the request has its place in the queue.
+        tokio::task::unconstrained(self.appending.lock()).await
+    }
+
     pub fn software(&self) -> Option<&ClientSoftware> {
         self.software.get()
     }
@@ -98,6 +123,27 @@ impl Session {
     /// here by an address that once belonged to a node of its own cluster.
     pub fn is_meant_for_this_node(&self) -> bool {
         self.meant_for_this_node.load(Ordering::Relaxed)
+    }
+
+    /// The node reads no request of this connection for that time. Of several mutes, the latest end counts.
+    pub fn mute(&self, throttle_time_ms: i32) {
+        if let Ok(ms @ 1..) = u64::try_from(throttle_time_ms) {
+            self.muted_until_us
+                .fetch_max(self.began.elapsed().as_micros() as u64 + ms * 1_000, Ordering::Relaxed);
+        }
+    }
+
+    /// `None`: the connection is not muted.
+    pub(super) fn muted_for(&self) -> Option<Duration> {
+        match self.muted_until_us.load(Ordering::Relaxed) {
+            0 => None,
+            until_us => Duration::from_micros(until_us).checked_sub(self.began.elapsed()),
+        }
+    }
+
+    /// What a response tells of the mute.
+    pub fn throttle_time_ms(&self) -> i32 {
+        self.muted_for().map_or(0, |left| i32::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX))
     }
 
     pub(super) fn note_meant_for_this_node(&self) {

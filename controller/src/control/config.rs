@@ -1,4 +1,4 @@
-//! Configs of topics, brokers and mirrors: validation, IncrementalAlterConfigs, AlterConfigs.
+//! Configs of topics, brokers, groups and mirrors: validation, IncrementalAlterConfigs, AlterConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
 use super::partition::{Scope, after_config_change};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, MIN_INSYNC_REPLICAS_CONFIG};
-use super::{ControlError, min_isr, topic};
+use super::{ControlError, internal_topics, min_isr, topic};
 
 fn refusal(error: ConfigError) -> ControlError {
     let code = match &error {
@@ -223,6 +223,12 @@ pub fn resource_of(
                 );
             }
         }
+        // An operator may configure a group before its first member comes.
+        ConfigResourceType::Group => {
+            if name.is_empty() {
+                return refuse(ErrorCode::InvalidRequest, "the name of a group must not be empty");
+            }
+        }
         ConfigResourceType::Mirror => {
             if !image.mirrors.contains_key(name) {
                 return refuse(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'"));
@@ -244,6 +250,7 @@ fn definition(resource: &ConfigResource, key: &str) -> Option<&'static ConfigDef
     match resource.resource_type {
         ConfigResourceType::Topic => common::config::topic::topic_config_def(key),
         ConfigResourceType::Broker => common::config::broker::broker_config_def(key),
+        ConfigResourceType::Group => common::config::groups::group_config_def(key),
         ConfigResourceType::Mirror => common::config::mirror::mirror_config_def(key),
     }
 }
@@ -306,7 +313,10 @@ fn validate_map(
 ) -> Result<(), ControlError> {
     let changed = next.iter().filter(|(key, value)| current.get(*key) != Some(*value));
     match resource.resource_type {
-        ConfigResourceType::Topic => validate_topic_map(image, settings, next),
+        ConfigResourceType::Topic => {
+            internal_topics::check_configs(&resource.name, current, next)?;
+            validate_topic_map(image, settings, next)
+        }
         ConfigResourceType::Broker => {
             let per_broker = !resource.name.is_empty();
             for (key, value) in changed {
@@ -314,6 +324,9 @@ fn validate_map(
                     .map_err(refusal)?;
             }
             min_isr::check_change(&resource.name, current, next)
+        }
+        ConfigResourceType::Group => {
+            common::config::groups::validate_group_configs(&settings.properties, next).map_err(refusal)
         }
         ConfigResourceType::Mirror => {
             for (key, value) in changed {

@@ -33,6 +33,30 @@ fn value(image: &MetadataImage, resource_type: ConfigResourceType, name: &str, k
 }
 
 #[test]
+fn internal_topics_keep_the_configs_that_protect_their_records() {
+    for (name, key, needed, harmful) in [
+        ("__consumer_offsets", "cleanup.policy", "compact", "compact,delete"),
+        ("__transaction_state", "cleanup.policy", "compact", "delete"),
+        ("__share_group_state", "cleanup.policy", "delete", "compact"),
+        ("__share_group_state", "retention.ms", "-1", "1000"),
+        ("__share_group_state", "retention.bytes", "-1", "1000"),
+    ] {
+        let mut image = image();
+        add_topic(&mut image, name, topic_id(2), vec![registration(&[1], &[1], Some(1))]);
+        let mended = incremental(&image, 2, name, &[(key, SET, Some(needed))]).unwrap();
+        replay(&mut image, mended);
+        for change in [(key, SET, Some(harmful)), (key, DELETE, None)] {
+            assert_eq!(
+                incremental(&image, 2, name, &[change]),
+                Err(ErrorCode::InvalidConfig),
+                "{name} {change:?}"
+            );
+        }
+        assert!(incremental(&image, 2, name, &[("max.message.bytes", SET, Some("2000000"))]).is_ok());
+    }
+}
+
+#[test]
 fn set_delete_append_subtract() {
     let mut image = image();
     let mut run = |changes: &[(&str, i8, Option<&str>)]| {

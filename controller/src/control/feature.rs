@@ -89,7 +89,7 @@ pub fn update(
         if let Some(reason) = not_supported(&known, name, *level) {
             return invalid(format!("This controller {reason}."));
         }
-        let current = image.features.get(name).copied().unwrap_or(0);
+        let current = image.feature_level(name);
         match kind {
             UpdateKind::Upgrade if *level < current => {
                 return invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.".to_owned());
@@ -135,7 +135,9 @@ mod tests {
             ("metadata.version", 34, UpdateKind::Upgrade),
             ("metadata.version", 32, UpdateKind::UnsafeDowngrade),
             ("metadata.version", 0, UpdateKind::SafeDowngrade),
-            ("group.version", 1, UpdateKind::Upgrade),
+            ("group.version", 2, UpdateKind::Upgrade),
+            ("streams.version", 1, UpdateKind::Upgrade),
+            ("unknown.version", 1, UpdateKind::Upgrade),
         ] {
             assert_eq!(ask(name, level, kind), Err(ErrorCode::InvalidUpdateVersion), "{name} {level}");
         }
@@ -172,6 +174,23 @@ mod tests {
         broker.features = older;
         image.brokers.insert(BrokerId(2), broker.into());
         assert!(update(&image, &[]).unwrap_err().contains("Broker 2 only supports versions 0-0"));
+    }
+
+    #[test]
+    fn a_cluster_from_before_a_feature_gets_the_feature_only_by_an_upgrade() {
+        let mut image = with_brokers(&[1]);
+        replay(
+            &mut image,
+            vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: 1 }],
+        );
+        assert_eq!(bootstrap(&image), vec![]);
+        for (level, kind) in [(2, UpdateKind::Upgrade), (0, UpdateKind::SafeDowngrade)] {
+            let wanted = Update { name: "share.version".to_owned(), level, kind };
+            let records = update(&image, &Controllers::new(), &[wanted], false).unwrap().records;
+            replay(&mut image, records);
+            assert_eq!(image.feature_level("share.version"), level);
+        }
+        assert_eq!(image.features.len(), 1, "a feature that is off is not listed");
     }
 
     #[test]

@@ -5,10 +5,8 @@ use std::collections::HashMap;
 use common::ids::BrokerId;
 use common::metadata::image::TopicImage;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror_state::MIRROR_STATE_TOPIC;
 use protocol::error_code::ErrorCode;
 
-use super::ControlError;
 use super::mirror::every_partition_writable;
 use super::placement::{PlacementSpec, place};
 use super::reassignment::target_replication_factor;
@@ -16,6 +14,7 @@ use super::result::{ControllerResult, refuse};
 use super::topic::{
     MAX_PARTITIONS_PER_REQUEST, Randomness, first_epochs, partition_record, validate_assignment,
 };
+use super::{ControlError, internal_topics};
 
 /// One topic of CreatePartitions.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,13 +48,7 @@ pub fn create_partitions(
                     format!("no topic is named {}", wanted.topic),
                 );
             };
-            if &*topic.name == MIRROR_STATE_TOPIC {
-                // Another count would move the keys to other partitions, and hide what is recorded.
-                return refuse(
-                    ErrorCode::InvalidRequest,
-                    format!("Internal topic {} keeps its partition count.", topic.name),
-                );
-            }
+            internal_topics::check_growth(&topic.name)?;
             if !every_partition_writable(topic) {
                 return refuse(
                     ErrorCode::InvalidRequest,

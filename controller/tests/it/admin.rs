@@ -249,6 +249,7 @@ async fn every_version_of_every_api_is_answered() {
         IncrementalAlterConfigsRequest::default().with_resources(vec![altered]).into(),
         AlterConfigsRequest::default().with_resources(vec![legacy]).into(),
         CreatePartitionsRequest::default().with_topics(vec![partitions]).into(),
+        AlterClientQuotasRequest::default().into(),
         CreateMirrorRequest::default().into(),
         DeleteMirrorRequest::default().into(),
         AddTopicsToMirrorRequest::default().into(),

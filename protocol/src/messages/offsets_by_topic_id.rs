@@ -10,6 +10,7 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest}
 
 use crate::error::{DecodeError, EncodeError};
 use crate::message::{Codec, Decoded, Kafka};
+use crate::mirror::copied_offsets::{self, CopiedOffsets};
 use crate::wire::{Reader, Writer};
 
 const FIRST_VERSION: i16 = 10;
@@ -60,7 +61,14 @@ impl Codec<OffsetCommitRequest> for CommitCodec {
                 writer.nullable_string(partition.committed_metadata.as_deref())?;
                 writer.no_tags();
             }
-            writer.no_tags();
+            let mark = topic.unknown_tagged_fields.get(&i32::from(copied_offsets::TAG));
+            writer.unsigned_varint(u32::from(mark.is_some()));
+            if let Some(mark) = mark {
+                writer.tag(copied_offsets::TAG.into(), |content| {
+                    content.out.put_slice(mark);
+                    Ok(())
+                })?;
+            }
         }
         writer.no_tags();
         Ok(())
@@ -68,7 +76,7 @@ impl Codec<OffsetCommitRequest> for CommitCodec {
 }
 
 fn read_committed_topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
-    let topic = OffsetCommitRequestTopic::default().with_topic_id(reader.uuid()?);
+    let mut topic = OffsetCommitRequestTopic::default().with_topic_id(reader.uuid()?);
     let partitions = reader.array(18, |reader| {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(reader.i32()?)
@@ -78,7 +86,13 @@ fn read_committed_topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTo
         reader.skip_tags()?;
         Ok(partition)
     })?;
-    reader.skip_tags()?;
+    reader.tags(|tag, content| {
+        let is_known = tag == u32::from(copied_offsets::TAG);
+        if is_known {
+            topic.unknown_tagged_fields = CopiedOffsets::read(content)?.tagged_fields();
+        }
+        Ok(is_known)
+    })?;
     Ok(topic.with_partitions(partitions))
 }
 

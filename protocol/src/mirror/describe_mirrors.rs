@@ -34,6 +34,34 @@ structure! {
         1 => source_bootstrap: Option<StrBytes>,
         /// Null before the first contact.
         2 => source_cluster_id: Option<StrBytes>,
+        /// Only the broker that copies the mirror's group offsets tells this.
+        3 => group_offsets: Option<GroupOffsets>,
+    }
+
+    /// How the copying of group offsets stands. A full round has dealt with every group of the source.
+    pub struct GroupOffsets {
+        /// -1: this broker has not ended a full round yet.
+        full_round_began_ms_ago: i64 = -1,
+        full_round_ended_ms_ago: i64 = -1,
+        /// Why the newest round was not full, or what the present round waits for.
+        obstacle: Option<StrBytes>,
+        /// Groups that have the source's offsets after the newest round. -1: no round has ended yet.
+        groups_copied: i32 = -1,
+        /// Offsets of the newest round that lay below the log start here. -1: no round has ended yet.
+        raised_to_log_start: i32 = -1,
+        left_alone: Vec<GroupLeftAlone>,
+        /// `left_alone` has a limit. So many more groups were left alone.
+        more_left_alone: i32,
+        /// Partitions, as `topic-index`, that lag so far that rounds do not wait for them.
+        not_waited_for: Vec<StrBytes>,
+    }
+
+    pub struct GroupLeftAlone {
+        group_id: StrBytes,
+        /// One word for programs.
+        cause: StrBytes,
+        /// The cause for people.
+        reason: StrBytes,
     }
 
     pub struct TopicPartitions {
@@ -69,5 +97,9 @@ structure! {
         8 => complete_ms_ago: i64 = -1,
         /// The source was asked and does not answer. The offsets are as last known, and `lag` is not known.
         9 => source_silent: bool,
+        /// The leader reads these three fields at one moment, and only while the partition is MIRRORING.
+        10 => leader_epoch: i32 = -1,
+        11 => log_start_offset: i64 = -1,
+        12 => last_stable_offset: i64 = -1,
     }
 }

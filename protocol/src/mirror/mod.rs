@@ -4,6 +4,7 @@
 //! Numbers that may be missing have -1 for it, times are milliseconds since the epoch.
 
 pub mod add_topics_to_mirror;
+pub mod copied_offsets;
 pub mod create_mirror;
 pub mod delete_mirror;
 pub mod describe_mirrors;
@@ -17,6 +18,7 @@ pub mod verify_mirror;
 pub mod write_mirror_states;
 
 pub use add_topics_to_mirror::{AddTopicsToMirrorRequest, AddTopicsToMirrorResponse};
+pub use copied_offsets::CopiedOffsets;
 pub use create_mirror::{CreateMirrorRequest, CreateMirrorResponse};
 pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 pub use describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};

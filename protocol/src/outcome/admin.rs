@@ -2,6 +2,7 @@
 
 use kafka_protocol::protocol::StrBytes;
 
+use crate::messages::alter_client_quotas_response::{EntityData, EntryData};
 use crate::messages::alter_configs_response::AlterConfigsResourceResponse as AlterResult;
 use crate::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -204,4 +205,25 @@ pub(super) fn describe_mirrors(
             ..DescribedMirror::default()
         });
     DescribeMirrorsResponse { mirrors: mirrors.collect(), ..DescribeMirrorsResponse::default() }
+}
+
+pub(super) fn describe_quotas(code: i16, why: Option<StrBytes>) -> DescribeClientQuotasResponse {
+    DescribeClientQuotasResponse::default().with_error_code(code).with_error_message(why).with_entries(None)
+}
+
+/// Repeats each entity of the request, with the code and the message that `result` gives for its index.
+pub fn altered_quotas(
+    request: &AlterClientQuotasRequest,
+    result: impl Fn(usize) -> (i16, Option<StrBytes>),
+) -> AlterClientQuotasResponse {
+    let entries = request.entries.iter().enumerate().map(|(index, entry)| {
+        let parts = entry.entity.iter().map(|part| {
+            EntityData::default()
+                .with_entity_type(part.entity_type.clone())
+                .with_entity_name(part.entity_name.clone())
+        });
+        let (code, why) = result(index);
+        EntryData::default().with_error_code(code).with_error_message(why).with_entity(parts.collect())
+    });
+    AlterClientQuotasResponse::default().with_entries(entries.collect())
 }

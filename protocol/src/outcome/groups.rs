@@ -4,14 +4,15 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::messages::delete_groups_response::DeletableGroupResult;
 use crate::messages::describe_groups_response::DescribedGroup;
+use crate::messages::offset_commit_request::OffsetCommitRequestTopic;
 use crate::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use crate::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
 };
 use crate::messages::*;
 
-pub(super) fn offset_commit(request: &OffsetCommitRequest, code: i16) -> OffsetCommitResponse {
-    let topics = request.topics.iter().map(|topic| {
+pub(super) fn offset_commit(topics: &[OffsetCommitRequestTopic], code: i16) -> OffsetCommitResponse {
+    let topics = topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             OffsetCommitResponsePartition::default()
                 .with_partition_index(partition.partition_index)
@@ -89,4 +90,18 @@ pub(super) fn delete(
             .with_error_message(why.clone())
     });
     DeleteGroupsResponse::default().with_results(results.collect())
+}
+
+pub(super) fn describe_consumers(
+    request: &ConsumerGroupDescribeRequest,
+    code: i16,
+    why: &Option<StrBytes>,
+) -> ConsumerGroupDescribeResponse {
+    let groups = request.group_ids.iter().map(|group| {
+        consumer_group_describe_response::DescribedGroup::default()
+            .with_group_id(group.clone())
+            .with_error_code(code)
+            .with_error_message(why.clone())
+    });
+    ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
 }

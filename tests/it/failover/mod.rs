@@ -2,3 +2,4 @@
 
 mod t01_controller_port;
 mod t02_documented;
+mod t03_group_offsets;

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::group_offset::GroupOffset;
 
-use crate::support::{Side, batch, slots, values};
+use crate::support::{LIMIT, Side, batch, slots, values};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/failover.md");
 const TOPIC: &str = "orders";
@@ -38,9 +40,10 @@ fn entries(page: &str) -> Vec<Entry> {
     entries
 }
 
-/// Columns are as wide as what they hold.
+/// Columns are as wide as what they hold, and seconds differ from run to run.
 fn words(line: &str) -> String {
-    line.split_whitespace().collect::<Vec<_>>().join(" ")
+    let is_seconds = |word: &&str| line.contains(" s ago") && word.parse::<f64>().is_ok();
+    line.split_whitespace().filter(|word| !is_seconds(word)).collect::<Vec<_>>().join(" ")
 }
 
 struct Sides {
@@ -65,6 +68,14 @@ impl Sides {
                 let records = batch(&values(side, count.parse()?));
                 self.called(side)?.write(TOPIC, 0, records).await?;
             }
+            [group, "commits", offset, "at", side] => {
+                let server = self.called(side)?.bootstrap();
+                GroupOffset { group, topic: TOPIC }.commit(&server, offset.parse()?, -1).await?;
+            }
+            [group, "has", offset, "at", side] => {
+                let server = self.called(side)?.bootstrap();
+                GroupOffset { group, topic: TOPIC }.becomes(&server, offset.parse()?).await?;
+            }
             // It still takes two records, which nobody copies.
             ["paris", "is", "lost"] => {
                 self.berlin.cluster.pause(broker)?;
@@ -83,7 +94,7 @@ impl Sides {
         Ok(())
     }
 
-    async fn run(&mut self, line: &str, prints: &[String]) -> Result<()> {
+    async fn run(&self, line: &str, prints: &[String]) -> Result<()> {
         let (paris, berlin) = (self.paris.bootstrap(), self.berlin.bootstrap());
         let line_here = line.replace("paris:9092", &paris).replace("berlin:9092", &berlin).replace('\'', "");
         let arguments: Vec<&str> = line_here.split_whitespace().collect();
@@ -120,6 +131,10 @@ async fn the_page_on_failover_is_what_the_commands_do() -> Result<()> {
     for entry in &entries {
         match entry {
             Entry::Step(step) => sides.step(step).await.with_context(|| step.clone())?,
+            // An operator looks again until a round of group offsets has ended.
+            Entry::Command { line, prints } if line.contains("mirror describe") => {
+                eventually(line, LIMIT, || async { sides.run(line, prints).await.map(Some) }).await?;
+            }
             Entry::Command { line, prints } => sides.run(line, prints).await?,
         }
     }

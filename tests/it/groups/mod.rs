@@ -1,3 +1,5 @@
 //! Groups and committed offsets.
 
 mod t01_coordinator_killed;
+mod t02_consumer_protocol;
+mod t05_share_coordinators_killed;

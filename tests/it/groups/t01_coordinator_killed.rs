@@ -24,12 +24,12 @@ const GROUP: &str = "readers";
 const VERSION: i16 = 3;
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
-fn group() -> GroupId {
+pub fn group() -> GroupId {
     GroupId(text(GROUP))
 }
 
 /// Node and address.
-async fn coordinator(client: &mut Client) -> Result<(i32, String)> {
+pub async fn coordinator(client: &mut Client) -> Result<(i32, String)> {
     let deadline = Instant::now() + LIMIT;
     loop {
         let request = FindCoordinatorRequest::default().with_key(text(GROUP));
@@ -44,7 +44,7 @@ async fn coordinator(client: &mut Client) -> Result<(i32, String)> {
 }
 
 /// Asks the coordinator, and looks for it again where it has moved, as clients do.
-async fn ask<R: ApiRequest>(
+pub async fn ask<R: ApiRequest>(
     client: &mut Client,
     request: R,
     code_of: impl Fn(&R::Response) -> i16,
@@ -52,7 +52,8 @@ async fn ask<R: ApiRequest>(
     let deadline = Instant::now() + LIMIT;
     loop {
         let (_, address) = coordinator(client).await?;
-        if let Ok(answer) = client.call_at(&address, request.clone().into(), VERSION).await {
+        let version = VERSION.min(R::KEY.spec().max_version);
+        if let Ok(answer) = client.call_at(&address, request.clone().into(), version).await {
             let answer = R::Response::try_from(answer).ok().context("the answer to another request")?;
             match ErrorCode::from_code(code_of(&answer)) {
                 Some(
@@ -97,7 +98,7 @@ async fn sync(client: &mut Client, joined: &JoinGroupResponse) -> Result<String>
 }
 
 #[tokio::test]
-async fn members_and_offsets_outlive_their_coordinator() -> Result<()> {
+async fn case_22_members_and_offsets_outlive_their_coordinator() -> Result<()> {
     let mut side = Side::start(ClusterSpec::new(1, 3)).await?;
     side.client.create_topic("orders", 1, 3, &[]).await?;
     let bootstrap = side.bootstrap();

@@ -19,3 +19,4 @@ mod t57_compacted;
 mod t58_rehearsal;
 mod t59_both_directions;
 mod t60_silent_source;
+mod t61_overlapping_transactions;

@@ -5,3 +5,4 @@ mod t02_http;
 mod t03_command;
 mod t04_advice;
 mod t05_copy_of_a_cluster;
+mod t06_quotas;

@@ -30,6 +30,9 @@ struct Arguments {
     /// Fills no disk.
     #[arg(long)]
     no_full_disks: bool,
+    /// The money test: kills one broker after the other, and uses both transaction versions.
+    #[arg(long)]
+    money: bool,
     /// Writes the clients' history there, an operation a line.
     #[arg(long)]
     history: Option<PathBuf>,
@@ -43,7 +46,8 @@ fn main() -> Result<ExitCode> {
             Some(minutes) => Until::Elapsed(Duration::from_secs(60 * minutes)),
             None => Until::Faults(arguments.faults),
         },
-        full_disks: !arguments.no_full_disks,
+        full_disks: !arguments.no_full_disks && !arguments.money,
+        kills_only: arguments.money,
         history: arguments.history,
     };
     eprintln!("-- chaos, seed {}", options.seed);

@@ -1,4 +1,4 @@
-//! `interop [NAME-REGEX] [--list]`: runs the scenarios of `kagami_tests::interop` one after the other against
+//! `interop [NAME-REGEX] [--slow] [--list]`: runs the scenarios of `kagami_tests::interop` one after the other against
 //! the daemons beside this program. Exit 1 where any failed.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
@@ -12,7 +12,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Parser;
 use kagami_tests::foreign;
-use kagami_tests::interop::{Scenario, scenarios};
+use kagami_tests::interop::{Scenario, scenarios, slow_scenarios};
 use regex::Regex;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -22,6 +22,9 @@ struct Arguments {
     /// Which scenarios: a regular expression found in their names.
     #[arg(default_value = ".")]
     name: Regex,
+    /// Also the scenarios that take too long to run for every change.
+    #[arg(long)]
+    slow: bool,
     /// Name the scenarios and end.
     #[arg(long)]
     list: bool,
@@ -29,8 +32,11 @@ struct Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let chosen: Vec<Scenario> =
-        scenarios().into_iter().filter(|scenario| arguments.name.is_match(scenario.name)).collect();
+    let mut chosen = scenarios();
+    if arguments.slow {
+        chosen.extend(slow_scenarios());
+    }
+    chosen.retain(|scenario| arguments.name.is_match(scenario.name));
     if chosen.is_empty() {
         bail!("no scenario is named like {}", arguments.name);
     }

@@ -10,7 +10,8 @@ use crate::cluster::{Cluster, ClusterSpec};
 use crate::interop::mirroring::{caught_up, equal_replicas, mirror, start};
 use crate::segments;
 
-use super::load::{PARTITIONS, TOPIC};
+use super::load::TOPIC;
+use super::money::LEDGER;
 
 /// From the end of the load until everything is copied.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(60);
@@ -23,7 +24,7 @@ pub struct Copy {
 impl Copy {
     pub async fn start(source: &str) -> Result<Copy> {
         let (cluster, client) = start(ClusterSpec::new(1, 1)).await.context("the copy's cluster")?;
-        mirror(&cluster, source, TOPIC).await?;
+        mirror(&cluster, source, &format!("{TOPIC}|{LEDGER}")).await?;
         Ok(Copy { cluster, client })
     }
 
@@ -50,13 +51,19 @@ impl Copy {
     }
 
     /// Once nobody writes any more: every partition here has the bytes that the source's replicas have.
-    pub async fn ensure_equal(&mut self, source: &mut Client, expected: &[Vec<u8>]) -> Result<()> {
+    pub async fn ensure_equal(
+        &mut self,
+        source: &mut Client,
+        topic: &str,
+        expected: &[Vec<u8>],
+    ) -> Result<()> {
+        let partitions = expected.len() as i32;
         self.client.forget_leaders();
-        let caught_up = caught_up(source, &mut self.client, TOPIC, PARTITIONS, CATCH_UP_LIMIT).await;
+        let caught_up = caught_up(source, &mut self.client, topic, partitions, CATCH_UP_LIMIT).await;
         caught_up.context("the copy")?;
-        let found = equal_replicas(&self.cluster, TOPIC, PARTITIONS).await?;
+        let found = equal_replicas(&self.cluster, topic, partitions).await?;
         for (partition, (expected, found)) in expected.iter().zip(&found).enumerate() {
-            segments::ensure_equal(&format!("{TOPIC}-{partition} of the copy"), expected, found)?;
+            segments::ensure_equal(&format!("{topic}-{partition} of the copy"), expected, found)?;
         }
         self.ensure_well()
     }

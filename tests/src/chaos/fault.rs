@@ -146,6 +146,11 @@ impl Plan {
         faults
     }
 
+    pub fn kill_one_of(&mut self, brokers: &[i32]) -> Fault {
+        let broker = brokers[self.below(brokers.len())];
+        Fault { action: Action::Kill(Node::Broker(broker)), lasts: self.duration() }
+    }
+
     fn fault(&mut self, kind: Kind, on_broker: bool) -> Fault {
         let node = match on_broker {
             true => {

@@ -6,19 +6,23 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
 
 use crate::history::{Anomalies, History};
 use crate::interop::mirroring::equal_replicas;
 use crate::interop::note;
 use crate::segments;
+use crate::transactional::Version;
 
 mod copy;
 mod fault;
 mod load;
+mod money;
 mod stage;
 
 pub use fault::{Action, Fault, Kind, Node, Nodes, Plan};
 use load::{Outcomes, PARTITIONS, Running, TOPIC};
+use money::Bank;
 use stage::Stage;
 
 /// When a run ends.
@@ -34,6 +38,8 @@ pub struct Options {
     pub until: Until,
     /// Disks are filled where this user may mount small ones.
     pub full_disks: bool,
+    /// Every fault is `kill -9` of a transaction coordinator, a leader of the ledger, or a group coordinator.
+    pub kills_only: bool,
     /// Takes the history for an independent checker.
     pub history: Option<PathBuf>,
 }
@@ -77,6 +83,10 @@ impl Summary {
 pub async fn run(options: &Options) -> Result<Summary> {
     let mut stage = Stage::start(3, 3, options.full_disks).await?;
     stage.create_topic().await?;
+    // In version 1 a late EndTxn can end the next transaction. Only a kill makes no request late.
+    let versions: &[Version] =
+        if options.kills_only { &[Version::Two, Version::One] } else { &[Version::Two] };
+    let mut bank = Bank::open(&mut stage.client, options.seed, versions).await?;
     stage.start_copy().await?;
     let mut plan = Plan::new(options.seed, stage.nodes());
     if options.full_disks && !stage.nodes().has_small_disks {
@@ -92,20 +102,28 @@ pub async fn run(options: &Options) -> Result<Summary> {
         Until::Elapsed(time) => begin.elapsed() >= time,
     };
     while !is_over(struck) {
-        let mut faults = plan.round();
+        let mut faults = if options.kills_only {
+            let topics = [TRANSACTION_TOPIC, money::LEDGER, OFFSETS_TOPIC];
+            vec![plan.kill_one_of(&stage.leaders(topics[struck % topics.len()]).await?)]
+        } else {
+            plan.round()
+        };
         stage.settle_targets(&mut faults).await?;
         let named: Vec<String> = faults.iter().map(Fault::to_string).collect();
         let named = named.join(" and ");
         let at = begin.elapsed().as_secs_f64();
-        round(&mut stage, &mut running, &faults)
-            .await
-            .with_context(|| format!("seed {}, after {at:.1} s: {named}", options.seed))?;
+        let place = || format!("seed {}, after {at:.1} s: {named}", options.seed);
+        round(&mut stage, &mut running, &faults).await.with_context(place)?;
+        bank.await_balance().await.with_context(place)?;
         note(&format!("{at:6.1} s  {named}: whole after {:.1} s", begin.elapsed().as_secs_f64() - at));
         struck += faults.len();
         for fault in &faults {
             *summary.faults.entry(fault.kind()).or_default() += 1;
         }
     }
+    note(&bank.close().await?);
+    let ledger = equal_replicas(&stage.cluster, money::LEDGER, money::PARTITIONS).await?;
+    stage.ensure_copy_equals(money::LEDGER, &ledger).await?;
     finish(stage, running, options, summary).await
 }
 
@@ -134,7 +152,8 @@ pub async fn kill_loop(rounds: usize, all_controllers_rounds: usize) -> Result<S
         round(&mut stage, &mut running, &faults).await.with_context(|| format!("round {number}: {named}"))?;
         *summary.faults.entry(Kind::Kill).or_default() += 1;
     }
-    let options = Options { seed: 0, until: Until::Faults(0), full_disks: false, history: None };
+    let options =
+        Options { seed: 0, until: Until::Faults(0), full_disks: false, kills_only: true, history: None };
     finish(stage, running, &options, summary).await
 }
 
@@ -174,7 +193,7 @@ async fn finish(
     summary.anomalies = history.check();
     ensure!(summary.anomalies.is_empty(), "{}\n{}", summary.line(), summary.anomalies);
     let logs = logs_hold_the_history(&stage, &history).await?;
-    stage.ensure_copy_equals(&logs).await?;
+    stage.ensure_copy_equals(TOPIC, &logs).await?;
     let image = stage.ensure_one_image().await?;
     let there = stage.client.metadata(None).await?.topics;
     let there: BTreeSet<String> =

@@ -108,7 +108,7 @@ impl Stage {
         Ok(Stage { cluster, links, disks, _directory: directory, client, copy: None })
     }
 
-    /// Another cluster copies the load's topic from now on.
+    /// Another cluster copies the load's topic and the ledger from now on.
     pub async fn start_copy(&mut self) -> Result<()> {
         self.copy = Some(Copy::start(&self.cluster.bootstrap()).await?);
         Ok(())
@@ -119,9 +119,9 @@ impl Stage {
     }
 
     /// The copy, if there is one, has the bytes of the replicas here.
-    pub async fn ensure_copy_equals(&mut self, logs: &[Vec<u8>]) -> Result<()> {
+    pub async fn ensure_copy_equals(&mut self, topic: &str, logs: &[Vec<u8>]) -> Result<()> {
         match &mut self.copy {
-            Some(copy) => copy.ensure_equal(&mut self.client, logs).await,
+            Some(copy) => copy.ensure_equal(&mut self.client, topic, logs).await,
             None => Ok(()),
         }
     }
@@ -133,6 +133,16 @@ impl Stage {
             has_small_disks: self.disks.len() == self.cluster.brokers().len(),
             has_copy: self.copy.is_some(),
         }
+    }
+
+    /// The leader of each partition. Waits until all replicas of the topic are in sync.
+    pub async fn leaders(&mut self, topic: &str) -> Result<Vec<i32>> {
+        self.client.await_isr(topic, self.cluster.brokers().len(), READY_LIMIT).await?;
+        let partitions = self.client.topic(topic).await?.partitions;
+        let leaders: Vec<i32> =
+            partitions.iter().map(|partition| partition.leader_id.0).filter(|id| *id >= 0).collect();
+        ensure!(!leaders.is_empty(), "{topic} has no leader");
+        Ok(leaders)
     }
 
     async fn resolve(&self, node: Node) -> Result<i32> {

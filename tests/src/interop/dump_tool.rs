@@ -30,7 +30,7 @@ const DEEP: [&str; 2] = ["--deep-iteration", "--skip-record-metadata"];
 const LIMIT: Duration = Duration::from_secs(40);
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// What the tool prints where a file is not as it should be.
-const COMPLAINTS: [&str; 11] = [
+pub(super) const COMPLAINTS: [&str; 11] = [
     "Mismatch",
     "mismatch",
     "out of order",

@@ -15,6 +15,7 @@ use super::note;
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::foreign::{self, Client as Foreign, PerfProducer};
+use crate::group_offset::GroupOffset;
 use crate::kafka::RealKafka;
 use crate::process::Conversation;
 use crate::segments;
@@ -81,6 +82,16 @@ pub async fn kafka_2_8() -> Result<()> {
     .await
 }
 
+/// Old sources are asked for group offsets in old versions.
+async fn group_offsets_follow(source: &str, here: &str, offset: i64) -> Result<()> {
+    // Transactions stay open at the source, and offsets would wait for the records behind them.
+    let no_wait = "mirror.groups.wait.max.ms=0";
+    kagami(&["mirror", "alter", "--bootstrap-server", here, "--mirror", MIRROR, "--config", no_wait]).await?;
+    let readers = GroupOffset { group: "readers", topic: TOPIC };
+    readers.commit(source, offset / 2, 0).await?;
+    readers.becomes(here, offset / 2).await
+}
+
 /// Everything that a run holds.
 struct Stage {
     plan: Plan,
@@ -132,6 +143,7 @@ impl Plan {
         let ends = stage.caught_up().await.context("first copy")?;
         note(&format!("caught up at {ends:?} after {:.1} s", begin.elapsed().as_secs_f64()));
         stage.same_topic_id().await?;
+        group_offsets_follow(&stage.kafka.bootstrap(), &stage.cluster.bootstrap(), ends[0]).await?;
         stage.compare_bytes(&ends).await?;
         if stage.plan.clients {
             stage.compare_consumers().await?;

@@ -1,4 +1,5 @@
-//! Stock tools, by the suites of `scripts/suites`, against one broker with the settings that those name.
+//! Stock clients and tools, by the suites of `scripts/suites`, with the settings that real Kafka's counts were taken
+//! with. docs/compatibility.md explains each check that is expected to fail.
 
 use std::time::Duration;
 
@@ -11,34 +12,97 @@ use crate::cluster::ClusterSpec;
 use crate::foreign::script;
 use crate::process::run;
 
-const JAVA_CHECKS: &str = "^(broker-api-versions|cluster-id|features|metadata-quorum|topics-.*|\
-    verifiable-producer|seed-1|producer-perf|get-offsets|configs-alter|configs-describe|delete-records|\
-    log-dirs|leader-election)$";
-/// Less than the scenarios' own limits.
-const LIMIT: Duration = Duration::from_secs(400);
+/// The scenario's own limit ends a suite earlier.
+const LIMIT: Duration = Duration::from_secs(7200);
 
-pub async fn kcat() -> Result<()> {
-    suite("suites/client_matrix.sh", "kcat").await
+#[derive(Default)]
+struct Suite {
+    script: &'static str,
+    /// Else one broker.
+    three_brokers: bool,
+    environment: &'static [(&'static str, &'static str)],
+    /// A suite that skips what it ran before has failed too.
+    passes_at_least: usize,
+    /// Beginnings of the names of checks that need what Kagami does not have yet.
+    may_fail: &'static [&'static str],
 }
 
-/// Case 30: Kafka's own admin client, producer and consumer of 4.x, by the tools built on them.
+pub async fn clients() -> Result<()> {
+    Suite { script: "suites/client_matrix.sh", passes_at_least: 45, ..Suite::default() }.run().await
+}
+
+pub async fn franz_go() -> Result<()> {
+    Suite { script: "suites/franz_go.sh", passes_at_least: 152, ..Suite::default() }.run().await
+}
+
+/// Kafka's own admin client, producer and consumer of 4.x, by the tools built on them.
 pub async fn case_30_java_clients_work_as_on_kafka() -> Result<()> {
-    suite("suites/java_tools.sh", JAVA_CHECKS).await
+    let suite = Suite {
+        script: "suites/java_tools.sh",
+        // The tools end before the second compiler of the JVM pays off.
+        environment: &[("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1")],
+        passes_at_least: 100,
+        may_fail: &[
+            "acls-",
+            "configs-scram",
+            "admin: createAcls",
+            "admin: describeAcls",
+            "admin: deleteAcls",
+            "admin: alterUserScramCredentials",
+            "admin: createDelegationToken",
+        ],
+        ..Suite::default()
+    };
+    suite.run().await
 }
 
-async fn suite(name: &str, argument: &str) -> Result<()> {
-    let spec = ClusterSpec::new(1, 1)
-        .with("auto.create.topics.enable", "true")
-        .with("num.partitions", "4")
-        .with("log.message.timestamp.after.max.ms", "9223372036854775807");
-    let (cluster, _client) = start(spec).await?;
-    let mut command = Command::new(script(name));
-    command.arg(cluster.bootstrap()).arg(argument).env("SUITE_NICE", "0");
-    let outcome = run(name, command, LIMIT).await?;
-    let said: Vec<&str> = outcome.output.lines().collect();
-    let failed: Vec<&str> = said.iter().copied().filter(|line| line.starts_with("FAIL ")).collect();
-    let last = said.last().copied().unwrap_or_default();
-    ensure!(outcome.code == 0 && failed.is_empty(), "{last}: {failed:?} {}", outcome.errors.trim());
-    note(last);
-    Ok(())
+pub async fn trogdor() -> Result<()> {
+    Suite { script: "suites/trogdor.sh", passes_at_least: 3, ..Suite::default() }.run().await
+}
+
+pub async fn librdkafka() -> Result<()> {
+    let suite = Suite {
+        script: "suites/librdkafka.sh",
+        three_brokers: true,
+        environment: &[("RDK_FULL", "1"), ("SUITE_TIMEOUT", "5400")],
+        passes_at_least: 103,
+        may_fail: &["0081", "0109", "0115", "0119"],
+    };
+    suite.run().await
+}
+
+impl Suite {
+    async fn run(self) -> Result<()> {
+        let spec = ClusterSpec::new(1, if self.three_brokers { 3 } else { 1 })
+            .with("auto.create.topics.enable", "true")
+            .with("num.partitions", "4")
+            .with("default.replication.factor", "1")
+            .with("min.insync.replicas", "1")
+            .with("group.initial.rebalance.delay.ms", "0")
+            .with("group.consumer.heartbeat.interval.ms", "1000")
+            .with("group.consumer.min.heartbeat.interval.ms", "500")
+            .with("group.share.min.record.lock.duration.ms", "1000")
+            // Kafka's defaults: the suites keep both processors busy.
+            .with("broker.session.timeout.ms", "9000")
+            .with("replica.lag.time.max.ms", "30000")
+            .with("log.message.timestamp.after.max.ms", "9223372036854775807");
+        let (cluster, _client) = start(spec).await?;
+        let mut command = Command::new(script(self.script));
+        command.arg(cluster.bootstrap()).env("SUITE_NICE", "0").envs(self.environment.iter().copied());
+        let outcome = run(self.script, command, LIMIT).await?;
+        let failed = outcome.output.lines().filter_map(|line| line.strip_prefix("FAIL "));
+        let failed: Vec<&str> =
+            failed.filter(|name| !self.may_fail.iter().any(|known| name.starts_with(known))).collect();
+        // "NAME: N passed, N failed, N skipped". Exit code 1 says that the suite ran to its end.
+        let last = outcome.output.lines().last().unwrap_or_default();
+        ensure!(
+            matches!(outcome.code, 0 | 1) && failed.is_empty(),
+            "{last}: {failed:?} {}",
+            outcome.errors.trim()
+        );
+        let passed = last.split(' ').nth(1).and_then(|count| count.parse().ok());
+        ensure!(passed >= Some(self.passes_at_least), "{last}: {} have to pass", self.passes_at_least);
+        note(last);
+        Ok(())
+    }
 }

@@ -179,9 +179,12 @@ async fn features(cluster: &Cluster) -> Result<()> {
     };
     expect(line("metadata.version")?, "FinalizedVersionLevel: 4.4-IV")?;
     expect(line("kagami.metadata.version")?, "FinalizedVersionLevel: 1")?;
+    expect(line("share.version")?, "FinalizedVersionLevel: 2")?;
     for (arguments, wanted) in [
         (&["upgrade", "--feature", "kagami.metadata.version=1"][..], "was upgraded to 1"),
         (&["upgrade", "--feature", "metadata.version=33", "--dry-run"], "can be upgraded to 33"),
+        (&["disable", "--feature", "share.version"], "was disabled"),
+        (&["upgrade", "--feature", "share.version=2"], "was upgraded to 2"),
     ] {
         let arguments = features(arguments);
         let said = tool(&arguments.iter().map(String::as_str).collect::<Vec<_>>()).await?;
@@ -189,7 +192,7 @@ async fn features(cluster: &Cluster) -> Result<()> {
     }
     for arguments in [
         &["upgrade", "--feature", "kagami.metadata.version=2"][..],
-        &["upgrade", "--feature", "share.version=1"],
+        &["upgrade", "--feature", "streams.version=1"],
         &["downgrade", "--metadata", "4.0"],
         &["disable", "--feature", "kagami.metadata.version"],
     ] {

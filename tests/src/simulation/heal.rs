@@ -1,6 +1,6 @@
 //! The end of a run: nothing fails any more, and everything has to come right within bounded time (I-R7).
 
-use common::metadata::record::LeaderRecoveryState;
+use common::metadata::record::{CutKind, LeaderRecoveryState};
 use common::mirror_state::MirrorState;
 
 use super::event::Event;
@@ -152,9 +152,16 @@ impl World {
                     open = Err(format!("{to}/{partition} is empty"));
                     self.produce_in_peace(to, partition, None);
                 }
+                let image = self.clusters[cluster].image().partition(partition_id(partition));
+                let stop =
+                    image.and_then(|p| p.mirror.cuts.iter().rfind(|cut| cut.kind == CutKind::Stopping));
+                let stopped_at = stop.map(|cut| cut.id);
                 for id in producers {
                     open = Err(format!("{to}/{partition} has an open transaction of {id}"));
-                    self.produce_in_peace(to, partition, Some(id));
+                    // No coordinator knows a copied transaction (rules.md#copied-transactions-end).
+                    if stopped_at.is_none() || self.began_here_after(to, partition, id, stopped_at) {
+                        self.produce_in_peace(to, partition, Some(id));
+                    }
                 }
             }
         }
@@ -162,12 +169,16 @@ impl World {
     }
 
     /// A batch, or the marker that aborts a producer's transaction.
-    fn produce_in_peace(&mut self, to: Node, partition: usize, aborted: Option<i64>) {
+    pub fn produce_without_client(&mut self, partition: usize, aborted: Option<i64>) -> Produce {
         self.next_value += 1;
         let producer = aborted.map(|id| ProducerPart { id, sequence: -1, transactional: true });
         let marker = aborted.map(|_| false);
         let batch = Batch { base: 0, count: 1, epoch: 0, value: self.next_value, producer, marker };
-        let produce = Produce { producer: 0, number: 0, partition, acks_all: true, batch };
+        Produce { producer: 0, number: 0, partition, acks_all: true, batch }
+    }
+
+    fn produce_in_peace(&mut self, to: Node, partition: usize, aborted: Option<i64>) {
+        let produce = self.produce_without_client(partition, aborted);
         let process = self.broker(to).process;
         self.send(Path::Client, Event::Produce { to, process, produce });
     }

@@ -1,10 +1,8 @@
 //! A partition's log as a list of batches, with what has reached the disk told apart from what has not.
 //! Epochs, producers and cut points are the product's own.
 
-use std::convert::Infallible;
-
 use broker::log::{
-    AppendError, AppendOrigin, BatchContent, EpochCache, ProducerBatch, ProducerState, decided_cut,
+    AppendError, AppendOrigin, BatchContent, EpochCache, ProducerBatch, ProducerState, stopping_cut,
 };
 use common::ids::*;
 
@@ -64,7 +62,7 @@ pub struct ModelLog {
     pub start: i64,
     pub batches: Vec<Batch>,
     pub epochs: EpochCache,
-    producers: ProducerState,
+    pub producers: ProducerState,
     /// So many batches are on the disk as they are here.
     synced: usize,
     /// What the disk still holds behind them: cut since, but the cut may be undone by a loss of power.
@@ -130,10 +128,6 @@ impl ModelLog {
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         let undecided = self.producers.first_undecided_offset(Offset(high_watermark));
         undecided.map_or(high_watermark, |first| first.0.max(self.start).min(high_watermark))
-    }
-
-    pub fn has_open_transaction(&self) -> bool {
-        self.producers.first_open_offset().is_some()
     }
 
     /// Producers with an open transaction.
@@ -251,15 +245,11 @@ impl ModelLog {
         self.ghost.clear();
     }
 
-    /// rules.md#stopping-cut, by the product's own walk.
-    pub fn decided_cut_point(&self, at_most: i64) -> i64 {
-        let found = decided_cut(Offset(at_most), Offset(self.start), Offset(self.end()), |cut| {
-            let kept = &self.batches[..self.index_of(cut.0)];
-            let end = kept.last().map_or(self.start, Batch::next);
-            Ok::<_, Infallible>((Offset(end), producers_of(kept, end).first_open_offset()))
-        });
-        let Ok(cut) = found;
-        cut.0
+    /// rules.md#stopping-cut, by the product's own rule.
+    pub fn stopping_cut_point(&self, high_watermark: i64) -> i64 {
+        let stable = self.last_stable_offset(high_watermark);
+        let left = producers_of(&self.batches[..self.index_of(stable)], stable);
+        stopping_cut(Offset(stable), &left, Offset(self.end())).0
     }
 
     /// The process is gone; without power also what was not synced, in part or whole, and a cut that had

@@ -174,14 +174,6 @@ impl World {
         if compares_for.is_some() && self.replica(node, partition).is_some_and(compares_already) {
             return;
         }
-        let Some(disk) = &self.broker(node).disks[partition] else { return };
-        if plan.loss == Some(LossPart::Leads)
-            && cut::stopping_cut_stands(&local.topic, local.id.partition)
-            && !self.is(Mutation::LossKeepsUndecidedTail)
-        {
-            let decided = Offset(disk.log.decided_cut_point(disk.log.end()));
-            plan.truncate_to = Some(plan.truncate_to.map_or(decided, |to| to.min(decided)));
-        }
         self.replica_event(node, partition, ReplicaEvent::Suspended);
         self.trace(|| format!("{node}/{partition} applies cuts: {plan:?}"));
         if let Some(replica) = self.replica_mut(node, partition) {
@@ -224,6 +216,7 @@ impl World {
             return;
         }
         let effects = self.replica_event(node, partition, ReplicaEvent::Assigned { assignment, now_ms });
+        self.abort_copied_transactions(node, partition);
         for effect in effects {
             match effect {
                 ReplicaEffect::Lead { .. } => self.stop_following(node, partition),

@@ -378,10 +378,7 @@ impl World {
                 let reached = high_watermark_at_end(&status) || (hasty && status.is_leader);
                 let cut_point = match self.is(Mutation::StopsAtLastStableOffset) {
                     true => disk.log.last_stable_offset(status.high_watermark.0),
-                    false => {
-                        let stable = disk.log.last_stable_offset(status.high_watermark.0);
-                        disk.log.decided_cut_point(stable)
-                    }
+                    false => disk.log.stopping_cut_point(status.high_watermark.0),
                 };
                 reached.then_some(MirrorEvent::HighWatermarkAtEnd {
                     token,

@@ -52,8 +52,6 @@ mutations! {
     IsrOfEarlierProcess,
     /// rules.md#loss-is-compared: a leader elected uncleanly serves nothing before its cut
     RecoveringLeaderServes,
-    /// rules.md#loss-is-compared: with the suffix the kept tail holds no open transaction
-    LossKeepsUndecidedTail,
     /// rules.md#loss-is-compared: a replica cuts only what its leader does not have
     LossCutsAtHighWatermark,
     /// rules.md#loss-is-compared: where nobody safe is left, the replica that has most is elected
@@ -76,8 +74,12 @@ mutations! {
     StoppingDoesNotWait,
     /// rules.md#stopping-cut: without a PREPARING cut of the association nothing is cut and nothing recorded
     StopsWithoutPreparing,
-    /// rules.md#stopping-cut: STOPPING cuts where no transaction is open
+    /// rules.md#stopping-cut: STOPPING reopens no transaction
     StopsAtLastStableOffset,
+    /// rules.md#copied-transactions-end: the leader aborts what a failover has left open
+    CopiedTransactionsStayOpen,
+    /// rules.md#copied-transactions-end: the leader aborts no transaction that began after the failover
+    OwnTransactionsAreAborted,
     /// rules.md#commit-before-truncation: nobody truncates before the cut is committed
     TruncatesBeforeCommit,
     /// rules.md#cut-before-fetch: a replica applies a cut before it fetches or leads

@@ -251,6 +251,7 @@ impl World {
                 let active = active.filter_map(|id| active_broker(broker, id)).collect();
                 self.replica_event(node, partition, ReplicaEvent::LagCheck { now_ms, active });
             }
+            self.abort_copied_transactions(node, partition);
         }
         if let Some(batch) = self.broker(node).isr_queue.tick() {
             self.send_proposals(node, batch);

@@ -1,6 +1,8 @@
 //! What is true of each partition, kept apart from the machines: what was committed, and what a record of
 //! the metadata log has legitimately undone since. The checks compare the machines with it.
 
+use std::collections::BTreeMap;
+
 use broker::replica::state::Role;
 use common::ids::*;
 use common::metadata::record::LeaderRecoveryState;
@@ -16,6 +18,8 @@ pub struct Truth {
     pub batches: Vec<Batch>,
     /// Cuts since the topic was created: the leader epoch each raised, and its offset.
     pub cuts: Vec<(LeaderEpoch, i64)>,
+    /// Batches that were written here and not copied, by value and epoch: how much metadata their leader knew then.
+    pub written: BTreeMap<(u64, i32), MetadataOffset>,
     pub created_at: MetadataOffset,
     /// When the topic was last writable, and when it last held anything.
     pub last_writable_ms: i64,

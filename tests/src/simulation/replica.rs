@@ -16,7 +16,7 @@ use super::mutation::Mutation;
 use super::network::Path;
 use super::node::id_of;
 use super::quorum::directory_of;
-use super::world::{World, topic_id};
+use super::world::World;
 
 pub struct Replica {
     pub state: ReplicaState,
@@ -166,17 +166,8 @@ impl World {
     }
 
     fn propose_loss_cut(&mut self, node: Node, partition: usize, leader_epoch: LeaderEpoch, offset: Offset) {
-        let stops = self.broker(node).applied.as_ref().is_some_and(|image| {
-            image
-                .topic_by_id(topic_id())
-                .is_some_and(|topic| cut::stopping_cut_stands(topic, partition as i32))
-        });
-        let keeps_undecided = self.is(Mutation::LossKeepsUndecidedTail);
         let Some(disk) = &self.broker(node).disks[partition] else { return };
-        let log_end = match stops && !keeps_undecided {
-            true => Offset(disk.log.decided_cut_point(disk.log.end())),
-            false => Offset(disk.log.end()),
-        };
+        let log_end = Offset(disk.log.end());
         let request = CutRequest {
             id: id_of(partition),
             leader_epoch,
@@ -190,6 +181,50 @@ impl World {
             log_end: Some(log_end),
         };
         self.propose(node, partition, None, Proposal::Cut(request));
+    }
+
+    /// rules.md#copied-transactions-end.
+    pub fn abort_copied_transactions(&mut self, node: Node, partition: usize) {
+        let broker = self.broker(node);
+        let image = broker.applied.as_ref().and_then(|image| image.partition(id_of(partition)));
+        let (Some(image), Some(disk)) = (image, &broker.disks[partition]) else { return };
+        if self.is(Mutation::CopiedTransactionsStayOpen) {
+            return;
+        }
+        let mut cuts = image.mirror.cuts.clone();
+        if self.is(Mutation::OwnTransactionsAreAborted) {
+            for cut in &mut cuts {
+                (cut.offset, cut.leader_epoch) = (Offset(i64::MAX), LeaderEpoch(i32::MAX));
+            }
+        }
+        let stopped_at =
+            image.mirror.cuts.iter().rfind(|cut| cut.kind == CutKind::Stopping).map(|cut| cut.id);
+        for marker in cut::owed_markers(&cuts, &disk.log.producers, |offset| disk.log.epochs.epoch_at(offset))
+        {
+            let id = marker.producer.id.0;
+            let produce = self.produce_without_client(partition, Some(id));
+            if self.append_produce(node, produce).is_err() {
+                return;
+            }
+            self.trace(|| format!("{node}/{partition} aborts the copied transaction of {id}"));
+            if self.began_here_after(node, partition, id, stopped_at) {
+                self.violate("rules.md#copied-transactions-end: later transactions are left alone", || {
+                    format!("{node}/{partition} aborts the transaction of {id}")
+                });
+            }
+        }
+    }
+
+    /// Whether a client of this cluster has begun the producer's last transaction in this log since the cut.
+    pub fn began_here_after(&self, node: Node, partition: usize, producer: i64, cut: Option<CutId>) -> bool {
+        let batches =
+            self.broker(node).disks[partition].iter().flat_map(|disk| disk.log.batches.iter().rev());
+        let own = batches.filter(|batch| batch.producer.is_some_and(|part| part.id == producer));
+        let first =
+            own.skip_while(|batch| batch.marker.is_some()).take_while(|batch| batch.marker.is_none()).last();
+        let written = &self.truth(node.cluster, partition).written;
+        let known = first.and_then(|batch| written.get(&(batch.value, batch.epoch)));
+        known.is_some_and(|metadata| Some(CutId(metadata.0)) > cut)
     }
 
     /// Before any role: whether clients may write, and whether the epoch cache follows the batches.
@@ -286,6 +321,11 @@ impl World {
         let (end, duplicate) = appended.map_err(|_| ProduceError::Sequence)?;
         if !duplicate {
             let log_end_offset = Offset(disk.log.end());
+            if let Some(known) = broker.applied.as_ref().map(|image| image.offset) {
+                self.clusters[cluster].truths[partition]
+                    .written
+                    .insert((produce.batch.value, epoch.0), known);
+            }
             self.check_client_append(node, partition, epoch);
             self.replica_event(node, partition, ReplicaEvent::Appended { log_end_offset, now_ms });
             self.wake_parked(node, partition);

@@ -166,9 +166,12 @@ impl World {
         if kind == CutKind::Stopping {
             let truth = self.truth(cluster, partition);
             let mut log = ModelLog::default();
-            if log.append_copied(&truth.batches).is_ok() && offset < log.decided_cut_point(truth.end()) {
+            let is_log = log.append_copied(&truth.batches).is_ok();
+            let stable = log.last_stable_offset(log.end());
+            log.truncate_to(offset);
+            if is_log && log.last_stable_offset(log.end()) < stable {
                 let end = truth.end();
-                return self.violate("rules.md#stopping-cut: STOPPING takes nothing that is decided", || {
+                return self.violate("rules.md#stopping-cut: the last stable offset does not fall", || {
                     format!("{name}/{partition} is cut to {offset}, committed is up to {end}")
                 });
             }
@@ -272,13 +275,9 @@ impl World {
         let truth = self.truth(cluster, partition);
         let end = truth.end();
         if end != offset {
-            return self.violate("I-M5: a copy is released where all in-sync replicas end", || {
+            self.violate("I-M5: a copy is released where all in-sync replicas end", || {
                 format!("{name}/{partition} is released at {offset}, committed is up to {end}")
             });
-        }
-        let mut log = ModelLog::default();
-        if log.append_copied(&truth.batches).is_ok() && log.has_open_transaction() {
-            self.violate("I-M5: no transaction is open after STOPPED", || format!("{name}/{partition}"));
         }
     }
 

@@ -8,13 +8,14 @@ use common::service::{Call, forwarding};
 use parking_lot::Mutex;
 use protocol::StrBytes;
 use protocol::api::ApiKey;
+use protocol::error_code::ErrorCode;
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::{CreateTopicsRequest, TopicName};
 use protocol::{Request, Response};
 use tracing::{debug, info, warn};
 
 use super::FORWARD_TIMEOUT;
-use crate::api::BrokerContext;
+use crate::api::{BrokerContext, topic_names};
 
 const VERSION: i16 = 7;
 /// How long the answer waits for the topic to appear: then the client needs no second request.
@@ -24,6 +25,8 @@ const APPEAR_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub struct InFlight {
     names: Mutex<HashSet<Arc<str>>>,
+    /// Internal topics whose refusal is in the log. Clients ask again and again, and one warning is enough.
+    warned: Mutex<HashSet<String>>,
 }
 
 impl InFlight {
@@ -107,6 +110,15 @@ async fn request(call: &Call, broker: &BrokerContext, topics: Vec<CreatableTopic
         match topic.error_code {
             0 => {
                 info!(topic = %name.as_str(), %client, "topic created on first use")
+            }
+            // Most clients show only a time-out, so the operator needs the reason here.
+            error_code
+                if error_code != ErrorCode::TopicAlreadyExists.code()
+                    && topic_names::is_internal(&name)
+                    && broker.auto_creation.warned.lock().insert(name.as_str().to_owned()) =>
+            {
+                let why = topic.error_message.as_deref().unwrap_or_default();
+                warn!(topic = %name.as_str(), error_code, why, "internal topic not created: its clients wait")
             }
             error_code => {
                 debug!(topic = %name.as_str(), error_code, message = ?topic.error_message, "topic not created on first use")

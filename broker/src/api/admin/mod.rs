@@ -2,6 +2,7 @@
 //! goes back as it is.
 
 pub mod auto_create;
+pub mod coordinator_topics;
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use common::network::Chunk;
 use common::service::{Answer, Call, forwarding};
 use protocol::Request;
 use protocol::frame::encode_response_header;
+use protocol::message::decode_response_body;
 use protocol::outcome::refuse;
 use tracing::warn;
 
@@ -38,6 +40,13 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
         Ok(response) => {
             // What a client has been told is done it finds at the broker that told it.
             broker.metadata.wait_for(MetadataOffset(response.metadata_offset), APPLY_TIMEOUT).await;
+            // The controller counts mutations, but only this broker can mute the client.
+            if !call.image.quotas.is_empty()
+                && let Ok(decoded) = decode_response_body(call.spec.key, version, response.body.clone())
+            {
+                call.session.mute(decoded.throttle_time_ms());
+                return Answer::Response(decoded);
+            }
             let mut head = BytesMut::with_capacity(8);
             encode_response_header(&mut head, call.spec, version, call.header.correlation_id);
             Answer::Chunks(vec![Chunk::Bytes(head.freeze()), Chunk::Bytes(response.body)])

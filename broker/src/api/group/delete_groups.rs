@@ -1,7 +1,6 @@
 //! DeleteGroups.
 
 use common::service::Call;
-use futures::future::join_all;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -9,10 +8,14 @@ use crate::api::BrokerContext;
 
 pub async fn handle(_: &Call, broker: &BrokerContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let results = request.groups_names.into_iter().map(|id| async move {
-        let deleted = broker.groups.delete(id.clone()).await;
+        let deleted = match Box::pin(broker.groups.delete_share_group(&broker.share_states, &id)).await {
+            Ok(true) => Ok(DeletableGroupResult::default().with_group_id(id.clone())),
+            Ok(false) => broker.groups.delete(id.clone()).await,
+            Err(why) => Err(why),
+        };
         deleted.unwrap_or_else(|why| {
             DeletableGroupResult::default().with_group_id(id).with_error_code(why.code())
         })
     });
-    DeleteGroupsResponse::default().with_results(join_all(results).await)
+    DeleteGroupsResponse::default().with_results(super::in_order(results).await)
 }

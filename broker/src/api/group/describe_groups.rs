@@ -1,7 +1,6 @@
 //! DescribeGroups.
 
 use common::service::Call;
-use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
@@ -30,5 +29,5 @@ pub async fn handle(
         let is_there = group.error_code == ErrorCode::None.code();
         group.with_authorized_operations(if is_there { operations } else { authorized_operations::OMITTED })
     });
-    DescribeGroupsResponse::default().with_groups(join_all(groups).await)
+    DescribeGroupsResponse::default().with_groups(super::in_order(groups).await)
 }

@@ -1,23 +1,18 @@
 //! JoinGroup. The answer may wait for other members, up to the rebalance timeout of the slowest one.
 
 use common::service::Call;
-use protocol::StrBytes;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use uuid::Uuid;
 
 use crate::api::BrokerContext;
-use crate::group::{Client, Join, refused_join};
+use crate::group::{Join, refused_join};
 
 /// From this version on the name of the protocol can be null.
 const FIRST_VERSION_WITHOUT_PROTOCOL: i16 = 7;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let member_id = request.member_id.clone();
-    let client = Client {
-        id: call.header.client_id.clone().unwrap_or_default(),
-        // As Java writes an address.
-        host: StrBytes::from_string(format!("/{}", call.session.caller.address.ip())),
-    };
+    let client = super::client(call);
     let join = Join { request, version: call.version(), client, fresh: Uuid::new_v4() };
     let answer = broker.groups.join(join).await.unwrap_or_else(|why| refused_join(why, &member_id));
     if answer.error_code != 0 && call.version() >= FIRST_VERSION_WITHOUT_PROTOCOL {

@@ -1,5 +1,7 @@
 //! Requests about groups: one file each. `crate::group` decides.
 
+pub mod consumer_group_describe;
+pub mod consumer_group_heartbeat;
 pub mod delete_groups;
 pub mod describe_groups;
 pub mod heartbeat;
@@ -12,12 +14,16 @@ pub mod offset_fetch;
 pub mod sync_group;
 
 use common::service::Call;
-use protocol::{ApiRequest, ErrorCode, Request, Response, outcome};
+use futures::{StreamExt, stream};
+use protocol::{ApiRequest, ErrorCode, Request, Response, StrBytes, outcome};
 
 use super::BrokerContext;
+use crate::group::Client;
 
 /// From this version on OffsetCommit and OffsetFetch name topics by their ids.
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 10;
+/// A request may name a million groups, and each open operation takes memory and a place in a shard's queue.
+const GROUPS_AT_ONCE: usize = 256;
 
 /// `None`: a request that is not about groups.
 pub async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {
@@ -32,9 +38,24 @@ pub async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Op
         R::DescribeGroups(request) => describe_groups::handle(call, broker, request).await.into(),
         R::ListGroups(request) => list_groups::handle(call, broker, request).await.into(),
         R::DeleteGroups(request) => delete_groups::handle(call, broker, request).await.into(),
+        R::ConsumerGroupHeartbeat(request) => {
+            consumer_group_heartbeat::handle(call, broker, request).await.into()
+        }
+        R::ConsumerGroupDescribe(request) => {
+            consumer_group_describe::handle(call, broker, request).await.into()
+        }
         R::OffsetDelete(request) => offset_delete::handle(call, broker, request).await.into(),
-        _ => return None,
+        other => return Box::pin(super::share::answer(call, broker, other)).await,
     })
+}
+
+/// The sender, as descriptions of groups show a member.
+pub fn client(call: &Call) -> Client {
+    Client {
+        id: call.header.client_id.clone().unwrap_or_default(),
+        // As Java writes an address.
+        host: StrBytes::from_string(format!("/{}", call.session.caller.address.ip())),
+    }
 }
 
 /// The refusal of a whole request, in the form that its version has.
@@ -44,4 +65,8 @@ where
 {
     let refusal = outcome::refuse(&request.clone().into(), call.version(), why, None);
     refusal.and_then(|refusal| refusal.try_into().ok()).unwrap_or_default()
+}
+
+async fn in_order<F: Future>(operations: impl Iterator<Item = F>) -> Vec<F::Output> {
+    stream::iter(operations).buffered(GROUPS_AT_ONCE).collect().await
 }

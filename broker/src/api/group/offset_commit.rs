@@ -1,5 +1,6 @@
-//! OffsetCommit. Only offsets of topics that exist are stored.
+//! OffsetCommit. Only offsets of partitions that exist are stored.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::TopicId;
@@ -15,50 +16,85 @@ use crate::api::BrokerContext;
 pub async fn handle(
     call: &Call,
     broker: &BrokerContext,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let by_id = call.version() >= FIRST_VERSION_WITH_TOPIC_IDS;
+    commit_known(call, request, by_id, |request| broker.groups.commit(request, call.version(), None)).await
+}
+
+/// Hands the partitions that exist to `commit`, and refuses the other partitions.
+pub async fn commit_known<F: Future<Output = Result<OffsetCommitResponse, ErrorCode>>>(
+    call: &Call,
     mut request: OffsetCommitRequest,
+    by_id: bool,
+    commit: impl FnOnce(Arc<OffsetCommitRequest>) -> F,
 ) -> OffsetCommitResponse {
     let mut unknown = Vec::new();
-    request.topics.retain_mut(|topic| match find(call, topic) {
-        Ok(()) => true,
-        Err(why) => {
-            unknown.push(refused(topic, why));
-            false
-        }
+    request.topics.retain_mut(|topic| {
+        let (count, why) = match find(call, topic, by_id) {
+            Ok(count) => (count, ErrorCode::UnknownTopicOrPartition),
+            Err(why) => (0, why),
+        };
+        unknown.extend(take_unknown(topic, count, why));
+        !topic.partitions.is_empty()
     });
     if request.topics.is_empty() {
         return OffsetCommitResponse::default().with_topics(unknown);
     }
     let request = Arc::new(request);
-    let mut answer = match broker.groups.commit(request.clone()).await {
+    let answer = match commit(request.clone()).await {
         Ok(answer) => answer,
         // More than fits into one batch of the log.
         Err(ErrorCode::UnknownServerError) => refusal(call, &*request, ErrorCode::InvalidCommitOffsetSize),
         Err(why) => refusal(call, &*request, why),
     };
-    answer.topics.extend(unknown);
-    answer
+    if unknown.is_empty() { answer } else { merged(unknown, answer) }
 }
 
-/// Completes name and id.
-fn find(call: &Call, topic: &mut OffsetCommitRequestTopic) -> Result<(), ErrorCode> {
-    if call.version() >= FIRST_VERSION_WITH_TOPIC_IDS {
+/// The response names each topic once. As in Kafka, the refused partitions come first.
+fn merged(mut topics: Vec<OffsetCommitResponseTopic>, answer: OffsetCommitResponse) -> OffsetCommitResponse {
+    let places: HashMap<_, _> =
+        topics.iter().enumerate().map(|(place, topic)| (topic.topic_id, place)).collect();
+    for topic in answer.topics {
+        match places.get(&topic.topic_id) {
+            Some(place) => topics[*place].partitions.extend(topic.partitions),
+            None => topics.push(topic),
+        }
+    }
+    OffsetCommitResponse::default().with_topics(topics)
+}
+
+/// Completes name and id. Gives the number of the topic's partitions.
+fn find(call: &Call, topic: &mut OffsetCommitRequestTopic, by_id: bool) -> Result<usize, ErrorCode> {
+    if by_id {
         let found = call.image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?;
         topic.name = TopicName(StrBytes::from_string(found.name.to_string()));
+        Ok(found.partitions.len())
     } else {
         let found = call.image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         topic.topic_id = found.id.0;
+        Ok(found.partitions.len())
     }
-    Ok(())
 }
 
-fn refused(topic: &OffsetCommitRequestTopic, why: ErrorCode) -> OffsetCommitResponseTopic {
-    let partitions = topic.partitions.iter().map(|partition| {
+/// Takes the partitions that are not below `count` out of the request, and gives their refusal.
+fn take_unknown(
+    topic: &mut OffsetCommitRequestTopic,
+    count: usize,
+    why: ErrorCode,
+) -> Option<OffsetCommitResponseTopic> {
+    let exists = |index: i32| usize::try_from(index).is_ok_and(|index| index < count);
+    let unknown = topic.partitions.extract_if(.., |partition| !exists(partition.partition_index));
+    let partitions = unknown.map(|partition| {
         OffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
             .with_error_code(why.code())
     });
-    OffsetCommitResponseTopic::default()
-        .with_name(topic.name.clone())
-        .with_topic_id(topic.topic_id)
-        .with_partitions(partitions.collect())
+    let partitions: Vec<_> = partitions.collect();
+    (!partitions.is_empty()).then(|| {
+        OffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_topic_id(topic.topic_id)
+            .with_partitions(partitions)
+    })
 }

@@ -2,7 +2,6 @@
 
 use common::ids::TopicId;
 use common::service::Call;
-use futures::future::join_all;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -18,8 +17,9 @@ const FIRST_VERSION_WITH_GROUPS: i16 = 8;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     if call.version() >= FIRST_VERSION_WITH_GROUPS {
-        let groups = request.groups.into_iter().map(|group| fetch(call, broker, group));
-        return OffsetFetchResponse::default().with_groups(join_all(groups).await);
+        let groups =
+            request.groups.into_iter().map(|group| fetch(call, broker, group, request.require_stable));
+        return OffsetFetchResponse::default().with_groups(super::in_order(groups).await);
     }
     let topics = request.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| {
@@ -31,7 +31,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: OffsetFetchReq
     });
     let group =
         OffsetFetchRequestGroup::default().with_group_id(request.group_id.clone()).with_topics(topics);
-    let answer = fetch(call, broker, group).await;
+    let answer = fetch(call, broker, group, request.require_stable).await;
     match ErrorCode::from_code(answer.error_code) {
         Some(ErrorCode::None) => {
             OffsetFetchResponse::default().with_topics(answer.topics.into_iter().map(older_topic).collect())
@@ -44,6 +44,7 @@ async fn fetch(
     call: &Call,
     broker: &BrokerContext,
     mut group: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let (id, by_id) = (group.group_id.clone(), call.version() >= FIRST_VERSION_WITH_TOPIC_IDS);
     let mut unknown = Vec::new();
@@ -56,7 +57,7 @@ async fn fetch(
             is_known
         });
     }
-    match broker.groups.fetch(group).await {
+    match broker.groups.fetch(group, require_stable).await {
         Ok(mut answer) => {
             // Offsets of a topic that was deleted have no id to tell.
             answer.topics.retain(|topic| !by_id || !topic.topic_id.is_nil());
@@ -98,6 +99,7 @@ fn older_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
             .with_committed_offset(partition.committed_offset)
             .with_committed_leader_epoch(partition.committed_leader_epoch)
             .with_metadata(partition.metadata)
+            .with_error_code(partition.error_code)
     });
     OffsetFetchResponseTopic::default().with_name(topic.name).with_partitions(partitions.collect())
 }

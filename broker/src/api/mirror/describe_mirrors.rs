@@ -56,6 +56,7 @@ async fn describe(
     };
     described.source_bootstrap = bootstrap_of(image, name).map(text);
     described.source_cluster_id = mirror.source_cluster_id.clone().map(text);
+    described.group_offsets = mirroring.manager.mirrors().group_offsets(name);
     let recorded: HashMap<TopicIdPartition, StateRecord> = if leaderless(image, name) {
         mirroring
             .states
@@ -83,6 +84,7 @@ async fn describe(
                     if detail.reason.is_none() && asks_source(&detail) {
                         detail.reason = mirroring.manager.source_trouble(name).map(text);
                     }
+                    add_bounds(mirroring, id, &mut detail);
                     partitions.push(detail);
                 }
                 leader => match recorded.get(&id).filter(|_| leader.is_none()) {
@@ -102,6 +104,19 @@ async fn describe(
     }
     described.topics.extend(pending(mirroring, image, name));
     described
+}
+
+/// The broker that copies group offsets keeps them within these bounds.
+fn add_bounds(mirroring: &Mirroring, id: TopicIdPartition, detail: &mut PartitionDetail) {
+    if *detail.state == *MirrorState::Mirroring.name()
+        && let Some(status) = mirroring.replicas.partition(id).map(|partition| partition.status())
+        && status.is_leader()
+        && !status.recovering
+    {
+        detail.leader_epoch = status.leader_epoch.0;
+        detail.log_start_offset = status.log_start_offset.0;
+        detail.last_stable_offset = status.last_stable_offset.0;
+    }
 }
 
 fn leaderless(image: &MetadataImage, mirror: &str) -> bool {

@@ -12,6 +12,7 @@ use protocol::mirror::list_source_topics::SourceTopic;
 use protocol::mirror::{ListSourceTopicsRequest, ListSourceTopicsResponse};
 
 use crate::api::BrokerContext;
+use crate::coordinator::search;
 use crate::mirror::source::SourceMetadata;
 
 use super::{source_code, text};
@@ -27,10 +28,12 @@ pub async fn handle(
         error_message: Some(text(message)),
         ..Default::default()
     };
-    let patterns: Vec<&str> = request.patterns.iter().map(|pattern| pattern.as_str()).collect();
-    let patterns = match TopicPatterns::new(&patterns) {
-        Ok(patterns) => patterns,
-        Err(error) => return refused(ErrorCode::InvalidRequest, error.to_string()),
+    let too_slow = || refused(ErrorCode::InvalidRequest, "the patterns need too much time".to_owned());
+    let patterns: Vec<String> = request.patterns.iter().map(|pattern| pattern.to_string()).collect();
+    let patterns = match search::bounded(move |_| TopicPatterns::new(&patterns)).await {
+        Some(Ok(patterns)) => patterns,
+        Some(Err(error)) => return refused(ErrorCode::InvalidRequest, error.to_string()),
+        None => return too_slow(),
     };
     let mirror = request.mirror_name.to_string();
     let Some(client) = mirroring.manager.source(&mirror, &mirroring.cache.image()) else {
@@ -42,7 +45,8 @@ pub async fn handle(
             .await;
     match listing {
         Ok(Ok(listing)) => {
-            ListSourceTopicsResponse { topics: matching(&listing, &patterns), ..Default::default() }
+            let topics = search::bounded(move |has_time| matching(&listing, &patterns, has_time)).await;
+            topics.map_or_else(too_slow, |topics| ListSourceTopicsResponse { topics, ..Default::default() })
         }
         Ok(Err(failure)) => refused(source_code(&failure), failure.to_string()),
         Err(_) => refused(ErrorCode::UnknownServerError, "the listing was given up".to_owned()),
@@ -50,10 +54,14 @@ pub async fn handle(
 }
 
 /// In the order of their names. Topics that the source itself calls internal are never mirrored.
-fn matching(listing: &SourceMetadata, patterns: &TopicPatterns) -> Vec<SourceTopic> {
+fn matching(
+    listing: &SourceMetadata,
+    patterns: &TopicPatterns,
+    has_time: &dyn Fn() -> bool,
+) -> Vec<SourceTopic> {
     let usable = listing.topics.values().filter(|topic| topic.error.is_none() && !topic.internal);
     let names: BTreeSet<&str> = usable.map(|topic| &*topic.name).collect();
-    let chosen = patterns.choose(&names);
+    let chosen = patterns.choose_while(&names, has_time);
     chosen
         .into_iter()
         .filter_map(|name| listing.topics.get(name))
@@ -91,7 +99,10 @@ mod tests {
         };
         let names = |patterns: &[&str]| {
             let patterns = TopicPatterns::new(patterns).unwrap();
-            matching(&listing, &patterns).iter().map(|topic| topic.name.0.to_string()).collect::<Vec<_>>()
+            matching(&listing, &patterns, &|| true)
+                .iter()
+                .map(|topic| topic.name.0.to_string())
+                .collect::<Vec<_>>()
         };
         assert_eq!(names(&["orders.eu"]), ["orders.eu"]);
         assert_eq!(names(&["orders.e."]), ["orders-eu", "orders.eu"]);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
 use futures::FutureExt as _;
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use protocol::record_batch::batches;
 
 use crate::coordinator::answer::{Answer, CoordinatorError, Responder};
+use crate::coordinator::load::Loaded;
 use crate::coordinator::serving::{Serving, Settled, Turn};
 use crate::coordinator::shard::{At, CoordinatorRecord, Event, Outcome, Shard};
 
@@ -34,6 +36,8 @@ pub fn replayed<S: Shard>(log: &[CoordinatorRecord]) -> S {
 pub struct Leader<S: Shard> {
     pub(in crate::coordinator) serving: Serving<S>,
     pub log: Vec<CoordinatorRecord>,
+    /// The batches as they were appended, with their producers and markers, each with the log end behind the batch.
+    pub batches: Vec<(Bytes, usize)>,
     pub high_watermark: usize,
     pub now_ms: i64,
     pub steady_ms: i64,
@@ -46,11 +50,16 @@ pub struct Leader<S: Shard> {
 
 impl<S: Shard> Leader<S> {
     pub fn new(log: Vec<CoordinatorRecord>, most_batch_bytes: usize) -> Leader<S> {
-        let serving = Serving::new(replayed(&log), Offset(log.len() as i64), TIMEOUT_MS);
+        Leader::with_soft(log, most_batch_bytes, S::Soft::default())
+    }
+
+    pub fn with_soft(log: Vec<CoordinatorRecord>, most_batch_bytes: usize, soft: S::Soft) -> Leader<S> {
+        let serving = Serving::new(replayed(&log), soft, Offset(log.len() as i64), TIMEOUT_MS);
         let high_watermark = log.len();
         let mut leader = Leader {
             serving,
             log,
+            batches: Vec::new(),
             high_watermark,
             now_ms: 1_000_000,
             steady_ms: 0,
@@ -61,6 +70,38 @@ impl<S: Shard> Leader<S> {
         };
         leader.events();
         leader
+    }
+
+    /// The leader of a log that holds transactions.
+    pub fn of_batches(stored: Vec<Bytes>, most_batch_bytes: usize) -> Leader<S> {
+        let mut leader = Leader::new(Vec::new(), most_batch_bytes);
+        let mut loaded = Loaded::<S>::default();
+        for bytes in stored {
+            batches(&bytes).for_each(|batch| loaded.replay(&batch.unwrap()).unwrap());
+            leader.store(bytes);
+        }
+        leader.high_watermark = leader.log.len();
+        leader.serving =
+            Serving::new(loaded.state, S::Soft::default(), Offset(leader.log.len() as i64), TIMEOUT_MS);
+        leader.events();
+        leader
+    }
+
+    /// The next leader, with the same image and clocks. No event has run yet.
+    pub fn reload(&mut self, log: Vec<CoordinatorRecord>) {
+        self.serving = Serving::new(replayed(&log), S::Soft::default(), Offset(log.len() as i64), TIMEOUT_MS);
+        self.high_watermark = log.len();
+        self.batches.clear();
+        self.log = log;
+    }
+
+    fn store(&mut self, batch: Bytes) {
+        for record in batches(&batch).flat_map(|batch| batch.unwrap().records()) {
+            let record = record.unwrap();
+            let (key, value) = (record.key.unwrap(), record.value.map(Bytes::copy_from_slice));
+            self.log.push(CoordinatorRecord { key: Bytes::copy_from_slice(key), value });
+        }
+        self.batches.push((batch, self.log.len()));
     }
 
     fn turn(&self) -> Turn {
@@ -107,19 +148,12 @@ impl<S: Shard> Leader<S> {
 
     pub fn append(&mut self) {
         let turn = self.turn();
-        while let Some(batch) = self.serving.batch() {
+        while let Some((batch, _)) = self.serving.batch() {
             assert!(batch.len() <= self.most_batch_bytes);
             let result = if self.refuses {
                 Err(CoordinatorError::NotEnoughReplicas)
             } else {
-                for record in batches(&batch).flat_map(|batch| batch.unwrap().records()) {
-                    let record = record.unwrap();
-                    let bytes = |bytes: &[u8]| bytes::Bytes::copy_from_slice(bytes);
-                    self.log.push(CoordinatorRecord {
-                        key: bytes(record.key.unwrap()),
-                        value: record.value.map(bytes),
-                    });
-                }
+                self.store(batch.freeze());
                 Ok(Offset(self.log.len() as i64))
             };
             assert!(self.serving.appended(&turn, result));

@@ -80,7 +80,7 @@ fn a_description_shows_members_and_their_partitions() {
 }
 
 #[test]
-fn only_empty_groups_are_deleted() {
+fn case_23_only_empty_groups_are_deleted() {
     let mut coordinator = Coordinator::new();
     assert_eq!(coordinator.delete(), ErrorCode::GroupIdNotFound);
     coordinator.commit(commit("t", 1, 5));

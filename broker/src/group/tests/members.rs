@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_new_client_gets_an_id_first() {
+fn case_01_a_new_client_gets_an_id_first() {
     let mut coordinator = Coordinator::new();
     let invited = coordinator.join(joining(""), 4);
     assert_eq!(error(invited.error_code), ErrorCode::MemberIdRequired);
@@ -32,7 +32,7 @@ fn an_id_that_nobody_joins_with_ends_with_its_session() {
 }
 
 #[test]
-fn bad_joins() {
+fn case_03_case_04_bad_joins() {
     let coordinator = Coordinator::new();
     let check = |request: JoinGroupRequest| {
         let client = Client { id: "c".into(), host: "/h".into() };
@@ -53,7 +53,7 @@ fn bad_joins() {
 }
 
 #[test]
-fn a_member_without_a_common_protocol_stays_outside() {
+fn case_05_a_member_without_a_common_protocol_stays_outside() {
     let mut coordinator = Coordinator::new();
     let refused = |coordinator: &mut Coordinator, request| error(coordinator.join(request, 3).error_code);
     let none = joining("").with_protocols(Vec::new());
@@ -77,7 +77,7 @@ fn members_choose_the_protocol_that_most_like_best() {
 }
 
 #[test]
-fn who_comes_or_changes_causes_a_rebalance() {
+fn case_06_who_comes_or_changes_causes_a_rebalance() {
     let mut coordinator = Coordinator::new();
     let members = coordinator.stable(vec![joining(""), joining("")]);
     let (leader, follower) = (&members[0].member_id, &members[1].member_id);
@@ -95,7 +95,7 @@ fn who_comes_or_changes_causes_a_rebalance() {
 }
 
 #[test]
-fn a_leader_that_joins_again_assigns_anew() {
+fn case_07_a_leader_that_joins_again_assigns_anew() {
     let mut coordinator = Coordinator::new();
     let members = coordinator.stable(vec![joining("")]);
     let again = coordinator.join(joining(&members[0].member_id), NEWEST);
@@ -105,7 +105,7 @@ fn a_leader_that_joins_again_assigns_anew() {
 }
 
 #[test]
-fn heartbeats_that_do_not_fit() {
+fn case_08_heartbeats_that_do_not_fit() {
     let mut coordinator = Coordinator::new();
     assert_eq!(coordinator.heartbeat("nobody", 1), ErrorCode::UnknownMemberId);
     let members = coordinator.stable(vec![joining("")]);
@@ -118,7 +118,7 @@ fn heartbeats_that_do_not_fit() {
 }
 
 #[test]
-fn a_client_that_starts_again_takes_its_place_back() {
+fn case_09_a_client_that_starts_again_takes_its_place_back() {
     let mut coordinator = Coordinator::new();
     let members = coordinator.stable(vec![joining(""), with_instance("i")]);
     let former = members.iter().find(|member| member.member_id.starts_with("i-")).unwrap();
@@ -134,7 +134,7 @@ fn a_client_that_starts_again_takes_its_place_back() {
 }
 
 #[test]
-fn a_leader_that_starts_again_keeps_the_assignment() {
+fn case_10_a_leader_that_starts_again_keeps_the_assignment() {
     let mut coordinator = Coordinator::new();
     let members = coordinator.stable(vec![with_instance("i")]);
     let again = coordinator.join(with_instance("i"), 9);
@@ -146,7 +146,7 @@ fn a_leader_that_starts_again_keeps_the_assignment() {
 }
 
 #[test]
-fn a_member_that_the_leader_forgets_gets_nothing() {
+fn case_11_a_member_that_the_leader_forgets_gets_nothing() {
     let mut coordinator = Coordinator::new();
     let mut waiting = [coordinator.send_join(joining(""), 3), coordinator.send_join(joining(""), 3)];
     coordinator.gather();
@@ -161,7 +161,7 @@ fn a_member_that_the_leader_forgets_gets_nothing() {
 }
 
 #[test]
-fn a_leader_that_assigns_nothing_goes() {
+fn case_12_a_leader_that_assigns_nothing_goes() {
     let mut coordinator = Coordinator::new();
     let mut waiting = [coordinator.send_join(joining(""), 3), coordinator.send_join(joining(""), 3)];
     coordinator.gather();
@@ -179,7 +179,7 @@ fn a_leader_that_assigns_nothing_goes() {
 }
 
 #[test]
-fn members_leave_one_by_one() {
+fn case_14_members_leave_one_by_one() {
     let mut coordinator = Coordinator::new();
     let members = coordinator.stable(vec![joining(""), with_instance("i")]);
     let left = coordinator.leave(&[
@@ -193,7 +193,7 @@ fn members_leave_one_by_one() {
 }
 
 #[test]
-fn members_that_start_together_cause_one_rebalance() {
+fn case_02_case_15_members_that_start_together_cause_one_rebalance() {
     let mut coordinator = Coordinator::new();
     let mut waiting = Vec::new();
     for _ in 0..5 {
@@ -247,6 +247,16 @@ fn an_assignment_that_cannot_be_stored_is_no_assignment() {
     let mut assigned = coordinator.send_sync(sync(&joined, &all));
     coordinator.settle();
     assert_eq!(now(&mut assigned).assignment, "p0");
+}
+
+#[test]
+fn a_group_takes_no_member_that_its_record_cannot_hold() {
+    let mut coordinator = Coordinator::new();
+    let large =
+        || joining("").with_protocols(vec![protocol("range").with_metadata(vec![0; BATCH_BYTES / 3].into())]);
+    let joined = coordinator.stable(vec![large(), large()]);
+    assert_eq!(error(coordinator.join(large(), 3).error_code), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(coordinator.heartbeat(&joined[0].member_id, 1), ErrorCode::None);
 }
 
 #[test]

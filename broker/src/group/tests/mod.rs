@@ -1,9 +1,12 @@
 //! A coordinator with its log, and clients that say what they want. Kafka 4.4 answers the same.
 
 mod admin;
+mod bounds;
 mod history;
 mod members;
+mod mirrored;
 mod offsets;
+mod transactions;
 
 use common::config::GroupConfig;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -36,19 +39,7 @@ struct Coordinator {
 
 impl Coordinator {
     fn new() -> Coordinator {
-        let config = GroupConfig {
-            initial_rebalance_delay_ms: 3_000,
-            min_session_timeout_ms: 6_000,
-            max_session_timeout_ms: 1_800_000,
-            max_size: i32::MAX,
-            offset_metadata_max_bytes: 4_096,
-            offsets_commit_timeout_ms: 5_000,
-            offsets_retention_minutes: 10_080,
-            offsets_retention_check_interval_ms: 600_000,
-            offsets_topic_num_partitions: 50,
-            offsets_topic_replication_factor: 3,
-            offsets_topic_segment_bytes: 100 << 20,
-        };
+        let config = GroupConfig::from_properties(&Default::default()).unwrap();
         Coordinator { leader: Leader::new(Vec::new(), BATCH_BYTES), config, ids: 0 }
     }
 

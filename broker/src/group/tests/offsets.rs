@@ -8,8 +8,9 @@ use protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, TopicName};
 use super::*;
 use crate::coordinator::testing::{ME, image, topic_id};
 use crate::coordinator::{CoordinatorRecord, Outcome};
+use crate::group::offsets::Commit;
 
-const RETENTION_MS: i64 = 7 * 86_400_000;
+pub const RETENTION_MS: i64 = 7 * 86_400_000;
 
 pub fn commit(topic: &'static str, id: u8, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
@@ -24,13 +25,21 @@ pub fn commit(topic: &'static str, id: u8, offset: i64) -> OffsetCommitRequest {
         .with_topics(vec![topic])
 }
 
-fn of_member(request: OffsetCommitRequest, member: &StrBytes, generation: i32) -> OffsetCommitRequest {
+pub fn of_member(request: OffsetCommitRequest, member: &StrBytes, generation: i32) -> OffsetCommitRequest {
     request.with_member_id(member.clone()).with_generation_id_or_member_epoch(generation)
 }
 
 impl Coordinator {
     pub fn commit(&mut self, request: OffsetCommitRequest) -> ErrorCode {
-        let mut answered = self.step(|room, config, caller| room.commit(&request, config, caller));
+        let mut answered = self.leader.run(|shard, soft, at, caller| {
+            shard.commit(
+                soft,
+                at,
+                Commit { request: &request, version: NEWEST, permit: None },
+                &self.config,
+                caller,
+            )
+        });
         self.settle();
         error(now(&mut answered).topics[0].partitions[0].error_code)
     }
@@ -45,21 +54,21 @@ impl Coordinator {
             .with_topics(Some(vec![topic]));
         let mut answered = self.leader.run(|shard, _, at, caller| {
             let mut outcome = Outcome::default();
-            outcome.answer(caller, shard.fetch(at.image, &request));
+            outcome.answer(caller, shard.fetch(at.image, &request, false));
             outcome
         });
         self.settle();
         now(&mut answered).topics[0].partitions[0].committed_offset
     }
 
-    fn expire(&mut self) -> bool {
+    pub fn expire(&mut self) -> bool {
         let mut answered =
             self.leader.run(|shard, soft, at, caller| shard.expire(soft, at.now_ms, RETENTION_MS, caller));
         self.settle();
         now(&mut answered)
     }
 
-    fn delete_offset(&mut self, topic: &'static str) -> (ErrorCode, Option<ErrorCode>) {
+    pub fn delete_offset(&mut self, topic: &'static str) -> (ErrorCode, Option<ErrorCode>) {
         let partition = OffsetDeleteRequestPartition::default();
         let topic = OffsetDeleteRequestTopic::default()
             .with_name(TopicName(topic.into()))
@@ -77,7 +86,7 @@ impl Coordinator {
 
 /// `assign()` clients, and administrators.
 #[test]
-fn clients_outside_a_group_commit_while_it_has_no_members() {
+fn case_16_case_17_clients_outside_a_group_commit_while_it_has_no_members() {
     let mut coordinator = Coordinator::new();
     assert_eq!(coordinator.committed("t", 1), -1);
     assert_eq!(coordinator.commit(commit("t", 1, 5)), ErrorCode::None);
@@ -88,7 +97,7 @@ fn clients_outside_a_group_commit_while_it_has_no_members() {
 }
 
 #[test]
-fn members_commit_under_their_generation() {
+fn case_13_members_commit_under_their_generation() {
     let mut coordinator = Coordinator::new();
     let unknown = of_member(commit("t", 1, 5), &"nobody".into(), 3);
     assert_eq!(coordinator.commit(unknown), ErrorCode::UnknownMemberId);
@@ -106,7 +115,7 @@ fn members_commit_under_their_generation() {
 }
 
 #[test]
-fn only_texts_that_are_too_long_are_refused() {
+fn case_18_only_texts_that_are_too_long_are_refused() {
     let mut coordinator = Coordinator::new();
     let with = |text: String| {
         let mut request = commit("t", 1, 5);
@@ -118,7 +127,7 @@ fn only_texts_that_are_too_long_are_refused() {
 }
 
 #[test]
-fn a_topic_that_is_made_again_inherits_no_offsets() {
+fn case_19_case_21_a_topic_that_is_made_again_inherits_no_offsets() {
     let mut coordinator = Coordinator::new();
     coordinator.commit(commit("t", 1, 5));
     assert_eq!((coordinator.committed("t", 2), coordinator.committed("t", 1)), (-1, 5));
@@ -138,7 +147,7 @@ fn the_offsets_of_a_deleted_topic_go() {
 
 /// Offsets that clients delete are found by their keys.
 #[test]
-fn offsets_are_deleted_unless_members_read_the_topic() {
+fn case_24_offsets_are_deleted_unless_members_read_the_topic() {
     let mut coordinator = Coordinator::new();
     assert_eq!(coordinator.delete_offset("t"), (ErrorCode::GroupIdNotFound, None));
     coordinator.commit(commit("t", 1, 5));

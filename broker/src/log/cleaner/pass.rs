@@ -62,12 +62,13 @@ impl Pass<'_> {
         let segments = &source.segments[..cleaned];
         let next_base = source.next_bases.get(cleaned.wrapping_sub(1)).copied().unwrap_or(end_offset);
         if cleaned > 0 {
+            // The last segment is cleaned whole, also where the map was full in its middle. What goes there depends on
+            // markers that may stand further up. After a cut of such a marker the transaction can end the other way.
+            let relied_on = self.log.read().end_of_markers(next_base)?;
             // A power cut must not take records for whose sake others went.
-            self.log.flush_up_to(next_base, false)?;
+            self.log.flush_up_to(relied_on, false)?;
             (self.checkpoint)()?;
-            // The last of them is cleaned whole, also where the map was full in its middle: aborted records and spent
-            // markers go up to its end.
-            self.log.maintain().note_compacted(next_base)?;
+            self.log.maintain().note_compacted(relied_on)?;
         }
         let mut transactions = CleanedTransactions::new(source.aborted.clone());
         let mut scratch = Scratch::default();

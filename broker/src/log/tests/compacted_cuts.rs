@@ -96,7 +96,7 @@ fn what_is_cleaned_while_the_log_is_cut_is_given_up() {
 /// The map is full in the middle of a segment, which is cleaned to its end all the same: above the last key of the map
 /// aborted records go too, and their marker stands in the next segment.
 #[test]
-fn what_was_compacted_ends_with_the_last_segment_that_was_cleaned() {
+fn what_was_compacted_covers_the_last_cleaned_segment_and_its_markers() {
     let compacted = Compacted::with_memory(LogConfig { segment_bytes: 1 << 20, ..compacting() }, 0);
     for number in 0..100 {
         compacted.put(&[(&format!("key {number}"), Some("v"))]);
@@ -111,7 +111,7 @@ fn what_was_compacted_ends_with_the_last_segment_that_was_cleaned() {
     {
         let log = compacted.log.read();
         assert!(log.cleaned_to().unwrap() < Offset(100), "{:?}", log.cleaned_to());
-        assert_eq!(log.compacted_end(), Offset(101));
+        assert_eq!(log.compacted_end(), Offset(102), "behind the marker");
     }
     assert!(!compacted.rows().iter().any(|row| row.1 == "aborted"));
     // A reader passes over the hole, and is not told that something is damaged.
@@ -120,9 +120,9 @@ fn what_was_compacted_ends_with_the_last_segment_that_was_cleaned() {
         assert_eq!((next.base_offset, next.is_control()), (101, true));
     }
     // Whether they were aborted is open again once the marker has gone.
+    cut(&compacted, 102);
+    assert_eq!(compacted.log.read().log_end_offset(), Offset(102));
     cut(&compacted, 101);
-    assert_eq!(compacted.log.read().log_end_offset(), Offset(101));
-    cut(&compacted, 100);
     assert_eq!(compacted.log.read().log_end_offset(), Offset(0));
 }
 
@@ -159,4 +159,23 @@ fn no_room_while_a_compacted_log_is_dropped_costs_nothing_that_comes_after() {
         assert_eq!(compacted.rows(), [row(0, "k", "new")], "no room at step {step} of {steps}");
     }
     assert!(dropped > 5, "{dropped} of {steps}");
+}
+
+/// A rehearsal aborts a transaction that the source commits. The new copy needs the records that the cleaner took.
+#[test]
+fn a_cut_of_a_marker_that_the_cleaner_relied_on_drops_the_log() {
+    let compacted = Compacted::new(compacting());
+    compacted.enlarge_segments();
+    compacted.put(&[("k", Some("1"))]);
+    let open = protocol::record_batch::BatchBuilder::new().producer(7, 0, 0).transactional();
+    compacted.append(open.record(NOW, Some(b"k"), Some(b"2")).build().to_vec());
+    compacted.roll();
+    compacted.put(&[("other", Some("1"))]);
+    let aborted_at = compacted.append(marker(7, false));
+    compacted.put(&[("other", Some("2"))]);
+    compacted.clean(NOW);
+    assert!(!compacted.rows().contains(&row(1, "k", "2")));
+    assert_eq!(compacted.log.read().compacted_end(), Offset(aborted_at + 1));
+    cut(&compacted, aborted_at);
+    assert_eq!(compacted.log.read().log_end_offset(), Offset(0));
 }

@@ -24,39 +24,34 @@ fn write(test: &mut TestLog, script: &str) {
 
 #[test]
 fn cuts_lose_no_decision() {
-    for (script, at_most, expected) in [
-        ("...", 3, 3),
-        ("...", 2, 2),
-        ("...", 9, 3),
-        (".a", 2, 1),
-        (".aA", 3, 3),
-        (".aA", 2, 1),
-        // Counterexample 22: the last stable offset is 2, but a's commit at 3 would go with the cut.
-        (".abA", 2, 1),
-        (".abA", 4, 1),
-        (".abA!", 4, 1),
-        (".abAB", 5, 5),
-        (".abAB", 4, 1),
-        ("aAbBcC", 5, 4),
-        ("aAbBcC", 4, 4),
-        ("abcABC", 5, 0),
-        ("aAb.cBd", 6, 2),
-        ("aAb.cBd", 4, 2),
+    for (script, expected) in [
+        ("...", 3),
+        ("a", 0),
+        (".a", 1),
+        (".aA", 3),
+        (".abA", 4),
+        (".abA!", 4),
+        (".abB", 1),
+        (".abAB", 5),
+        ("aAbBc.", 4),
+        ("aAb.cBd", 7),
+        // At no offset of this log all transactions have ended.
+        ("abAaBbAaBbA", 11),
     ] {
         // Also when the state of producers has to be built from snapshots and batches.
         for segment_bytes in [1 << 20, 100] {
             let mut test = TestLog::new(crate::log::LogConfig { segment_bytes, ..config() });
             write(&mut test, script);
             let check = |test: &TestLog| {
-                let cut = test.log.decided_cut_point(Offset(at_most)).unwrap();
-                assert_eq!(cut, Offset(expected), "{script} at most {at_most}");
+                let cut = test.log.stopping_cut_point(test.log.log_end_offset()).unwrap();
+                assert_eq!(cut, Offset(expected), "{script}");
             };
             check(&test);
             test.crash();
             check(&test);
+            let stable = test.log.last_stable_offset(test.log.log_end_offset());
             test.log.truncate_to(Offset(expected)).unwrap();
-            let end = test.log.log_end_offset();
-            assert_eq!(test.log.last_stable_offset(end), end, "{script}: nothing is open after the cut");
+            assert_eq!(test.log.last_stable_offset(Offset(expected)), stable, "{script}");
         }
     }
 }
@@ -67,8 +62,7 @@ fn the_cut_is_never_below_the_log_start() {
     write(&mut test, "a....");
     test.log.increase_log_start_offset(Offset(3));
     assert_eq!(test.log.last_stable_offset(Offset(5)), Offset(3));
-    assert_eq!(test.log.decided_cut_point(Offset(5)).unwrap(), Offset(3));
-    assert_eq!(test.log.decided_cut_point(Offset(2)).unwrap(), Offset(2));
+    assert_eq!(test.log.stopping_cut_point(Offset(5)).unwrap(), Offset(5));
     test.log.truncate_to(Offset(3)).unwrap();
     assert_eq!(test.log.last_stable_offset(Offset(3)), Offset(3));
     test.fill(1);
@@ -92,5 +86,5 @@ fn counterexample_22_a_marker_above_the_last_stable_offset_is_not_lost_with_the_
     write(&mut test, ".abA");
     let last_stable = test.log.last_stable_offset(Offset(4));
     assert_eq!(last_stable, Offset(2));
-    assert_eq!(test.log.decided_cut_point(last_stable).unwrap(), Offset(1));
+    assert_eq!(test.log.stopping_cut_point(Offset(4)).unwrap(), Offset(4));
 }

@@ -124,6 +124,7 @@ pub fn coordinator_code(error: &CoordinatorError) -> ErrorCode {
         CoordinatorError::TimedOut => ErrorCode::RequestTimedOut,
         CoordinatorError::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
         CoordinatorError::TooLarge { .. } => ErrorCode::MessageTooLarge,
+        CoordinatorError::Refused(code) => *code,
         CoordinatorError::Storage(_) => ErrorCode::KafkaStorageError,
     }
 }

@@ -40,8 +40,10 @@ use super::slot::FetchSlot;
 
 /// Besides the records: headers of an answer with many partitions.
 const ANSWER_OVERHEAD_BYTES: usize = 1024 * 1024;
-/// A throttle time is honoured up to here; what is longer looks like a lie.
-const LONGEST_THROTTLE: Duration = Duration::from_secs(60);
+/// The fetcher asks again after this time at the latest. If the source still mutes the connection, the question waits.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// A longer throttle time must not hide a source that has died meanwhile.
+const LONGEST_THROTTLE_MS: i32 = 600_000;
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
 /// For a while after a partition came, since more may be on their way: an answer that waits for data
 /// must not hold them up.
@@ -203,6 +205,7 @@ impl Worker {
         let mut session = FetchSession::default();
         let mut refused_sessions = 0;
         let mut size = FetchSize::default();
+        let mut still_muted = Duration::ZERO;
         loop {
             self.take_added(partitions);
             partitions.retain(|_, fetching| fetching.slot.is_open());
@@ -231,7 +234,7 @@ impl Worker {
                 max_bytes: i32::try_from(room.bytes).unwrap_or(i32::MAX),
             };
             let request = session.request(&wanted, limits, version);
-            let timeout = settings.request_timeout + settings.fetch_wait_max;
+            let timeout = settings.request_timeout + settings.fetch_wait_max + still_muted;
             fault::point("mirror.fetch", &self.client.mirror).await;
             let asked_at = Instant::now();
             self.contact.asked(self.clock.steady_ms(), i64::from(limits.max_wait_ms));
@@ -266,19 +269,30 @@ impl Worker {
                     return Ended::Failed(SourceFailure::CouldNotAsk(format!("Fetch: {code}")));
                 }
             }
-            let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
+            let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
+            // Such an answer does not say that the source has nothing new.
+            let withheld = throttle_ms > 0 && response.responses.is_empty();
             let Taken { parts, behind, largest_behind_bytes } =
                 self.take_parts(response, version, partitions);
-            self.contact.answered(self.clock.steady_ms());
+            if throttle_ms > 0 {
+                self.contact.throttled(self.clock.steady_ms() + i64::from(throttle_ms));
+            }
+            if !withheld {
+                self.contact.answered(self.clock.steady_ms());
+            }
             let bytes: usize = parts.iter().map(|(_, _, records)| records.len()).sum();
             let round_trip = connection.round_trip();
             size.answered(Answered { took, round_trip, bytes, behind, largest_behind_bytes }, partition_max);
             let is_trickle = (1..TRICKLE_BYTES).contains(&bytes);
-            if !parts.is_empty() && deliver.send(Delivery { parts, _room: room }).await.is_err() {
+            if parts.is_empty() {
+                drop(room);
+            } else if deliver.send(Delivery { parts, _room: room }).await.is_err() {
                 return Ended::Failed(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
             }
             let gathering = if is_trickle { GATHERING } else { Duration::ZERO };
-            let pause = throttle.min(LONGEST_THROTTLE).max(gathering);
+            let throttle = Duration::from_millis(throttle_ms.into());
+            let pause = throttle.min(LONGEST_PAUSE).max(gathering);
+            still_muted = throttle.saturating_sub(pause);
             if !pause.is_zero() {
                 sleep(pause).await;
             }

@@ -117,7 +117,7 @@ impl ManagerTask {
                     return None;
                 }
                 // A log that cannot be read keeps the partition waiting: its directory is failing.
-                let cut_point = partition.decided_cut_point().ok()?;
+                let cut_point = partition.stopping_cut_point().ok()?;
                 let highest_batch_epoch = status.latest_batch_epoch;
                 Some(MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch })
             }),

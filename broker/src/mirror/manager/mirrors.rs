@@ -1,6 +1,6 @@
 //! What runs for each mirror on this broker: a client of its source, the queue of questions, the watch
 //! over its leaders, and, where this broker is the mirror's coordinator, the refresh of topics and
-//! configs. Started when first needed, stopped with the mirror.
+//! configs and the copying of group offsets. Started when first needed, stopped with the mirror.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,15 +10,17 @@ use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
+use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::info;
 
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::asker::{Answer, Answers};
 use crate::mirror::source::{Asker, SourceClient, SourceIdentity, SourceSettings, Trouble};
 use crate::mirror::state::SourceFailure;
+use crate::mirror::sync::offsets::{OffsetSync, Report};
 use crate::mirror::sync::refresh::Refresh;
 use crate::mirror::sync::runner::Runner;
 use crate::mirror::sync::waiting::WaitingTopics;
@@ -47,6 +49,9 @@ struct SyncHandle {
     stop: CancellationToken,
     waiting: Arc<WaitingTopics>,
     wake: Arc<tokio::sync::Notify>,
+    /// Ends the job that copies group offsets. Other settings get a new job, and the report stays.
+    offsets_job: Option<DropGuard>,
+    offsets_report: Arc<Mutex<Report>>,
 }
 
 fn settings_of(image: &MetadataImage, mirror: &Arc<str>) -> SourceSettings {
@@ -99,17 +104,16 @@ impl Mirrors {
         image: &MetadataImage,
     ) -> &'a mut RunningMirror {
         running.entry(name.clone()).or_insert_with(|| {
-            let client = Arc::new(SourceClient::new(
-                name.clone(),
-                self.config.broker,
-                self.deps.connector.clone(),
-                settings_of(image, name),
-                self.identity_of(image, name),
-            ));
+            let client = Arc::new(self.new_client(name, image));
             let stop = self.stop.child_token();
             let asker = Asker::start(&self.runtime, client.clone(), self.answers(name), stop.clone());
             RunningMirror { client, asker, stop, sync: None }
         })
+    }
+
+    fn new_client(&self, name: &Arc<str>, image: &MetadataImage) -> SourceClient {
+        let (settings, identity) = (settings_of(image, name), self.identity_of(image, name));
+        SourceClient::new(name.clone(), self.config.broker, self.deps.connector.clone(), settings, identity)
     }
 
     pub(super) fn answers(&self, mirror: &Arc<str>) -> Answers {
@@ -137,11 +141,16 @@ impl Mirrors {
             there
         });
         let mut changed = Vec::new();
-        for (name, mirror) in running.iter() {
+        for (name, mirror) in running.iter_mut() {
             let (settings, identity) = (settings_of(image, name), self.identity_of(image, name));
             if *mirror.client.settings() != settings {
                 info!(mirror = %name, "mirror configuration changed, connections are rebuilt");
                 changed.push(name.clone());
+            }
+            if let Some(sync) = &mut mirror.sync
+                && (changed.contains(name) || *mirror.client.identity() != identity)
+            {
+                sync.offsets_job = None;
             }
             mirror.client.reconfigure(settings, identity);
         }
@@ -157,6 +166,11 @@ impl Mirrors {
             match &mirror.sync {
                 Some(sync) => sync.wake.notify_one(),
                 None => mirror.sync = Some(self.start_sync(name, mirror)),
+            }
+            if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.offsets_job.is_none()) {
+                let started = self.start_offsets(name, image, sync);
+                sync.offsets_report.lock().obstacle = started.as_ref().err().map(|why| (*why).to_owned());
+                sync.offsets_job = started.ok();
             }
         }
         changed
@@ -183,7 +197,42 @@ impl Mirrors {
         };
         info!(mirror = %name, "this broker coordinates the mirror");
         spawn_on(&self.runtime, "mirror-sync", runner.run(refresh));
-        SyncHandle { stop, waiting, wake }
+        SyncHandle { stop, waiting, wake, offsets_job: None, offsets_report: Arc::default() }
+    }
+
+    /// The error tells the operator why no job runs.
+    fn start_offsets(
+        &self,
+        name: &Arc<str>,
+        image: &MetadataImage,
+        sync: &SyncHandle,
+    ) -> Result<DropGuard, &'static str> {
+        let client = self.new_client(name, image);
+        let config = client.settings().groups.clone().ok_or("mirror.groups.include is empty")?;
+        if client.identity().source_cluster_id.is_none() {
+            return Err("the source has not told its cluster id yet");
+        }
+        let stop = sync.stop.child_token();
+        let interval = Duration::from_millis(config.sync_interval_ms.unsigned_abs().into());
+        let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
+        let job = OffsetSync {
+            broker: self.config.broker,
+            client,
+            config,
+            retention_ms: self.config.offsets_retention_ms,
+            metadata: self.deps.metadata.clone(),
+            peers: self.deps.peers.clone(),
+            clock: self.deps.clock.clone(),
+            report: sync.offsets_report.clone(),
+        };
+        spawn_on(&self.runtime, "mirror-group-offsets", runner.run(job));
+        Ok(stop.drop_guard())
+    }
+
+    /// `None`: another broker coordinates the mirror, or the mirror copies no topic.
+    pub fn group_offsets(&self, mirror: &str) -> Option<GroupOffsets> {
+        let report = self.running.lock().get(mirror)?.sync.as_ref()?.offsets_report.clone();
+        Some(report.lock().described(self.deps.clock.steady_ms()))
     }
 
     /// Since when no node of the source answers, and why.

@@ -221,6 +221,14 @@ impl SourceClient {
         }
     }
 
+    /// The version in which `call_at` sends an API to that node. `None`: the node lacks the API.
+    pub async fn version_at(&self, address: &str, key: ApiKey) -> Result<Option<i16>, SourceFailure> {
+        let (connection, _) = self.take(address).await?;
+        let version = connection.version_of(key);
+        self.idle.lock().insert(address.to_owned(), connection);
+        Ok(version)
+    }
+
     /// Asks any node: the one that answered last, then the configured ones. What goes wrong is kept for whoever
     /// looks, also while a hung source is still being waited for.
     pub async fn call(&self, request: Request) -> Result<(Response, i16), SourceFailure> {

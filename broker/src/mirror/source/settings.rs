@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use common::config::mirror::{MirrorConfig, TopicPropertiesExclude};
+use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude};
 use common::metadata::image::ConfigMap;
 
 #[derive(Clone, Debug)]
@@ -18,6 +18,8 @@ pub struct SourceSettings {
     pub fetch_max_bytes: i32,
     pub fetch_response_max_bytes: i32,
     pub fetch_backoff: Duration,
+    /// `None`: no group offsets are copied.
+    pub groups: Option<MirrorGroups>,
     exclude: Option<TopicPropertiesExclude>,
 }
 
@@ -48,6 +50,7 @@ impl SourceSettings {
             fetch_max_bytes: config.map_or(1, |config| config.fetch_max_bytes),
             fetch_response_max_bytes: config.map_or(1, |config| config.fetch_response_max_bytes),
             fetch_backoff: millis(config.map(|config| i64::from(config.fetch_backoff_ms))),
+            groups: config.map(|config| config.groups.clone()).filter(|groups| !groups.is_off()),
             exclude: config.map(|config| config.topic_properties_exclude.clone()),
         }
     }

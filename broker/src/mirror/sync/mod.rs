@@ -1,7 +1,8 @@
-//! The refresh of a mirror: topics, partitions and configs brought in line with the source, by the
+//! The refresh of a mirror: topics, partitions, configs and group offsets brought in line with the source, by the
 //! mirror's coordinator alone. The differences are computed by pure code.
 
 pub mod configs;
+pub mod offsets;
 pub mod refresh;
 mod remarks;
 pub mod runner;

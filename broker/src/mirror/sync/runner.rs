@@ -35,7 +35,7 @@ pub trait SyncJob: Send + Sync + 'static {
 
 pub struct Runner {
     pub mirror: Arc<str>,
-    /// `mirror.metadata.refresh.interval.ms`.
+    /// The pause after a cycle.
     pub interval: Duration,
     /// There may be something urgent.
     pub wake: Arc<Notify>,

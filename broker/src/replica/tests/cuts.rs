@@ -109,7 +109,7 @@ async fn mirrored_batches_are_fenced_and_their_epochs_kept() {
     assert_eq!(status.high_watermark, Offset(40));
     assert_eq!(asked(7), Some((LeaderEpoch(-1), Offset(40))));
     partition.append_mirrored(LeaderEpoch(8), &mirrored(40, 7, 2)).expect("mirrored");
-    assert_eq!(partition.decided_cut_point().expect("cut point"), Offset(42));
+    assert_eq!(partition.stopping_cut_point().expect("cut point"), Offset(42));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -221,22 +221,4 @@ async fn counterexample_03_a_replica_reassigned_away_and_back_applies_the_cuts_i
     let third = cluster.partition(3, 0);
     until(&third, "the leader's end", |status| status.log_end_offset == Offset(57)).await;
     assert_eq!(bytes_of(&third), bytes_of(&leader));
-}
-
-/// rules.md#loss-is-compared.
-/// LOSS with the suffix: no second STOPPING cut takes an open transaction away, and its marker
-/// stays at the source.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_loss_cut_of_a_stopping_copy_keeps_only_what_is_decided() {
-    let cluster = Cluster::start(1, 1).await;
-    cluster.create_topic(1);
-    cluster.add_to_mirror();
-    let partition = cluster.partition(1, 0);
-    partition.append_mirrored(LeaderEpoch(0), &mirrored(0, 0, 3)).expect("mirrored");
-    partition.append_mirrored(LeaderEpoch(0), &mirrored_in_transaction(3, 0, 2)).expect("mirrored");
-    cluster.remove_from_mirror();
-    cluster.commit(vec![cluster.cut(CutKind::Stopping, 1, 5, 1)]);
-    assert_eq!(partition.status().log_end_offset, Offset(5));
-    cluster.commit(vec![cluster.cut(CutKind::Loss, 1, 3, 2)]);
-    assert_eq!(partition.status().log_end_offset, Offset(3));
 }

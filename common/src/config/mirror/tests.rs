@@ -35,6 +35,10 @@ fn nothing_that_reads_reaches_or_runs_passes() {
         ("mirror.topic.properties.exclude", "a)|(b"),
         ("mirror.topic.properties.exclude", "(a{1000}){1000}"),
         ("sasl.jaas.config", "com.evil.Module required;"),
+        ("mirror.groups.include", "a(b"),
+        ("mirror.groups.exclude", "a)|(b"),
+        ("mirror.groups.idle.ms", "-1"),
+        ("mirror.groups.sync.interval.ms", "0"),
         ("request.timeout.ms", "0"),
         ("security.protocol", "SASL_SSL"),
     ] {
@@ -77,4 +81,18 @@ fn exclude_matches_whole_keys_and_always_the_mirrors_name() {
     assert!(!excluded(Some("retention"), "retention.ms"));
     assert!(!excluded(Some("retention.ms"), "min.insync.replicas"), "the list replaces the default");
     assert!(excluded(Some(""), "mirror.name"));
+}
+
+#[test]
+fn a_group_is_chosen_if_its_whole_id_is_included_and_not_excluded() {
+    let groups = |pairs: &[(&str, &str)]| {
+        let mut all = values(pairs);
+        all.insert(BOOTSTRAP_SERVERS.to_owned(), "a:1".to_owned());
+        MirrorConfig::from_values(&all).unwrap().groups
+    };
+    assert!(groups(&[]).is_chosen("any") && groups(&[]).is_chosen("") && !groups(&[]).is_off());
+    let some = groups(&[(GROUPS_INCLUDE, "app-.*, billing"), (GROUPS_EXCLUDE, ".*-test")]);
+    let ids = ["app-1", "billing", "billing-2", "app-test"];
+    assert_eq!(ids.map(|id| some.is_chosen(id)), [true, true, false, false]);
+    assert!(groups(&[(GROUPS_INCLUDE, "")]).is_off());
 }

@@ -83,6 +83,17 @@ impl Field for Uuid {
     }
 }
 
+impl Field for f64 {
+    fn put(&self, out: &mut Writer) {
+        out.raw(&self.to_be_bytes());
+    }
+
+    fn take(input: &mut Reader<'_>) -> Result<f64, FieldError> {
+        let number = f64::from_be_bytes(input.array()?);
+        if number.is_finite() { Ok(number) } else { Err(FieldError::Malformed("a number is not finite")) }
+    }
+}
+
 impl Field for bool {
     fn put(&self, out: &mut Writer) {
         out.raw(&[u8::from(*self)]);

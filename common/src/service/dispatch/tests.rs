@@ -41,7 +41,13 @@ impl Service for Handlers {
 }
 
 fn service() -> Arc<Handlers> {
-    let node = Node { role: Role::Broker, id: 7, cluster_id: "c".into(), metrics: Default::default() };
+    let node = Node {
+        role: Role::Broker,
+        id: 7,
+        cluster_id: "c".into(),
+        metrics: Default::default(),
+        quotas: Default::default(),
+    };
     Arc::new(Handlers { node, begun: AtomicUsize::new(0) })
 }
 
@@ -91,7 +97,7 @@ fn a_request_that_cannot_be_answered_closes_the_connection() {
         bytes[place] = byte;
         bytes
     };
-    assert_eq!(ask(&service, &changed(1, 24)), None, "AddPartitionsToTxn is not served");
+    assert_eq!(ask(&service, &changed(1, 88)), None, "StreamsGroupHeartbeat is not served");
     assert_eq!(ask(&service, &changed(1, 82)), None, "only controllers serve UpdateRaftVoter");
     assert_eq!(ask(&service, &changed(3, 99)), None, "version 99");
     assert_eq!(ask(&service, &list[..9]), None, "half a header");

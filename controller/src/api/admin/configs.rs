@@ -91,7 +91,7 @@ pub async fn legacy(_: &Call, context: &ApiContext, request: AlterConfigsRequest
     AlterConfigsResponse::default().with_responses(responses)
 }
 
-fn result_of(
+pub(super) fn result_of(
     outcome: &Result<Committed<AlterResults>, WriteError>,
     index: usize,
 ) -> (i16, Option<protocol::StrBytes>) {

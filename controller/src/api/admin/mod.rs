@@ -2,6 +2,7 @@
 //! the controller's own listener, or a broker sends them on for its client. Both ways end in the same `Call` and in the
 //! same answer.
 
+mod alter_client_quotas;
 mod configs;
 mod create_mirror;
 mod create_partitions;
@@ -17,6 +18,7 @@ pub mod last_mirrored_offsets;
 mod list_mirrors;
 mod mirror_states;
 mod mirror_topics;
+mod mutations;
 mod raft_voters;
 mod reassignments;
 mod unregister_broker;
@@ -32,6 +34,7 @@ use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
 use tonic::Status;
 
+use self::mutations::answer_within_quota;
 use super::ApiContext;
 use crate::control::ControlError;
 use crate::quorum::WriteError;
@@ -48,7 +51,7 @@ impl Service for ApiContext {
     async fn answer(&self, call: &Call, frame: Frame) -> Answer {
         let Frame { body, share: _share } = frame;
         match call.decode(body.freeze()) {
-            Ok(request) => match answer(call, self, request).await {
+            Ok(request) => match answer_within_quota(call, self, request).await {
                 Some(response) => Answer::Response(response),
                 None => Answer::Close("no handler for this API".to_owned()),
             },
@@ -66,6 +69,7 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::CreatePartitions(request) => create_partitions::handle(call, context, request).await.into(),
         R::IncrementalAlterConfigs(request) => configs::incremental(call, context, request).await.into(),
         R::AlterConfigs(request) => configs::legacy(call, context, request).await.into(),
+        R::AlterClientQuotas(request) => alter_client_quotas::handle(call, context, request).await.into(),
         R::ElectLeaders(request) => elect_leaders::handle(call, context, request).await.into(),
         R::AlterPartitionReassignments(request) => reassignments::alter(call, context, request).await.into(),
         R::ListPartitionReassignments(request) => reassignments::list(call, context, request).await.into(),
@@ -101,7 +105,8 @@ pub async fn forwarded(
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let decoded = call.decode(request.body).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let not_served = || Status::invalid_argument(format!("{} is not served here", call.spec.name));
-    let response = answer(&call, context, decoded).await.ok_or_else(not_served)?;
+    let mut response = answer_within_quota(&call, context, decoded).await.ok_or_else(not_served)?;
+    response.set_throttle_time(call.session.throttle_time_ms());
     let body = encode_response(&response, call.spec.key, call.version())
         .map_err(|error| Status::internal(error.to_string()))?;
     Ok(wire::ForwardResponse { body, metadata_offset: context.image().offset.0 })

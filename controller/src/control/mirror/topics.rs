@@ -9,7 +9,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::record::TopicMirror;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC, REMOVED_SUFFIX};
-use common::names::OFFSETS_TOPIC;
+use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::error_code::ErrorCode;
 
 use super::{every_partition_writable, validate_mirror_name};
@@ -39,7 +39,7 @@ pub type TopicResults = Vec<Result<TopicId, ControlError>>;
 
 /// Topics that Kafka and we keep for ourselves are never mirrored.
 const INTERNAL_TOPICS: &[&str] =
-    &[OFFSETS_TOPIC, "__transaction_state", "__share_group_state", "__cluster_metadata", MIRROR_STATE_TOPIC];
+    &[OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC, "__cluster_metadata", MIRROR_STATE_TOPIC];
 
 /// AddTopicsToMirror.
 pub fn add_topics(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::features::known_levels;
 use common::metadata::image::MirrorImage;
+use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
@@ -109,6 +110,16 @@ fn history() -> Vec<Vec<MetadataRecord>> {
             config(ConfigResourceType::Broker, "", "min.insync.replicas", Some("2")),
             MetadataRecord::Mirror { name: "m1".into() },
             config(ConfigResourceType::Mirror, "m1", "bootstrap.servers", Some("source:9092")),
+            config(ConfigResourceType::Group, "g", "share.auto.offset.reset", Some("earliest")),
+            MetadataRecord::ClientQuota {
+                entity: Entity {
+                    user: Some(Name::Default),
+                    client_id: Some(Name::Given("c".into())),
+                    ip: None,
+                },
+                quota: Quota::FetchedBytes,
+                per_second: Some(1024.0),
+            },
         ],
         vec![mirror_name("m1")],
         vec![cut(CutKind::Preparing, Some(Association(6)), 0)],

@@ -2,6 +2,7 @@
 
 mod batch_samples;
 mod checkpoint;
+mod group_records;
 mod index;
 mod log;
 mod log_files;
@@ -15,6 +16,8 @@ mod quorum_store;
 mod record_batch;
 mod request;
 mod response;
+mod share_records;
+mod transaction_state;
 
 use super::Target;
 pub use own::OWN_TESTS;
@@ -35,5 +38,8 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "request", make: || Box::new(request::Requests::new()) },
     TargetEntry { name: "response", make: || Box::new(response::Responses) },
     TargetEntry { name: "mirror-state", make: || Box::new(mirror_state::MirrorStates) },
+    TargetEntry { name: "transaction-state", make: || Box::new(transaction_state::TransactionStates) },
+    TargetEntry { name: "share-records", make: || Box::new(share_records::ShareRecords) },
+    TargetEntry { name: "group-records", make: || Box::new(group_records::GroupRecords) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];

@@ -35,8 +35,13 @@ pub struct Requests {
 
 impl Requests {
     pub fn new() -> Requests {
-        let node =
-            Node { role: Role::Broker, id: 1, cluster_id: "cluster".into(), metrics: Default::default() };
+        let node = Node {
+            role: Role::Broker,
+            id: 1,
+            cluster_id: "cluster".into(),
+            metrics: Default::default(),
+            quotas: Default::default(),
+        };
         Requests { image: Arc::new(metadata_samples::image()), node, file: Properties::new(), keys: spoken() }
     }
 
@@ -65,6 +70,15 @@ impl Requests {
             }
             Request::ListConfigResources(request) => {
                 list_config_resources::list(&self.image, request, version).into()
+            }
+            Request::DescribeClientQuotas(request) => {
+                broker::api::describe_client_quotas::describe(&self.image, request).into()
+            }
+            Request::AlterClientQuotas(request) => {
+                let results = controller::control::quota::alter(&self.image, request).response;
+                let code =
+                    |index: usize| results[index].as_ref().map_or_else(|error| error.code.code(), |()| 0);
+                protocol::outcome::altered_quotas(request, |index| (code(index), None)).into()
             }
             Request::DescribeConfigs(request) => {
                 let describer = Describer::Broker { id: 1, file: &self.file };

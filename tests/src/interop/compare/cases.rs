@@ -1,9 +1,15 @@
 //! What both are asked. Groups run one after the other; topic ids are learned before each.
 
 mod admin;
+mod consumer_groups;
 mod data;
 mod groups;
+mod markers;
 mod metadata;
+mod quotas;
+mod share_delivery;
+mod share_groups;
+mod transaction_coordinator;
 
 use protocol::ApiKey;
 
@@ -12,14 +18,22 @@ use super::{Case, raw_request};
 pub fn groups() -> Vec<Vec<Case>> {
     vec![
         groups::coordinators(),
+        transaction_coordinator::first_use(),
         metadata::topics(),
         data::records(),
         data::offsets(),
         metadata::answers(),
         admin::configs(),
         admin::changes(),
+        quotas::changes(),
         groups::offsets(),
         groups::strangers(),
+        consumer_groups::life_of_a_group(),
+        share_delivery::sessions(),
+        quotas::descriptions(),
+        share_groups::life_of_a_group(),
+        transaction_coordinator::answers(),
+        markers::cases(),
     ]
 }
 

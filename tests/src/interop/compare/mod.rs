@@ -95,6 +95,7 @@ pub async fn run() -> Result<()> {
     let kafka = RealKafka::start(KAFKA, 1).await?;
     let spec = ClusterSpec::new(1, 1)
         .with("auto.create.topics.enable", "false")
+        .with("transaction.state.log.num.partitions", OFFSETS_PARTITIONS)
         .with("offsets.topic.num.partitions", OFFSETS_PARTITIONS);
     let (cluster, _client) = start(spec).await?;
     let mut servers = [

@@ -111,9 +111,9 @@ impl Server {
             {
                 "this broker".to_owned()
             }
-            "producer_id" | "log_append_time_ms" | "last_timestamp"
-                if number.is_some_and(|number| number > 0) =>
-            {
+            // Kafka's first id is 0. Which request gets that id depends on how fast Kafka starts.
+            "producer_id" if number.is_some_and(|number| number >= 0) => "a number".to_owned(),
+            "log_append_time_ms" | "last_timestamp" if number.is_some_and(|number| number > 0) => {
                 "a number".to_owned()
             }
             _ => match self.ids.iter().find(|(_, id)| id.to_string() == value) {

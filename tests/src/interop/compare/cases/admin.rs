@@ -18,12 +18,12 @@ use crate::interop::compare::{Case, all, case};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const SET: i8 = 0;
+pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-fn described(resource_type: i8, name: &str, keys: &[&str]) -> DescribeConfigsResource {
+pub(super) fn described(resource_type: i8, name: &str, keys: &[&str]) -> DescribeConfigsResource {
     DescribeConfigsResource::default()
         .with_resource_type(resource_type)
         .with_resource_name(text(name))
@@ -32,7 +32,7 @@ fn described(resource_type: i8, name: &str, keys: &[&str]) -> DescribeConfigsRes
 
 type Change<'a> = (&'a str, i8, Option<&'a str>);
 
-fn changed(resource_type: i8, name: &str, changes: &[Change<'_>]) -> parts::AlterConfigsResource {
+pub(super) fn changed(resource_type: i8, name: &str, changes: &[Change<'_>]) -> parts::AlterConfigsResource {
     let change = |(key, operation, value): &Change<'_>| {
         parts::AlterableConfig::default()
             .with_name(text(key))
@@ -45,7 +45,7 @@ fn changed(resource_type: i8, name: &str, changes: &[Change<'_>]) -> parts::Alte
         .with_configs(changes.iter().map(change).collect())
 }
 
-fn alter(
+pub(super) fn alter(
     name: &'static str,
     resources: impl Fn() -> Vec<parts::AlterConfigsResource> + Send + Sync + 'static,
 ) -> Case {

@@ -29,7 +29,7 @@ pub fn coordinators() -> Vec<Case> {
     })]
 }
 
-fn commit(server: &Server, version: i16, topic: &str, metadata: &str) -> OffsetCommitRequest {
+pub fn commit(server: &Server, version: i16, topic: &str, metadata: &str) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default()
         .with_committed_offset(2)
         .with_committed_metadata(Some(text(metadata)));
@@ -69,6 +69,11 @@ pub fn offsets() -> Vec<Case> {
         case("no members", commits.clone(), |server, version| commit(server, version, "t", "seen")),
         case("a long text", commits.clone(), |server, version| {
             commit(server, version, "t", &"x".repeat(4_097))
+        }),
+        case("no such topic id", 10..=10, |server, version| {
+            let mut request = commit(server, version, "t", "");
+            request.topics[0].topic_id = uuid::Uuid::max();
+            request
         }),
         case("no such topic", 2..=9, |server, version| commit(server, version, "nobody", "")),
         case("a member that is none", commits, |server, version| {

@@ -1,0 +1,24 @@
+//! ConsumerGroupHeartbeat.
+
+use common::service::Call;
+use protocol::StrBytes;
+use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use uuid::Uuid;
+
+use crate::api::BrokerContext;
+use crate::group::ConsumerHeartbeat;
+
+/// From this version on the client makes its own member id (KIP-1082).
+const FIRST_VERSION_WITH_OWN_ID: i16 = 1;
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    mut request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    if call.version() < FIRST_VERSION_WITH_OWN_ID && request.member_epoch == 0 && request.member_id.is_empty()
+    {
+        request.member_id = StrBytes::from_string(Uuid::new_v4().to_string());
+    }
+    broker.groups.consumer_heartbeat(ConsumerHeartbeat { request, client: super::client(call) }).await
+}

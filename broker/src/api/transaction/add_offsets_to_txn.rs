@@ -1,0 +1,34 @@
+//! AddOffsetsToTxn: adds to a transaction the partition of `__consumer_offsets` that keeps a group.
+
+use common::ids::BrokerId;
+use common::names::OFFSETS_TOPIC;
+use common::service::Call;
+use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, TopicName};
+use protocol::{ErrorCode, StrBytes};
+
+use super::{VERSION_OF_OLD_CLIENTS, known_to_client};
+use crate::api::BrokerContext;
+use crate::api::admin::coordinator_topics::CoordinatorTopic;
+use crate::coordinator::locator::Locator;
+use crate::transaction::Producer;
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: AddOffsetsToTxnRequest,
+) -> AddOffsetsToTxnResponse {
+    let code = add(call, broker, &request).await.err().unwrap_or(ErrorCode::None);
+    AddOffsetsToTxnResponse::default().with_error_code(known_to_client(call, code.code()))
+}
+
+async fn add(call: &Call, broker: &BrokerContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    // A producer looks for the coordinator of the group only after this request, so the topic may still be missing.
+    let image = CoordinatorTopic::Offsets.create_if_missing(call, broker).await;
+    let groups = Locator { broker: BrokerId(broker.node.id), topic: OFFSETS_TOPIC };
+    let index = groups.partition(&image, &request.group_id).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let partitions = [(TopicName(StrBytes::from_static_str(OFFSETS_TOPIC)), index)].into();
+    let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
+    let added =
+        broker.transactions.add(&request.transactional_id, producer, partitions, VERSION_OF_OLD_CLIENTS);
+    added.await.map_err(|error| error.code())
+}

@@ -1,0 +1,45 @@
+//! InitProducerId. A producer without a transactional id gets a new id from any broker. A transactional producer asks
+//! its coordinator, which fences the former producer of that transactional id.
+//!
+//! Version 3 lets a producer hand in its old id and epoch (KIP-360). Without a transactional id, Kafka answers with a
+//! new id all the same.
+
+use common::service::Call;
+use protocol::ErrorCode;
+use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use tracing::warn;
+
+use super::known_to_client;
+use crate::api::BrokerContext;
+use crate::transaction::{Producer, TransactionError};
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
+    let response = InitProducerIdResponse::default();
+    match producer(broker, &request).await {
+        Ok(Producer { id, epoch }) => response.with_producer_id(ProducerId(id)).with_producer_epoch(epoch),
+        Err(code) => response.with_error_code(known_to_client(call, code.code())).with_producer_epoch(-1),
+    }
+}
+
+async fn producer(broker: &BrokerContext, request: &InitProducerIdRequest) -> Result<Producer, ErrorCode> {
+    let held = match (request.producer_id.0, request.producer_epoch) {
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
+        (id, epoch) => Some(Producer { id, epoch }),
+    };
+    let producer = match &request.transactional_id {
+        Some(id) => broker.transactions.init_producer(id, held, request.transaction_timeout_ms).await,
+        // Boxed: a call to the controller is large, and every request allocates the size of the largest handler.
+        None => {
+            Box::pin(broker.producer_ids.next()).await.map(|id| Producer { id, epoch: 0 }).map_err(|error| {
+                warn!(%error, "no producer id to hand out");
+                TransactionError::NeedsProducerId
+            })
+        }
+    };
+    producer.map_err(|error| error.code())
+}

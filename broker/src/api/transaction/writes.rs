@@ -1,0 +1,82 @@
+//! What a Produce with a transactional id needs before its batches are appended.
+
+use std::collections::HashMap;
+
+use common::ids::*;
+use common::process::fault;
+use common::service::Call;
+use protocol::record_batch::BatchHeader;
+use protocol::{ErrorCode, StrBytes};
+
+use crate::api::BrokerContext;
+use crate::api::error::ApiError;
+use crate::replica::AppendFailure;
+use crate::replica::permits::{Intent, Permit, Producer};
+use crate::transaction::verification::{ClientAbility, Unverified, Verifier};
+
+/// For each partition that gets a transactional batch.
+pub type Verified = HashMap<TopicIdPartition, Result<Permit, ApiError>>;
+
+pub(super) fn verifier<'a>(
+    call: &'a Call,
+    broker: &'a BrokerContext,
+    ability: ClientAbility,
+) -> Verifier<'a> {
+    Verifier {
+        broker: BrokerId(broker.node.id),
+        image: &call.image,
+        coordinator: &broker.transactions,
+        peers: &broker.peers,
+        is_enabled: broker.config.current().transactions.partition_verification_enable,
+        ability,
+    }
+}
+
+/// Waits only if a batch opens the transaction in its partition. An error refuses the whole request.
+pub async fn verify(
+    call: &Call,
+    broker: &BrokerContext,
+    transactional_id: &StrBytes,
+    batches: Vec<(TopicIdPartition, BatchHeader)>,
+) -> Result<Verified, ErrorCode> {
+    let mut verified = Verified::new();
+    let Some(producer) = batches.first().map(|(_, header)| producer_of(header)) else { return Ok(verified) };
+    if batches.iter().any(|(_, header)| producer_of(header) != producer) {
+        return Err(ErrorCode::InvalidProducerIdMapping);
+    }
+    let ability = match call.version() {
+        ..=10 => ClientAbility::Basic,
+        11 => ClientAbility::KnowsAbortable,
+        12.. => ClientAbility::AddsByWriting,
+    };
+    let has_own_epoch = ability == ClientAbility::AddsByWriting;
+    let mut opened = Vec::new();
+    for (id, header) in batches {
+        let mut permit = || -> Result<Permit, AppendFailure> {
+            let partition = broker.replicas.local_partition(id)?;
+            // The log refuses a negative sequence.
+            let sequence = Some(header.base_sequence.max(0));
+            let permit = partition.permit(Intent { producer, sequence, has_own_epoch })?;
+            opened.extend(permit.opens_transaction().then_some(partition));
+            Ok(permit)
+        };
+        let refusal = |failure: AppendFailure| ApiError::new(failure.code(), failure.to_string());
+        verified.entry(id).or_insert_with(|| permit().map_err(refusal));
+    }
+    let results = verifier(call, broker, ability).verify(transactional_id, producer, &opened).await;
+    for (partition, result) in opened.iter().zip(results) {
+        fault::point("produce.verified", partition.id()).await;
+        let Err(why) = result else { continue };
+        let code = match why {
+            // After this error every client repeats its batch, and does not look for another leader.
+            Unverified::Unknown(_) => ErrorCode::NotEnoughReplicas,
+            Unverified::Refused(code) => code,
+        };
+        verified.insert(partition.id(), Err(ApiError::new(code, why.to_string())));
+    }
+    Ok(verified)
+}
+
+fn producer_of(header: &BatchHeader) -> Producer {
+    Producer { id: ProducerId(header.producer_id), epoch: ProducerEpoch(header.producer_epoch) }
+}

@@ -1,0 +1,112 @@
+//! PURE: a group that is in use here belongs to this cluster, and every other group belongs to the mirror's source
+//! (group-offsets.md#in-use, group-offsets.md#one-check).
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::metadata::MetadataImage;
+use protocol::ErrorCode;
+use protocol::mirror::CopiedOffsets;
+
+use crate::coordinator::At;
+use crate::group::shard::{AllMembers, GroupShard, Timer};
+
+/// Entries of groups that are gone may pile up to this number before they are swept.
+const SPARE_ENTRIES: usize = 1_024;
+
+/// When a client last used each group.
+#[derive(Default)]
+pub struct LastUses(HashMap<Arc<str>, Use>);
+
+struct Use {
+    steady_ms: i64,
+    metadata_offset: i64,
+}
+
+impl Use {
+    fn now(at: &At<'_, Timer>) -> Use {
+        Use { steady_ms: at.steady_ms, metadata_offset: at.image.offset.0 }
+    }
+
+    /// `mirror add` ends a rehearsal and deletes its results. So a use before that command protects no offset.
+    fn stops(&self, mark: &CopiedOffsets, steady_ms: i64) -> bool {
+        self.metadata_offset >= mark.association && steady_ms - self.steady_ms < mark.idle_ms
+    }
+}
+
+impl GroupShard {
+    /// A new coordinator does not know when members were last heard. So it assumes that they were heard just now. The
+    /// record of a share group does not show that the group had members: the mirror causes that record too.
+    pub(in crate::group) fn uses_loaded(&self, soft: &mut AllMembers, at: &At<'_, Timer>) {
+        for (id, group) in &self.groups {
+            if group.classic.is_some() || group.consumer.is_some() || self.has_members(soft, id) {
+                soft.last_uses.0.insert(id.clone(), Use::now(at));
+            }
+        }
+    }
+
+    /// Comes before each operation of a group. So the time of the last heartbeat, or of the leave, stays.
+    pub(in crate::group) fn note_members(&self, soft: &mut AllMembers, group: &str, at: &At<'_, Timer>) {
+        if self.has_members(soft, group) {
+            self.note_use(soft, group, at);
+        }
+    }
+
+    fn note_use(&self, soft: &mut AllMembers, group: &str, at: &At<'_, Timer>) {
+        let uses = &mut soft.last_uses.0;
+        if let Some(last) = uses.get_mut(group) {
+            *last = Use::now(at);
+            return;
+        }
+        if uses.len() >= 2 * self.groups.len() + SPARE_ENTRIES {
+            uses.retain(|id, _| self.groups.contains_key(id));
+        }
+        uses.insert(group.into(), Use::now(at));
+    }
+
+    /// For a request that sets offsets, with the name and the tagged fields of each of its topics. A client's request
+    /// passes, and counts as a use of the group.
+    pub(in crate::group) fn admit_offsets<'a>(
+        &self,
+        soft: &mut AllMembers,
+        at: &At<'_, Timer>,
+        group: &str,
+        topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<i32, Bytes>)>,
+    ) -> Result<(), ErrorCode> {
+        let mut marks = Vec::new();
+        for (topic, tagged_fields) in topics {
+            if let Some(mark) = CopiedOffsets::find(tagged_fields).map_err(|_| ErrorCode::InvalidRequest)? {
+                check_topic(at.image, topic, &mark)?;
+                marks.push(mark);
+            }
+        }
+        if marks.is_empty() {
+            self.note_use(soft, group, at);
+            return Ok(());
+        }
+        // An operator who deletes a group gives the group back to the mirror.
+        if self.kind_of(soft, group).is_none() {
+            soft.last_uses.0.remove(group);
+        }
+        let last_use = soft.last_uses.0.get(group);
+        let was_used = last_use.is_some_and(|last| marks.iter().any(|mark| last.stops(mark, at.steady_ms)));
+        let in_transaction = self.groups.get(group).is_some_and(|group| !group.pending.is_empty());
+        if was_used || in_transaction || self.has_members(soft, group) {
+            return Err(ErrorCode::UnknownMemberId);
+        }
+        Ok(())
+    }
+}
+
+/// The topic is still copied under the sender's association, and no log was cut since the sender looked at the logs.
+fn check_topic(image: &MetadataImage, topic: &str, mark: &CopiedOffsets) -> Result<(), ErrorCode> {
+    let topic = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let is_copied =
+        topic.mirror.as_ref().is_some_and(|of| of.association.0 == mark.association && !of.removed);
+    let mut newest_cuts = topic.partitions.iter().filter_map(|partition| partition.mirror.newest_cut());
+    if !is_copied || newest_cuts.any(|cut| cut.id.0 > mark.metadata_offset) {
+        return Err(ErrorCode::FencedStateEpoch);
+    }
+    Ok(())
+}

@@ -1,0 +1,181 @@
+//! PURE: after a cut, other records get the offsets of the records that were cut. A consumer whose offset stayed above
+//! the cut would skip the new records (group-offsets.md#cuts).
+
+use std::collections::BTreeSet;
+
+use common::ids::*;
+use common::metadata::image::TopicImage;
+use common::metadata::record::{Cut, CutKind};
+use common::metadata::{MetadataDelta, MetadataImage};
+use protocol::ErrorCode;
+use protocol::consumer_offsets::OffsetValue;
+use protocol::consumer_offsets::applied_cuts::AppliedCuts;
+use protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+
+use crate::coordinator::{At, CoordinatorRecord, Outcome, Replayed, StoredRecord};
+use crate::group::offsets::tombstone;
+use crate::group::rebalance::text;
+use crate::group::shard::{Committed, Group, GroupShard, Timer};
+
+const NO_EPOCH: i32 = LeaderEpoch::UNKNOWN.0;
+
+/// The cuts that take records from consumers, each with the offset at which the log ended afterwards. Before a topic
+/// first joins a mirror it has none: there an unclean election leaves offsets as they are, as in Kafka.
+fn cuts_of(topic: &TopicImage, partition: i32) -> impl Iterator<Item = (&Cut, i64)> {
+    let image = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
+    let cuts = topic.mirror.as_ref().zip(image).into_iter().flat_map(|(newest, image)| {
+        let first = image.mirror.history.first().map_or(newest.association, |release| release.association);
+        image.mirror.cuts.iter().filter(move |cut| cut.kind != CutKind::Loss || cut.id.0 > first.0)
+    });
+    cuts.filter_map(|cut| match cut.kind {
+        CutKind::Preparing | CutKind::Stopping => Some((cut, cut.offset.0)),
+        // The new leader keeps its whole log (ADR 13).
+        CutKind::Loss => Some((cut, cut.log_end.unwrap_or(cut.offset).0)),
+        // This cut lies at or above the leader's log end (ADR 11).
+        CutKind::Source => None,
+    })
+}
+
+/// Where a commit belongs whose sender read records that a failover has cut since. While a partition is copied, its
+/// batches have the source's epochs. So an epoch tells old records from new records only after the STOPPING cut.
+fn late_commit(topic: &TopicImage, partition: i32, offset: i64, epoch: i32) -> Option<i64> {
+    let stop = topic.partitions.get(usize::try_from(partition).ok()?)?.mirror.stopping_cut.as_ref()?;
+    let is_old = |cut: &Cut| (0..cut.leader_epoch.0).contains(&epoch) || !topic.is_writable(partition);
+    let cuts =
+        cuts_of(topic, partition).filter(|(cut, end)| cut.id >= stop.id && offset > *end && is_old(cut));
+    cuts.map(|(_, end)| end).min()
+}
+
+impl GroupShard {
+    pub(in crate::group) fn replay_applied_cuts(&mut self, record: &StoredRecord<'_>) -> Replayed {
+        match record.value.map(AppliedCuts::decode).transpose() {
+            Ok(applied) => {
+                self.applied_cut = applied.map(|applied| CutId(applied.newest_cut_id));
+                Replayed::Taken
+            }
+            // Cuts are applied again. Consumers may then repeat records, and skip none.
+            Err(error) => Replayed::LeftOut(format!("applied cuts: {error}")),
+        }
+    }
+
+    fn is_new(&self, cut: &Cut) -> bool {
+        Some(cut.id) > self.applied_cut
+    }
+
+    /// Where the cuts that are not applied yet take an offset. `None`: the offset stays. No batch from before a cut has
+    /// the cut's epoch, so a client that tells this epoch has read newer records.
+    fn lowered(&self, topic: &TopicImage, partition: i32, offset: i64, epoch: i32) -> Option<i64> {
+        let cuts =
+            cuts_of(topic, partition).filter(|(cut, _)| self.is_new(cut) && epoch < cut.leader_epoch.0);
+        cuts.map(|(_, end)| end).filter(|end| *end < offset).min()
+    }
+
+    /// The offset and the leader epoch to store for a commit.
+    pub(in crate::group) fn behind_cuts(
+        &self,
+        topic: Option<&TopicImage>,
+        commit: &OffsetCommitRequestPartition,
+    ) -> Result<(i64, i32), ErrorCode> {
+        let (index, offset, epoch) =
+            (commit.partition_index, commit.committed_offset, commit.committed_leader_epoch);
+        let Some(topic) = topic.filter(|topic| topic.mirror.is_some()) else { return Ok((offset, epoch)) };
+        let (offset, epoch) =
+            late_commit(topic, index, offset, epoch).map_or((offset, epoch), |end| (end, NO_EPOCH));
+        match self.lowered(topic, index, offset, epoch) {
+            // The next step of `follow_cuts` would take this offset for an old offset. Clients try again.
+            Some(_) => Err(ErrorCode::CoordinatorLoadInProgress),
+            None => Ok((offset, epoch)),
+        }
+    }
+
+    /// Many offsets take several steps, and the log may refuse a step. Meanwhile OffsetFetch shows the result.
+    pub(in crate::group) fn with_cuts(
+        &self,
+        image: &MetadataImage,
+        mut answer: OffsetFetchResponseGroup,
+    ) -> OffsetFetchResponseGroup {
+        for told in &mut answer.topics {
+            let Some(topic) = image.topic_by_id(TopicId(told.topic_id)) else { continue };
+            for told in &mut told.partitions {
+                let (offset, epoch) = (told.committed_offset, told.committed_leader_epoch);
+                if let Some(end) = self.lowered(topic, told.partition_index, offset, epoch) {
+                    (told.committed_offset, told.committed_leader_epoch) = (end, NO_EPOCH);
+                }
+            }
+        }
+        answer
+    }
+
+    pub(in crate::group) fn brings_cuts(&self, image: &MetadataImage, delta: &MetadataDelta) -> bool {
+        let has_new_cut = |id: &TopicIdPartition| {
+            let topic = image.topic_by_id(id.topic_id);
+            topic.is_some_and(|topic| cuts_of(topic, id.partition).any(|(cut, _)| self.is_new(cut)))
+        };
+        delta.everything || delta.partitions.iter().any(has_new_cut)
+    }
+
+    /// One step. The last step notes the newest cut, so that no later coordinator applies that cut to newer offsets.
+    pub(in crate::group) fn follow_cuts(&self, at: &mut At<'_, Timer>) -> Outcome {
+        let mut outcome = Outcome::default();
+        let newest = newest_cut(at.image);
+        // The controllers were restored to an older copy, so the ids of cuts come again.
+        let was_taken_back = self.applied_cut > Some(CutId(at.image.offset.0));
+        if newest <= self.applied_cut && !was_taken_back {
+            return outcome;
+        }
+        let (image, mut bytes) = (at.image, 0);
+        for record in self.groups.iter().flat_map(|(id, group)| self.lowered_offsets(image, id, group)) {
+            // The records of a step have to fit into one batch, together with their headers.
+            if bytes >= at.most_bytes / 4 {
+                at.timers.set(Timer::Cuts, at.steady_ms);
+                return outcome;
+            }
+            bytes += record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
+            outcome.records.push(record);
+        }
+        let value = newest.map(|cut| AppliedCuts { newest_cut_id: cut.0 }.encode());
+        outcome.records.push(CoordinatorRecord { key: AppliedCuts::key(), value });
+        outcome
+    }
+
+    /// A plain record also replaces the offset of an open transaction. If only that offset is above a cut, the group
+    /// keeps the offset that it had before the transaction.
+    fn lowered_offsets(&self, image: &MetadataImage, id: &str, group: &Group) -> Vec<CoordinatorRecord> {
+        let lowered = |topic: &str, partition: i32, committed: &Committed| {
+            self.lowered(image.topic(topic)?, partition, committed.offset, committed.leader_epoch)
+        };
+        let mut above: BTreeSet<(&str, i32)> = BTreeSet::new();
+        for (topic, partitions) in &group.topics {
+            let found =
+                partitions.iter().filter(|(index, committed)| lowered(topic, **index, committed).is_some());
+            above.extend(found.map(|(index, _)| (&**topic, *index)));
+        }
+        for (topic, partition, pending) in group.pending.offsets() {
+            if lowered(topic, partition, pending).is_some() {
+                above.insert((&**topic, partition));
+            }
+        }
+        let records = above.into_iter().filter_map(|(topic, partition)| {
+            let mut record = tombstone(id, topic, partition)?;
+            if let Some(committed) = group.topics.get(topic).and_then(|offsets| offsets.get(&partition)) {
+                let value = OffsetValue {
+                    offset: lowered(topic, partition, committed).unwrap_or(committed.offset),
+                    leader_epoch: NO_EPOCH,
+                    metadata: text(&committed.metadata),
+                    committed_ms: committed.committed_ms,
+                    topic_id: committed.topic_id.0,
+                };
+                record.value = Some(value.encode(committed.expires_ms).ok()?);
+            }
+            Some(record)
+        });
+        records.collect()
+    }
+}
+
+fn newest_cut(image: &MetadataImage) -> Option<CutId> {
+    let topics = image.topics.by_id.values().filter(|topic| topic.mirror.is_some());
+    let partitions = topics.flat_map(|topic| &topic.partitions);
+    partitions.filter_map(|partition| partition.mirror.newest_cut()).map(|cut| cut.id).max()
+}

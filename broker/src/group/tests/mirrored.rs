@@ -1,0 +1,343 @@
+//! Offsets that a mirror writes, and offsets of a partition that is cut.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use common::ids::*;
+use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataRecord};
+use common::metadata::{MetadataBatch, MetadataDelta};
+use common::mirror_state::REMOVED_SUFFIX;
+use proptest::prelude::*;
+use protocol::messages::OffsetCommitRequest;
+use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use protocol::mirror::CopiedOffsets;
+
+use super::offsets::commit;
+use super::*;
+use crate::coordinator::testing::leader::replayed;
+use crate::coordinator::testing::{ME, TOPIC, image, topic_id};
+use crate::coordinator::{Shard, StoredRecord};
+use crate::group::offsets::Commit;
+use crate::group::service::answered;
+
+const IDLE_MS: i64 = 300_000;
+const TAKEN: Option<ErrorCode> = Some(ErrorCode::None);
+
+/// A coordinator in a cluster that copies one partition.
+struct Copying(Coordinator);
+
+impl Copying {
+    fn new() -> Copying {
+        let mut copying = Copying(Coordinator::new());
+        copying.0.leader.image = image(topic_id(1), &[(ME, 0)]);
+        copying.add(0);
+        copying
+    }
+
+    fn apply(&mut self, record: MetadataRecord) {
+        let image = Arc::make_mut(&mut self.0.leader.image);
+        let (term, offset, mut delta) = (image.term, image.offset.next(), MetadataDelta::default());
+        let batch =
+            MetadataBatch { term, offset, predecessor_term: term, timestamp_ms: 0, records: vec![record] };
+        image.apply(&batch, &mut delta).unwrap();
+        self.0.leader.tell(delta);
+    }
+
+    fn set_mirror_name(&mut self, suffix: &str) {
+        let resource = ConfigResource { resource_type: ConfigResourceType::Topic, name: TOPIC.into() };
+        self.apply(MetadataRecord::Config {
+            resource,
+            key: "mirror.name".into(),
+            value: Some(format!("m{suffix}")),
+        });
+    }
+
+    fn add(&mut self, end: i64) {
+        self.set_mirror_name("");
+        self.cut(CutKind::Preparing, end);
+    }
+
+    /// The high watermark of a LOSS is 0.
+    fn cut(&mut self, kind: CutKind, end: i64) {
+        let log_end = (kind == CutKind::Loss).then_some(Offset(end));
+        self.apply(MetadataRecord::Cut {
+            topic_id: topic_id(1),
+            partition: 0,
+            kind,
+            association: None,
+            offset: Offset(if log_end.is_some() { 0 } else { end }),
+            leader_epoch: LeaderEpoch(0),
+            broker_id: ME,
+            directory: DirectoryId::ZERO,
+            log_end,
+        });
+    }
+
+    fn stop(&mut self, end: i64) {
+        self.set_mirror_name(REMOVED_SUFFIX);
+        self.cut(CutKind::Stopping, end);
+    }
+
+    fn release(&mut self) {
+        self.apply(MetadataRecord::Release {
+            topic_id: topic_id(1),
+            partition: 0,
+            association: Association(self.mark().association),
+            offset: Offset::ZERO,
+            source_cluster_id: String::new(),
+            checked_cut_id: -1,
+        });
+    }
+
+    fn epoch(&self) -> i32 {
+        self.0.leader.image.topic(TOPIC).unwrap().partitions[0].registration.leader_epoch.0
+    }
+
+    fn mark(&self) -> CopiedOffsets {
+        let image = &self.0.leader.image;
+        let association = image.topic(TOPIC).unwrap().mirror.as_ref().unwrap().association.0;
+        CopiedOffsets { association, metadata_offset: image.offset.0, idle_ms: IDLE_MS }
+    }
+
+    /// `None`: the log refused.
+    fn send(&mut self, request: &OffsetCommitRequest) -> Option<ErrorCode> {
+        let (commit, config) = (Commit { request, version: NEWEST, permit: None }, &self.0.config);
+        let mut answered = self.0.leader.run(|shard, soft, at, caller| {
+            shard.note_members(soft, &request.group_id, at);
+            shard.commit(soft, at, commit, config, caller)
+        });
+        self.0.settle();
+        answer(&mut answered).unwrap().ok().map(|answer| error(answer.topics[0].partitions[0].error_code))
+    }
+
+    fn copy(&mut self, offset: i64, mark: CopiedOffsets) -> Option<ErrorCode> {
+        let mut request = commit(TOPIC, 1, offset);
+        request.topics[0].unknown_tagged_fields = mark.tagged_fields();
+        self.send(&request)
+    }
+
+    fn commit(&mut self, offset: i64, epoch: i32) -> Option<ErrorCode> {
+        let mut request = commit(TOPIC, 1, offset);
+        request.topics[0].partitions[0].committed_leader_epoch = epoch;
+        self.send(&request)
+    }
+
+    /// Offset and epoch.
+    fn fetch(&mut self) -> (i64, i32) {
+        let request =
+            OffsetFetchRequestGroup::default().with_group_id(GroupId(GROUP.into())).with_topics(None);
+        let mut fetched = self
+            .0
+            .leader
+            .run(|shard, _, at, caller| answered(caller, shard.fetch(at.image, &request, false)));
+        self.0.settle();
+        let told = now(&mut fetched).topics.pop().and_then(|mut topic| topic.partitions.pop());
+        told.map_or((-1, -1), |told| (told.committed_offset, told.committed_leader_epoch))
+    }
+
+    /// The next coordinator loads what is committed, after a compaction.
+    fn reload(&mut self) {
+        let (leader, mut keys) = (&mut self.0.leader, HashSet::new());
+        let newest =
+            leader.log[..leader.high_watermark].iter().rev().filter(|record| keys.insert(record.key.clone()));
+        let mut log: Vec<_> = newest.cloned().collect();
+        log.reverse();
+        leader.reload(log);
+    }
+}
+
+#[test]
+fn case_57_a_mirror_writes_only_while_nobody_uses_the_group_and_the_topic_is_copied() {
+    let mut copying = Copying::new();
+    let mark = copying.mark();
+    assert_eq!(copying.copy(10, mark), TAKEN);
+    let member = copying.0.stable(vec![joining("")]).remove(0);
+    assert_eq!(copying.copy(20, mark), Some(ErrorCode::UnknownMemberId));
+    copying.0.leave(&[leaving(&member.member_id)]);
+    copying.0.leader.wait_ms(IDLE_MS - 1);
+    assert_eq!((copying.copy(20, mark), copying.fetch()), (Some(ErrorCode::UnknownMemberId), (10, -1)));
+    copying.0.leader.wait_ms(1);
+    assert_eq!(copying.copy(20, mark), TAKEN);
+
+    copying.reload();
+    copying.0.settle();
+    assert_eq!(
+        copying.copy(30, mark),
+        Some(ErrorCode::UnknownMemberId),
+        "a new coordinator begins the time anew"
+    );
+    copying.0.leader.wait_ms(IDLE_MS);
+    copying.set_mirror_name(REMOVED_SUFFIX);
+    assert_eq!(copying.copy(30, mark), Some(ErrorCode::FencedStateEpoch));
+    copying.set_mirror_name("");
+    assert_eq!((copying.copy(30, mark), copying.fetch()), (Some(ErrorCode::FencedStateEpoch), (20, -1)));
+}
+
+#[test]
+fn case_58_a_failover_lowers_offsets_and_late_commits() {
+    let mut copying = Copying::new();
+    let old = copying.epoch();
+    copying.commit(90, old);
+    copying.stop(80);
+    assert_eq!(copying.fetch(), (80, -1));
+    assert_eq!((copying.commit(85, -1), copying.fetch()), (TAKEN, (80, -1)), "there are no new records yet");
+    copying.release();
+    assert_eq!((copying.commit(85, old), copying.fetch()), (TAKEN, (80, -1)));
+    let new = copying.epoch();
+    assert_eq!((copying.commit(95, new), copying.fetch()), (TAKEN, (95, new)));
+}
+
+#[test]
+fn an_unclean_election_lowers_to_the_log_end_and_only_for_topics_of_mirrors() {
+    let mut ordinary = Copying(Coordinator::new());
+    ordinary.0.leader.image = image(topic_id(1), &[(ME, 0)]);
+    for (mut cluster, expected) in [(ordinary, 90), (Copying::new(), 70)] {
+        cluster.commit(90, -1);
+        cluster.cut(CutKind::Loss, 70);
+        assert_eq!(cluster.fetch(), (expected, -1));
+        cluster.add(100);
+        assert_eq!(cluster.fetch(), (expected, -1), "a mirror wakes no election of the past");
+    }
+}
+
+#[test]
+fn a_transaction_that_commits_after_a_cut_brings_no_offset_above_the_cut() {
+    let mut copying = Copying::new();
+    copying.commit(50, -1);
+    let mut shard: GroupShard = replayed(&copying.0.leader.log);
+    // In `shard` the record of the next commit belongs to a transaction.
+    copying.commit(90, -1);
+    let record = copying.0.leader.log.last().unwrap().stored(Offset::ZERO, 0);
+    shard.replay(&StoredRecord { producer: Some((ProducerId(1), ProducerEpoch(0))), ..record }).unwrap();
+    copying.stop(80);
+    let mut records =
+        copying.0.leader.run(|_, _, at, caller| answered(caller, shard.follow_cuts(at).records));
+    copying.0.settle();
+    for record in now(&mut records) {
+        shard.replay(&record.stored(Offset::ZERO, 0)).unwrap();
+    }
+    shard.transaction_ended(ProducerId(1), true);
+    assert_eq!(shard.groups[GROUP].topics[TOPIC][&0].offset, 50);
+}
+
+#[test]
+fn the_end_of_a_rehearsal_gives_its_groups_back_to_the_mirror_at_once() {
+    let mut copying = Copying::new();
+    copying.stop(100);
+    copying.release();
+    assert_eq!(copying.commit(100, -1), TAKEN);
+    copying.add(100);
+    assert_eq!((copying.copy(50, copying.mark()), copying.fetch()), (TAKEN, (50, -1)));
+}
+
+#[test]
+fn more_offsets_are_lowered_than_one_batch_holds() {
+    let mut copying = Copying::new();
+    let mut request = commit(TOPIC, 1, 90);
+    request.topics[0].partitions[0].committed_metadata = Some(text(&"m".repeat(4_000)));
+    for group in 0..300 {
+        assert_eq!(copying.send(&request.clone().with_group_id(GroupId(text(&group.to_string())))), TAKEN);
+    }
+    copying.stop(80);
+    let stored: GroupShard = replayed(&copying.0.leader.log);
+    assert_eq!(stored.groups.values().filter(|group| group.topics[TOPIC][&0].offset == 80).count(), 300);
+}
+
+#[test]
+fn a_mark_that_cannot_be_read_is_refused() {
+    let mut copying = Copying::new();
+    for length in [0, 1, 8, 23] {
+        let mut request = commit(TOPIC, 1, 5);
+        request.topics[0].unknown_tagged_fields = copying.mark().tagged_fields();
+        request.topics[0].unknown_tagged_fields.values_mut().for_each(|mark| mark.truncate(length));
+        assert_eq!(copying.send(&request), Some(ErrorCode::InvalidRequest), "{length} bytes");
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Append,
+    /// A round looks at the log. Its write may arrive at any later time, and more than once.
+    Look,
+    Arrive(usize),
+    /// A client commits the log end, with or without an epoch.
+    Commit(bool),
+    /// A failover, or the next `mirror add`, takes so many records.
+    Turn(i64),
+    Lose(i64),
+    Wait(i64),
+    ClockJumps(i64),
+    Refuse(bool),
+    Reload,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        3 => Just(Step::Append),
+        3 => Just(Step::Look),
+        4 => (0..3_usize).prop_map(Step::Arrive),
+        1 => any::<bool>().prop_map(Step::Commit),
+        2 => (0..15_i64).prop_map(Step::Turn),
+        1 => (0..15_i64).prop_map(Step::Lose),
+        2 => (0..2 * IDLE_MS).prop_map(Step::Wait),
+        1 => (0..10 * IDLE_MS).prop_map(Step::ClockJumps),
+        2 => prop::bool::weighted(0.3).prop_map(Step::Refuse),
+        1 => Just(Step::Reload),
+    ]
+}
+
+proptest! {
+    /// C18, C19 and C20: the offset is the last acknowledged offset, lowered to each cut since.
+    #[test]
+    fn offsets_stay_within_the_log_whatever_comes_late(steps in prop::collection::vec(step(), 0..80)) {
+        let mut copying = Copying::new();
+        let (mut end, mut expected, mut is_copied) = (0_i64, -1_i64, true);
+        let (mut writes, mut used_ms) = (Vec::new(), None::<i64>);
+        for step in steps {
+            match step {
+                Step::Append => end += 10,
+                Step::Look => writes.insert(0, (end, copying.mark())),
+                Step::Arrive(age) => {
+                    if let Some(&(offset, mark)) = writes.get(age) && copying.copy(offset, mark) == TAKEN {
+                        prop_assert!(offset <= end, "C18");
+                        let is_idle = used_ms.is_none_or(|used_ms| copying.0.leader.steady_ms - used_ms >= IDLE_MS);
+                        prop_assert!(is_idle && is_copied, "C19");
+                        expected = offset;
+                    }
+                }
+                Step::Commit(with_epoch) => {
+                    if copying.commit(end, if with_epoch { copying.epoch() } else { -1 }) == TAKEN {
+                        (expected, used_ms) = (end, Some(copying.0.leader.steady_ms));
+                    }
+                }
+                Step::Turn(records) => {
+                    (end, is_copied) = ((end - records).max(0), !is_copied);
+                    if is_copied {
+                        copying.add(end);
+                        used_ms = None;
+                    } else {
+                        copying.stop(end);
+                        copying.release();
+                    }
+                }
+                Step::Lose(records) => {
+                    // The image keeps only the newest LOSS, so the coordinator gets the time to apply the former LOSS.
+                    let refuses = std::mem::take(&mut copying.0.leader.refuses);
+                    copying.0.leader.wait_ms(1_000);
+                    copying.0.leader.refuses = refuses;
+                    end = (end - records).max(0);
+                    copying.cut(CutKind::Loss, end);
+                }
+                Step::Wait(passed_ms) => copying.0.leader.wait_ms(passed_ms),
+                Step::ClockJumps(now_ms) => copying.0.leader.now_ms = now_ms,
+                Step::Refuse(refuses) => copying.0.leader.refuses = refuses,
+                Step::Reload => {
+                    copying.reload();
+                    used_ms = None;
+                }
+            }
+            expected = expected.min(end);
+            prop_assert_eq!(copying.fetch().0, expected, "C20");
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! What a round asks the brokers of this cluster, and what it writes there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::names::OFFSETS_TOPIC;
+use futures::future::join_all;
+use protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::{
+    AlterShareGroupOffsetsRequest, FindCoordinatorRequest, OffsetCommitRequest, TopicName,
+};
+use protocol::mirror::{CopiedOffsets, DescribeMirrorsRequest};
+use protocol::{ErrorCode, StrBytes};
+
+use super::barrier::{Copies, CopyBounds};
+use super::node::{Node, Read, group_id};
+use super::plan::{Group, Position, Topic, Topics};
+use super::report::Cause;
+use crate::coordinator::Peers;
+use crate::coordinator::locator::Locator;
+
+/// So many offsets fit into one batch of the coordinator's log, even with 4 KiB of metadata each.
+const OFFSETS_IN_A_REQUEST: usize = 200;
+const NO_COORDINATOR: &str = "the group has no coordinator";
+
+type Writes = [(TopicIdPartition, Position)];
+
+/// This cluster, as one metadata image shows it.
+#[derive(Clone, Copy)]
+pub struct Here<'a> {
+    pub peers: &'a Peers,
+    pub broker: BrokerId,
+    pub image: &'a MetadataImage,
+    pub topics: &'a Topics,
+    pub idle_ms: i64,
+}
+
+impl Here<'_> {
+    /// The first FindCoordinator makes `__consumer_offsets`.
+    pub async fn make_offsets_topic(self) -> Result<(), String> {
+        if self.image.topic(OFFSETS_TOPIC).is_some() {
+            return Ok(());
+        }
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::default()]);
+        let answer = Node::Here(self.peers, self.broker).ask(request).await?;
+        let refused =
+            answer.coordinators.into_iter().find(|found| found.error_code != ErrorCode::None.code());
+        refused.and_then(|found| found.error_message).map_or(Ok(()), |message| Err(message.to_string()))
+    }
+
+    fn coordinator(self, group: &Group) -> Option<BrokerId> {
+        Locator { broker: self.broker, topic: OFFSETS_TOPIC }.coordinator(self.image, &group.id)
+    }
+
+    pub async fn offsets(self, groups: Vec<Group>) -> Read {
+        let mut read = Read::new();
+        let mut by_coordinator: BTreeMap<BrokerId, Vec<Group>> = BTreeMap::new();
+        for group in groups {
+            match self.coordinator(&group) {
+                Some(broker) => by_coordinator.entry(broker).or_default().push(group),
+                None => read.push((group, Err(NO_COORDINATOR.to_owned()))),
+            }
+        }
+        let asked: Vec<_> = by_coordinator
+            .into_iter()
+            .map(|(broker, groups)| Node::Here(self.peers, broker).read(groups, self.topics))
+            .collect();
+        read.extend(join_all(asked).await.into_iter().flatten());
+        read
+    }
+
+    /// A partition is missing if it is not MIRRORING, or if its leader does not answer.
+    pub async fn copies(self, mirror: &str) -> Copies {
+        let mirror_names = Some(vec![StrBytes::from_string(mirror.to_owned())]);
+        let request = DescribeMirrorsRequest { mirror_names, ..Default::default() };
+        let asked: Vec<_> = self
+            .leaders()
+            .into_iter()
+            .map(|leader| Node::Here(self.peers, leader).ask(request.clone()))
+            .collect();
+        let mirrors = join_all(asked).await.into_iter().flatten().flat_map(|answer| answer.mirrors);
+        let mut copies = Copies::new();
+        for topic in mirrors.flat_map(|mirror| mirror.topics) {
+            for told in topic.partitions {
+                let id = TopicIdPartition::new(TopicId(topic.topic_id), told.partition_index);
+                let epoch = LeaderEpoch(told.leader_epoch);
+                // Under the epoch of the image the leader has applied all cuts of the image.
+                if self.image.partition(id).is_some_and(|known| known.registration.leader_epoch == epoch) {
+                    let (log_start, last_stable) =
+                        (Offset(told.log_start_offset), Offset(told.last_stable_offset));
+                    copies.insert(id, CopyBounds { log_start, last_stable });
+                }
+            }
+        }
+        copies
+    }
+
+    fn leaders(self) -> BTreeSet<BrokerId> {
+        let topics = self.topics.by_id.keys().filter_map(|id| self.image.topic_by_id(*id));
+        topics
+            .flat_map(|topic| &topic.partitions)
+            .filter_map(|partition| partition.registration.leader)
+            .collect()
+    }
+
+    /// The coordinator decides whether the mirror may write (group-offsets.md#one-check).
+    pub async fn write(self, group: &Group, writes: &Writes) -> Result<(), Cause> {
+        let broker = self.coordinator(group).ok_or_else(|| Cause::NotStored(NO_COORDINATOR.to_owned()))?;
+        let node = Node::Here(self.peers, broker);
+        for writes in writes.chunks(OFFSETS_IN_A_REQUEST) {
+            if group.is_share {
+                let answer = node.ask(self.alter(group, writes)).await.map_err(Cause::NotStored)?;
+                stored(answer.error_code)?;
+                let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+                partitions.try_for_each(|partition| stored(partition.error_code))?;
+            } else {
+                let answer = node.ask(self.commit(group, writes)).await.map_err(Cause::NotStored)?;
+                let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+                partitions.try_for_each(|partition| stored(partition.error_code))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn commit(self, group: &Group, writes: &Writes) -> OffsetCommitRequest {
+        let topics = self.by_topic(writes, |topic_id, topic, writes| {
+            let partitions = writes.iter().map(|(id, position)| {
+                OffsetCommitRequestPartition::default()
+                    .with_partition_index(id.partition)
+                    .with_committed_offset(position.offset.0)
+                    .with_committed_leader_epoch(LeaderEpoch::UNKNOWN.0)
+                    .with_committed_metadata(Some(position.metadata.clone()))
+            });
+            OffsetCommitRequestTopic::default()
+                .with_topic_id(topic_id.0)
+                .with_partitions(partitions.collect())
+                .with_unknown_tagged_fields(self.mark(topic).tagged_fields())
+        });
+        OffsetCommitRequest::default().with_group_id(group_id(group)).with_topics(topics)
+    }
+
+    fn alter(self, group: &Group, writes: &Writes) -> AlterShareGroupOffsetsRequest {
+        let topics = self.by_topic(writes, |_, topic, writes| {
+            let partitions = writes.iter().map(|(id, position)| {
+                AlterShareGroupOffsetsRequestPartition::default()
+                    .with_partition_index(id.partition)
+                    .with_start_offset(position.offset.0)
+            });
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(TopicName(StrBytes::from_string(topic.name.to_string())))
+                .with_partitions(partitions.collect())
+                .with_unknown_tagged_fields(self.mark(topic).tagged_fields())
+        });
+        AlterShareGroupOffsetsRequest::default().with_group_id(group_id(group)).with_topics(topics)
+    }
+
+    fn by_topic<T>(self, writes: &Writes, entry: impl Fn(TopicId, &Topic, &Writes) -> T) -> Vec<T> {
+        let entries =
+            writes.chunk_by(|(one, _), (next, _)| one.topic_id == next.topic_id).filter_map(|writes| {
+                let topic_id = writes.first()?.0.topic_id;
+                Some(entry(topic_id, self.topics.by_id.get(&topic_id)?, writes))
+            });
+        entries.collect()
+    }
+
+    fn mark(self, topic: &Topic) -> CopiedOffsets {
+        CopiedOffsets {
+            association: topic.association.0,
+            metadata_offset: self.image.offset.0,
+            idle_ms: self.idle_ms,
+        }
+    }
+}
+
+fn stored(error_code: i16) -> Result<(), Cause> {
+    match ErrorCode::from_peer(error_code) {
+        ErrorCode::None => Ok(()),
+        ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => Err(Cause::InUse),
+        ErrorCode::GroupIdNotFound => Err(Cause::OtherType),
+        error => Err(Cause::NotStored(error.name().to_owned())),
+    }
+}

@@ -1,0 +1,215 @@
+//! Copies the offsets of the source's groups, in rounds (docs/group-offsets.md). A round reads the offsets of both
+//! clusters, waits until the records before the source's offsets are here, and writes what differs.
+
+mod barrier;
+mod here;
+mod node;
+mod plan;
+mod report;
+mod source;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::mirror::MirrorGroups;
+use common::ids::BrokerId;
+use common::metadata::MetadataImage;
+use common::process::clock::Clock;
+use futures::stream::{self, StreamExt};
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use self::barrier::{Barrier, Verdict};
+use self::here::Here;
+use self::plan::{Difference, Group, Plan, Positions, Topics};
+pub use self::report::Report;
+use self::report::{Cause, Round};
+use super::runner::SyncJob;
+use crate::coordinator::Peers;
+use crate::metadata::MetadataCache;
+use crate::mirror::source::SourceClient;
+use crate::mirror::state::SourceFailure;
+
+const WRITES_AT_ONCE: usize = 16;
+/// The pause between two looks at the copies doubles from the first value to the second.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
+pub struct OffsetSync {
+    pub broker: BrokerId,
+    /// The job has connections of its own, so that a long round holds up no other question to the source.
+    pub client: SourceClient,
+    pub config: MirrorGroups,
+    /// `offsets.retention.minutes` of this cluster.
+    pub retention_ms: i64,
+    pub metadata: Arc<MetadataCache>,
+    pub peers: Arc<Peers>,
+    pub clock: Arc<dyn Clock>,
+    pub report: Arc<Mutex<Report>>,
+}
+
+#[derive(Default)]
+pub struct Memory {
+    barrier: Barrier,
+    /// When this job last wrote all offsets of a group.
+    renewed_ms: HashMap<Group, i64>,
+    /// The log has told that rounds fail.
+    is_failing: bool,
+}
+
+impl SyncJob for OffsetSync {
+    const NAME: &'static str = "group offsets";
+    type Memory = Memory;
+
+    /// A failure goes into the report. The runner would write a line into the log for every round.
+    async fn cycle(&self, memory: &mut Memory) -> Result<(), SourceFailure> {
+        let began_ms = self.clock.steady_ms();
+        let round = self.round(memory).await;
+        let mut report = self.report.lock();
+        match round {
+            Ok(Some(round)) => report.round_ended(round, began_ms, self.clock.steady_ms()),
+            Ok(None) => report.obstacle = None,
+            Err(why) => report.obstacle = Some(why),
+        }
+        let mirror = &self.client.mirror;
+        match (&report.obstacle, memory.is_failing) {
+            (Some(why), false) => warn!(%mirror, %why, "not all group offsets are copied"),
+            (None, true) => info!(%mirror, "group offsets are copied again"),
+            _ => {}
+        }
+        memory.is_failing = report.obstacle.is_some();
+        Ok(())
+    }
+
+    fn urgent(&self) -> usize {
+        0
+    }
+}
+
+impl OffsetSync {
+    /// `None`: the mirror has no topic here yet, or its topics have changed during the round.
+    async fn round(&self, memory: &mut Memory) -> Result<Option<Round>, String> {
+        let topics = Topics::of(&self.metadata.image(), &self.client.mirror);
+        if topics.by_id.is_empty() {
+            return Ok(None);
+        }
+        let mut round = Round::default();
+        let at_source = source::offsets(&self.client, &self.config, &topics, &mut round).await;
+        let at_source = at_source.inspect_err(|_| memory.barrier.source_lost())?;
+        let differences = self.compare(at_source, &topics, memory, &mut round).await?;
+        if !differences.is_empty() {
+            let Some(image) = self.await_records(&topics, &mut memory.barrier).await? else {
+                return Ok(None);
+            };
+            round.not_waited_for = memory.barrier.given_up().map(|id| topics.shown(id)).collect();
+            self.publish(self.here(&image, &topics), differences, memory, &mut round).await;
+        }
+        Ok(Some(round))
+    }
+
+    fn here<'a>(&'a self, image: &'a MetadataImage, topics: &'a Topics) -> Here<'a> {
+        Here { peers: &self.peers, broker: self.broker, image, topics, idle_ms: self.config.idle_ms }
+    }
+
+    /// The job reads the offsets here and does not remember its writes: clients, cuts and expiry change offsets too.
+    async fn compare(
+        &self,
+        mut at_source: BTreeMap<Group, Positions>,
+        topics: &Topics,
+        memory: &mut Memory,
+        round: &mut Round,
+    ) -> Result<Vec<(Group, Difference)>, String> {
+        let due_ms = self.clock.steady_ms() - self.retention_ms / 4;
+        memory.renewed_ms.retain(|group, renewed_ms| *renewed_ms > due_ms && at_source.contains_key(group));
+        let mut differences = Vec::new();
+        if at_source.is_empty() {
+            return Ok(differences);
+        }
+        self.here(&self.metadata.image(), topics).make_offsets_topic().await?;
+        let (image, groups) = (self.metadata.image(), at_source.keys().cloned().collect());
+        for (group, here) in self.here(&image, topics).offsets(groups).await {
+            let source = at_source.remove(&group).unwrap_or_default();
+            // The start offsets of a share group do not expire.
+            let renews = !group.is_share && !memory.renewed_ms.contains_key(&group);
+            match here.map(|here| Difference::of(source, here, renews)) {
+                Ok(Some(difference)) => differences.push((group, difference)),
+                Ok(None) => round.groups_copied += 1,
+                Err(why) => round.left_alone.extend([(Cause::NotStored(why), group.id)]),
+            }
+        }
+        Ok(differences)
+    }
+
+    /// Gives the image under which the copies have passed the source's ends. `None`: the topics have changed.
+    async fn await_records(
+        &self,
+        topics: &Topics,
+        barrier: &mut Barrier,
+    ) -> Result<Option<Arc<MetadataImage>>, String> {
+        let ends = source::ends(&self.client, topics).await?;
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let image = self.metadata.image();
+            if Topics::of(&image, &self.client.mirror) != *topics {
+                return Ok(None);
+            }
+            let copies = self.here(&image, topics).copies(&self.client.mirror).await;
+            match barrier.look(&ends, copies, self.clock.steady_ms(), self.config.wait_max_ms) {
+                Verdict::Passed => return Ok(Some(image)),
+                Verdict::EndUnknown(id) => {
+                    return Err(format!("the source did not tell where {} ends", topics.shown(id)));
+                }
+                Verdict::GaveUp(id) => {
+                    return Err(format!("{} lags longer than mirror.groups.wait.max.ms", topics.shown(id)));
+                }
+                Verdict::WaitsFor(id) if pause == LONGEST_PAUSE => {
+                    let why = format!("newer offsets wait for the records of {}", topics.shown(id));
+                    self.report.lock().obstacle = Some(why);
+                }
+                // A short wait is normal.
+                Verdict::WaitsFor(_) => {}
+            }
+            tokio::time::sleep(pause).await;
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+
+    async fn publish(
+        &self,
+        here: Here<'_>,
+        differences: Vec<(Group, Difference)>,
+        memory: &mut Memory,
+        round: &mut Round,
+    ) {
+        let mut writes = Vec::with_capacity(differences.len());
+        for (group, difference) in differences {
+            let renews = difference.renews;
+            let Plan { writes: offsets, raised_to_log_start, not_mirroring } =
+                difference.plan(memory.barrier.copies());
+            writes.push(async move {
+                let written = here.write(&group, &offsets).await.and_then(|()| match not_mirroring {
+                    Some(id) => Err(Cause::NotMirroring(here.topics.shown(id))),
+                    None => Ok(raised_to_log_start),
+                });
+                (group, renews, written)
+            });
+        }
+        let mut writes = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
+        while let Some((group, renews, written)) = writes.next().await {
+            if renews && matches!(written, Ok(_) | Err(Cause::NotMirroring(_))) {
+                memory.renewed_ms.insert(group.clone(), self.clock.steady_ms());
+            }
+            match written {
+                Ok(raised_to_log_start) => {
+                    round.groups_copied += 1;
+                    round.raised_to_log_start += raised_to_log_start;
+                }
+                Err(cause) => round.left_alone.extend([(cause, group.id)]),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,119 @@
+//! PURE: which offsets a round writes, and with which values (group-offsets.md#within-the-log).
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
+use protocol::StrBytes;
+use uuid::Uuid;
+
+use super::barrier::Copies;
+
+/// The topics that a mirror copies now.
+#[derive(Debug, Default, PartialEq)]
+pub struct Topics {
+    pub by_id: BTreeMap<TopicId, Topic>,
+    by_name: HashMap<Arc<str>, TopicId>,
+}
+
+#[derive(Debug, PartialEq)]
+pub struct Topic {
+    pub name: Arc<str>,
+    pub association: Association,
+    pub partitions: i32,
+}
+
+impl Topics {
+    pub fn of(image: &MetadataImage, mirror: &str) -> Topics {
+        let mut topics = Topics::default();
+        for topic in image.topics.by_id.values() {
+            let Some(of) = topic.mirror.as_ref().filter(|of| *of.mirror == *mirror && !of.removed) else {
+                continue;
+            };
+            if ![OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC].contains(&&*topic.name) {
+                let (name, association) = (topic.name.clone(), of.association);
+                let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+                topics.by_name.insert(name.clone(), topic.id);
+                topics.by_id.insert(topic.id, Topic { name, association, partitions });
+            }
+        }
+        topics
+    }
+
+    /// An answer names a topic by id, or in older versions only by name.
+    pub fn id_of(&self, name: &str, id: Uuid) -> Option<TopicId> {
+        if id.is_nil() { self.by_name.get(name).copied() } else { Some(TopicId(id)) }
+    }
+
+    pub fn has(&self, id: TopicIdPartition) -> bool {
+        self.by_id.get(&id.topic_id).is_some_and(|topic| (0..topic.partitions).contains(&id.partition))
+    }
+
+    /// As `orders-3`.
+    pub fn shown(&self, id: TopicIdPartition) -> String {
+        match self.by_id.get(&id.topic_id) {
+            Some(topic) => format!("{}-{}", topic.name, id.partition),
+            None => format!("{}-{}", id.topic_id, id.partition),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Group {
+    pub id: Arc<str>,
+    /// A share group has start offsets. All other kinds have committed offsets.
+    pub is_share: bool,
+}
+
+/// The leader epoch is never copied (group-offsets.md#no-epoch).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Position {
+    pub offset: Offset,
+    pub metadata: StrBytes,
+}
+
+pub type Positions = BTreeMap<TopicIdPartition, Position>;
+
+/// A group for which a round has something to do.
+#[derive(Debug)]
+pub struct Difference {
+    source: Positions,
+    here: Positions,
+    /// Equal offsets are written too, so that they do not expire here (group-offsets.md#no-deletions).
+    pub renews: bool,
+}
+
+/// What is to be written for one group.
+#[derive(Debug, Default, PartialEq)]
+pub struct Plan {
+    pub writes: Vec<(TopicIdPartition, Position)>,
+    pub raised_to_log_start: usize,
+    /// A partition whose offset has to wait, because the partition is not MIRRORING.
+    pub not_mirroring: Option<TopicIdPartition>,
+}
+
+impl Difference {
+    pub fn of(mut source: Positions, here: Positions, renews: bool) -> Option<Difference> {
+        source.retain(|id, position| renews || here.get(id) != Some(&*position));
+        (!source.is_empty()).then_some(Difference { source, here, renews })
+    }
+
+    pub fn plan(self, copies: &Copies) -> Plan {
+        let mut plan = Plan::default();
+        for (id, position) in self.source {
+            let Some(copy) = copies.get(&id) else {
+                plan.not_mirroring.get_or_insert(id);
+                continue;
+            };
+            plan.raised_to_log_start += usize::from(position.offset < copy.log_start);
+            let position =
+                Position { offset: position.offset.min(copy.last_stable).max(copy.log_start), ..position };
+            if self.renews || self.here.get(&id) != Some(&position) {
+                plan.writes.push((id, position));
+            }
+        }
+        plan
+    }
+}

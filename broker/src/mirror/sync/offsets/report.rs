@@ -1,0 +1,101 @@
+//! PURE: what `kagami mirror describe` tells of the rounds.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::StrBytes;
+use protocol::mirror::describe_mirrors::{GroupLeftAlone, GroupOffsets};
+use thiserror::Error;
+
+/// Groups that one answer names. The rest is counted.
+const MOST_NAMED: usize = 1_000;
+
+/// Why a round did not give a group the source's offsets. The most urgent cause comes first.
+#[derive(Clone, Debug, Error, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    #[error("the source did not tell the offsets: {0}")]
+    NotRead(String),
+    #[error("the offsets could not be stored here: {0}")]
+    NotStored(String),
+    #[error("{0} is not being copied")]
+    NotMirroring(String),
+    #[error("a group of another type has this id here")]
+    OtherType,
+    #[error("a client uses the group here, or did so within mirror.groups.idle.ms")]
+    InUse,
+    #[error("mirror.groups.include and mirror.groups.exclude leave the group out")]
+    Excluded,
+}
+
+impl Cause {
+    fn word(&self) -> &'static str {
+        match self {
+            Cause::NotRead(_) => "not_read",
+            Cause::NotStored(_) => "not_stored",
+            Cause::NotMirroring(_) => "not_mirroring",
+            Cause::OtherType => "other_type",
+            Cause::InUse => "in_use",
+            Cause::Excluded => "excluded",
+        }
+    }
+
+    /// The other causes say that the group is not the mirror's business.
+    fn is_failure(&self) -> bool {
+        matches!(self, Cause::NotRead(_) | Cause::NotStored(_) | Cause::NotMirroring(_))
+    }
+}
+
+/// What one round has done.
+#[derive(Debug, Default)]
+pub struct Round {
+    pub groups_copied: usize,
+    pub raised_to_log_start: usize,
+    pub left_alone: BTreeSet<(Cause, Arc<str>)>,
+    pub not_waited_for: Vec<String>,
+    /// Why the source may have more groups than it has listed.
+    pub listing_failure: Option<String>,
+}
+
+/// Times are those of the steady clock.
+#[derive(Debug, Default)]
+pub struct Report {
+    newest: Option<Round>,
+    /// When the newest full round began and ended.
+    full_round_ms: Option<(i64, i64)>,
+    pub obstacle: Option<String>,
+}
+
+impl Report {
+    pub fn round_ended(&mut self, round: Round, began_ms: i64, now_ms: i64) {
+        let failed = round.left_alone.first().filter(|(cause, _)| cause.is_failure());
+        let failed = failed.map(|(cause, group)| format!("group {group}: {cause}"));
+        self.obstacle = round.listing_failure.clone().or(failed);
+        if self.obstacle.is_none() {
+            self.full_round_ms = Some((began_ms, now_ms));
+        }
+        self.newest = Some(round);
+    }
+
+    pub fn described(&self, now_ms: i64) -> GroupOffsets {
+        let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+        let obstacle = self.obstacle.clone().map(StrBytes::from_string);
+        let mut told = GroupOffsets { obstacle, ..GroupOffsets::default() };
+        if let Some((began_ms, ended_ms)) = self.full_round_ms {
+            told.full_round_began_ms_ago = (now_ms - began_ms).max(0);
+            told.full_round_ended_ms_ago = (now_ms - ended_ms).max(0);
+        }
+        if let Some(round) = &self.newest {
+            let named = round.left_alone.iter().take(MOST_NAMED).map(|(cause, group)| GroupLeftAlone {
+                group_id: StrBytes::from_string(group.to_string()),
+                cause: StrBytes::from_static_str(cause.word()),
+                reason: StrBytes::from_string(cause.to_string()),
+            });
+            told.left_alone = named.collect();
+            told.more_left_alone = count(round.left_alone.len().saturating_sub(MOST_NAMED));
+            told.groups_copied = count(round.groups_copied);
+            told.raised_to_log_start = count(round.raised_to_log_start);
+            told.not_waited_for = round.not_waited_for.iter().cloned().map(StrBytes::from_string).collect();
+        }
+        told
+    }
+}

@@ -1,0 +1,120 @@
+//! What a round asks the source: its groups, their offsets, and then where its partitions end.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use common::config::mirror::MirrorGroups;
+use common::ids::*;
+use common::names::OFFSETS_TOPIC;
+use futures::future::join_all;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{ListGroupsRequest, ListOffsetsRequest, TopicName};
+use protocol::{ErrorCode, StrBytes};
+
+use super::barrier::Ends;
+use super::node::{Node, Read, check};
+use super::plan::{Group, Positions, Topics};
+use super::report::{Cause, Round};
+use crate::mirror::source::SourceClient;
+
+const LATEST: i64 = -1;
+const CONSUMER_REPLICA_ID: i32 = -1;
+
+/// The groups that have offsets for the mirror's topics. A broker that fails hides only the groups that it coordinates.
+pub async fn offsets(
+    client: &SourceClient,
+    config: &MirrorGroups,
+    topics: &Topics,
+    round: &mut Round,
+) -> Result<BTreeMap<Group, Positions>, String> {
+    let metadata = client.metadata(Some(&[OFFSETS_TOPIC.into()])).await.map_err(|why| why.to_string())?;
+    let has_coordinators = metadata
+        .topics
+        .get(OFFSETS_TOPIC)
+        .is_none_or(|topic| topic.partitions.values().all(|partition| partition.leader.is_some()));
+    if !has_coordinators || metadata.brokers.is_empty() {
+        round.listing_failure = Some("some groups of the source have no coordinator".to_owned());
+    }
+    let addresses: Vec<String> =
+        metadata.brokers.values().map(|(host, port)| format!("{host}:{port}")).collect();
+    let asked: Vec<_> =
+        addresses.iter().map(|address| offsets_at(Node::Source(client, address), config, topics)).collect();
+    let mut found = BTreeMap::new();
+    for (answer, address) in join_all(asked).await.into_iter().zip(&addresses) {
+        let (read, excluded) = answer.unwrap_or_else(|why| {
+            round.listing_failure = Some(format!("{address} did not list its groups: {why}"));
+            Default::default()
+        });
+        round.left_alone.extend(excluded.into_iter().map(|group| (Cause::Excluded, group.id)));
+        for (group, positions) in read {
+            match positions {
+                Ok(positions) => found.extend((!positions.is_empty()).then_some((group, positions))),
+                Err(why) => round.left_alone.extend([(Cause::NotRead(why), group.id)]),
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// A broker lists the groups that it coordinates. Gives the offsets of the chosen groups, and the other groups.
+async fn offsets_at(
+    node: Node<'_>,
+    config: &MirrorGroups,
+    topics: &Topics,
+) -> Result<(Read, Vec<Group>), String> {
+    let listed = node.ask(ListGroupsRequest::default()).await?;
+    check(listed.error_code)?;
+    let (chosen, excluded): (Vec<Group>, Vec<Group>) = listed
+        .groups
+        .iter()
+        .map(|listed| Group {
+            id: listed.group_id.as_str().into(),
+            is_share: listed.group_type.eq_ignore_ascii_case("share"),
+        })
+        .partition(|group| config.is_chosen(&group.id));
+    Ok((node.read(chosen, topics).await, excluded))
+}
+
+/// Also of partitions that the source has added, and that do not exist here yet.
+pub async fn ends(client: &SourceClient, topics: &Topics) -> Result<Ends, String> {
+    let names: Vec<Arc<str>> = topics.by_id.values().map(|topic| topic.name.clone()).collect();
+    let metadata = client.metadata(Some(&names)).await.map_err(|why| why.to_string())?;
+    let mut ends = Ends::new();
+    let mut by_leader: BTreeMap<String, BTreeMap<Arc<str>, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    for (topic_id, topic) in &topics.by_id {
+        let there = metadata.topics.get(&topic.name).map_or(0, |there| there.partitions.len());
+        for index in 0..topic.partitions.max(i32::try_from(there).unwrap_or(0)) {
+            let id = TopicIdPartition::new(*topic_id, index);
+            ends.insert(id, None);
+            // This also compares the topic's id, which old sources do not tell with the offsets.
+            let Ok(leader) = metadata.leader_of(&topic.name, id) else { continue };
+            let wanted = ListOffsetsPartition::default()
+                .with_partition_index(index)
+                .with_current_leader_epoch(leader.epoch.0)
+                .with_timestamp(LATEST);
+            let of_leader = by_leader.entry(format!("{}:{}", leader.host, leader.port)).or_default();
+            of_leader.entry(topic.name.clone()).or_default().push(wanted);
+        }
+    }
+    let asked: Vec<_> = by_leader
+        .iter()
+        .map(|(address, wanted)| Node::Source(client, address).ask(list_offsets(wanted)))
+        .collect();
+    for topic in join_all(asked).await.into_iter().flatten().flat_map(|answer| answer.topics) {
+        let Some(topic_id) = topics.id_of(&topic.name, TopicId::ZERO.0) else { continue };
+        for told in topic.partitions {
+            let is_told = told.error_code == ErrorCode::None.code() && told.offset >= 0;
+            let id = TopicIdPartition::new(topic_id, told.partition_index);
+            ends.entry(id).and_modify(|end| *end = is_told.then_some(Offset(told.offset)));
+        }
+    }
+    Ok(ends)
+}
+
+fn list_offsets(wanted: &BTreeMap<Arc<str>, Vec<ListOffsetsPartition>>) -> ListOffsetsRequest {
+    let topics = wanted.iter().map(|(name, partitions)| {
+        let name = TopicName(StrBytes::from_string(name.to_string()));
+        ListOffsetsTopic::default().with_name(name).with_partitions(partitions.clone())
+    });
+    ListOffsetsRequest::default().with_replica_id(CONSUMER_REPLICA_ID.into()).with_topics(topics.collect())
+}

@@ -1,0 +1,123 @@
+use common::ids::*;
+use protocol::StrBytes;
+use uuid::Uuid;
+
+use super::barrier::{Barrier, Copies, CopyBounds, Ends, Verdict};
+use super::plan::{Difference, Plan, Position, Positions};
+use super::report::{Cause, Report, Round};
+
+const WAIT_MAX_MS: i64 = 300_000;
+const INPUT: TopicIdPartition = TopicIdPartition { topic_id: TopicId(Uuid::from_u128(1)), partition: 0 };
+const OUTPUT: TopicIdPartition = TopicIdPartition { topic_id: TopicId(Uuid::from_u128(2)), partition: 0 };
+
+fn bounds(log_start: i64, last_stable: i64) -> CopyBounds {
+    CopyBounds { log_start: Offset(log_start), last_stable: Offset(last_stable) }
+}
+
+fn at(offset: i64) -> Positions {
+    Positions::from([(INPUT, Position { offset: Offset(offset), metadata: StrBytes::default() })])
+}
+
+fn plan(source: i64, here: i64, copy: CopyBounds) -> Plan {
+    let copies = Copies::from([(INPUT, copy)]);
+    Difference::of(at(source), at(here), false).map(|found| found.plan(&copies)).unwrap_or_default()
+}
+
+fn written(plan: &Plan) -> Option<i64> {
+    plan.writes.first().map(|(_, position)| position.offset.0)
+}
+
+/// The input is copied up to its end. The output ends at `end` at the source, and at `copied` here.
+fn look(barrier: &mut Barrier, end: Option<i64>, copied: i64, now_ms: i64) -> Verdict {
+    let ends = Ends::from([(INPUT, Some(Offset(100))), (OUTPUT, end.map(Offset))]);
+    barrier.look(
+        &ends,
+        Copies::from([(INPUT, bounds(0, 100)), (OUTPUT, bounds(0, copied))]),
+        now_ms,
+        WAIT_MAX_MS,
+    )
+}
+
+#[test]
+fn case_56_an_offset_follows_the_last_stable_offset_of_the_copy() {
+    assert_eq!(written(&plan(100, 5, bounds(0, 90))), Some(90));
+    assert_eq!(written(&plan(100, 90, bounds(0, 90))), None, "nothing has changed");
+    assert_eq!(written(&plan(100, 90, bounds(0, 120))), Some(100));
+    assert_eq!(written(&plan(20, 100, bounds(0, 120))), Some(20), "a reset at the source");
+}
+
+/// C18, for all small numbers.
+#[test]
+fn a_written_offset_lies_in_the_log_and_above_the_sources_only_at_the_log_start() {
+    for number in 0..6_i64.pow(3) {
+        let [source, start, more] = [0, 1, 2].map(|digit| number / 6_i64.pow(digit) % 6);
+        let copy = bounds(start, start + more);
+        let plan = plan(source, 99, copy);
+        let offset = written(&plan).expect("the offsets differ");
+        assert!((start..=start + more).contains(&offset), "{source} in {copy:?}");
+        assert!(offset <= source || offset == start, "{source} in {copy:?}");
+        assert_eq!(plan.raised_to_log_start, usize::from(offset > source));
+    }
+}
+
+#[test]
+fn equal_offsets_are_written_only_to_renew_them_and_only_for_a_partition_that_is_copied() {
+    assert!(Difference::of(at(7), at(7), false).is_none());
+    assert!(Difference::of(Positions::new(), at(7), true).is_none(), "nothing is deleted");
+    let renewed = |copies: Copies| Difference::of(at(7), at(7), true).unwrap().plan(&copies);
+    assert_eq!(written(&renewed(Copies::from([(INPUT, bounds(0, 9))]))), Some(7));
+    assert_eq!(renewed(Copies::new()), Plan { not_mirroring: Some(INPUT), ..Plan::default() });
+}
+
+#[test]
+fn case_60_offsets_wait_until_no_failover_can_take_their_results() {
+    let barrier = &mut Barrier::default();
+    assert_eq!(look(barrier, Some(50), 49, 0), Verdict::WaitsFor(OUTPUT));
+    // The source has died during the wait, and returns much later.
+    assert_eq!(look(barrier, Some(50), 49, WAIT_MAX_MS), Verdict::GaveUp(OUTPUT));
+    barrier.source_lost();
+    assert_eq!(look(barrier, Some(50), 49, 9 * WAIT_MAX_MS), Verdict::WaitsFor(OUTPUT));
+    assert_eq!(look(barrier, Some(50), 50, 9 * WAIT_MAX_MS), Verdict::Passed);
+}
+
+#[test]
+fn a_copy_that_lags_for_too_long_is_not_waited_for_until_it_is_in_time_again() {
+    let barrier = &mut Barrier::default();
+    for (end, copied, now_ms, expected) in [
+        (50, 10, 0, Verdict::WaitsFor(OUTPUT)),
+        (50, 20, WAIT_MAX_MS - 1, Verdict::WaitsFor(OUTPUT)),
+        (50, 20, WAIT_MAX_MS, Verdict::GaveUp(OUTPUT)),
+        (70, 20, WAIT_MAX_MS + 1, Verdict::Passed),
+        (90, 50, 2 * WAIT_MAX_MS, Verdict::Passed),
+        (95, 90, 2 * WAIT_MAX_MS + 1, Verdict::WaitsFor(OUTPUT)),
+    ] {
+        assert_eq!(look(barrier, Some(end), copied, now_ms), expected, "at {now_ms}");
+        assert_eq!(barrier.given_up().next(), (expected != Verdict::WaitsFor(OUTPUT)).then_some(OUTPUT));
+    }
+}
+
+#[test]
+fn an_end_that_the_source_does_not_tell_stops_offsets_until_the_operator_turns_waiting_off() {
+    let barrier = &mut Barrier::default();
+    assert_eq!(look(barrier, None, 50, 0), Verdict::EndUnknown(OUTPUT));
+    assert_eq!(look(barrier, None, 50, 9 * WAIT_MAX_MS), Verdict::EndUnknown(OUTPUT));
+    let ends = Ends::from([(INPUT, Some(Offset(100))), (OUTPUT, None)]);
+    assert_eq!(barrier.look(&ends, Copies::from([(OUTPUT, bounds(0, 50))]), 0, 0), Verdict::Passed);
+    assert!(barrier.copies().is_empty(), "the partition gets no offsets");
+}
+
+#[test]
+fn a_round_with_a_failure_is_not_full() {
+    let with = |causes: Vec<Cause>| {
+        let left_alone = causes.into_iter().map(|cause| (cause, "g".into())).collect();
+        Round { left_alone, ..Round::default() }
+    };
+    let mut report = Report::default();
+    assert_eq!((report.described(5).full_round_ended_ms_ago, report.described(5).groups_copied), (-1, -1));
+    report.round_ended(with(vec![Cause::InUse, Cause::Excluded, Cause::OtherType]), 10, 20);
+    report.round_ended(with(vec![Cause::InUse, Cause::NotRead("why".to_owned())]), 30, 40);
+    report.round_ended(Round { listing_failure: Some("silent".to_owned()), ..Round::default() }, 50, 60);
+    let told = report.described(100);
+    assert_eq!((told.full_round_began_ms_ago, told.full_round_ended_ms_ago), (90, 80));
+    assert_eq!(told.obstacle.as_deref(), Some("silent"));
+}

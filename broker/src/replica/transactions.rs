@@ -1,0 +1,112 @@
+//! A partition takes part in transactions: its leader gives permits and writes markers. `permits.rs` has the rules.
+
+use common::ids::*;
+use common::metadata::MetadataImage;
+use tracing::warn;
+
+use super::append::Append;
+use super::cut::owed_markers;
+use super::error::{AppendFailure, PartitionError};
+use super::partition::{Inner, Partition};
+use super::permits::{Intent, Marker, Permit, TransactionStep};
+use crate::log::AppendOrigin;
+
+impl Partition {
+    /// The first step of a transactional write.
+    pub fn permit(&self, intent: Intent) -> Result<Permit, AppendFailure> {
+        let inner = &mut *self.lock();
+        Partition::check_leader(inner, None)?;
+        if !inner.writable {
+            return Err(AppendFailure::ReadOnlyTopic);
+        }
+        let log = inner.log.read();
+        Ok(inner.permits.give(intent, log.producer(intent.producer.id), inner.state.leader_epoch())?)
+    }
+
+    /// Resolves when no later leader can find the transaction open, however long that takes.
+    pub async fn end_transaction(&self, marker: Marker) -> Result<(), AppendFailure> {
+        let Some((leader_epoch, end)) = self.write_marker(marker)? else { return Ok(()) };
+        // The waits of producers end when a partition becomes read-only. This wait has to go on.
+        loop {
+            let changed = self.changed();
+            if self.is_replicated(leader_epoch, end)? {
+                return Ok(());
+            }
+            changed.await;
+        }
+    }
+
+    /// Gives the log end that has to be replicated. `None`: the log is a copy, which takes no marker of this cluster.
+    fn write_marker(&self, marker: Marker) -> Result<Option<(LeaderEpoch, Offset)>, AppendFailure> {
+        let inner = &mut *self.lock();
+        Partition::check_leader(inner, None)?;
+        let leader_epoch = inner.state.leader_epoch();
+        if !inner.writable && is_cut_as_copy(&self.context.image.load(), self.id, leader_epoch)? {
+            return Ok(None);
+        }
+        // Before the cut a needless marker would be a record that exists only here, and would hold up the mirror.
+        if inner.writable || has_open_transaction(inner, marker.producer.id) {
+            self.append_marker(inner, marker)?;
+        }
+        Ok(Some((leader_epoch, inner.state.log_end_offset())))
+    }
+
+    /// rules.md#copied-transactions-end. Log and image tell what is owed, so any leader may call this at any time.
+    pub(super) fn abort_copied_transactions(&self, inner: &mut Inner) {
+        if !inner.writable || !inner.state.is_serving() || !inner.state.has_enough_in_sync() {
+            return;
+        }
+        let image = self.context.image.load();
+        let Some(partition) = image.partition(self.id).filter(|it| !it.mirror.cuts.is_empty()) else {
+            return;
+        };
+        let owed = {
+            let log = inner.log.read();
+            owed_markers(&partition.mirror.cuts, log.producer_state(), |offset| log.epoch_at(offset))
+        };
+        for marker in owed {
+            let (producer_id, marker_offset) = (marker.producer.id.0, inner.state.log_end_offset());
+            if let Err(error) = self.append_marker(inner, marker) {
+                return warn!(partition = %self, producer_id, %error, "cannot abort a copied transaction yet");
+            }
+            warn!(partition = %self, producer_id, %marker_offset,
+                "aborted a transaction whose end was not copied before the failover");
+        }
+    }
+
+    fn append_marker(&self, inner: &mut Inner, marker: Marker) -> Result<(), AppendFailure> {
+        let step = TransactionStep::End(marker);
+        let origin = AppendOrigin::Coordinator;
+        let append = Append { all_in_sync: true, origin, expected_leader_epoch: None, step: Some(step) };
+        self.append_locked(inner, &mut step.batch(self.context.clock.now_ms()).build_mut(), append)?;
+        Ok(())
+    }
+
+    fn is_replicated(&self, leader_epoch: LeaderEpoch, end: Offset) -> Result<bool, PartitionError> {
+        let inner = self.lock();
+        if !inner.state.is_leader() || inner.state.leader_epoch() != leader_epoch {
+            return Err(PartitionError::NotLeader);
+        }
+        Ok(inner.state.high_watermark() >= end)
+    }
+}
+
+fn has_open_transaction(inner: &Inner, producer: ProducerId) -> bool {
+    inner.log.read().producer(producer).is_some_and(|known| known.transaction_first_offset.is_some())
+}
+
+/// Whether the partition's present mirror has cut the log. A cut raises the leader epoch, so only an image with the
+/// leader's epoch can tell.
+fn is_cut_as_copy(
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    leader_epoch: LeaderEpoch,
+) -> Result<bool, PartitionError> {
+    let partition =
+        image.partition(id).filter(|partition| partition.registration.leader_epoch == leader_epoch);
+    let cuts = &partition.ok_or(PartitionError::NotLeader)?.mirror;
+    let topic = image.topic_by_id(id.topic_id).filter(|topic| !topic.is_writable(id.partition));
+    let mirror = topic.and_then(|topic| topic.mirror.as_ref()).ok_or(PartitionError::NotLeader)?;
+    let mut cuts = cuts.preparing_cut.iter().chain(&cuts.stopping_cut);
+    Ok(cuts.any(|cut| cut.association == Some(mirror.association)))
+}

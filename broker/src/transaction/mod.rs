@@ -1,0 +1,21 @@
+//! Transactions (docs/transactions.md).
+//!
+//! The coordinator keeps each transactional id in a shard of `__transaction_state`. `steps` decides, `service` runs
+//! the steps for requests, and `finisher` does the work that no client asks for.
+//! `verification` is the question that the leader of a partition asks a coordinator.
+
+mod admin;
+mod error;
+mod finisher;
+mod marker_sender;
+mod partitions;
+mod service;
+mod shard;
+mod state;
+mod steps;
+pub mod verification;
+
+pub use error::TransactionError;
+pub use service::TransactionCoordinator;
+pub use state::{Ending, Producer};
+pub use steps::VERSION_2;

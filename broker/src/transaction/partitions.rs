@@ -1,0 +1,65 @@
+//! PURE: what the metadata says about the partitions of a transaction.
+
+use std::collections::BTreeMap;
+
+use common::ids::BrokerId;
+use common::metadata::MetadataImage;
+use common::metadata::image::{PartitionImage, TopicImage};
+use common::mirror_state::MIRROR_STATE_TOPIC;
+use common::names::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
+use protocol::ErrorCode;
+use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
+use protocol::outcome::added_partitions;
+
+use super::state::Partitions;
+
+/// The coordinators of these topics are their only writers, and expect no markers.
+const CLOSED_TOPICS: [&str; 3] = [TRANSACTION_TOPIC, SHARE_STATE_TOPIC, MIRROR_STATE_TOPIC];
+
+/// If a partition cannot be part of a transaction, the coordinator adds none of the partitions. This is the answer.
+pub fn refuse(
+    image: &MetadataImage,
+    topics: &[AddPartitionsToTxnTopic],
+) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
+    let is_refused = |topic: &AddPartitionsToTxnTopic| {
+        topic.partitions.iter().any(|index| obstacle(image, &topic.name, *index).is_some())
+    };
+    topics.iter().any(is_refused).then(|| {
+        added_partitions(topics, |name, index| {
+            obstacle(image, name, index).unwrap_or(ErrorCode::OperationNotAttempted).code()
+        })
+    })
+}
+
+fn obstacle(image: &MetadataImage, name: &str, index: i32) -> Option<ErrorCode> {
+    match find(image, name, index) {
+        None => Some(ErrorCode::UnknownTopicOrPartition),
+        Some(_) if CLOSED_TOPICS.contains(&name) => Some(ErrorCode::InvalidTopicException),
+        // A mirror partition holds the batches of its source, so a marker of this cluster has no place there.
+        Some((topic, _)) => (!topic.is_writable(index)).then_some(ErrorCode::ReadOnlyTopic),
+    }
+}
+
+/// Where the markers have to go. The key `None` has the partitions without a leader.
+///
+/// A partition that the image lacks was deleted, and needs no marker. The image cannot be too old to know the
+/// partition: either this broker has added the partition, or this broker was elected after that.
+pub fn by_leader(image: &MetadataImage, partitions: Partitions) -> BTreeMap<Option<BrokerId>, Partitions> {
+    let mut leaders: BTreeMap<_, Partitions> = BTreeMap::new();
+    for (name, index) in partitions {
+        if let Some((_, partition)) = find(image, &name, index) {
+            leaders.entry(partition.registration.leader).or_default().insert((name, index));
+        }
+    }
+    leaders
+}
+
+fn find<'a>(
+    image: &'a MetadataImage,
+    name: &str,
+    index: i32,
+) -> Option<(&'a TopicImage, &'a PartitionImage)> {
+    let topic = image.topic(name)?;
+    Some((&**topic, &**topic.partitions.get(usize::try_from(index).ok()?)?))
+}

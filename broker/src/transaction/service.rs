@@ -1,0 +1,276 @@
+//! Runs the steps of transactions, if this broker is their coordinator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::{BrokerConfig, TransactionConfig};
+use common::ids::BrokerId;
+use common::metadata::{MetadataDelta, MetadataImage};
+use common::names::TRANSACTION_TOPIC;
+use common::process::clock::Clock;
+use common::process::task::TaskGroup;
+use parking_lot::Mutex;
+use protocol::ErrorCode;
+use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
+use protocol::messages::describe_transactions_response::TransactionState;
+use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, TransactionalId};
+use protocol::outcome::added_partitions;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+use tokio_util::sync::DropGuard;
+use tracing::warn;
+
+use super::error::TransactionError;
+use super::finisher::Finisher;
+use super::marker_sender::MarkerSender;
+use super::shard::TransactionShard;
+use super::state::{Ending, Partitions, Producer, Transaction, of_topic};
+use super::steps::{self, Given, Step, VERSION_2};
+use super::{admin, partitions};
+use crate::coordinator::elections::{Leadership, led_by, may_have_moved};
+use crate::coordinator::locator::{Locator, Place};
+use crate::coordinator::replica_log::ReplicaLogs;
+use crate::coordinator::{CoordinatorError, CoordinatorRuntime, Peers, ProducerIds, search};
+use crate::metadata::{MetadataCache, MetadataSubscriber};
+use crate::replica::ReplicaManager;
+
+const SHUTDOWN: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for the markers of the last transaction. The markers usually take a millisecond, and a
+/// client that hears CONCURRENT_TRANSACTIONS pauses for 20 ms or more.
+const MARKER_PATIENCE: Duration = Duration::from_millis(250);
+
+pub struct TransactionCoordinator {
+    runtime: Arc<CoordinatorRuntime<TransactionShard>>,
+    locator: Locator,
+    metadata: Arc<MetadataCache>,
+    producer_ids: Arc<ProducerIds>,
+    markers: Arc<MarkerSender>,
+    clock: Arc<dyn Clock>,
+    config: TransactionConfig,
+    /// By partition. A finisher ends when its guard is dropped.
+    finishers: Mutex<BTreeMap<i32, (Leadership, DropGuard)>>,
+    threads: Handle,
+    tasks: TaskGroup,
+}
+
+impl TransactionCoordinator {
+    pub fn start(
+        config: &BrokerConfig,
+        metadata: Arc<MetadataCache>,
+        replicas: Arc<ReplicaManager>,
+        peers: Arc<Peers>,
+        producer_ids: Arc<ProducerIds>,
+        clock: Arc<dyn Clock>,
+    ) -> Arc<TransactionCoordinator> {
+        let (broker, topic) = (config.node_id, TRANSACTION_TOPIC);
+        let (logs, tasks) = (Arc::new(ReplicaLogs(replicas)), TaskGroup::new());
+        Arc::new(TransactionCoordinator {
+            runtime: CoordinatorRuntime::new(
+                topic,
+                broker,
+                logs,
+                metadata.clone(),
+                clock.clone(),
+                WRITE_TIMEOUT,
+            ),
+            locator: Locator { broker, topic },
+            markers: Arc::new(MarkerSender::new(peers, metadata.clone(), tasks.clone())),
+            metadata,
+            producer_ids,
+            clock,
+            config: config.transactions.clone(),
+            finishers: Mutex::default(),
+            threads: Handle::current(),
+            tasks,
+        })
+    }
+
+    pub async fn shutdown(&self) {
+        self.tasks.shutdown(SHUTDOWN).await;
+        self.runtime.shutdown().await;
+    }
+
+    /// The broker that coordinates a transactional id. `None`: there is no such broker now.
+    pub fn coordinator_of(&self, image: &MetadataImage, id: &str) -> Option<BrokerId> {
+        self.locator.coordinator(image, id)
+    }
+
+    /// `held`: the client has this id and epoch, and wants the next epoch.
+    pub async fn init_producer(
+        &self,
+        id: &TransactionalId,
+        held: Option<Producer>,
+        timeout_ms: i32,
+    ) -> Result<Producer, TransactionError> {
+        check_id(id)?;
+        if !(1..=self.config.max_timeout_ms).contains(&timeout_ms) {
+            return Err(TransactionError::InvalidTimeout);
+        }
+        let producer = self.run(id, move |known, given| steps::init(known, held, timeout_ms, given)).await?;
+        producer.ok_or(TransactionError::AbortBegun)
+    }
+
+    /// What the leader of a partition asks before the first write of a transaction.
+    pub async fn add_partitions(&self, request: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
+        self.add_partitions_in(VERSION_2, request).await
+    }
+
+    /// `version` is the transaction version that the producer speaks.
+    pub async fn add_partitions_in(
+        &self,
+        version: i16,
+        request: AddPartitionsToTxnTransaction,
+    ) -> AddPartitionsToTxnResult {
+        let (id, topics) = (&request.transactional_id, &request.topics);
+        let result = AddPartitionsToTxnResult::default().with_transactional_id(id.clone());
+        if let Some(refusals) = partitions::refuse(&self.metadata.image(), topics) {
+            return result.with_topic_results(refusals);
+        }
+        let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
+        let mut asked = Partitions::new();
+        topics.iter().for_each(|topic| asked.extend(of_topic(&topic.name, &topic.partitions)));
+        let missing = if request.verify_only {
+            // No wait for markers: a write that comes so late must not slip into the next transaction.
+            self.run_once(id, None, move |known, _| steps::verify(known, producer, &asked)).await
+        } else {
+            self.add(id, producer, asked, version).await.map(|()| Partitions::new())
+        };
+        result.with_topic_results(added_partitions(topics, |name, index| match &missing {
+            Ok(missing) if missing.contains(&(name.clone(), index)) => ErrorCode::TransactionAbortable.code(),
+            Ok(_) => ErrorCode::None.code(),
+            Err(error) => error.code().code(),
+        }))
+    }
+
+    /// The caller has seen that the partitions exist and take markers.
+    pub async fn add(
+        &self,
+        id: &TransactionalId,
+        producer: Producer,
+        partitions: Partitions,
+        version: i16,
+    ) -> Result<(), TransactionError> {
+        self.run(id, move |known, given| steps::add(known, producer, &partitions, version, given)).await
+    }
+
+    /// Returns when the decision is committed. The markers follow.
+    pub async fn end(
+        &self,
+        id: &TransactionalId,
+        producer: Producer,
+        ending: Ending,
+        version: i16,
+    ) -> Result<Producer, TransactionError> {
+        self.run(id, move |known, given| steps::end(known, producer, ending, version, given)).await
+    }
+
+    pub fn describe(&self, id: TransactionalId) -> TransactionState {
+        let described = self.partition_of(&id).and_then(|partition| {
+            Ok(self.runtime.read(partition, |shard| admin::describe(shard.get(&id)))?)
+        });
+        described
+            .unwrap_or_else(|error| TransactionState::default().with_error_code(error.code().code()))
+            .with_transactional_id(id)
+    }
+
+    /// The ids that this broker coordinates. While a shard is being loaded, the answer is an error and not a part.
+    pub async fn list(&self, request: ListTransactionsRequest) -> ListTransactionsResponse {
+        let read = |partition| self.runtime.read(partition, TransactionShard::clone);
+        let refused = |why: ErrorCode| ListTransactionsResponse::default().with_error_code(why.code());
+        let Ok(shards) = self.runtime.partitions().into_iter().map(read).collect::<Result<Vec<_>, _>>()
+        else {
+            // Also if a shard has just moved: admin clients ask again on this error.
+            return refused(ErrorCode::CoordinatorLoadInProgress);
+        };
+        let now_ms = self.clock.now_ms();
+        let listed = search::bounded(move |has_time| admin::list(&shards, &request, now_ms, has_time));
+        listed.await.unwrap_or_else(|| refused(ErrorCode::CoordinatorNotAvailable))
+    }
+
+    /// If the step lacks the markers of the last transaction or a producer id, waits for them and runs the step again.
+    async fn run<R: Send + 'static>(
+        &self,
+        id: &TransactionalId,
+        step: impl FnOnce(Option<&Transaction>, Given) -> Step<R> + Clone + Send + 'static,
+    ) -> Result<R, TransactionError> {
+        let mut result = self.run_once(id, None, step.clone()).await;
+        if matches!(result, Err(TransactionError::StillEnding)) {
+            let has_ended =
+                |shard: &TransactionShard| shard.get(id).is_none_or(|known| !known.status.is_prepared());
+            let ended = self.runtime.committed_when(self.partition_of(id)?, has_ended);
+            timeout(MARKER_PATIENCE, ended).await.map_err(|_| TransactionError::StillEnding)??;
+            result = self.run_once(id, None, step.clone()).await;
+        }
+        if matches!(result, Err(TransactionError::NeedsProducerId)) {
+            // Boxed: a call to the controller is large, and seldom needed.
+            match Box::pin(self.producer_ids.next()).await {
+                Ok(new) => result = self.run_once(id, Some(new), step).await,
+                Err(error) => warn!(%error, "no producer id to hand out"),
+            }
+        }
+        result
+    }
+
+    async fn run_once<R: Send + 'static>(
+        &self,
+        id: &TransactionalId,
+        new_producer_id: Option<i64>,
+        step: impl FnOnce(Option<&Transaction>, Given) -> Step<R> + Send + 'static,
+    ) -> Result<R, TransactionError> {
+        let (partition, id) = (self.partition_of(id)?, id.clone());
+        self.runtime
+            .write(partition, move |shard, _, at, caller| shard.step(&id, new_producer_id, at, caller, step))
+            .await?
+    }
+
+    fn partition_of(&self, id: &TransactionalId) -> Result<i32, TransactionError> {
+        check_id(id)?;
+        match self.locator.place(&self.metadata.image(), id) {
+            Place::Here(partition) => Ok(partition),
+            Place::At(_) | Place::Nowhere => Err(CoordinatorError::NotCoordinator.into()),
+        }
+    }
+
+    fn start_finisher(&self, partition: i32, leadership: Leadership) -> DropGuard {
+        let finisher = Finisher {
+            runtime: self.runtime.clone(),
+            markers: self.markers.clone(),
+            clock: self.clock.clone(),
+            config: self.config.clone(),
+            partition,
+            leader_epoch: leadership.leader_epoch,
+        };
+        let stop = self.tasks.shutdown_token().child_token();
+        let guard = stop.clone().drop_guard();
+        let _context = self.threads.enter();
+        self.tasks.spawn(format!("transaction-finisher-{partition}"), async move {
+            stop.run_until_cancelled(finisher.run()).await;
+        });
+        guard
+    }
+}
+
+impl MetadataSubscriber for TransactionCoordinator {
+    fn apply_metadata(&self, before: &MetadataImage, delta: &MetadataDelta, after: &Arc<MetadataImage>) {
+        if !may_have_moved(TRANSACTION_TOPIC, before, delta, after) {
+            return;
+        }
+        let led = led_by(self.locator.broker, after.topic(TRANSACTION_TOPIC).map(|topic| &**topic));
+        let mut finishers = self.finishers.lock();
+        finishers.retain(|partition, (leadership, _)| led.get(partition) == Some(&*leadership));
+        // Before the new finishers start: they must not send the decisions of an old shard under the new epoch.
+        self.runtime.apply_metadata(before, delta, after);
+        for (partition, leadership) in led {
+            finishers
+                .entry(partition)
+                .or_insert_with(|| (leadership, self.start_finisher(partition, leadership)));
+        }
+    }
+}
+
+fn check_id(id: &TransactionalId) -> Result<(), TransactionError> {
+    if id.is_empty() { Err(TransactionError::InvalidId) } else { Ok(()) }
+}

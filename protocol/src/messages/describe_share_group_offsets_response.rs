@@ -1,0 +1,38 @@
+//! The response to DescribeShareGroupOffsets. Version 1 adds the lag (KIP-1226).
+
+use kafka_protocol::messages::{GroupId, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::wire::structure;
+
+structure! {
+    pub struct DescribeShareGroupOffsetsResponse {
+        throttle_time_ms: i32,
+        groups: Vec<DescribeShareGroupOffsetsResponseGroup>,
+    }
+
+    pub struct DescribeShareGroupOffsetsResponseGroup {
+        group_id: GroupId,
+        topics: Vec<DescribeShareGroupOffsetsResponseTopic>,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+    }
+
+    pub struct DescribeShareGroupOffsetsResponseTopic {
+        topic_name: TopicName,
+        topic_id: Uuid,
+        partitions: Vec<DescribeShareGroupOffsetsResponsePartition>,
+    }
+
+    pub struct DescribeShareGroupOffsetsResponsePartition {
+        partition_index: i32,
+        /// -1: not decided yet.
+        start_offset: i64,
+        leader_epoch: i32,
+        /// -1: not known.
+        lag: i64 [since 1] = -1,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+    }
+}

@@ -1,0 +1,96 @@
+//! The consumer protocol: what it costs when one member joins a large group.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use common::client::Connection;
+use kagami_tests::client::topic_name;
+use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::Run;
+use crate::meter::{cpu_seconds, growth};
+use crate::wire::{self, GROUP, call, coordinators, unique};
+
+/// More than the default of `group.consumer.assignment.interval.ms`.
+const BETWEEN_JOINS: Duration = Duration::from_millis(1_100);
+/// Stands for the heartbeat interval. An assignor that runs in the background needs this time.
+const BETWEEN_ROUNDS: Duration = Duration::from_millis(100);
+const JOINS: usize = 5;
+
+struct Member {
+    next: ConsumerGroupHeartbeatRequest,
+    owned: usize,
+}
+
+impl Member {
+    async fn join(connection: &mut Connection, topic: &str, number: usize) -> Result<Member> {
+        let next = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(unique("consumers")))
+            .with_member_id(format!("member-{number}").into())
+            .with_rebalance_timeout_ms(300_000)
+            .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+            .with_topic_partitions(Some(Vec::new()));
+        let mut member = Member { next, owned: 0 };
+        member.beat(connection).await?;
+        Ok(member)
+    }
+
+    /// As stock clients do, the member confirms a new assignment at once.
+    async fn beat(&mut self, connection: &mut Connection) -> Result<()> {
+        loop {
+            let response = call(connection, &self.next, 1).await?;
+            let next = &mut self.next;
+            (next.member_epoch, next.rebalance_timeout_ms) = (response.member_epoch, -1);
+            (next.subscribed_topic_names, next.topic_partitions) = (None, None);
+            let Some(assignment) = response.assignment else { return Ok(()) };
+            self.owned = assignment.topic_partitions.iter().map(|topic| topic.partitions.len()).sum();
+            let topics = assignment.topic_partitions.into_iter();
+            let owned = topics.map(|topic| {
+                TopicPartitions::default().with_topic_id(topic.topic_id).with_partitions(topic.partitions)
+            });
+            next.topic_partitions = Some(owned.collect());
+        }
+    }
+}
+
+/// The number of heartbeats of each member until the group is stable.
+async fn settle(connection: &mut Connection, members: &mut [Member], partitions: i32) -> Result<u32> {
+    let mut rounds = 0;
+    while members.iter().map(|member| member.owned).sum::<usize>() != partitions as usize
+        || members
+            .iter()
+            .any(|member| member.owned == 0 || member.next.member_epoch != members[0].next.member_epoch)
+    {
+        sleep(BETWEEN_ROUNDS).await;
+        // The newest member asks before the others have given up anything. That is the worst order.
+        for member in members.iter_mut().rev() {
+            member.beat(connection).await?;
+        }
+        rounds += 1;
+    }
+    Ok(rounds)
+}
+
+pub async fn joins(run: &Run) -> Result<Value> {
+    let partitions = run.scaled(1_000);
+    let topic = wire::topic(run, partitions).await?;
+    let mut connection = coordinators(run, GROUP, 1).await?.remove(0);
+    let mut members = Vec::new();
+    for number in 0..run.scaled(200) as usize {
+        members.push(Member::join(&mut connection, &topic, number).await?);
+    }
+    settle(&mut connection, &mut members, partitions).await?;
+    let (mut rounds, mut cpu) = (0, Vec::new());
+    for _ in 0..JOINS {
+        sleep(BETWEEN_JOINS).await;
+        let before = cpu_seconds(run.pid);
+        members.push(Member::join(&mut connection, &topic, members.len()).await?);
+        rounds = settle(&mut connection, &mut members, partitions).await?.max(rounds);
+        cpu.push(growth(before, cpu_seconds(run.pid), JOINS as f64));
+    }
+    let cpu: Option<f64> = cpu.into_iter().sum();
+    Ok(json!({"most_heartbeats": rounds, "broker_cpu_ms": cpu.map(|seconds| seconds * 1e3)}))
+}

@@ -1,0 +1,228 @@
+//! Stock consumers of each kind read at a real Kafka. That source is killed while they read, the mirror fails over, and
+//! the same programs go on at the copy. Then they move to a second Kagami cluster, and back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use common::process::clock::{Clock, SystemClock};
+use protocol::record_batch::BatchBuilder;
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::mirroring::{kagami, start};
+use super::note;
+use crate::client::Client;
+use crate::cluster::ClusterSpec;
+use crate::eventually::eventually;
+use crate::foreign::script;
+use crate::kafka::RealKafka;
+use crate::process::Conversation;
+
+const TOPIC: &str = "orders";
+const PARTITIONS: i32 = 2;
+const PROGRAMS: [(&str, &str); 2] = [("interop/java.sh", "Consumers"), ("interop/python.sh", "consumers.py")];
+const GROUPS: usize = 7;
+const LIMIT: Duration = Duration::from_secs(90);
+const PAUSE: Duration = Duration::from_millis(100);
+/// Rounds follow each other after a second. The rest is room for a loaded machine.
+const OLDEST_ROUND: Duration = Duration::from_secs(10);
+/// Each group commits so often in each cluster.
+const COMMITS: usize = 5;
+
+pub async fn run() -> Result<()> {
+    let kafka = RealKafka::start("4.4.0", 1).await?;
+    Client::new(&kafka.bootstrap()).create_topic(TOPIC, PARTITIONS, 1, &[]).await?;
+    let ((mut first, mut client), (mut second, _)) = (start(spec()).await?, start(spec()).await?);
+    let (at_first, at_second) = (first.bootstrap(), second.bootstrap());
+
+    let stay = Stay::begin(&kafka.bootstrap()).await?;
+    let stay = stay.move_to(&at_first, "from-kafka", || kafka.kill()).await?;
+    let stay = stay.move_to(&at_second, "onward", || first.kill(1)).await?;
+    first.start_node(1)?;
+    client.await_brokers(1, LIMIT).await?;
+    client.await_leaders(TOPIC, PARTITIONS).await?;
+    stay.move_to(&at_first, "back", || second.kill(1)).await.map(drop)
+}
+
+/// A cluster that returns still knows the members of its groups. Short sessions let these members end soon.
+fn spec() -> ClusterSpec {
+    let kinds = ["group.consumer", "group.consumer.min", "group.share", "group.share.min"];
+    kinds.iter().fold(ClusterSpec::new(1, 1), |spec, kind| {
+        spec.with(&format!("{kind}.session.timeout.ms"), "6000")
+            .with(&format!("{kind}.heartbeat.interval.ms"), "500")
+    })
+}
+
+/// What one group did with one partition in one cluster.
+#[derive(Debug, Default)]
+struct Reading {
+    read: BTreeSet<i64>,
+    /// The group's offset, by the time at which this scenario heard of the commit.
+    committed: BTreeMap<Instant, i64>,
+}
+
+/// The programs while they read in one cluster.
+struct Stay {
+    bootstrap: String,
+    client: Client,
+    programs: Vec<Conversation>,
+    readings: BTreeMap<(String, usize), Reading>,
+    /// A consumer may fail when its cluster is killed, and not before.
+    failures: Vec<String>,
+}
+
+impl Stay {
+    /// Ends when all groups read. A consumer without an offset begins at the end, and so skips the first new records.
+    async fn begin(bootstrap: &str) -> Result<Stay> {
+        let mut stay = Stay {
+            bootstrap: bootstrap.to_owned(),
+            client: Client::new(bootstrap),
+            programs: Vec::new(),
+            readings: BTreeMap::new(),
+            failures: Vec::new(),
+        };
+        stay.go_on().await?;
+        for (starter, program) in PROGRAMS {
+            let mut command = Command::new(script(starter));
+            command.args([program, bootstrap, TOPIC]);
+            stay.programs.push(Conversation::start(program, command)?);
+        }
+        let deadline = Instant::now() + LIMIT;
+        while stay.busy().len() < GROUPS * PARTITIONS as usize {
+            ensure!(Instant::now() < deadline, "at {bootstrap} only these read: {:?}", stay.busy());
+            stay.go_on().await?;
+        }
+        Ok(stay)
+    }
+
+    fn busy(&self) -> Vec<&(String, usize)> {
+        self.readings
+            .iter()
+            .filter(|(_, reading)| reading.committed.len() >= COMMITS)
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    /// Writes a record to each partition, and listens to the programs.
+    async fn go_on(&mut self) -> Result<()> {
+        for partition in 0..PARTITIONS {
+            let batch = BatchBuilder::new().record(SystemClock::new().now_ms(), None, Some(b"order")).build();
+            // A leader that has just begun may refuse a record. The checks count only records that got an offset.
+            self.client.produce(TOPIC, partition, batch).await?;
+        }
+        tokio::time::sleep(PAUSE).await;
+        self.listen().await?;
+        ensure!(self.failures.is_empty(), "at {}: {:?}", self.bootstrap, self.failures);
+        Ok(())
+    }
+
+    async fn listen(&mut self) -> Result<()> {
+        for program in &mut self.programs {
+            let (news, now) = (program.ask("news", LIMIT).await?, Instant::now());
+            for event in news.split_whitespace() {
+                let fields: Vec<&str> = event.split(':').collect();
+                let [what @ ("read" | "committed"), group, partition, offset] = fields[..] else {
+                    self.failures.push(event.to_owned());
+                    continue;
+                };
+                let reading = self.readings.entry((group.to_owned(), partition.parse()?)).or_default();
+                let offset: i64 = offset.parse()?;
+                reading.read.insert(offset);
+                reading.committed.extend((what == "committed").then_some((now, offset + 1)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn move_to(mut self, copy: &str, mirror: &str, kill: impl FnOnce() -> Result<()>) -> Result<Stay> {
+        let mirror = Mirror { server: copy, name: mirror };
+        mirror
+            .command(&["create", "--source", &self.bootstrap, "--config", "mirror.groups.idle.ms=0"])
+            .await?;
+        mirror.command(&["add", "--topic", TOPIC, "--delete-local-records", "--wait"]).await?;
+        let deadline = Instant::now() + LIMIT;
+        loop {
+            let told = mirror.group_offsets().await?;
+            for _ in 0..COMMITS {
+                self.go_on().await?;
+            }
+            if told["groups_copied"] == GROUPS {
+                break;
+            }
+            ensure!(Instant::now() < deadline, "not all groups are copied: {told}");
+        }
+        let killed = Instant::now();
+        kill()?;
+        let round_began = mirror.last_full_round().await?;
+        let exposed = killed.saturating_duration_since(round_began);
+        ensure!(exposed < OLDEST_ROUND, "the last full round began {exposed:?} before the kill");
+        self.listen().await?;
+        self.programs.clear();
+        mirror.command(&["remove", "--all", "--wait"]).await?;
+        let cuts = Client::new(copy).end_offsets(TOPIC, PARTITIONS, false).await?;
+
+        let next = Stay::begin(copy).await?;
+        let mut most_repeated = 0;
+        for (key @ (group, partition), before) in &self.readings {
+            let repeated = check(group, before, &next.readings[key], cuts[*partition], round_began);
+            most_repeated = most_repeated.max(repeated.with_context(|| format!("{}: {key:?}", mirror.name))?);
+        }
+        note(&format!(
+            "{}: {GROUPS} groups skipped nothing and repeated at most {most_repeated} records of a partition; the last \
+             full round began at most {exposed:.1?} before the kill",
+            mirror.name,
+        ));
+        Ok(next)
+    }
+}
+
+/// Gives the number of records that the group has read twice.
+fn check(group: &str, before: &Reading, after: &Reading, cut: i64, round_began: Instant) -> Result<i64> {
+    let (Some(last_before), Some(first), Some(last)) =
+        (before.read.last(), after.read.first(), after.read.last())
+    else {
+        bail!("the group has read nothing");
+    };
+    let unread = cut.min(last_before + 1);
+    ensure!(*first <= unread, "the group goes on at {first}, and has not read {unread}");
+    ensure!(after.read.len() as i64 == last - first + 1, "the group has left gaps: {:?}", after.read);
+    // Kafka stores the start offset of a share group only with the next acknowledgement.
+    let unstored = usize::from(group.ends_with("share"));
+    let (_, copied) =
+        before.committed.range(..round_began).nth_back(unstored).context("no commit before the round")?;
+    ensure!(
+        first >= copied,
+        "the group goes on at {first}, and had committed {copied} before the last full round"
+    );
+    Ok(unread - first)
+}
+
+struct Mirror<'a> {
+    server: &'a str,
+    name: &'a str,
+}
+
+impl Mirror<'_> {
+    async fn command(&self, arguments: &[&str]) -> Result<String> {
+        kagami(
+            &[&["mirror"], arguments, &["--bootstrap-server", self.server, "--mirror", self.name]].concat(),
+        )
+        .await
+    }
+
+    async fn group_offsets(&self) -> Result<Value> {
+        let rows: Value = serde_json::from_str(&self.command(&["describe", "--json"]).await?)?;
+        Ok(rows[0]["group_offsets"].clone())
+    }
+
+    /// When the last full round began, at the earliest. Waits until the mirror has noticed that its source is gone.
+    async fn last_full_round(&self) -> Result<Instant> {
+        eventually("a round that fails", LIMIT, || async {
+            let (asked, told) = (Instant::now(), self.group_offsets().await?);
+            let ago_ms = told["full_round_began_ms_ago"].as_u64().filter(|_| told["obstacle"].is_string());
+            Ok(ago_ms.map(|ago_ms| asked - Duration::from_millis(ago_ms)))
+        })
+        .await
+    }
+}
