@@ -170,7 +170,6 @@ macro_rules! messages {
             }
         )*
 
-        #[cfg(any(test, feature = "proof"))]
         pub mod empty {
             //! One message of each kind with nothing in it, for tests of all of them.
 

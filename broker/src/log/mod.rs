@@ -35,7 +35,6 @@ mod open;
 mod partition_metadata;
 mod producer_snapshot;
 mod producer_state;
-#[cfg(any(test, feature = "proof"))]
 pub mod proof;
 mod read;
 mod recent_batches;
