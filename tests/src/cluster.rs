@@ -353,7 +353,15 @@ impl Cluster {
 
     /// SIGSTOP: the process keeps its sockets and does nothing.
     pub fn pause(&self, id: i32) -> Result<()> {
-        signal(self.pid(id)?, "STOP")
+        let pid = self.pid(id)?;
+        signal(pid, "STOP")?;
+        // The signal goes to one thread. Until that thread gets a processor, the other threads still answer requests.
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while has_running_thread(pid) {
+            ensure!(Instant::now() < deadline, "node {id} does not stop");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
     }
 
     pub fn resume(&self, id: i32) -> Result<()> {
@@ -523,6 +531,12 @@ impl Drop for Cluster {
             self.directory.disable_cleanup(true);
         }
     }
+}
+
+fn has_running_thread(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+    stats.any(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'S', 'D'])))
 }
 
 fn signal(pid: u32, name: &str) -> Result<()> {
