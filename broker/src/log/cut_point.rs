@@ -24,7 +24,8 @@ impl Log {
     /// rules.md#stopping-cut.
     pub fn stopping_cut_point(&self, high_watermark: Offset) -> Result<Offset, LogError> {
         let (last_stable, end) = (self.last_stable_offset(high_watermark), Offset(self.log_end));
-        if last_stable == end {
+        // The cleaner of any replica may have relied on a marker above `last_stable`. The cut would empty that replica.
+        if last_stable == end || self.config.compact || self.was_compacted() {
             return Ok(end);
         }
         Ok(stopping_cut(last_stable, &self.producer_state_at(last_stable.0)?, end))

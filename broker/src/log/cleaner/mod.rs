@@ -11,13 +11,13 @@ mod filter;
 mod manager;
 mod metrics;
 mod offset_map;
-mod pass;
+pub(super) mod pass;
 mod plan;
 pub(super) mod proof;
 mod reader;
 pub(super) mod replace;
 pub(super) mod source;
-mod throttle;
+pub(super) mod throttle;
 mod transactions;
 
 use std::time::Duration;

@@ -18,7 +18,7 @@ use crate::log::shared_log::SharedLog;
 
 #[derive(Debug)]
 pub(crate) enum PassError {
-    /// The log was cut, closed or deleted, or the cleaner stops. Nothing is wrong.
+    /// The log was cut, closed or deleted, a marker is not committed yet, or the cleaner stops. Nothing is wrong.
     Aborted,
     Failed(LogError),
 }
@@ -65,10 +65,19 @@ impl Pass<'_> {
             // The last segment is cleaned whole, also where the map was full in its middle. What goes there depends on
             // markers that may stand further up. After a cut of such a marker the transaction can end the other way.
             let relied_on = self.log.read().end_of_markers(next_base)?;
+            // The next leader may lack a marker that is not committed. The truncation would then empty this log.
+            if relied_on > self.log.high_watermark().0 {
+                return Err(PassError::Aborted);
+            }
             // A power cut must not take records for whose sake others went.
             self.log.flush_up_to(relied_on, false)?;
             (self.checkpoint)()?;
-            self.log.maintain().note_compacted(relied_on)?;
+            let mut log = self.log.maintain();
+            // After a cut, other records get these offsets.
+            if log.truncations() != source.truncations() {
+                return Err(PassError::Aborted);
+            }
+            log.note_compacted(relied_on)?;
         }
         let mut transactions = CleanedTransactions::new(source.aborted.clone());
         let mut scratch = Scratch::default();

@@ -5,6 +5,8 @@ use protocol::record_batch::BatchHeader;
 
 use super::cleaning_support::*;
 use super::support::*;
+use crate::log::cleaner::pass::{Pass, PassError};
+use crate::log::cleaner::throttle::Throttle;
 use crate::log::disk::faults::{Fault, Faults};
 use crate::log::{LogConfig, PendingCut};
 
@@ -178,4 +180,37 @@ fn a_cut_of_a_marker_that_the_cleaner_relied_on_drops_the_log() {
     assert_eq!(compacted.log.read().compacted_end(), Offset(aborted_at + 1));
     cut(&compacted, aborted_at);
     assert_eq!(compacted.log.read().log_end_offset(), Offset(0));
+}
+
+#[test]
+fn the_cleaner_relies_on_no_marker_above_the_high_watermark() {
+    let compacted = Compacted::new(compacting());
+    compacted.enlarge_segments();
+    let open = protocol::record_batch::BatchBuilder::new().producer(7, 0, 0).transactional();
+    compacted.append(open.record(NOW, Some(b"k"), Some(b"1")).build().to_vec());
+    compacted.roll();
+    compacted.put(&[("other", Some("1"))]);
+    let aborted_at = compacted.append(marker(7, false));
+    // After a truncation the log no longer knows which markers wait for the high watermark.
+    cut(&compacted, compacted.put(&[("other", Some("2"))]));
+    compacted.log.set_high_watermark(Offset(aborted_at));
+    compacted.clean(NOW);
+    cut(&compacted, aborted_at);
+    assert_eq!(compacted.log.read().log_end_offset(), Offset(aborted_at));
+}
+
+#[test]
+fn a_cleaning_that_a_cut_overtakes_marks_nothing_as_compacted() {
+    let compacted = cleaned();
+    compacted.roll();
+    let plan = compacted.log.write().cleanable(Offset(130), NOW).unwrap().unwrap();
+    let pass = Pass {
+        log: &compacted.log,
+        settings: &compacted.cleaner.settings(),
+        throttle: &Throttle::new(f64::MAX),
+        checkpoint: &|| compacted.log.write().truncate_to(Offset(60)).map(drop),
+        discard: &drop,
+    };
+    assert!(matches!(pass.run(&plan, NOW), Err(PassError::Aborted)));
+    assert_eq!(compacted.log.read().compacted_end(), Offset(0));
 }

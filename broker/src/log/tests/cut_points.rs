@@ -57,6 +57,13 @@ fn cuts_lose_no_decision() {
 }
 
 #[test]
+fn a_failover_cuts_nothing_of_a_compacted_topic() {
+    let mut test = TestLog::new(crate::log::LogConfig { compact: true, ..config() });
+    write(&mut test, ".a.");
+    assert_eq!(test.log.stopping_cut_point(Offset(3)).unwrap(), Offset(3));
+}
+
+#[test]
 fn the_cut_is_never_below_the_log_start() {
     let mut test = TestLog::new(config());
     write(&mut test, "a....");
