@@ -9,10 +9,12 @@ use anyhow::{Result, bail, ensure};
 use kagami_tests::client::error_name;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::transactional::batch_of;
 use protocol::messages::DescribeLogDirsRequest;
+use protocol::record_batch::BatchBuilder;
 use protocol::{ErrorCode, Request, Response};
 
-use crate::support::{LIMIT, Side, batch};
+use crate::support::{LIMIT, Side, batch, values};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 6;
@@ -73,8 +75,10 @@ async fn d06_a_failed_directory_takes_its_partitions_along_and_nothing_else() ->
 
     // The disk is gone: the next checkpoint cannot be written.
     fs::rename(&lost, lost.with_extension("unplugged"))?;
+    // If a leader changes during a write, the client repeats the write. Only an idempotent write is then stored once.
+    let idempotent = batch_of(BatchBuilder::new().producer(1, 0, 0), &values("during", 3));
     for partition in 0..PARTITIONS {
-        side.write(TOPIC, partition, batch(&["a", "b", "c"])).await?;
+        side.write(TOPIC, partition, idempotent.clone()).await?;
     }
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
@@ -97,7 +101,8 @@ async fn d06_a_failed_directory_takes_its_partitions_along_and_nothing_else() ->
     ensure!(leaders(&mut side).await?.contains(&1), "what lies in the other directory is still led there");
     for partition in 0..PARTITIONS {
         side.write(TOPIC, partition, batch(&["a", "b", "c"])).await?;
-        ensure!(side.end(TOPIC, partition).await? == 9, "partition {partition}");
+        let end = side.end(TOPIC, partition).await?;
+        ensure!(end == 9, "partition {partition} ends at {end}");
     }
     let storage_error = error_name(ErrorCode::KafkaStorageError.code());
     let said = described(&mut side, 1).await?;
