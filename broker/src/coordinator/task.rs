@@ -162,6 +162,7 @@ impl<S: Shard> ShardTask<S> {
         mut serving: Serving<S>,
     ) -> Result<Infallible, Stopped> {
         let mut commit: Option<Commit> = None;
+        let mut is_writing = false;
         loop {
             if commit.is_none()
                 && let Some(end) = serving.awaited()
@@ -184,7 +185,14 @@ impl<S: Shard> ShardTask<S> {
                 () = sleep_until(wakes_at.unwrap_or_else(Instant::now)), if wakes_at.is_some() => None,
                 Some(operation) = self.operations.recv() => Some(operation),
             };
+            let has_operation = first.is_some();
+            // The runtime runs a woken task before all others, so each commit would get an append of its own. The
+            // other connections that are ready go first, and their operations share this append.
+            if has_operation && is_writing {
+                tokio::task::yield_now().await;
+            }
             self.take_turn(&*log, &mut serving, first)?;
+            is_writing = serving.awaited().is_some() || is_writing && !has_operation;
             serving.take_settled().into_iter().for_each(Settled::send);
         }
     }
