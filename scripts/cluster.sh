@@ -8,6 +8,7 @@
 # of scripts/kafka have, so the measurements in scripts/bench read both alike.
 #   KAGAMI_BIN     where the programs are (default: target/release of this tree)
 #   KAGAMI_PROPS   further lines for every node's properties; the last line of a key wins
+#   KAGAMI_BROKER_PROPS   the same, for brokers only
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 bin=${KAGAMI_BIN:-$here/../target/release}
@@ -40,7 +41,8 @@ up)
       { printf 'node.id=%s\ncontroller.quorum.voters=%s\nlog.dirs=%s\n%s\n' "$2" "$voters" "$dir/$1/data" "$3"
         printf 'default.replication.factor=%s\nmin.insync.replicas=%s\nmirror.state.topic.replication.factor=%s\nmirror.state.topic.min.isr=%s\nmirror.state.topic.num.partitions=8\noffsets.topic.replication.factor=%s\n' "$rf" "$isr" "$rf" "$isr" "$rf"
         for topic in transaction.state.log share.coordinator.state.topic; do printf '%s.replication.factor=%s\n%s.min.isr=%s\n' $topic "$rf" $topic "$isr"; done
-        printf '%s\n' "${KAGAMI_PROPS:-}"; } >"$dir/$1/node.properties"
+        printf '%s\n' "${KAGAMI_PROPS:-}"
+        case $1 in broker-*) printf '%s\n' "${KAGAMI_BROKER_PROPS:-}";; esac; } >"$dir/$1/node.properties"
       "$bin/kagami" storage format --config "$dir/$1/node.properties" --cluster-id "$id" >/dev/null
       echo "$1" >>"$dir/nodes"
     }

@@ -4,6 +4,8 @@
 set -euo pipefail
 missing=()
 command -v kcat >/dev/null 2>&1 || missing+=(kcat)
+command -v curl >/dev/null 2>&1 || missing+=(curl)
+command -v openssl >/dev/null 2>&1 || missing+=(openssl)
 [ -f /usr/include/librdkafka/rdkafka.h ] || missing+=(librdkafka-dev)
 # For the build of librdkafka's own tests.
 command -v g++ >/dev/null 2>&1 && command -v make >/dev/null 2>&1 || missing+=(g++ make)

@@ -11,6 +11,7 @@ pub mod group;
 pub mod log;
 pub mod metadata;
 pub mod mirror;
+pub mod own_rights;
 pub mod replica;
 pub mod server;
 pub mod share;

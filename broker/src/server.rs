@@ -5,6 +5,7 @@
 //! crate that awaits it.
 
 mod cleaning;
+mod coordinator_metrics;
 mod directory_watch;
 mod endpoints;
 mod metrics;
@@ -22,11 +23,15 @@ use std::time::{Duration, Instant};
 
 use common::config::BrokerConfig;
 use common::ids::{BrokerEpoch, BrokerId, IncarnationId};
+use common::network::Entrances;
+use common::network::grpc::{Transport, TransportError};
 use common::process::clock::SystemClock;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
 use common::process::telemetry::Metrics;
-use common::service::{Node, Quotas, Role};
+use common::security::node_name::NodeName;
+use common::security::sealing;
+use common::service::{Authorizer, Logins, Node, Quotas, Role};
 use futures::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -45,6 +50,7 @@ use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
 use crate::log::{LogError, LogManager};
+use crate::metadata::certificates::Certificates;
 use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is_unfenced};
 use crate::metadata::loader::{AHEAD_PATIENCE, MetadataLoader};
 use crate::metadata::store::MetadataStore;
@@ -52,6 +58,7 @@ use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
 };
 use crate::mirror::subsystem::Mirroring;
+use crate::own_rights::OwnRights;
 use crate::replica::controller_link::ControllerLink;
 use crate::replica::fetcher::FetcherConfig;
 use crate::replica::fetcher::leader_endpoint::BrokerConnector;
@@ -59,7 +66,7 @@ use crate::replica::{ReplicaManager, ReplicaManagerConfig};
 use crate::share::delivery::{ShareDelivery, Surroundings};
 use crate::share::state::ShareCoordinator;
 use crate::transaction::TransactionCoordinator;
-use common::client::{Dialer, Timeouts};
+use common::client::{Dialer, Security, Timeouts};
 
 /// Shares of the 10 s that a shutdown may take: leaders are moved, then what runs ends, then there has to be
 /// time left to close the logs, without which the next start scans them.
@@ -74,12 +81,16 @@ const FETCH_SESSION_EVICTION_MS: u64 = 120_000;
 pub enum StartError {
     #[error(transparent)]
     Storage(#[from] StorageError),
+    #[error(transparent)]
+    Config(#[from] common::config::ConfigError),
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
     #[error("cannot open the logs: {0}")]
     Logs(#[from] LogError),
     #[error("controller.quorum.voters: {0}")]
     Voters(#[from] ChannelError),
+    #[error(transparent)]
+    Transport(#[from] TransportError),
     #[error("log.dirs names no directory")]
     NoDirectory,
     #[error("no log directory is left; the last one failed: {0}")]
@@ -119,7 +130,8 @@ impl BrokerServer {
         Box::pin(BrokerServer::start_parts(config))
     }
 
-    async fn start_parts(config: BrokerConfig) -> Result<BrokerServer, StartError> {
+    async fn start_parts(mut config: BrokerConfig) -> Result<BrokerServer, StartError> {
+        config.security.master_keys = sealing::load(&config.properties)?;
         let config = Arc::new(config);
         let storage = Storage::open(&config)?;
         info!(
@@ -130,17 +142,35 @@ impl BrokerServer {
             "starting"
         );
         let metrics = Metrics::new();
+        let logins = Logins::load(&config.security, &metrics)?;
+        let me = NodeName::Broker(config.node_id.0);
+        let transport = Transport::open(&config.security.quorum, &storage.cluster_id, Some(me))?;
+        let entrances = Entrances::load(&config.listeners, &config.security)?;
         let bound = Bound::bind(&config).await?;
         let logs = open_logs(&config, &storage).await?;
 
-        let channel = Arc::new(channel(&config, &storage.cluster_id)?);
+        let channel = Arc::new(channel(transport.clone(), &config, &storage.cluster_id)?);
         let cache = Arc::new(MetadataCache::new(Arc::default()));
         let applied = Arc::new(MetadataCache::new(Arc::default()));
         let control = TaskGroup::new();
-        let replicas = start_replicas(&config, &logs.manager, &channel, &control);
+        control.spawn("quorum certificates", transport.watch_files(control.shutdown_token()));
+        let between_brokers = Security::new(
+            entrances.tls(&config.inter_broker_listener_name).cloned(),
+            config.security.outgoing.inter_broker_login.clone(),
+        );
+        let replicas = start_replicas(&config, &logs.manager, &channel, &between_brokers, &control);
+        let own_rights = OwnRights::of(&config, entrances.tls(&config.inter_broker_listener_name));
         let mirror_runtime = MirrorRuntime::new().map_err(StartError::Threads)?;
-        let mirroring =
-            mirroring::start(&mirror_runtime, &config, &storage.cluster_id, &cache, &channel, &replicas);
+        let mirroring = mirroring::start(
+            &mirror_runtime,
+            &config,
+            &storage.cluster_id,
+            &cache,
+            &channel,
+            &replicas,
+            between_brokers,
+            own_rights.clone(),
+        );
         let peers = mirroring.peers.clone();
         let share_states = ShareStates::new(config.node_id, cache.clone(), peers.clone());
         let share_coordinator =
@@ -165,10 +195,14 @@ impl BrokerServer {
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
         let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &metrics);
 
+        let (caught_up_sender, caught_up) = watch::channel(false);
+        let certificates =
+            Arc::new(Certificates { file: config.clone(), entrances, caught_up: caught_up.clone() });
         // Coordinators and mirror last: they append to partitions that must lead by then.
         let publisher = MetadataPublisher::new(
             cache.clone(),
             vec![
+                certificates.clone(),
                 replicas.clone(),
                 dynamic_config.clone(),
                 mirroring.clone(),
@@ -179,7 +213,6 @@ impl BrokerServer {
             applied.clone(),
         );
         let (registered, registered_receiver) = watch::channel(None);
-        let (caught_up_sender, caught_up) = watch::channel(false);
         let loader = MetadataLoader {
             broker_id: config.node_id,
             channel: channel.clone(),
@@ -205,6 +238,13 @@ impl BrokerServer {
             offline_directories,
         };
         spawn_control(&control, loader, lifecycle);
+        if let Some(own) = own_rights.clone() {
+            let (telling, shutdown) =
+                (own.tell(caught_up.clone(), applied.watch()), control.shutdown_token());
+            control.spawn("own-rights", async move {
+                shutdown.run_until_cancelled(telling).await;
+            });
+        }
         let watch = DirectoryWatch { replicas: replicas.clone(), offline: offline_sender };
         control
             .spawn_critical("log-directories", watch.run(logs.failed_directories, control.shutdown_token()));
@@ -221,12 +261,15 @@ impl BrokerServer {
         let context = Arc::new(BrokerContext {
             node: Node {
                 role: Role::Broker,
+                authorizer: config.security.acl.policy.clone().map(Authorizer::new).map(Arc::new),
                 id: config.node_id.0,
                 cluster_id: storage.cluster_id.as_str().into(),
                 metrics: metrics.requests(),
                 quotas: Quotas::new(config.quota_burst, &metrics),
+                logins,
             },
             config: dynamic_config,
+            certificates,
             metadata: applied.clone(),
             controller: channel.clone(),
             replicas: replicas.clone(),
@@ -240,11 +283,12 @@ impl BrokerServer {
             producer_ids,
             auto_creation: Default::default(),
         });
+        coordinator_metrics::register(&metrics, &context);
         let listeners = TaskGroup::new();
         let addresses = bound.addresses();
         serve_listeners(&config, bound.listeners, context, &metrics, caught_up, &listeners);
         let http = TaskGroup::new();
-        let metrics_address = serve_metrics(&config, metrics, &applied, &channel, &http).await?;
+        let metrics_address = serve_metrics(&config, metrics, &applied, &channel, own_rights, &http).await?;
 
         for (name, address) in &addresses {
             info!(broker = config.node_id.0, listener = %name, %address, "listening");
@@ -333,19 +377,24 @@ impl BrokerServer {
     }
 }
 
-fn channel(config: &BrokerConfig, cluster_id: &str) -> Result<ControllerChannel, ChannelError> {
+fn channel(
+    transport: Transport,
+    config: &BrokerConfig,
+    cluster_id: &str,
+) -> Result<ControllerChannel, ChannelError> {
     let voters: Vec<QuorumVoter> = config
         .controller_quorum_voters
         .iter()
         .map(|voter| QuorumVoter { node_id: voter.node_id, address: voter.address.to_string() })
         .collect();
-    ControllerChannel::new(cluster_id.to_owned(), config.node_id, &voters)
+    ControllerChannel::new(transport, cluster_id.to_owned(), config.node_id, &voters)
 }
 
 fn start_replicas(
     config: &Arc<BrokerConfig>,
     logs: &Arc<LogManager>,
     channel: &Arc<ControllerChannel>,
+    security: &Security,
     control: &TaskGroup,
 ) -> Arc<ReplicaManager> {
     let fetcher = FetcherConfig {
@@ -369,6 +418,7 @@ fn start_replicas(
                 .unwrap_or(0)
                 .saturating_add(usize::try_from(config.socket_request_max_bytes).unwrap_or(0)),
             keep_buffer: true,
+            security: security.clone(),
             ..Dialer::new(common::names::follower_client_id(config.node_id.0))
         },
     };
@@ -416,6 +466,8 @@ fn registration(
         inter_broker_endpoint: u32::try_from(inter_broker).unwrap_or(0),
         endpoints,
         rack: config.broker_rack.clone(),
+        has_authorizer: config.security.acl.policy.is_some(),
+        master_key_ids: config.security.master_keys.ids().map(|id| id.0).collect(),
         directories: logs
             .directories()
             .iter()

@@ -31,8 +31,7 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
             temporary.path().to_path_buf()
         }
     };
-    let port = command.port;
-    let ports = Ports { broker: port, controller: port + 1, quorum: port + 2 };
+    let ports = Ports::beginning_at(command.port);
     let cluster = Embedded::start(&directory, ports, &key_values(&command.overrides)?).await?;
     println!("broker      {}", cluster.bootstrap);
     println!("controller  {}", cluster.bootstrap_controller);

@@ -1,12 +1,12 @@
 //! One controller and one broker in this process, from the same entry points as the daemons.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use broker::server::BrokerServer;
 use common::config::broker::BrokerConfig;
 use common::config::controller::ControllerConfig;
 use common::config::properties::Properties;
+use common::security::sealing::{self, KEYS_FILE, KEYS_VARIABLE};
 use controller::server::ControllerServer;
 
 use crate::failure::Failure;
@@ -25,17 +25,15 @@ pub struct Ports {
 }
 
 impl Ports {
+    /// The controller gets the two ports above the broker's port.
+    pub fn beginning_at(broker: u16) -> Ports {
+        Ports { broker, controller: broker + 1, quorum: broker + 2 }
+    }
+
     /// Ports that are free now.
     pub fn free() -> Result<Ports, Failure> {
-        // Held together until all are chosen, so that no two are the same.
-        let bind = || TcpListener::bind((HOST, 0));
-        let chosen = (|| Ok::<_, std::io::Error>([bind()?, bind()?, bind()?]))();
-        let held = chosen.map_err(|error| Failure::refused(format!("no free port: {error}")))?;
-        let port = |index: usize| held[index].local_addr().map(|address| address.port());
-        match (port(0), port(1), port(2)) {
-            (Ok(broker), Ok(controller), Ok(quorum)) => Ok(Ports { broker, controller, quorum }),
-            _ => Err(Failure::refused("no free port")),
-        }
+        let first = common::network::ports::unused_ports(3);
+        first.map(Ports::beginning_at).map_err(|error| Failure::refused(format!("no free port: {error}")))
     }
 }
 
@@ -85,6 +83,13 @@ impl Embedded {
         common.set("group.initial.rebalance.delay.ms", "0");
         for (key, value) in settings {
             common.set(key.as_str(), value.as_str());
+        }
+        if common.get(KEYS_FILE).is_none() && std::env::var_os(KEYS_VARIABLE).is_none() {
+            let file = directory.join("master.keys");
+            if !file.exists() {
+                sealing::add_key(&file).map_err(|error| failed("master key", &error))?;
+            }
+            common.set(KEYS_FILE, file.display().to_string());
         }
 
         let mut properties = common.clone();

@@ -22,6 +22,8 @@ macro_rules! eprintln {
     ($($text:tt)*) => { $crate::output::write_error(format_args!("{}\n", format_args!($($text)*))) };
 }
 
+mod acl;
+mod certificate;
 mod command_config;
 #[cfg(feature = "embedded")]
 mod demo;
@@ -30,6 +32,7 @@ mod dev;
 #[cfg(feature = "embedded")]
 mod embedded;
 mod failure;
+mod master_key;
 mod mirror;
 mod output;
 mod quorum;
@@ -67,6 +70,15 @@ enum Command {
     /// The controller quorum.
     #[command(subcommand)]
     Quorum(quorum::QuorumCommand),
+    /// The keys that seal passwords in the metadata log.
+    #[command(subcommand)]
+    MasterKey(master_key::MasterKeyCommand),
+    /// Make a certificate authority, and certificates for nodes and clients.
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
+    /// What each client may do.
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
     /// Topics.
     #[command(subcommand)]
     Topic(topic::TopicCommand),
@@ -113,6 +125,9 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Mirror(command) => mirror::run(command).await,
             Command::Verify(command) => verify::run(command).await,
             Command::Quorum(command) => quorum::run(command).await,
+            Command::MasterKey(command) => master_key::run(&command),
+            Command::Certificate(command) => certificate::run(command),
+            Command::Acl(command) => acl::run(command).await,
             Command::Topic(command) => topic::run(command).await,
             #[cfg(feature = "embedded")]
             Command::Dev(command) => dev::run(command).await,

@@ -23,11 +23,12 @@ pub struct Session {
 
 impl Session {
     pub fn new(addresses: Addresses, common: &CommonArgs) -> Result<Session, Failure> {
-        command_config::check(common.command_config.as_deref())?;
+        let security = command_config::security(common.command_config.as_deref())?;
         let patience = Arc::new(Patience { begin: Instant::now(), has_told: AtomicBool::new(false) });
         let deadline = patience.begin + common.timeout();
         let kind = if addresses.are_controllers { NodeKind::Controller } else { NodeKind::Broker };
-        let mut cluster = Cluster::new(Dialer::new(CLIENT_ID), kind, addresses.addresses, deadline);
+        let mut cluster =
+            Cluster::new(Dialer { security, ..Dialer::new(CLIENT_ID) }, kind, addresses.addresses, deadline);
         let heard = patience.clone();
         cluster.on_trouble(move |reason, left| heard.tell(reason, left));
         Ok(Session { cluster, patience })
@@ -101,6 +102,7 @@ fn failure(what: &str, error: CallError) -> Failure {
             Failure::code(what, ErrorCode::RequestTimedOut.code(), message.as_deref())
         }
         CallError::OtherKind { address, expected } => Failure::usage(other_kind(&address, expected)),
+        CallError::Distrust(error) => Failure::refused(format!("{error} (see --command-config)")),
         CallError::Incompatible(error) => Failure::refused(error.to_string()),
     }
 }

@@ -207,6 +207,10 @@ uuid_id! {
     /// A new one for each start of a broker process.
     IncarnationId
 }
+uuid_id! {
+    /// Names the public key of a certificate: the first half of the key's SHA-256.
+    Fingerprint
+}
 
 fn parse_uuid(text: &str) -> Option<Uuid> {
     let decoded = URL_SAFE_NO_PAD.decode(text).ok();

@@ -14,5 +14,6 @@ pub mod names;
 pub mod network;
 pub mod process;
 pub mod rate;
+pub mod security;
 pub mod service;
 pub mod topic_patterns;

@@ -72,6 +72,9 @@ impl Collector for ClusterCollector {
             ("partitions_offline", "Partitions without a leader", counts.offline),
             ("partitions_under_replicated", "Partitions whose ISR misses replicas", counts.under_replicated),
             ("partitions_recovering", "Partitions after an unclean election", counts.recovering),
+            ("scram_credentials", "Passwords of SCRAM users", image.scram.count() as i64),
+            ("acls", "ACLs", image.acls.count() as i64),
+            ("acls_limit", "The value of max.acls", self.context.settings.acl.max_acls as i64),
             ("mirrors", "Mirrors", image.mirrors.len() as i64),
             ("mirror_topics", "Topics that belong to a mirror", counts.mirror_topics),
             (

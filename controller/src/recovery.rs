@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use common::config::{ConfigError, ControllerConfig};
+use common::network::grpc::{Transport, TransportError};
 use common::process::properties_file::{self, PropertiesFileError};
 use common::process::storage::{self, DirectoryLock, MetaProperties, StorageError};
 pub use raft_log::VoterId;
@@ -18,6 +19,8 @@ pub enum StoppedError {
     Properties(#[from] PropertiesFileError),
     #[error(transparent)]
     Config(#[from] ConfigError),
+    #[error(transparent)]
+    Transport(#[from] TransportError),
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error("the directory is formatted for node {formatted}, node.id is {configured}")]
@@ -51,6 +54,7 @@ pub struct StoppedController {
     configured: Vec<(u64, String)>,
     /// Where others will reach this controller, by its properties file.
     address: Option<String>,
+    transport: Transport,
     _lock: DirectoryLock,
 }
 
@@ -66,6 +70,8 @@ impl StoppedController {
         let mut controller = StoppedController::of(&config.log_dir, meta)?;
         controller.configured = configured_voters(&config);
         controller.address = announced_address(&config);
+        // The certificate of a copy may name the new cluster already, so the name is not checked here.
+        controller.transport = Transport::open(&config.security.quorum, &controller.cluster_id, None)?;
         Ok(controller)
     }
 
@@ -83,6 +89,7 @@ impl StoppedController {
             voter,
             configured: Vec::new(),
             address: None,
+            transport: Transport::default(),
             _lock: lock,
         })
     }
@@ -103,7 +110,7 @@ impl StoppedController {
             return Err(SeparateError::OtherVoters(others.join(",")));
         }
         let address = self.address.as_deref().ok_or(SeparateError::NoAddress)?;
-        recovery::check_address(&self.cluster_id, address).await?;
+        recovery::check_address(&self.transport, &self.cluster_id, address).await?;
         Ok(address)
     }
 
@@ -123,7 +130,7 @@ impl StoppedController {
     pub async fn check(&self, plan: &Plan) -> Result<Vec<String>, RecoveryError> {
         let found = self.inspect().await?;
         recovery::check(&found, plan)?;
-        recovery::find_living(&self.cluster_id, &found, &self.configured).await
+        recovery::find_living(&self.transport, &self.cluster_id, &found, &self.configured).await
     }
 
     /// Makes this one the only voter, as planned.

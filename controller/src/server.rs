@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use common::config::ControllerConfig;
 use common::metadata::record::Endpoint;
+use common::network::grpc::{Transport, TransportError};
 use common::network::{self, InFlightBytes, Limits};
 use common::process::clock::SystemClock;
-use common::process::storage::{self, DirectoryLock, StorageError};
+use common::process::storage::{self, DirectoryLock, StorageError, first_users};
 use common::process::task::TaskGroup;
 use common::process::telemetry::{Metrics, NetworkMetrics, Status, serve_http};
-use common::service::{Dispatcher, Node, Quotas, Role};
+use common::security::node_name::NodeName;
+use common::security::sealing;
+use common::service::{Authorizer, Dispatcher, Logins, Node, Quotas, Role};
 use futures::future::BoxFuture;
 use protocol::frame::MAX_REQUEST_BYTES;
 use protocol::proto::controller::controller_server::ControllerServer as ControllerService;
@@ -27,6 +30,7 @@ use tokio::net::TcpListener;
 
 use crate::api::ApiContext;
 use crate::api::connection::incoming;
+use crate::api::door::Door;
 use crate::api::mirror_reports::MirrorReports;
 use crate::api::peers::Peers;
 use crate::api::rivals::Rivals;
@@ -45,7 +49,11 @@ pub enum StartError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
+    Config(#[from] common::config::ConfigError),
+    #[error(transparent)]
     Open(#[from] OpenError),
+    #[error(transparent)]
+    Transport(#[from] TransportError),
     #[error("log directory is formatted for node {formatted}, node.id is {configured}")]
     NodeId { formatted: i32, configured: i32 },
     #[error("cannot listen on {address}: {source}")]
@@ -100,17 +108,24 @@ impl ControllerServer {
     }
 
     async fn start_parts(
-        config: ControllerConfig,
+        mut config: ControllerConfig,
         quorum: TcpListener,
     ) -> Result<ControllerServer, StartError> {
+        config.security.master_keys = sealing::load(&config.properties)?;
         let meta = storage::load(&config.log_dir)?;
         let lock = DirectoryLock::acquire(&config.log_dir)?;
         if meta.node_id != config.node_id.0 {
             return Err(StartError::NodeId { formatted: meta.node_id, configured: config.node_id.0 });
         }
+        let me = NodeName::Controller(config.node_id.0);
+        let transport = Transport::open(&config.security.quorum, &meta.cluster_id, Some(me))?;
+        let all_metrics = Metrics::new();
+        let logins = Logins::load(&config.security, &all_metrics)?;
+        let first_users = first_users::load(&config.log_dir)?;
         let quorum_address = quorum
             .local_addr()
             .map_err(|source| StartError::Listen { address: config.quorum_listener.to_string(), source })?;
+        let entrances = network::Entrances::load(&config.listeners, &config.security)?;
         let mut kafka = Vec::new();
         for endpoint in &config.listeners {
             let bound = bind(&endpoint.address.host, endpoint.address.port).await?;
@@ -122,10 +137,11 @@ impl ControllerServer {
         };
 
         let listener = MetadataListener::new();
-        let raft = RaftLog::open(raft_config(&config, &meta), listener.clone()).await?;
+        let raft = RaftLog::open(raft_config(&config, &meta, &transport), listener.clone()).await?;
         let tasks = TaskGroup::new();
         let shutdown = tasks.shutdown_token();
-        let settings = ControlSettings::new(meta.cluster_id.clone(), &config);
+        let settings =
+            ControlSettings { first_users, ..ControlSettings::new(meta.cluster_id.clone(), &config) };
         let rebalance_interval = config.auto_leader_rebalance_enable.then(|| {
             let seconds = u64::try_from(config.leader_imbalance_check_interval_seconds).unwrap_or(300);
             Duration::from_secs(seconds.max(1))
@@ -138,35 +154,37 @@ impl ControllerServer {
             Arc::new(SystemClock::new()),
             shutdown.clone(),
         );
-        let all_metrics = Metrics::new();
         let context = Arc::new(ApiContext {
             node: Node {
                 role: Role::Controller,
+                authorizer: config.security.acl.policy.clone().map(Authorizer::new).map(Arc::new),
                 id: config.node_id.0,
                 cluster_id: meta.cluster_id.as_str().into(),
                 metrics: all_metrics.requests(),
                 quotas: Quotas::new(config.quota_burst, &all_metrics),
+                logins,
             },
-            peers: Peers::new(meta.cluster_id, config.node_id.0),
+            peers: Peers::new(meta.cluster_id, config.node_id.0, transport.clone()),
+            transport: transport.clone(),
             settings,
-            controller: controller.clone(),
+            controller,
             listener: listener.clone(),
             raft: raft.clone(),
             reports: MirrorReports::default(),
             rivals: Rivals::default(),
+            acls_known_at: Default::default(),
             endpoints: kafka.iter().map(|(endpoint, _, address)| reached_at(endpoint, *address)).collect(),
             shutdown: shutdown.clone(),
             config: Arc::new(config),
         });
         metrics::register(&all_metrics, &context);
+        transport.register(&all_metrics);
+        tasks.spawn("quorum certificates", transport.watch_files(shutdown.clone()));
 
         tasks.spawn_critical("metadata writer", writer);
+        tasks.spawn("master key rotation", crate::api::master_keys::rotate(context.clone()));
         tasks.spawn_critical("metadata log", log_watch(raft.clone(), listener.clone(), shutdown.clone()));
-        let services = Services { context: context.clone() };
-        tasks.spawn_critical(
-            "quorum listener",
-            serve_quorum(quorum, raft.clone(), services, controller, shutdown.clone()),
-        );
+        tasks.spawn_critical("quorum listener", serve_quorum(quorum, context.clone()));
         let addresses = Addresses {
             quorum: quorum_address,
             listeners: kafka.iter().map(|(_, _, address)| *address).collect(),
@@ -174,9 +192,10 @@ impl ControllerServer {
         };
         let in_flight = InFlightBytes::new(in_flight_bytes(&context.config));
         for (endpoint, bound, _) in kafka {
+            let Some(entrance) = entrances.get(&endpoint.name).cloned() else { continue };
             let limits = limits(&context.config, in_flight.clone(), all_metrics.network(&endpoint.name));
             let handler = Arc::new(Dispatcher(context.clone()));
-            let serving = network::serve(bound, endpoint.name.clone(), handler, limits, shutdown.clone());
+            let serving = network::serve(bound, entrance, handler, limits, shutdown.clone());
             tasks.spawn_critical(format!("listener {}", endpoint.name), async move {
                 serving.await;
                 Ok::<(), String>(())
@@ -289,8 +308,13 @@ pub(crate) fn configured_voters(config: &ControllerConfig) -> Vec<(u64, String)>
     voters.map(|voter| (node_id(voter.node_id), voter.address.to_string())).collect()
 }
 
-fn raft_config(config: &ControllerConfig, meta: &storage::MetaProperties) -> RaftLogConfig {
+fn raft_config(
+    config: &ControllerConfig,
+    meta: &storage::MetaProperties,
+    transport: &Transport,
+) -> RaftLogConfig {
     let mut raft = RaftLogConfig::new(voter_id(meta), meta.cluster_id.clone(), &config.log_dir);
+    raft.transport = transport.clone();
     raft.voters = configured_voters(config);
     raft.address = announced_address(config);
     raft.heartbeat_ms = config.quorum_heartbeat_interval_ms;
@@ -344,24 +368,25 @@ async fn log_watch(
 
 fn serve_quorum(
     listener: TcpListener,
-    raft: RaftLog,
-    services: Services,
-    controller: QuorumController,
-    shutdown: tokio_util::sync::CancellationToken,
+    context: Arc<ApiContext>,
 ) -> impl Future<Output = Result<(), String>> + Send + 'static {
-    let stop = shutdown.clone();
-    let served = tonic::transport::Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(5)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
-        .add_routes(raft.service())
+    let (stop, shutdown) = (context.shutdown.clone(), context.shutdown.clone());
+    let services = Services { context: context.clone() };
+    let routes = context
+        .raft
+        .service()
         .add_service(
             ControllerService::new(services.clone())
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES),
         )
         .add_service(MetadataServer::new(services.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES))
-        .add_service(PeersServer::new(services))
-        .serve_with_incoming_shutdown(incoming(listener, controller), async move { stop.cancelled().await });
+        .add_service(PeersServer::new(services));
+    let door = Door { routes: routes.prepare(), context: context.clone() };
+    let served = tonic::transport::Server::builder()
+        .http2_keepalive_interval(Some(Duration::from_secs(5)))
+        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
+        .serve_with_incoming_shutdown(door, incoming(listener, context), stop.cancelled_owned());
     async move {
         // Peers that keep their connections open must not keep the process.
         tokio::select! {
@@ -383,8 +408,6 @@ fn limits(config: &ControllerConfig, in_flight_bytes: InFlightBytes, metrics: Ne
     Limits {
         max_frame_bytes: MAX_REQUEST_BYTES
             .min(usize::try_from(config.socket_request_max_bytes).unwrap_or(MAX_REQUEST_BYTES)),
-        max_connections: usize::try_from(config.max_connections).unwrap_or(usize::MAX),
-        max_connections_per_ip: usize::try_from(config.max_connections_per_ip).unwrap_or(usize::MAX),
         in_flight_bytes,
         idle_timeout: config.idle_timeout(),
         metrics,

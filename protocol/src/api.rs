@@ -1,5 +1,7 @@
 //! The table of APIs: key, versions, who serves it. The one place that knows which number is what.
 
+use crate::rights::{self, Need};
+
 /// No version of the API is flexible.
 const NEVER: i16 = i16::MAX;
 
@@ -34,6 +36,8 @@ macro_rules! apis {
                     $(ApiKey::$name => {
                         const SPEC: ApiSpec = {
                             let (broker, controller, forwarded, not_served) = apis!(@how $how $what);
+                            let needs = rights::needs(ApiKey::$name);
+                            assert!(needs.is_some() || !(broker || controller), "rights/table.rs lacks this API");
                             ApiSpec {
                                 key: ApiKey::$name,
                                 name: stringify!($name),
@@ -44,6 +48,7 @@ macro_rules! apis {
                                 controller,
                                 forwarded,
                                 not_served,
+                                needs,
                             }
                         };
                         &SPEC
@@ -82,6 +87,8 @@ pub struct ApiSpec {
     pub forwarded: bool,
     /// Why nobody serves it.
     pub not_served: Option<&'static str>,
+    /// The rights that a client needs. A served API without them does not compile.
+    pub needs: Option<&'static [Need]>,
 }
 
 impl ApiSpec {
@@ -173,7 +180,7 @@ apis! {
     SyncGroup = 14, flexible 4, 0..=5, broker answered;
     DescribeGroups = 15, flexible 5, 0..=6, broker answered;
     ListGroups = 16, flexible 3, 0..=5, broker answered;
-    SaslHandshake = 17, flexible NEVER, 0..=-1, not_served "no security yet";
+    SaslHandshake = 17, flexible NEVER, 0..=1, both answered;
     ApiVersions = 18, flexible 3, 0..=5, both answered;
     CreateTopics = 19, flexible 5, 2..=8, both forwarded;
     DeleteTopics = 20, flexible 4, 1..=6, both forwarded;
@@ -185,19 +192,19 @@ apis! {
     EndTxn = 26, flexible 3, 0..=5, broker answered;
     WriteTxnMarkers = 27, flexible 1, 1..=2, broker answered;
     TxnOffsetCommit = 28, flexible 3, 0..=6, broker answered;
-    DescribeAcls = 29, flexible 2, 0..=-1, not_served "no security yet";
-    CreateAcls = 30, flexible 2, 0..=-1, not_served "no security yet";
-    DeleteAcls = 31, flexible 2, 0..=-1, not_served "no security yet";
+    DescribeAcls = 29, flexible 2, 1..=3, both answered;
+    CreateAcls = 30, flexible 2, 1..=3, both forwarded;
+    DeleteAcls = 31, flexible 2, 1..=3, both forwarded;
     DescribeConfigs = 32, flexible 4, 1..=4, both answered;
     AlterConfigs = 33, flexible 2, 0..=2, both forwarded;
     AlterReplicaLogDirs = 34, flexible 2, 1..=2, broker answered;
     DescribeLogDirs = 35, flexible 2, 1..=5, broker answered;
-    SaslAuthenticate = 36, flexible 2, 0..=-1, not_served "no security yet";
+    SaslAuthenticate = 36, flexible 2, 0..=2, both answered;
     CreatePartitions = 37, flexible 2, 0..=3, both forwarded;
-    CreateDelegationToken = 38, flexible 2, 0..=-1, not_served "no security yet";
-    RenewDelegationToken = 39, flexible 2, 0..=-1, not_served "no security yet";
-    ExpireDelegationToken = 40, flexible 2, 0..=-1, not_served "no security yet";
-    DescribeDelegationToken = 41, flexible 2, 0..=-1, not_served "no security yet";
+    CreateDelegationToken = 38, flexible 2, 1..=3, broker answered;
+    RenewDelegationToken = 39, flexible 2, 1..=2, broker answered;
+    ExpireDelegationToken = 40, flexible 2, 1..=2, broker answered;
+    DescribeDelegationToken = 41, flexible 2, 1..=3, broker answered;
     DeleteGroups = 42, flexible 2, 0..=3, broker answered;
     ElectLeaders = 43, flexible 2, 0..=2, both forwarded;
     IncrementalAlterConfigs = 44, flexible 1, 0..=1, both forwarded;
@@ -206,8 +213,8 @@ apis! {
     OffsetDelete = 47, flexible NEVER, 0..=0, broker answered;
     DescribeClientQuotas = 48, flexible 1, 0..=1, broker answered;
     AlterClientQuotas = 49, flexible 1, 0..=1, both forwarded;
-    DescribeUserScramCredentials = 50, flexible 0, 0..=-1, not_served "no security yet";
-    AlterUserScramCredentials = 51, flexible 0, 0..=-1, not_served "no security yet";
+    DescribeUserScramCredentials = 50, flexible 0, 0..=0, broker answered;
+    AlterUserScramCredentials = 51, flexible 0, 0..=0, both forwarded;
     Vote = 52, flexible 0, 0..=-1, not_served "raft has its own listener";
     BeginQuorumEpoch = 53, flexible 1, 0..=-1, not_served "raft has its own listener";
     EndQuorumEpoch = 54, flexible 1, 0..=-1, not_served "raft has its own listener";

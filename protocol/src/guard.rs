@@ -26,14 +26,23 @@ const ALWAYS_ALLOWED: u64 = 256;
 
 /// Decodes the message at the beginning of `bytes`, which a peer sent.
 pub(crate) fn decode<T: Decodable>(bytes: Bytes, version: i16, flexible: bool) -> Decoded<T> {
-    if !flexible {
-        pass::<T>(bytes.clone(), version, true)?;
-    }
-    pass(bytes, version, false)
+    decode_within(bytes, version, flexible, MAX_VALUES)
 }
 
-fn pass<T: Decodable>(bytes: Bytes, version: i16, lower_int32: bool) -> Decoded<T> {
-    let mut guard = Guard::new(bytes, lower_int32);
+/// As [`decode`], for a message that may hold `limit` values. A single count stays within [`MAX_VALUES`].
+pub(crate) fn decode_within<T: Decodable>(
+    bytes: Bytes,
+    version: i16,
+    flexible: bool,
+    limit: u32,
+) -> Decoded<T> {
+    if !flexible {
+        pass::<T>(Guard::new(bytes.clone(), true, limit), version)?;
+    }
+    pass(Guard::new(bytes, false, limit), version)
+}
+
+fn pass<T: Decodable>(mut guard: Guard, version: i16) -> Decoded<T> {
     let decoded = T::decode(&mut guard, version);
     if let Some(refusal) = guard.refusal {
         return Err(refusal);
@@ -45,6 +54,7 @@ fn pass<T: Decodable>(bytes: Bytes, version: i16, lower_int32: bool) -> Decoded<
 struct Guard {
     bytes: Bytes,
     lower_int32: bool,
+    limit: u32,
     values_left: u32,
     /// The bytes of an unsigned varint read so far. A boolean is one byte of the same kind: one that is
     /// neither 0 nor 1 may join what follows, which only makes the number larger.
@@ -59,11 +69,12 @@ struct Guard {
 }
 
 impl Guard {
-    fn new(bytes: Bytes, lower_int32: bool) -> Guard {
+    fn new(bytes: Bytes, lower_int32: bool, limit: u32) -> Guard {
         Guard {
             bytes,
             lower_int32,
-            values_left: MAX_VALUES,
+            limit,
+            values_left: limit,
             varint: 0,
             varint_bytes: 0,
             last_varint: None,
@@ -85,7 +96,7 @@ impl Guard {
                 self.values_left = left;
                 Ok(())
             }
-            None => Err(self.refuse(DecodeError::TooManyValues { limit: MAX_VALUES })),
+            None => Err(self.refuse(DecodeError::TooManyValues { limit: self.limit })),
         }
     }
 

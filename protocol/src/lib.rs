@@ -19,6 +19,7 @@ pub mod produce;
 pub mod quorum;
 pub mod record_batch;
 pub mod replica;
+pub mod rights;
 pub mod share_state;
 mod throttle;
 pub mod transaction_state;

@@ -18,6 +18,8 @@ use crate::wire::{Field, Reader, Writer};
 pub(crate) struct Kafka;
 /// Kafka's too, in a version that `kafka-protocol` doesn't know yet and that reads as an older one does.
 struct KafkaUpTo<const MAX: i16>;
+/// Kafka's too, for the list of all ACLs. That list has no pages, and each of 200,000 ACLs takes up to 15 values.
+struct KafkaLong;
 /// Ours.
 struct Own;
 
@@ -46,6 +48,16 @@ impl<T: Encodable + Decodable, const MAX: i16> Codec<T> for KafkaUpTo<MAX> {
 
     fn encode(message: &T, out: &mut BytesMut, version: i16, flexible: bool) -> Result<(), EncodeError> {
         Kafka::encode(message, out, version.min(MAX), flexible)
+    }
+}
+
+impl<T: Encodable + Decodable> Codec<T> for KafkaLong {
+    fn decode(bytes: Bytes, version: i16, flexible: bool) -> Decoded<T> {
+        guard::decode_within(bytes, version, flexible, 3 * guard::MAX_VALUES)
+    }
+
+    fn encode(message: &T, out: &mut BytesMut, version: i16, flexible: bool) -> Result<(), EncodeError> {
+        Kafka::encode(message, out, version, flexible)
     }
 }
 
@@ -218,6 +230,9 @@ messages! {
     // The request of 3 is that of 2.
     DeleteGroups: DeleteGroupsRequest by KafkaUpTo<2>, DeleteGroupsResponse by Own;
     OffsetDelete: OffsetDeleteRequest by Kafka, OffsetDeleteResponse by Kafka;
+    DescribeAcls: DescribeAclsRequest by Kafka, DescribeAclsResponse by KafkaLong;
+    CreateAcls: CreateAclsRequest by Kafka, CreateAclsResponse by Kafka;
+    DeleteAcls: DeleteAclsRequest by Kafka, DeleteAclsResponse by Kafka;
     DescribeConfigs: DescribeConfigsRequest by Kafka, DescribeConfigsResponse by Kafka;
     AlterConfigs: AlterConfigsRequest by Kafka, AlterConfigsResponse by Kafka;
     AlterReplicaLogDirs: AlterReplicaLogDirsRequest by Kafka, AlterReplicaLogDirsResponse by Kafka;
@@ -232,6 +247,16 @@ messages! {
         ListPartitionReassignmentsRequest by Kafka, ListPartitionReassignmentsResponse by Kafka;
     DescribeClientQuotas: DescribeClientQuotasRequest by Kafka, DescribeClientQuotasResponse by Kafka;
     AlterClientQuotas: AlterClientQuotasRequest by Kafka, AlterClientQuotasResponse by Kafka;
+    SaslHandshake: SaslHandshakeRequest by Kafka, SaslHandshakeResponse by Kafka;
+    SaslAuthenticate: SaslAuthenticateRequest by Kafka, SaslAuthenticateResponse by Kafka;
+    CreateDelegationToken: CreateDelegationTokenRequest by Kafka, CreateDelegationTokenResponse by Kafka;
+    RenewDelegationToken: RenewDelegationTokenRequest by Kafka, RenewDelegationTokenResponse by Kafka;
+    ExpireDelegationToken: ExpireDelegationTokenRequest by Kafka, ExpireDelegationTokenResponse by Kafka;
+    DescribeDelegationToken: DescribeDelegationTokenRequest by Kafka, DescribeDelegationTokenResponse by Kafka;
+    DescribeUserScramCredentials:
+        DescribeUserScramCredentialsRequest by Kafka, DescribeUserScramCredentialsResponse by Kafka;
+    AlterUserScramCredentials:
+        AlterUserScramCredentialsRequest by Kafka, AlterUserScramCredentialsResponse by Kafka;
     DescribeQuorum: DescribeQuorumRequest by Kafka, DescribeQuorumResponse by Kafka;
     DescribeCluster: DescribeClusterRequest by Kafka, DescribeClusterResponse by Kafka;
     DescribeProducers: DescribeProducersRequest by Kafka, DescribeProducersResponse by Kafka;

@@ -3,16 +3,19 @@
 //! A refusal has its error in every place where the `getErrorResponse` of Kafka's request classes puts it, since
 //! clients of different versions look in different places. Our own APIs have one error for the whole request.
 
+mod acls;
 mod admin;
 mod clients;
 mod groups;
 mod share_groups;
 mod transactions;
+mod users;
 
 use kafka_protocol::protocol::StrBytes;
 
 pub use self::admin::altered_quotas;
 pub use self::transactions::{added_partitions, written_markers};
+pub use self::users::altered_users;
 use crate::error_code::ErrorCode;
 use crate::message::{ApiRequest, Request, Response};
 use crate::messages::InitProducerIdResponse;
@@ -51,7 +54,8 @@ macro_rules! top_level_errors {
 
 top_level_errors! {
     with_message:
-        DescribeClientQuotas
+        DescribeUserScramCredentials SaslAuthenticate
+        DescribeClientQuotas DescribeAcls
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat
@@ -60,12 +64,14 @@ top_level_errors! {
         PlanMirror RemoveRaftVoter RemoveTopicsFromMirror TransferQuorumLeader UnregisterBroker UpdateFeatures
         VerifyMirror;
     code_alone:
+        CreateDelegationToken DescribeDelegationToken ExpireDelegationToken RenewDelegationToken SaslHandshake
         AddOffsetsToTxn AddPartitionsToTxn EndTxn
         ApiVersions DescribeBatches DescribeLogDirs ElectLeaders Fetch Heartbeat InitProducerId JoinGroup LeaveGroup
         ListConfigResources ListGroups ListTransactions Metadata OffsetDelete OffsetFetch ReadMirrorStates SyncGroup
         UpdateRaftVoter WriteMirrorStates;
     none:
-        AlterClientQuotas
+        AlterUserScramCredentials
+        AlterClientQuotas CreateAcls DeleteAcls
         DeleteShareGroupState DescribeShareGroupOffsets InitializeShareGroupState ReadShareGroupState
         ReadShareGroupStateSummary ShareGroupDescribe WriteShareGroupState
         ConsumerGroupDescribe
@@ -129,6 +135,9 @@ fn first_listed(response: &Response) -> Option<(i16, Option<StrBytes>)> {
         Response::DescribeProducers(response) => told!(response.topics.first()?.partitions.first()),
         Response::DescribeConfigs(response) => told!(response.results.first()),
         Response::AlterClientQuotas(response) => told!(response.entries.first()),
+        Response::CreateAcls(response) => told!(response.results.first()),
+        Response::DeleteAcls(response) => told!(response.filter_results.first()),
+        Response::AlterUserScramCredentials(response) => told!(response.results.first()),
         Response::AlterConfigs(response) => told!(response.responses.first()),
         Response::IncrementalAlterConfigs(response) => told!(response.responses.first()),
         Response::AlterReplicaLogDirs(response) => bare!(response.results.first()?.partitions.first()),
@@ -196,6 +205,11 @@ pub fn refuse(request: &Request, version: i16, code: ErrorCode, message: Option<
         Request::DescribeConfigs(request) => admin::describe_configs(request, code, &why).into(),
         Request::DescribeClientQuotas(_) => admin::describe_quotas(code, why).into(),
         Request::AlterClientQuotas(request) => altered_quotas(request, |_| (code, why.clone())).into(),
+        Request::CreateAcls(request) => acls::create(request, code, why).into(),
+        Request::DeleteAcls(request) => acls::delete(request, code, why).into(),
+        Request::AlterUserScramCredentials(request) => altered_users(request, |_| (code, why.clone())).into(),
+        Request::DescribeUserScramCredentials(request) => users::describe(request, code, why).into(),
+        Request::CreateDelegationToken(_) => users::create_token(version, code).into(),
         Request::AlterConfigs(request) => admin::alter_configs(request, code, &why).into(),
         Request::IncrementalAlterConfigs(request) => {
             admin::incremental_alter_configs(request, code, &why).into()

@@ -15,6 +15,8 @@ use crate::wire::Reader;
 
 /// From this version on a topic is named by its id.
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
+/// Topics and partitions together. An empty entry has a few bytes, but its answer takes hundreds of bytes of memory.
+const MAX_ENTRIES: u32 = 1 << 18;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProduceRequest {
@@ -54,18 +56,25 @@ fn read(reader: &mut Reader<'_>) -> Result<ProduceRequest, DecodeError> {
     let transactional_id = reader.nullable_string()?;
     let acks = reader.i16()?;
     let timeout_ms = reader.i32()?;
+    let mut entries = 0;
     // A name or an id, and a count.
-    let topics = reader.array(2, read_topic)?;
+    let topics = reader.array(2, |reader| read_topic(reader, &mut entries))?;
     reader.skip_tags()?;
     Ok(ProduceRequest { transactional_id, acks, timeout_ms, topics })
 }
 
-fn read_topic(reader: &mut Reader<'_>) -> Result<ProduceTopic, DecodeError> {
+fn count_entry(entries: &mut u32) -> Result<(), DecodeError> {
+    *entries += 1;
+    if *entries > MAX_ENTRIES { Err(DecodeError::TooManyValues { limit: MAX_ENTRIES }) } else { Ok(()) }
+}
+
+fn read_topic(reader: &mut Reader<'_>, entries: &mut u32) -> Result<ProduceTopic, DecodeError> {
+    count_entry(entries)?;
     let by_id = reader.version >= FIRST_VERSION_WITH_TOPIC_ID;
     let name = if by_id { None } else { Some(TopicName(reader.string()?)) };
     let topic_id = if by_id { reader.uuid()? } else { Uuid::nil() };
     // An index and a length.
-    let partitions = reader.array(5, read_partition)?;
+    let partitions = reader.array(5, |reader| count_entry(entries).and_then(|()| read_partition(reader)))?;
     reader.skip_tags()?;
     Ok(ProduceTopic { name, topic_id, partitions })
 }

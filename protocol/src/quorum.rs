@@ -1,9 +1,16 @@
 //! TransferQuorumLeader (ours): the leadership of the controller quorum is handed to a voter, as before
-//! maintenance of the machine that has it.
+//! maintenance of the machine that has it. Also our tagged field in the answer to DescribeQuorum.
 
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::wire::structure;
+use crate::error::{DecodeError, EncodeError};
+use crate::wire::{Field, Reader, Writer, structure};
+
+/// Kafka counts its tags from 0, so this number stays free.
+const SEALED_VALUES_TAG: i32 = 127;
 
 structure! {
     pub struct TransferQuorumLeaderRequest {
@@ -16,5 +23,38 @@ structure! {
         throttle_time_ms: i32,
         error_code: i16,
         error_message: Option<StrBytes>,
+    }
+
+    /// How many secrets the metadata holds under each master key.
+    pub struct SealedValues {
+        keys: Vec<MasterKeyUse>,
+        /// These nodes have not told the active controller which keys they have.
+        nodes_not_heard: Vec<i32>,
+        clear: i32,
+        /// Values whose key id cannot be read.
+        damaged: i32,
+    }
+
+    pub struct MasterKeyUse {
+        id: StrBytes,
+        /// The key is the first key of the active controller.
+        seals: bool,
+        values: i32,
+        /// Node ids.
+        missing_on: Vec<i32>,
+    }
+}
+
+impl SealedValues {
+    /// For the partition of an answer to DescribeQuorum.
+    pub fn tagged_fields(&self) -> Result<BTreeMap<i32, Bytes>, EncodeError> {
+        let mut out = BytesMut::new();
+        self.write(&mut Writer::new(&mut out, 0, true))?;
+        Ok(BTreeMap::from([(SEALED_VALUES_TAG, out.freeze())]))
+    }
+
+    pub fn find(tagged_fields: &BTreeMap<i32, Bytes>) -> Result<Option<SealedValues>, DecodeError> {
+        let content = tagged_fields.get(&SEALED_VALUES_TAG);
+        content.map(|content| SealedValues::read(&mut Reader::new(content, 0, true))).transpose()
     }
 }

@@ -25,6 +25,9 @@ macro_rules! with_throttle_time {
 }
 
 with_throttle_time! {
+    AlterUserScramCredentials DescribeUserScramCredentials
+    CreateDelegationToken DescribeDelegationToken ExpireDelegationToken RenewDelegationToken
+    CreateAcls DeleteAcls DescribeAcls
     AddOffsetsToTxn AddPartitionsToTxn AddRaftVoter AddTopicsToMirror AlterClientQuotas AlterConfigs
     AlterPartitionReassignments AlterReplicaLogDirs AlterShareGroupOffsets ApiVersions ConsumerGroupDescribe
     ConsumerGroupHeartbeat CreateMirror CreatePartitions CreateTopics DeleteGroups DeleteMirror DeleteRecords

@@ -78,7 +78,7 @@ impl Announcer {
     async fn look_for_original(&self) {
         let is_copy = match self.changer.address_of(self.me) {
             Some(recorded) if recorded != self.address => {
-                let found = probe::probe(&recorded, self.peers.cluster_id(), probe::TIMEOUT / 2).await;
+                let found = self.peers.probe(&recorded, probe::TIMEOUT / 2).await;
                 found.is_ok_and(|found| {
                     found.voter == self.me && found.incarnation != self.peers.me().incarnation
                 })

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use common::network::grpc::Transport;
 use openraft::SnapshotPolicy;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -37,6 +38,8 @@ pub struct RaftLogConfig {
     /// Where the other controllers reach this one, `host:port`. `None`: not known, so this controller does not announce
     /// itself.
     pub address: Option<String>,
+    /// How this controller dials the others: in plaintext, or with its certificate.
+    pub transport: Transport,
     /// The controller's formatted directory; the log lives in `quorum` below it.
     pub data_dir: PathBuf,
     pub heartbeat_ms: u64,
@@ -54,6 +57,7 @@ impl RaftLogConfig {
             cluster_id: cluster_id.into(),
             voters: Vec::new(),
             address: None,
+            transport: Transport::default(),
             data_dir: data_dir.into(),
             heartbeat_ms: 50,
             election_timeout_ms: 200,

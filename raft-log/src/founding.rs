@@ -2,6 +2,7 @@
 //! lost its directory could found a second quorum beside the first one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::errors::{InitializeError, RaftError};
@@ -9,7 +10,8 @@ use openraft::impls::BasicNode;
 use tokio::task::JoinSet;
 
 use crate::config::VoterId;
-use crate::network::probe::{ProbeAnswer, TIMEOUT, probe};
+use crate::network::peers::Peers;
+use crate::network::probe::{ProbeAnswer, TIMEOUT};
 use crate::store::Store;
 use crate::type_config::{Raft, TypeConfig};
 
@@ -23,7 +25,7 @@ pub(crate) struct Founding {
     pub voters: Vec<(u64, String)>,
     pub raft: Raft,
     pub store: Store,
-    pub cluster_id: String,
+    pub peers: Arc<Peers>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -79,8 +81,8 @@ impl Founding {
         for (node_id, address) in
             self.voters.iter().filter(|(node_id, _)| *node_id != self.me.node_id).cloned()
         {
-            let cluster_id = self.cluster_id.clone();
-            probes.spawn(async move { (node_id, probe(&address, &cluster_id, TIMEOUT).await) });
+            let peers = self.peers.clone();
+            probes.spawn(async move { (node_id, peers.probe(&address, TIMEOUT).await) });
         }
         let mut answers = BTreeMap::new();
         while let Some(answer) = probes.join_next().await {

@@ -31,6 +31,7 @@ use crate::lineage::Lineage;
 use crate::listener::Listener;
 use crate::membership::Changer;
 use crate::network::admission::Admission;
+use crate::network::peers::Peers;
 use crate::network::probe;
 use crate::status::{self, QuorumStatus};
 use crate::store::Store;
@@ -53,7 +54,7 @@ struct Inner {
     store: Store,
     gate: Gate,
     me: VoterId,
-    cluster_id: String,
+    peers: Arc<Peers>,
     incarnation: Incarnation,
     admission: Admission,
     history: History,
@@ -164,6 +165,14 @@ impl RaftLog {
         alone || metrics.last_quorum_acked.as_ref().is_some_and(|acked| acked.elapsed() <= limit)
     }
 
+    /// Whether this node follows a leader, and has applied all entries that the leader has called committed.
+    pub fn has_caught_up(&self) -> bool {
+        let metrics = self.inner.raft.metrics().borrow_watched().clone();
+        let has_applied =
+            metrics.cluster_committed.is_some() && metrics.last_applied >= metrics.cluster_committed;
+        metrics.state != ServerState::Leader && has_applied && self.has_contact()
+    }
+
     pub fn status(&self) -> QuorumStatus {
         status::status(&self.inner.raft, SystemTime::now())
     }
@@ -235,12 +244,11 @@ impl RaftLog {
     ) -> BoxFuture<'a, Result<(), MembershipError>> {
         Box::pin(async move {
             self.check_ready()?;
-            let found =
-                match probe::probe(address, &self.inner.cluster_id, probe::TIMEOUT.min(patience)).await {
-                    Ok(found) if found.voter == voter => None,
-                    Ok(found) => Some(format!("controller {} answers there", found.voter)),
-                    Err(reason) => Some(reason),
-                };
+            let found = match self.inner.peers.probe(address, probe::TIMEOUT.min(patience)).await {
+                Ok(found) if found.voter == voter => None,
+                Ok(found) => Some(format!("controller {} answers there", found.voter)),
+                Err(reason) => Some(reason),
+            };
             if let Some(found) = found {
                 return Err(MembershipError::Refused(format!(
                     "controller {voter} is not at {address}: {found}"

@@ -15,6 +15,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use common::network::grpc::Transport;
 use futures::future::{BoxFuture, join_all};
 use openraft::entry::RaftEntry as _;
 use openraft::impls::BasicNode;
@@ -27,7 +28,7 @@ pub use plan::{Plan, Position, RecoveryError, StoppedVoter, TERMS_SKIPPED, check
 pub use separation::{check_address, separate};
 
 use crate::config::{Identity, VoterId, quorum_directory};
-use crate::network::probe::probe;
+use crate::network::probe::{NoAnswer, probe};
 use crate::snapshot::Snapshots;
 use crate::store::{CREATED_MARK, Store, damaged};
 use crate::term::Term;
@@ -83,6 +84,7 @@ pub fn inspect<'a>(
 /// Asks for all voters at these addresses and at the recorded ones. A voter that answers is not lost: an error names
 /// it. Gives the addresses where no voter was found, each with the reason.
 pub fn find_living<'a>(
+    transport: &'a Transport,
     cluster_id: &'a str,
     found: &'a StoppedVoter,
     configured: &'a [(u64, String)],
@@ -92,7 +94,7 @@ pub fn find_living<'a>(
         let addresses: BTreeSet<(u64, String)> = recorded.chain(configured.iter().cloned()).collect();
         let asked = addresses.into_iter().filter(|(_, address)| !address.is_empty());
         let asked = asked.map(|(node_id, address)| async move {
-            let answer = probe(&address, cluster_id, PROBE_PATIENCE).await;
+            let answer = probe(transport, &address, cluster_id, PROBE_PATIENCE).await;
             (node_id, address, answer)
         });
         let mut missing = Vec::new();
@@ -105,7 +107,10 @@ pub fn find_living<'a>(
                 Ok(answer) => {
                     missing.push(format!("controller {node_id} at {address}: {} is there", answer.voter))
                 }
-                Err(reason) => missing.push(format!("controller {node_id} at {address}: {reason}")),
+                Err(NoAnswer::NotAllowed(reason)) => return Err(RecoveryError::NotAsked { address, reason }),
+                Err(NoAnswer::NotFound(reason)) => {
+                    missing.push(format!("controller {node_id} at {address}: {reason}"))
+                }
             }
         }
         Ok(missing)

@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# groups.sh WORK_DIR OUT.jsonl [p1 p2 p3 p4 p5 p7 p8 p9 p10]     coordinators of Kagami beside Kafka's, one broker each
+# groups.sh WORK_DIR OUT.jsonl [p1 p2 p3 p4 p5 p6 p7 p8 p9 p10]     coordinators of Kagami beside Kafka's, one broker each
 #
 # Starts one system after the other, runs the program `load` against it, appends the figures to OUT.jsonl, and prints
 # the medians of that file as a table. `load --help` tells what each target does. p7 needs p8 before it.
 #   SYSTEMS     default: "kafka kagami"
 #   LOAD_ARGS   further arguments of `load`, such as "--seconds 10" or "--smoke"
-#   PORT_BASE   default: 39600
+#   PORT_BASE   default: 29600
 #   KAGAMI_BIN  where the programs are, `load` among them (default: target/release of this tree)
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 [ $# -ge 2 ] || { echo "usage: groups.sh WORK_DIR OUT.jsonl [TARGET...]" >&2; exit 2; }
 work=$1; out=$2; shift 2
 # Memory and loading come first, while the broker holds nothing else.
-targets=${*:-p8 p7 p2 p9 p4 p5 p10 p1 p3}
-port=${PORT_BASE:-39600}
+targets=${*:-p8 p7 p2 p9 p4 p5 p6 p10 p1 p3}
+port=${PORT_BASE:-29600}
 program=${KAGAMI_BIN:-$here/../../target/release}/load
-[ -x "$program" ] || { echo "groups.sh: no $program: run cargo build --release --workspace" >&2; exit 1; }
+[ -x "$program" ] || { echo "groups.sh: no $program: run cargo build --release, then the same with -p kagami-tests" >&2; exit 1; }
 settings='group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=8
 transaction.state.log.num.partitions=8
@@ -45,6 +45,7 @@ for system in ${SYSTEMS:-kafka kagami}; do
   trap 'cluster down >/dev/null' EXIT
   cluster up >/dev/null
   for target in $targets; do
+    [ "$system:$target" != kafka:p6 ] || continue
     echo "${SECONDS}s: $system $target" >&2
     if [ "$target" = p7 ]; then
       cluster stop >/dev/null

@@ -9,6 +9,7 @@ for line in open(sys.argv[1]):
     if r["label"] not in (base, other): continue
     bench, size, rf = r["bench"], r.get("size"), f" RF {r['rf']}" if r.get("rf", -1) > 1 else ""
     name = f"{bench}{rf} {size} B" if bench in ("produce", "consume") else f"{bench}{rf} {r['rate']}/s" if bench in ("e2e", "lag") else bench
+    if r.get("variant"): name += f", {r['variant']}"
     put = lambda what, value: rows.setdefault((name, what), {}).setdefault(r["label"], []).append(value)
     # With controllers in processes of their own, the brokers alone are meant where there are three of them.
     brokers = {k: v for k, v in r.get("cpu_s", {}).items() if not rf or not k.startswith("controller")}
@@ -37,3 +38,10 @@ for (name, what), by in rows.items():
     m = lambda x: f"{statistics.median(x):.3g}" if x else "-"
     ratio = f"{statistics.median(g) / statistics.median(k):.2f}" if k and g and statistics.median(k) else "-"
     print(f"| {name} | {what} | {m(k)} | {m(g)} | {ratio} | {len(k or [])}, {len(g or [])} |")
+
+# A variant (TLS, ACLs) beside the same system without the variant.
+variants = [(name, what, by, rows.get((name.split(", ")[0], what), {})) for (name, what), by in rows.items() if ", " in name and what in ("MB/s", "CPU s/GB")]
+if variants: print(f"\n| with / without | figure | {base.title()} | {other.title()} |\n| --- | --- | --- | --- |")
+for name, what, by, plain in variants:
+    share = lambda x: f"{statistics.median(by[x]) / statistics.median(plain[x]):.2f}" if x in by and x in plain and statistics.median(plain[x]) else "-"
+    print(f"| {name} | {what} | {share(base)} | {share(other)} |")

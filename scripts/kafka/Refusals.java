@@ -52,8 +52,9 @@ public class Refusals {
         }
         if (type.isArray()) return new Object[] {sample(type.arrayElementType().get(), name)};
         boolean isPartition = name.contains("partition") || name.contains("index");
+        boolean isAclCode = name.matches("operation|permission_type|resource_pattern_type|.*_type_filter");
         switch (type.toString()) {
-            case "INT8": return (byte) (name.equals("resource_type") ? 2 : 0);
+            case "INT8": return (byte) (name.equals("resource_type") ? 2 : isAclCode ? 3 : 0);
             case "INT16": return (short) (name.equals("acks") ? 1 : 3);
             case "UINT16": return 9092;
             case "INT32": return isPartition ? 7 : name.equals("session_id") ? 5 : 1;

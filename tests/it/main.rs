@@ -16,6 +16,7 @@ mod mirror;
 mod operation;
 mod quorum;
 mod replication;
+mod security;
 mod share_delivery;
 mod simulation;
 mod storage;

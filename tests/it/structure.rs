@@ -19,7 +19,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["process"],
             &["config"],
             &["metadata"],
-            &["topic_patterns"],
+            &["security", "topic_patterns"],
             &["mirror_state", "names", "ids", "rate", "expression"],
         ],
     ),
@@ -38,9 +38,22 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["mirror", "group", "transaction", "share"],
             &["coordinator"],
             &["replica"],
-            &["log", "metadata"],
+            &["log", "metadata", "own_rights"],
         ],
     ),
+];
+
+/// The few things that files may use of a higher layer.
+const FROM_ABOVE: &[(&str, &[&str])] = &[
+    // Each part reads its own keys, for nodes, mirrors and the command alike.
+    (
+        "common/src/security/",
+        &["config::ConfigError", "config::Properties", "config::Warning", "config::definition"],
+    ),
+    // Secrets are sealed for their place in the metadata.
+    ("common/src/security/sealing/", &["metadata"]),
+    // A handshake gives a stream.
+    ("common/src/security/tls/", &["network::ReadAhead", "network::Stream", "network::TlsStream"]),
 ];
 
 /// What each crate may use of our other crates: a whole crate, or a module of one.
@@ -256,7 +269,12 @@ fn each_layer_uses_only_those_below_it() {
             };
             for path in paths(&source.code) {
                 let Some(used) = top_module(&source.module, &path) else { continue };
-                if used != *own && layer_of(&used).is_some_and(|layer| layer <= own_layer) {
+                let inside = path[1..].join("::");
+                let is_listed = FROM_ABOVE.iter().any(|(files, allowed)| {
+                    source.path.starts_with(files)
+                        && allowed.iter().any(|allowed| inside.starts_with(allowed))
+                });
+                if used != *own && !is_listed && layer_of(&used).is_some_and(|layer| layer <= own_layer) {
                     wrong.push(format!("{} uses {}, which is not below {own}", source.path, path.join("::")));
                 }
             }

@@ -76,14 +76,29 @@ pub struct ProducerIdentity {
 /// A client of one cluster, ours or Kafka's.
 pub struct Client {
     bootstrap: Vec<String>,
+    pub dialer: Dialer,
     connections: HashMap<String, Connection>,
     leaders: HashMap<(String, i32), String>,
+}
+
+/// From addresses with commas between them.
+impl<T: AsRef<str> + ?Sized> From<&T> for Client {
+    fn from(bootstrap: &T) -> Client {
+        Client::new(bootstrap.as_ref())
+    }
 }
 
 impl Client {
     /// `bootstrap`: addresses with commas between them.
     pub fn new(bootstrap: &str) -> Client {
+        Client::with_dialer(bootstrap, Dialer::new("kagami-tests"))
+    }
+
+    /// For a secured listener.
+    pub fn with_dialer(bootstrap: &str, dialer: Dialer) -> Client {
+        let timeouts = Timeouts { connect: CONNECT_TIMEOUT, request: REQUEST_TIMEOUT };
         Client {
+            dialer: Dialer { timeouts, ..dialer },
             bootstrap: bootstrap.split(',').map(str::to_owned).collect(),
             connections: HashMap::new(),
             leaders: HashMap::new(),
@@ -95,12 +110,15 @@ impl Client {
         self.bootstrap.join(",")
     }
 
+    /// A client of the same cluster and user, with connections of its own.
+    pub fn another(&self) -> Client {
+        Client::with_dialer(&self.bootstrap(), self.dialer.clone())
+    }
+
     /// A connection to one node; a broken one is replaced.
     pub async fn connection(&mut self, address: &str) -> Result<&mut Connection> {
         if self.connections.get(address).is_none_or(|connection| !connection.is_usable()) {
-            let timeouts = Timeouts { connect: CONNECT_TIMEOUT, request: REQUEST_TIMEOUT };
-            let dialer = Dialer { timeouts, ..Dialer::new("kagami-tests") };
-            let connection = dialer.connect(address).await?;
+            let connection = self.dialer.connect(address).await?;
             self.connections.insert(address.to_owned(), connection);
         }
         self.connections.get_mut(address).context("just connected")
@@ -280,16 +298,14 @@ impl Client {
 
     /// A new producer id, retried until the cluster gives one.
     pub async fn init_producer_id(&mut self) -> Result<ProducerIdentity> {
-        let bootstrap = self.bootstrap.join(",");
         eventually("InitProducerId", Duration::from_secs(20), || {
-            let bootstrap = bootstrap.clone();
+            let mut client = self.another();
             async move {
                 let request = InitProducerIdRequest::default()
                     .with_transactional_id(None)
                     .with_transaction_timeout_ms(60_000)
                     .with_producer_id((-1).into())
                     .with_producer_epoch(-1);
-                let mut client = Client::new(&bootstrap);
                 match client.call_any(Request::InitProducerId(request), 4).await? {
                     Response::InitProducerId(response) if response.error_code == 0 => {
                         Ok(Some(ProducerIdentity {

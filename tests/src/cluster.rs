@@ -7,12 +7,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use common::security::sealing::KEYS_VARIABLE;
 use tempfile::TempDir;
 
 use crate::fault::Faults;
 use crate::ports;
 
-const BROKER_PORT: u16 = 9092;
+pub(crate) const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9190;
 const QUORUM_PORT: u16 = 9290;
 const METRICS_PORT: u16 = 9390;
@@ -40,6 +42,8 @@ pub struct ClusterSpec {
     pub host: Option<String>,
     /// Of all nodes, beside what they inherit.
     pub environment: BTreeMap<String, String>,
+    /// More arguments of the controllers' `storage format`.
+    pub format_arguments: Vec<String>,
 }
 
 /// What goes over a link.
@@ -74,6 +78,7 @@ impl ClusterSpec {
             linked: false,
             host: None,
             environment: BTreeMap::new(),
+            format_arguments: Vec::new(),
         }
     }
 
@@ -90,6 +95,12 @@ impl ClusterSpec {
     pub fn with_environment(mut self, name: &str, value: &str) -> ClusterSpec {
         self.environment.insert(name.to_owned(), value.to_owned());
         self
+    }
+
+    /// All nodes get the same new master key through their environment.
+    pub fn with_master_key(self) -> ClusterSpec {
+        let key = [uuid::Uuid::new_v4().into_bytes(), uuid::Uuid::new_v4().into_bytes()].concat();
+        self.with_environment(KEYS_VARIABLE, &BASE64_STANDARD.encode(key))
     }
 
     /// On the address of another cluster, which must not run any more.
@@ -255,18 +266,19 @@ impl Cluster {
         let text: String = lines.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let properties = path.join("node.properties");
         fs::write(&properties, text)?;
-        self.format_storage(&properties)?;
+        self.format_storage(&properties, kind)?;
         let log = path.join("server.log");
         let faults = Faults::new(&path);
         self.nodes.insert(id, Node { kind, properties, log, faults, child: None });
         Ok(())
     }
 
-    fn format_storage(&self, properties: &Path) -> Result<()> {
+    fn format_storage(&self, properties: &Path, kind: NodeKind) -> Result<()> {
         let output = Command::new(binary("kagami")?)
             .args(["storage", "format", "--config"])
             .arg(properties)
             .args(["--cluster-id", &self.cluster_id])
+            .args(self.spec.format_arguments.iter().filter(|_| kind == NodeKind::Controller))
             .output()?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "storage format with {}: {errors}", properties.display());
@@ -285,7 +297,7 @@ impl Cluster {
         let data = self.data_directory(id);
         fs::remove_dir_all(&data)?;
         fs::create_dir_all(&data)?;
-        self.format_storage(self.properties(id))
+        self.format_storage(self.properties(id), self.nodes[&id].kind)
     }
 
     fn voters(&self) -> String {
@@ -503,6 +515,16 @@ impl Cluster {
     /// A node's properties file.
     pub fn properties(&self, id: i32) -> &Path {
         &self.nodes[&id].properties
+    }
+
+    /// Changes a node's properties file for the next start. The value `-` removes the key.
+    pub fn set_properties(&self, id: i32, changes: &[(&str, &str)]) -> Result<()> {
+        let old = fs::read_to_string(self.properties(id))?;
+        let is_kept = |line: &&str| changes.iter().all(|(key, _)| line.split('=').next() != Some(key));
+        let kept = old.lines().filter(is_kept).map(|line| format!("{line}\n"));
+        let new =
+            changes.iter().filter(|(_, value)| *value != "-").map(|(key, value)| format!("{key}={value}\n"));
+        Ok(fs::write(self.properties(id), kept.chain(new).collect::<String>())?)
     }
 
     /// What a node has logged so far.

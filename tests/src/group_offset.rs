@@ -25,7 +25,7 @@ pub struct GroupOffset<'a> {
 }
 
 impl GroupOffset<'_> {
-    pub async fn commit(self, bootstrap: &str, offset: i64, leader_epoch: i32) -> Result<()> {
+    pub async fn commit(self, cluster: impl Into<Client>, offset: i64, leader_epoch: i32) -> Result<()> {
         let partition = OffsetCommitRequestPartition::default()
             .with_committed_offset(offset)
             .with_committed_leader_epoch(leader_epoch)
@@ -35,18 +35,18 @@ impl GroupOffset<'_> {
             .with_partitions(vec![partition]);
         let request =
             OffsetCommitRequest::default().with_group_id(GroupId(text(self.group))).with_topics(vec![topic]);
-        self.ask(bootstrap, request).await.map(drop)
+        self.ask(cluster.into(), request).await.map(drop)
     }
 
     /// Offset and leader epoch. An offset must still have the metadata of its commit.
-    pub async fn read(self, bootstrap: &str) -> Result<(i64, i32)> {
+    pub async fn read(self, cluster: impl Into<Client>) -> Result<(i64, i32)> {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(topic_name(self.topic))
             .with_partition_indexes(vec![0]);
         let request = OffsetFetchRequest::default()
             .with_group_id(GroupId(text(self.group)))
             .with_topics(Some(vec![topic]));
-        let answer = self.ask(bootstrap, request).await?;
+        let answer = self.ask(cluster.into(), request).await?;
         let told =
             answer.topics.first().and_then(|topic| topic.partitions.first()).context("an empty answer")?;
         ensure!(told.committed_offset < 0 || told.metadata.as_deref() == Some(METADATA), "{told:?}");
@@ -54,9 +54,10 @@ impl GroupOffset<'_> {
     }
 
     /// Waits for an offset without a leader epoch, as mirrors and cuts write it.
-    pub async fn becomes(self, bootstrap: &str, offset: i64) -> Result<()> {
+    pub async fn becomes(self, cluster: impl Into<Client>, offset: i64) -> Result<()> {
+        let client: Client = cluster.into();
         eventually(&format!("{self:?} at {offset}"), LIMIT, || async {
-            let found = self.read(bootstrap).await?;
+            let found = self.read(client.another()).await?;
             ensure!(found == (offset, -1), "offset and epoch are {found:?}");
             Ok(Some(()))
         })
@@ -64,10 +65,10 @@ impl GroupOffset<'_> {
     }
 
     /// Asks the group's coordinator until the answer has no error.
-    pub async fn ask<R: ApiRequest>(self, bootstrap: &str, request: R) -> Result<R::Response> {
-        let request: Request = request.into();
+    pub async fn ask<R: ApiRequest>(self, cluster: impl Into<Client>, request: R) -> Result<R::Response> {
+        let (client, request): (Client, Request) = (cluster.into(), request.into());
         let answer = eventually(R::KEY.name(), LIMIT, || async {
-            let mut client = Client::new(bootstrap);
+            let mut client = client.another();
             let find = FindCoordinatorRequest::default().with_key(text(self.group));
             let address = match client.call_any(find.into(), FIND_VERSION).await? {
                 Response::FindCoordinator(found) if found.error_code == 0 => {

@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
+use crate::cluster::ClusterSpec;
 use crate::foreign::script;
 use crate::ports;
 use crate::process::run;
 
-const PORT: u16 = 19_092;
+pub(crate) const PORT: u16 = 19_092;
 const UP_LIMIT: Duration = Duration::from_secs(150);
 /// Small: the machine that runs this has servers of ours to carry as well.
 const HEAP: &str = "-Xms256M -Xmx512M";
@@ -30,17 +31,29 @@ pub struct RealKafka {
 impl RealKafka {
     /// Every broker is a controller too.
     pub async fn start(version: &str, brokers: u16) -> Result<RealKafka> {
+        RealKafka::start_as(version, &ClusterSpec::new(0, brokers.into())).await
+    }
+
+    /// With the brokers, host, properties, environment and format arguments of `spec`.
+    pub async fn start_as(version: &str, spec: &ClusterSpec) -> Result<RealKafka> {
         let kafka = RealKafka {
             directory: TempDir::with_prefix("kafka-")?,
             version: version.to_owned(),
-            brokers,
-            host: ports::cluster_host(),
+            brokers: spec.brokers.try_into()?,
+            host: spec.host.clone().unwrap_or_else(ports::cluster_host),
         };
-        kafka.up().await?;
+        kafka.up(spec).await?;
         Ok(kafka)
     }
 
-    async fn up(&self) -> Result<()> {
+    /// Starts the nodes that do not run, with their data and their properties files.
+    pub async fn start_again(&self) -> Result<()> {
+        self.up(&ClusterSpec::new(0, self.brokers.into())).await
+    }
+
+    async fn up(&self, spec: &ClusterSpec) -> Result<()> {
+        let properties: String =
+            spec.properties.iter().map(|(key, value)| format!("\n{key}={value}")).collect();
         let mut command = tokio::process::Command::new(script("kafka/kafka-up.sh"));
         command
             .arg(self.directory.path())
@@ -50,7 +63,9 @@ impl RealKafka {
             .env("KAFKA_HOST", &self.host)
             .env("KAFKA_CONTROLLERS", "0")
             .env("KAFKA_HEAP", HEAP)
-            .env("KAFKA_PROPS", PROPERTIES);
+            .envs(&spec.environment)
+            .env("KAFKA_FORMAT_ARGS", spec.format_arguments.join(" "))
+            .env("KAFKA_PROPS", format!("{PROPERTIES}{properties}"));
         let what = format!("Kafka {}", self.version);
         run(&what, command, UP_LIMIT).await?.success(&what)?;
         Ok(())

@@ -3,6 +3,7 @@
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
 
+pub mod acls;
 pub mod chaos;
 pub mod client;
 pub mod cluster;
@@ -15,10 +16,13 @@ pub mod history;
 pub mod http;
 pub mod interop;
 pub mod kafka;
+pub mod login;
 pub mod ports;
 pub mod process;
 pub mod proxy;
 pub mod raw;
+pub mod rights;
+pub mod secured;
 pub mod segments;
 pub mod simulation;
 pub mod transactional;

@@ -61,9 +61,14 @@ pub struct Producer {
 
 impl Producer {
     /// Fences the former producer of that name.
-    pub async fn start(bootstrap: &str, name: &str, version: Version, timeout_ms: i32) -> Result<Producer> {
+    pub async fn start(
+        cluster: impl Into<Client>,
+        name: &str,
+        version: Version,
+        timeout_ms: i32,
+    ) -> Result<Producer> {
         let mut producer = Producer {
-            client: Client::new(bootstrap),
+            client: cluster.into(),
             identity: ProducerIdentity { id: -1, epoch: -1 },
             name: name.to_owned(),
             version,

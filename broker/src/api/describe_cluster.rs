@@ -3,6 +3,7 @@
 //! Version 1 says whether brokers or controllers are meant (KIP-919); 2 may list fenced brokers.
 
 use common::metadata::MetadataImage;
+use common::security::acl::Resource;
 use common::service::Call;
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
@@ -10,7 +11,6 @@ use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId as WireBrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
 use super::BrokerContext;
-use super::authorized_operations;
 use super::error::ApiError;
 use super::metadata::{Asker, administrator};
 
@@ -22,7 +22,9 @@ pub async fn handle(
     broker: &BrokerContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    describe(&call.image, &request, &Asker::new(call, &broker.node))
+    let response = describe(&call.image, &request, &Asker::new(call, &broker.node));
+    let is_asked = request.include_cluster_authorized_operations && response.error_code == 0;
+    response.with_cluster_authorized_operations(call.operations_if(is_asked, Resource::Cluster))
 }
 
 pub fn describe(
@@ -39,8 +41,6 @@ pub fn describe(
     }
     response.cluster_id = StrBytes::from_string(asker.cluster_id.to_owned());
     response.controller_id = WireBrokerId(administrator(image, asker.broker_id));
-    response.cluster_authorized_operations =
-        authorized_operations::cluster(request.include_cluster_authorized_operations);
     response.brokers = image
         .brokers
         .iter()

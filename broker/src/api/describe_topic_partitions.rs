@@ -2,6 +2,7 @@
 
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
@@ -14,7 +15,7 @@ use protocol::messages::{
 
 use super::BrokerContext;
 use super::metadata::{View, partition_view};
-use super::{authorized_operations, topic_names};
+use super::topic_names;
 
 /// `max.request.partition.size.limit` of Kafka.
 const MAX_PARTITIONS: usize = 2_000;
@@ -24,13 +25,23 @@ pub async fn handle(
     _: &BrokerContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    describe(&call.image, &request, call.listener())
+    let may = if request.topics.is_empty() { Call::may_quietly } else { Call::may };
+    let is_shown = |name: &str| may(call, Operation::Describe, Resource::Topic(name));
+    let mut response = describe(&call.image, &request, call.listener(), &is_shown);
+    let refusals = [ErrorCode::InvalidRequest.code(), ErrorCode::TopicAuthorizationFailed.code()];
+    for topic in response.topics.iter_mut().filter(|topic| !refusals.contains(&topic.error_code)) {
+        if let Some(name) = &topic.name {
+            topic.topic_authorized_operations = call.authorized_operations(Resource::Topic(name));
+        }
+    }
+    response
 }
 
 pub fn describe(
     image: &MetadataImage,
     request: &DescribeTopicPartitionsRequest,
     listener_name: &str,
+    is_shown: &dyn Fn(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
     let view = View { listener_name, tells_missing_listeners: true, hides_unreachable_replicas: false };
     let start = match &request.cursor {
@@ -54,6 +65,12 @@ pub fn describe(
     let mut remaining = limit;
     let mut response = DescribeTopicPartitionsResponse::default();
     for name in names {
+        // Before the cursor is set, because the cursor names a topic too.
+        if !is_shown(name) {
+            let denied = || unknown(name).with_error_code(ErrorCode::TopicAuthorizationFailed.code());
+            response.topics.extend((!asked_for_all).then(denied));
+            continue;
+        }
         if remaining == 0 {
             response.next_cursor = Some(cursor(name, 0));
             break;
@@ -99,7 +116,6 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
     answer.error_code = error.code();
     answer.name = Some(TopicName(StrBytes::from_string(name.to_owned())));
     answer.is_internal = topic_names::is_internal(name);
-    answer.topic_authorized_operations = authorized_operations::TOPIC;
     answer
 }
 
@@ -114,7 +130,6 @@ fn known(
     answer.name = Some(TopicName(StrBytes::from_string(topic.name.to_string())));
     answer.topic_id = topic.id.0;
     answer.is_internal = topic_names::is_internal(&topic.name);
-    answer.topic_authorized_operations = authorized_operations::TOPIC;
     let page = topic.partitions.iter().enumerate().skip(first).take(limit);
     answer.partitions = page
         .map(|(index, partition)| {

@@ -1,5 +1,6 @@
 //! Internal errors as Kafka's codes and messages: the one mapping.
 
+use common::service::gate::Denied;
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 
@@ -30,13 +31,19 @@ impl From<ErrorCode> for ApiError {
     }
 }
 
+impl From<Denied> for ApiError {
+    fn from(denied: Denied) -> ApiError {
+        ApiError::new(denied.code(), denied.to_string())
+    }
+}
+
 impl From<&ChannelError> for ApiError {
     fn from(error: &ChannelError) -> ApiError {
         let code = match error {
             // Retriable, and Kafka's answer where a forwarded request runs out of time.
-            ChannelError::NoActiveController { .. } | ChannelError::OtherCluster { .. } => {
-                ErrorCode::RequestTimedOut
-            }
+            ChannelError::NoActiveController { .. }
+            | ChannelError::OtherCluster { .. }
+            | ChannelError::Barred(_) => ErrorCode::RequestTimedOut,
             ChannelError::Refused(_) | ChannelError::Address(_) => ErrorCode::UnknownServerError,
         };
         ApiError::new(code, error.to_string())

@@ -10,7 +10,9 @@ use std::time::Duration;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
+use common::names::MAX_TOPIC_NAME_LENGTH;
 use common::network::{Chunk, Share};
+use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
 use protocol::ErrorCode;
 use protocol::fetch::{Piece, RecordsPlaceholder, encode_fetch_response_frame};
@@ -25,7 +27,7 @@ use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
 use crate::log::LogSlice;
 use crate::replica::error::ReadFailure;
-use crate::replica::fetch::{FetchParams, SessionMetadata};
+use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
 use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
 use crate::replica::read::{Isolation, ReadResult};
 
@@ -37,7 +39,14 @@ const READ_COMMITTED: i8 = 1;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, share: Share) -> Answer {
     let (replicas, version) = (&broker.replicas, call.version());
-    let mut params = params(&request, version, share.bytes());
+    let forgotten_names = request.forgotten_topics_data.iter().map(|topic| &topic.topic);
+    // A session keeps the names, and hashes a name once for each partition.
+    if (request.topics.iter().map(|topic| &topic.topic).chain(forgotten_names))
+        .any(|name| name.len() > MAX_TOPIC_NAME_LENGTH)
+    {
+        return Answer::Close(format!("a topic's name has more than {MAX_TOPIC_NAME_LENGTH} bytes"));
+    }
+    let mut params = params(call, &request, share.bytes());
     let session = if version >= FIRST_VERSION_WITH_SESSION {
         SessionMetadata { session_id: request.session_id, session_epoch: request.session_epoch }
     } else {
@@ -45,6 +54,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     };
     let (partitions, forgotten) = asked(request, version);
     let is_follower = matches!(params.reader, FetchReader::Follower { .. });
+    if is_follower && !call.may(Operation::ClusterAction, Resource::Cluster) {
+        return respond(call, broker, denied(session, partitions), is_follower);
+    }
     if is_follower && !call.session.is_meant_for_this_node() {
         // Perhaps a broker of another cluster, which has the same topic ids and an outdated address. Its fetch
         // would count as that of a replica here.
@@ -70,8 +82,20 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
             fetching.await
         }
     };
+    respond(call, broker, answer, is_follower)
+}
 
-    let image = replicas.image();
+/// For a client that poses as a follower, and for a broker that has lost its right. That broker gives up its session,
+/// and then names all its partitions.
+fn denied(session: SessionMetadata, partitions: Vec<FetchPartition>) -> FetchAnswer {
+    let error = if session.session_epoch > 0 { ErrorCode::FetchSessionIdNotFound } else { ErrorCode::None };
+    let deny =
+        |wanted: FetchPartition| FetchedPartition { key: wanted.key, result: Err(ReadFailure::Denied) };
+    FetchAnswer { error, session_id: 0, partitions: partitions.into_iter().map(deny).collect() }
+}
+
+fn respond(call: &Call, broker: &BrokerContext, answer: FetchAnswer, is_follower: bool) -> Answer {
+    let (image, quotas, version) = (broker.replicas.image(), &broker.node.quotas, call.version());
     let mut encoder = Encoder {
         image: &image,
         listener_name: call.listener(),
@@ -98,7 +122,8 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     splice(&response, version, call.header.correlation_id, slices)
 }
 
-fn params(request: &FetchRequest, version: i16, request_bytes: usize) -> FetchParams {
+fn params<'a>(call: &'a Call, request: &FetchRequest, request_bytes: usize) -> FetchParams<'a> {
+    let version = call.version();
     let (replica_id, replica_epoch) = if version >= FIRST_VERSION_WITH_REPLICA_STATE {
         (request.replica_state.replica_id.0, request.replica_state.replica_epoch)
     } else {
@@ -110,6 +135,7 @@ fn params(request: &FetchRequest, version: i16, request_bytes: usize) -> FetchPa
         Isolation::ReadUncommitted
     };
     FetchParams {
+        call,
         reader: if replica_id >= 0 {
             FetchReader::Follower {
                 broker_id: BrokerId(replica_id),
@@ -137,9 +163,11 @@ fn asked(request: FetchRequest, version: i16) -> (Vec<FetchPartition>, Vec<Parti
     let epoch = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
     let mut partitions = Vec::new();
     for topic in request.topics {
+        // A decoded name is a part of the frame. Without a copy, a session would keep the whole frame in memory.
+        let name = TopicName(topic.topic.as_str().to_owned().into());
         for wanted in topic.partitions {
             partitions.push(FetchPartition {
-                key: key(topic.topic_id, &topic.topic, wanted.partition),
+                key: key(topic.topic_id, &name, wanted.partition),
                 fetch_offset: Offset(wanted.fetch_offset),
                 log_start_offset: Offset(wanted.log_start_offset),
                 leader_epoch: epoch(wanted.current_leader_epoch),
@@ -191,7 +219,12 @@ impl Encoder<'_> {
     fn refused(&mut self, key: &PartitionKey, failure: &ReadFailure) -> PartitionData {
         let code = failure.code();
         self.first_error.get_or_insert(code);
-        let is_unknown = matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
+        let is_unknown = matches!(
+            code,
+            ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::TopicAuthorizationFailed
+        );
         let mut data = partition_data(key.partition)
             .with_error_code(code.code())
             // As Kafka, where nothing was looked for.

@@ -9,6 +9,7 @@ use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
+use protocol::rights::{Kind, Verb};
 
 use super::BrokerContext;
 use super::admin::coordinator_topics::CoordinatorTopic;
@@ -27,9 +28,22 @@ pub async fn handle(
         Ok(topic) => topic,
         Err(error) => return respond(&request, call.version(), |_| Err(error.clone())),
     };
-    let image = topic.create_if_missing(call, broker).await;
+    let (verb, kind) = match topic {
+        CoordinatorTopic::Offsets => (Verb::Describe, Kind::Group),
+        CoordinatorTopic::Transactions => (Verb::Describe, Kind::TransactionalId),
+        CoordinatorTopic::ShareStates => (Verb::ClusterAction, Kind::Cluster),
+    };
+    let keys = match call.version() {
+        FIRST_VERSION_WITH_MANY_KEYS.. => &request.coordinator_keys[..],
+        _ => std::slice::from_ref(&request.key),
+    };
+    // A client without rights creates nothing.
+    let creates = call.image.topic(topic.name()).is_none()
+        && keys.iter().any(|key| call.require(verb, kind, key).is_ok());
+    let image = if creates { topic.create_if_missing(call, broker).await } else { call.image.clone() };
     let locator = Locator { broker: broker.node.id.into(), topic: topic.name() };
     respond(&request, call.version(), |key| {
+        call.require(verb, kind, key)?;
         if topic == CoordinatorTopic::ShareStates && !is_share_key(key) {
             return Err(ApiError::new(ErrorCode::InvalidRequest, "the key is not groupId:topicId:partition"));
         }

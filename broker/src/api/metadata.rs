@@ -9,6 +9,7 @@ use std::sync::Arc;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
+use common::security::acl::{Operation, Resource};
 use common::service::{Call, Node};
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
@@ -20,7 +21,7 @@ use protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResp
 
 use super::BrokerContext;
 use super::admin::auto_create;
-use super::{authorized_operations, topic_names};
+use super::topic_names;
 
 /// How a listener's clients see partitions; versions differ in what counts as an error.
 #[derive(Clone, Copy, Debug)]
@@ -137,31 +138,66 @@ impl<'a> Asker<'a> {
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: MetadataRequest) -> MetadataResponse {
     let asker = Asker::new(call, &broker.node);
+    let (mut image, mut not_creatable) = (call.image.clone(), BTreeSet::new());
     if broker.config.current().auto_create_topics_enable {
-        let wanted = topics_to_create(&call.image, &request, call.version());
+        let mut wanted = topics_to_create(&call.image, &request, call.version());
+        not_creatable.extend(wanted.extract_if(.., |name| !may_create(call, name)));
         if !wanted.is_empty() {
             // Boxed: a call to the controller is large, and every request allocates the size of the largest handler.
             Box::pin(auto_create::create_topics(call, broker, wanted)).await;
-            return describe(&broker.metadata.image(), &request, &asker);
+            image = broker.metadata.image();
         }
     }
-    describe(&call.image, &request, &asker)
+    let mut response = describe(&image, &request, &asker);
+    apply_rights(call, &request, &not_creatable, &mut response);
+    response
 }
 
+fn may_create(call: &Call, name: &str) -> bool {
+    let topic = Resource::Topic(name);
+    call.sees(topic)
+        && (call.may_quietly(Operation::Create, Resource::Cluster) || call.may(Operation::Create, topic))
+}
+
+fn apply_rights(
+    call: &Call,
+    request: &MetadataRequest,
+    not_creatable: &BTreeSet<Arc<str>>,
+    response: &mut MetadataResponse,
+) {
+    let named = request.topics.as_deref().unwrap_or_default();
+    if named.is_empty() {
+        response
+            .topics
+            .retain(|topic| topic.name.as_ref().is_some_and(|name| call.sees(Resource::Topic(name))));
+    }
+    let is_denied = |name: &TopicName| {
+        !call.may(Operation::Describe, Resource::Topic(name)) || not_creatable.contains(name.as_str())
+    };
+    for (asked, topic) in named.iter().zip(&mut response.topics) {
+        if topic.name.as_ref().is_some_and(is_denied) {
+            // Repeats only what the client has sent: no id for a name, and no name for an id.
+            *topic = unknown_topic(asked, ErrorCode::TopicAuthorizationFailed).with_is_internal(false);
+        }
+    }
+    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
+        if let Some(name) = &topic.name {
+            topic.topic_authorized_operations =
+                call.operations_if(request.include_topic_authorized_operations, Resource::Topic(name));
+        }
+    }
+    response.cluster_authorized_operations =
+        call.operations_if(request.include_cluster_authorized_operations, Resource::Cluster);
+}
+
+/// The answer for a client with all rights. Named topics keep the order of the request.
 pub fn describe(image: &MetadataImage, request: &MetadataRequest, asker: &Asker<'_>) -> MetadataResponse {
     let view = View::new(asker.listener_name, asker.version);
     let mut response = MetadataResponse::default();
     response.brokers = brokers(image, asker.listener_name);
     response.cluster_id = Some(StrBytes::from_string(asker.cluster_id.to_owned()));
     response.controller_id = WireBrokerId(administrator(image, asker.broker_id));
-    response.cluster_authorized_operations =
-        authorized_operations::cluster(request.include_cluster_authorized_operations);
-    let operations = authorized_operations::topic(request.include_topic_authorized_operations);
-    let known = |topic: &Arc<TopicImage>| {
-        let mut answer = known_topic(image, topic, view);
-        answer.topic_authorized_operations = operations;
-        answer
-    };
+    let known = |topic: &Arc<TopicImage>| known_topic(image, topic, view);
     response.topics = match &request.topics {
         None => all_topics(image).map(known).collect(),
         Some(topics) if topics.is_empty() && asker.version == 0 => all_topics(image).map(known).collect(),

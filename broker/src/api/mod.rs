@@ -6,8 +6,8 @@
 
 pub mod admin;
 pub mod alter_replica_log_dirs;
-mod authorized_operations;
 mod current_leader;
+mod delegation_tokens;
 pub mod delete_records;
 pub mod describe_batches;
 pub mod describe_client_quotas;
@@ -16,6 +16,7 @@ mod describe_configs;
 pub mod describe_log_dirs;
 pub mod describe_producers;
 pub mod describe_topic_partitions;
+mod describe_user_scram_credentials;
 pub mod error;
 pub mod fetch;
 pub mod find_coordinator;
@@ -26,7 +27,6 @@ pub mod metadata;
 pub mod mirror;
 pub mod offset_for_leader_epoch;
 pub mod produce;
-mod repeats;
 pub mod share;
 pub mod topic_names;
 pub mod transaction;
@@ -36,7 +36,7 @@ use std::sync::Arc;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
 use common::network::Frame;
-use common::service::{Answer, Call, Node, Service};
+use common::service::{Answer, Call, Node, Service, gate, repeats};
 use protocol::api::ApiKey;
 use protocol::{Request, Response};
 
@@ -44,6 +44,7 @@ use self::admin::auto_create::InFlight;
 use crate::coordinator::share_states::ShareStates;
 use crate::coordinator::{Peers, ProducerIds};
 use crate::group::GroupCoordinator;
+use crate::metadata::certificates::Certificates;
 use crate::metadata::{ControllerChannel, DynamicBrokerConfig, MetadataCache};
 use crate::mirror::subsystem::Mirroring;
 use crate::replica::ReplicaManager;
@@ -55,6 +56,7 @@ use crate::transaction::TransactionCoordinator;
 pub struct BrokerContext {
     pub node: Node,
     pub config: Arc<DynamicBrokerConfig>,
+    pub certificates: Arc<Certificates>,
     /// What the parts of the broker have acted on: what clients are told can be used.
     pub metadata: Arc<MetadataCache>,
     pub controller: Arc<ControllerChannel>,
@@ -94,7 +96,7 @@ impl Service for BrokerContext {
         match call.decode(body) {
             // A Fetch that waits for records gives its share of the memory budget back.
             Ok(Request::Fetch(request)) => fetch::handle(call, self, request, share).await,
-            Ok(request) => {
+            Ok(mut request) => {
                 // These wait for other members, whose requests need room in the budget.
                 let waits = matches!(
                     request,
@@ -104,7 +106,15 @@ impl Service for BrokerContext {
                         | Request::ShareAcknowledge(_)
                 );
                 let _share = (!waits).then_some(share);
-                match answer(call, self, request).await {
+                repeats::remove(&mut request);
+                let response = match gate::admit(call, &mut request) {
+                    Ok(admitted) => {
+                        let response = Box::pin(answer(&admitted.call, self, request)).await;
+                        response.map(|response| admitted.complete(response))
+                    }
+                    Err(denied) => denied.refuse(call, &request),
+                };
+                match response {
                     Some(response) => Answer::Response(response),
                     None => Answer::Close("no handler for this API".to_owned()),
                 }
@@ -115,9 +125,8 @@ impl Service for BrokerContext {
 }
 
 /// `None`: an API that no broker answers.
-async fn answer(call: &Call, broker: &BrokerContext, mut request: Request) -> Option<Response> {
+async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {
     use Request as R;
-    repeats::remove(&mut request);
     Some(match request {
         R::ListOffsets(request) => list_offsets::handle(call, broker, request).await.into(),
         R::Metadata(request) => metadata::handle(call, broker, request).await.into(),
@@ -140,6 +149,14 @@ async fn answer(call: &Call, broker: &BrokerContext, mut request: Request) -> Op
         R::DescribeClientQuotas(request) => {
             describe_client_quotas::handle(call, broker, request).await.into()
         }
+        R::DescribeUserScramCredentials(request) => {
+            describe_user_scram_credentials::handle(call, broker, request).await.into()
+        }
+        R::CreateDelegationToken(_)
+        | R::RenewDelegationToken(_)
+        | R::ExpireDelegationToken(_)
+        | R::DescribeDelegationToken(_) => return delegation_tokens::refuse(call, &request),
+        R::DescribeAcls(request) => call.describe_acls(&request).into(),
         R::DescribeCluster(request) => describe_cluster::handle(call, broker, request).await.into(),
         R::DescribeProducers(request) => describe_producers::handle(call, broker, request).await.into(),
         R::ListConfigResources(request) => list_config_resources::handle(call, broker, request).await.into(),

@@ -12,6 +12,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::network::Frame;
 use common::process::fault;
+use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
 use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::{
@@ -30,6 +31,7 @@ use super::transaction::writes::{Verified, verify};
 use crate::log::{AppendError, AppendOrigin, RecordError};
 use crate::replica::permits::TransactionStep;
 use crate::replica::{AppendFailure, AppendOptions, ReplicaManager, Waiting};
+use crate::share::delivery::takes_dead_letters;
 
 const ALL_IN_SYNC: i16 = -1;
 /// An older client would not understand what it reads back.
@@ -49,9 +51,13 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     let verified = match &request.transactional_id {
         _ if !(-1..=1).contains(&request.acks) => Err(ErrorCode::InvalidRequiredAcks),
         None => Ok(Verified::new()),
+        Some(id) if !may_transact(call, id, &request.topics, &body) => {
+            Err(ErrorCode::TransactionalIdAuthorizationFailed)
+        }
         // Boxed: every request allocates the size of the largest handler.
         Some(id) => {
-            Box::pin(verify(call, broker, id, transactional_batches(&image, &request.topics, &body))).await
+            Box::pin(verify(call, broker, id, transactional_batches(call, &image, &request.topics, &body)))
+                .await
         }
     };
     let refused = verified.as_ref().err().copied();
@@ -87,11 +93,36 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     Answer::Response(response.into())
 }
 
-fn writable_topic(image: &MetadataImage, topic: &ProduceTopic) -> Result<TopicId, ErrorCode> {
-    let known = match &topic.name {
-        Some(name) => image.topic(&name.0).ok_or(ErrorCode::UnknownTopicOrPartition)?,
-        None => image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?,
+fn may_transact(call: &Call, id: &str, topics: &[ProduceTopic], body: &[u8]) -> bool {
+    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    !call.checks_rights()
+        || partitions.all(|partition| transactional_header(partition, body).is_none())
+        || call.may(Operation::Write, Resource::TransactionalId(id))
+}
+
+fn transactional_header(partition: &ProducePartition, body: &[u8]) -> Option<BatchHeader> {
+    let header = BatchHeader::parse(body.get(partition.records.clone())?).ok();
+    header.filter(|header| header.is_transactional() && header.has_producer_id())
+}
+
+fn may_write(call: &Call, image: &MetadataImage, topic: &str) -> bool {
+    !call.checks_rights()
+        || call.is_from_a_broker() && takes_dead_letters(image, topic)
+        || call.may(Operation::Write, Resource::Topic(topic))
+}
+
+fn writable_topic(call: &Call, image: &MetadataImage, topic: &ProduceTopic) -> Result<TopicId, ErrorCode> {
+    let (name, known) = match &topic.name {
+        Some(name) => (name.as_str(), image.topic(name)),
+        None => {
+            let known = image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?;
+            (&*known.name, Some(known))
+        }
     };
+    if !may_write(call, image, name) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    let known = known.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     // Clients do not write what belongs to the cluster's own coordinators.
     if super::topic_names::is_internal(&known.name) {
         Err(ErrorCode::InvalidTopicException)
@@ -102,16 +133,16 @@ fn writable_topic(image: &MetadataImage, topic: &ProduceTopic) -> Result<TopicId
 
 /// Leaves out the batches that are refused later in any case.
 fn transactional_batches(
+    call: &Call,
     image: &MetadataImage,
     topics: &[ProduceTopic],
     body: &[u8],
 ) -> Vec<(TopicIdPartition, BatchHeader)> {
     let mut batches = Vec::new();
     for topic in topics {
-        let Ok(topic_id) = writable_topic(image, topic) else { continue };
+        let Ok(topic_id) = writable_topic(call, image, topic) else { continue };
         for partition in &topic.partitions {
-            let header = body.get(partition.records.clone()).and_then(|batch| BatchHeader::parse(batch).ok());
-            let header = header.filter(|header| header.is_transactional() && header.has_producer_id());
+            let header = transactional_header(partition, body);
             batches.extend(header.map(|header| (TopicIdPartition::new(topic_id, partition.index), header)));
         }
     }
@@ -153,7 +184,7 @@ impl Produce<'_> {
         refused: Option<ErrorCode>,
         body: &mut BytesMut,
     ) -> TopicProduceResponse {
-        let known = writable_topic(self.image, topic);
+        let known = writable_topic(self.call, self.image, topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let answered = match (refused, known) {

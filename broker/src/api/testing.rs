@@ -27,16 +27,21 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
     let file = [("node.id", "1"), ("controller.quorum.voters", "10@c:1"), ("log.dirs", "/data")];
     let (config, _) = BrokerConfig::from_properties(&file.into_iter().collect::<Properties>()).expect("file");
     let voter = QuorumVoter { node_id: 10, address: "127.0.0.1:1".to_owned() };
-    let controller = ControllerChannel::new(cluster_id.to_owned(), id, &[voter]).expect("address");
+    let controller =
+        ControllerChannel::new(Default::default(), cluster_id.to_owned(), id, &[voter]).expect("address");
     let controller = Arc::new(controller);
     let metadata = Arc::new(MetadataCache::new(Arc::default()));
     let mirrors = MirrorManagerConfig {
+        own_rights: None,
         broker: id,
         cluster_id: cluster_id.to_owned(),
         fetchers_per_source: 1,
         fetch_memory_bytes: 1 << 20,
         refresh_interval: Duration::from_secs(3600),
         offsets_retention_ms: 60_000,
+        master_keys: Default::default(),
+        source_hosts: Default::default(),
+        between_brokers: Default::default(),
         retry: RetryPolicy { initial_ms: 1_000, maximum_ms: 1_000 },
     };
     let mirroring = Mirroring::start(
@@ -78,11 +83,18 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         tasks: Default::default(),
     });
     BrokerContext {
+        certificates: Arc::new(crate::metadata::certificates::Certificates {
+            file: config.current(),
+            entrances: Default::default(),
+            caught_up: tokio::sync::watch::channel(true).1,
+        }),
         node: Node {
             role: Role::Broker,
+            authorizer: None,
             id: id.0,
             cluster_id: cluster_id.into(),
             quotas: Default::default(),
+            logins: Default::default(),
             metrics: Default::default(),
         },
         config,
@@ -106,6 +118,7 @@ pub fn call(key: ApiKey, version: i16) -> Call {
     let address = "127.0.0.1:1".parse().expect("address");
     let caller = Caller { principal: Principal::anonymous(), address, listener: "PLAINTEXT".into() };
     Call {
+        authorizer: None,
         session: Arc::new(Session::new(caller)),
         header: RequestHeader {
             api_key: key.code(),

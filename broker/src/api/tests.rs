@@ -212,7 +212,7 @@ fn partitions_come_page_by_page() {
         let request = DescribeTopicPartitionsRequest::default()
             .with_response_partition_limit(2)
             .with_cursor(cursor.take());
-        let response = describe_topic_partitions::describe(&image(), &request, "PLAINTEXT");
+        let response = describe_topic_partitions::describe(&image(), &request, "PLAINTEXT", &|_| true);
         let page: Vec<(String, Vec<i32>)> = response
             .topics
             .iter()
@@ -240,7 +240,7 @@ fn a_negative_cursor_refuses_each_topic_and_unknown_topics_are_named() {
     let topics = ["alpha", "gamma"].map(|name| TopicRequest::default().with_name(TopicName(name.into())));
     let request = DescribeTopicPartitionsRequest::default().with_topics(topics.to_vec());
     let errors = |request: &DescribeTopicPartitionsRequest| {
-        let response = describe_topic_partitions::describe(&image(), request, "PLAINTEXT");
+        let response = describe_topic_partitions::describe(&image(), request, "PLAINTEXT", &|_| true);
         response.topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>()
     };
     assert_eq!(errors(&request), [0, ErrorCode::UnknownTopicOrPartition.code()]);
@@ -287,7 +287,7 @@ fn eligible_leader_replicas_show_in_describe_topic_partitions() {
     let alpha = TopicRequest::default().with_name(TopicName("alpha".into()));
     let request =
         DescribeTopicPartitionsRequest::default().with_topics(vec![alpha]).with_response_partition_limit(10);
-    let response = describe_topic_partitions::describe(&image, &request, "PLAINTEXT");
+    let response = describe_topic_partitions::describe(&image, &request, "PLAINTEXT", &|_| true);
     let wire = |ids: &[i32]| Some(ids.iter().map(|id| (*id).into()).collect::<Vec<_>>());
     let shown = response.topics[0]
         .partitions

@@ -62,10 +62,10 @@ impl From<CoordinatorLogError> for CoordinatorError {
 pub struct Responder<R>(oneshot::Sender<Result<R, CoordinatorError>>);
 
 /// An answer that waits until it may leave.
-pub(super) type Answer = Box<dyn FnOnce(Result<(), CoordinatorError>) + Send>;
+pub type Answer = Box<dyn FnOnce(Result<(), CoordinatorError>) + Send>;
 
 impl<R: Send + 'static> Responder<R> {
-    pub(super) fn new() -> (Responder<R>, Answered<R>) {
+    pub fn new() -> (Responder<R>, Answered<R>) {
         let (sender, receiver) = oneshot::channel();
         (Responder(sender), Answered(receiver))
     }
@@ -78,7 +78,7 @@ impl<R: Send + 'static> Responder<R> {
     }
 }
 
-pub(super) struct Answered<R>(oneshot::Receiver<Result<R, CoordinatorError>>);
+pub struct Answered<R>(oneshot::Receiver<Result<R, CoordinatorError>>);
 
 impl<R> Answered<R> {
     pub async fn wait(self) -> Result<R, CoordinatorError> {

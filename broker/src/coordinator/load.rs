@@ -16,7 +16,7 @@ const UNPACKED_BYTES: usize = 64 * 1024 * 1024;
 const EXAMPLES: usize = 10;
 
 #[derive(Default)]
-pub(super) struct Loaded<S> {
+pub struct Loaded<S> {
     pub state: S,
     pub records: u64,
     /// Records that the shard could not read.
@@ -25,7 +25,7 @@ pub(super) struct Loaded<S> {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LoadError {
+pub enum LoadError {
     #[error(transparent)]
     Log(#[from] CoordinatorLogError),
     #[error(transparent)]

@@ -4,7 +4,7 @@
 
 mod answer;
 pub mod elections;
-mod load;
+pub mod load;
 pub mod locator;
 mod log;
 pub mod peers;
@@ -12,7 +12,7 @@ pub mod producer_ids;
 pub mod replica_log;
 mod runtime;
 pub mod search;
-mod serving;
+pub mod serving;
 pub mod shard;
 pub mod share_states;
 mod task;

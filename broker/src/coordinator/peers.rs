@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::client::{ClientError, Connection, Dialer, NodeIdentity, Timeouts};
+use common::client::{ClientError, Connection, Dialer, NodeIdentity, Security, Timeouts};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use parking_lot::Mutex;
 use protocol::{Request, Response};
 
-use crate::metadata::MetadataCache;
+use crate::metadata::{MetadataCache, peer_address};
 
 /// Answers between brokers hold states, never records.
 const PEER_ANSWER_BYTES: usize = 16 * 1024 * 1024;
@@ -20,17 +20,26 @@ const IDLE_CONNECTIONS: usize = 32;
 /// Keeps connections open between calls. A connection carries one call at a time.
 pub struct Peers {
     metadata: Arc<MetadataCache>,
+    me: BrokerId,
     cluster_id: String,
     client_id: String,
+    security: Security,
     idle: Mutex<HashMap<BrokerId, Vec<(String, Connection)>>>,
 }
 
 impl Peers {
-    pub fn new(metadata: Arc<MetadataCache>, broker: BrokerId, cluster_id: &str) -> Peers {
+    pub fn new(
+        metadata: Arc<MetadataCache>,
+        broker: BrokerId,
+        cluster_id: &str,
+        security: Security,
+    ) -> Peers {
         Peers {
             metadata,
+            me: broker,
             cluster_id: cluster_id.to_owned(),
             client_id: common::names::peer_client_id(broker.0),
+            security,
             idle: Mutex::default(),
         }
     }
@@ -60,10 +69,8 @@ impl Peers {
     }
 
     async fn ask(&self, broker: BrokerId, request: Request, timeout: Duration) -> Result<Response, String> {
-        let image = self.metadata.image();
-        let endpoint = image.brokers.get(&broker).and_then(|registration| registration.inter_broker());
-        let endpoint = endpoint.ok_or_else(|| format!("broker {broker} is not registered"))?;
-        let address = format!("{}:{}", endpoint.host, endpoint.port);
+        let address = peer_address(&self.metadata.image(), self.me, broker);
+        let address = address.ok_or_else(|| format!("broker {broker} is not registered"))?;
         loop {
             let idle = self.take_idle(broker, &address);
             let was_idle = idle.is_some();
@@ -111,6 +118,7 @@ impl Peers {
         let dialer = Dialer {
             timeouts: Timeouts { connect: timeout, ..Timeouts::default() },
             max_response_bytes: PEER_ANSWER_BYTES,
+            security: self.security.clone(),
             ..Dialer::new(&*self.client_id)
         };
         let node = NodeIdentity { cluster_id: self.cluster_id.clone(), node_id: broker.0 };
@@ -152,7 +160,7 @@ mod tests {
         let hanging = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = hanging.local_addr().expect("its address").port();
         let cache = Arc::new(MetadataCache::new(image(port, false)));
-        let peers = Peers::new(cache.clone(), BrokerId(1), "cluster");
+        let peers = Peers::new(cache.clone(), BrokerId(1), "cluster", Security::default());
         let call = peers.call(BrokerId(2), Request::ReadMirrorStates(Default::default()), 100 * LIMIT);
         let fence = async {
             let connection = hanging.accept().await.expect("a connection");

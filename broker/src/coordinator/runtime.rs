@@ -125,6 +125,11 @@ impl<S: Shard> CoordinatorRuntime<S> {
         }
     }
 
+    /// The committed states of all partitions that are led here. `None`: a shard is being loaded, or has just moved.
+    pub fn shards(&self) -> Option<Vec<S>> {
+        self.partitions().into_iter().map(|partition| self.read(partition, S::clone).ok()).collect()
+    }
+
     /// Those that are led here.
     pub fn partitions(&self) -> Vec<i32> {
         self.shards.lock().keys().copied().collect()

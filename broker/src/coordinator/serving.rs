@@ -29,7 +29,7 @@ const UNCOMMITTED_STATES: usize = 64;
 const EVENT_AGAIN_MS: i64 = 1_000;
 
 /// What is the same for all that is done in one turn of the shard's task.
-pub(super) struct Turn {
+pub struct Turn {
     pub now_ms: i64,
     pub steady_ms: i64,
     pub image: Arc<MetadataImage>,
@@ -38,7 +38,7 @@ pub(super) struct Turn {
 }
 
 /// An answer that may leave.
-pub(super) struct Settled {
+pub struct Settled {
     answer: Answer,
     result: Result<(), CoordinatorError>,
 }
@@ -49,7 +49,7 @@ impl Settled {
     }
 }
 
-pub(super) struct Serving<S: Shard> {
+pub struct Serving<S: Shard> {
     /// What was appended, and the records of `batch`.
     state: S,
     soft: S::Soft,

@@ -100,8 +100,8 @@ impl GroupShard {
                     let pending = group.pending.partitions();
                     outcome.records.extend(pending.filter_map(|(topic, index)| tombstone(id, topic, index)));
                     for (topic, partitions) in &group.topics {
-                        let keys = partitions.keys();
-                        outcome.records.extend(keys.filter_map(|partition| tombstone(id, topic, *partition)));
+                        let keys = partitions.partitions();
+                        outcome.records.extend(keys.filter_map(|partition| tombstone(id, topic, partition)));
                     }
                     match &group.consumer {
                         Some(consumers) => outcome.records.extend(consumers.tombstones(id)),

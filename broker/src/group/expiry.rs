@@ -64,7 +64,7 @@ impl GroupShard {
         let mut outcome = Outcome::default();
         for (group_id, group) in &self.groups {
             let offsets = group.topics.get(topic);
-            let committed = offsets.into_iter().flat_map(|offsets| offsets.keys().copied());
+            let committed = offsets.into_iter().flat_map(|offsets| offsets.partitions());
             let pending =
                 group.pending.partitions().filter(|(name, _)| *name == topic).map(|(_, index)| index);
             for partition in committed.chain(pending) {
@@ -73,7 +73,7 @@ impl GroupShard {
                     return outcome;
                 }
                 // A tombstone deletes all offsets of the partition, so none may belong to a newer topic.
-                let committed = offsets.and_then(|offsets| offsets.get(&partition));
+                let committed = offsets.and_then(|offsets| offsets.get(partition));
                 if group.pending.of(topic, partition).chain(committed).all(|offset| offset.is_of(id)) {
                     outcome.records.extend(tombstone(group_id, topic, partition));
                 }
@@ -110,7 +110,7 @@ impl Rule {
     }
 
     fn has_expired(&self, committed: &Committed, now_ms: i64, retention_ms: i64) -> bool {
-        let since_ms = match (committed.expires_ms, self) {
+        let since_ms = match (committed.expires_ms(), self) {
             (Some(expires_ms), _) => return now_ms >= expires_ms,
             (None, Rule::Committed) => committed.committed_ms,
             // Kafka's rule, and a commit since then counts as well.

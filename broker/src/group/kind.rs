@@ -51,7 +51,7 @@ impl GroupShard {
     }
 
     /// The place that a static member has reserved counts as a member.
-    pub(super) fn has_members(&self, soft: &AllMembers, id: &str) -> bool {
+    pub fn has_members(&self, soft: &AllMembers, id: &str) -> bool {
         self.consumer_group(id).is_some_and(|group| !group.members.is_empty())
             || self.share_group(id).is_some_and(|group| group.has_members())
             || self.state_of(soft, id).is_some_and(|state| state != State::Empty)

@@ -28,14 +28,18 @@ mod rebalance;
 mod routing;
 mod service;
 mod shard;
-mod share;
+pub mod share;
 mod sync;
+mod topic_offsets;
 
 pub use consumer::Heartbeat as ConsumerHeartbeat;
+pub use consumer::{Heard, assignor};
 pub use join::{Client, Join};
+pub use offsets::Commit;
+pub use pending::end_transaction;
 pub use rebalance::refused_join;
-pub use service::GroupCoordinator;
-pub use shard::GroupShard;
+pub use service::{GroupCoordinator, answered};
+pub use shard::{AllMembers, Group, GroupShard};
 
 #[cfg(test)]
 mod tests;

@@ -163,7 +163,7 @@ impl GroupShard {
                     let topic_id = TopicId(topic.topic_id);
                     let offsets = group.and_then(|group| group.topics.get(topic.name.as_str()));
                     let partitions = topic.partition_indexes.iter().map(|index| {
-                        let committed = offsets.and_then(|offsets| offsets.get(index));
+                        let committed = offsets.and_then(|offsets| offsets.get(*index));
                         tell(&topic.name, *index, committed.filter(|committed| committed.is_of(topic_id)))
                     });
                     (topic.name.clone(), topic_id, partitions.collect())
@@ -221,7 +221,7 @@ impl GroupShard {
             for partition in &topic.partitions {
                 let index = partition.partition_index;
                 let why = if is_read { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
-                let exists = offsets.is_some_and(|offsets| offsets.contains_key(&index))
+                let exists = offsets.is_some_and(|offsets| offsets.get(index).is_some())
                     || group.is_some_and(|group| group.pending.contains(&topic.name, index));
                 if !is_read && exists {
                     outcome.records.extend(tombstone(id, &topic.name, index));
@@ -243,7 +243,7 @@ fn answer(index: i32, committed: Option<&Committed>) -> OffsetFetchResponseParti
         Some(committed) => answer
             .with_committed_offset(committed.offset)
             .with_committed_leader_epoch(committed.leader_epoch)
-            .with_metadata(Some(text(&committed.metadata))),
+            .with_metadata(Some(text(committed.metadata()))),
         None => answer
             .with_committed_offset(NO_OFFSET)
             .with_committed_leader_epoch(-1)

@@ -13,7 +13,7 @@ use super::shard::{AllMembers, GroupShard, Timer};
 use crate::coordinator::{At, Outcome, Responder};
 
 impl GroupShard {
-    pub(super) fn join(
+    pub fn join(
         &self,
         soft: &mut AllMembers,
         at: &mut At<'_, Timer>,
@@ -44,7 +44,7 @@ impl GroupShard {
         outcome
     }
 
-    pub(super) fn sync(
+    pub fn sync(
         &self,
         soft: &mut AllMembers,
         at: &mut At<'_, Timer>,
@@ -61,7 +61,7 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn heartbeat(
+    pub fn heartbeat(
         &self,
         soft: &mut AllMembers,
         at: &mut At<'_, Timer>,
@@ -78,7 +78,7 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn leave(
+    pub fn leave(
         &self,
         soft: &mut AllMembers,
         at: &mut At<'_, Timer>,

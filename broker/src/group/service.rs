@@ -246,7 +246,7 @@ pub(super) fn check_id(group: &GroupId) -> Result<(), ErrorCode> {
     if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
 }
 
-pub(super) fn answered<R: Send + 'static>(caller: Responder<R>, answer: R) -> Outcome {
+pub fn answered<R: Send + 'static>(caller: Responder<R>, answer: R) -> Outcome {
     let mut outcome = Outcome::default();
     outcome.answer(caller, answer);
     outcome

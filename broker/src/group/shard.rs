@@ -17,10 +17,11 @@ use super::mirrored::LastUses;
 use super::pending::{OpenTransactions, PendingOffsets};
 use super::rebalance::{Room, State, is_stored};
 use super::share::{ShareGroup, ShareTimer};
+use super::topic_offsets::TopicOffsets;
 use crate::coordinator::{At, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 
 /// What the records say.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct GroupShard {
     pub(super) groups: imbl::HashMap<Arc<str>, Arc<Group>>,
     pub(super) transactions: OpenTransactions,
@@ -28,13 +29,13 @@ pub struct GroupShard {
     pub(super) applied_cut: Option<CutId>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct Group {
     /// `None`: no member has ever joined. Clients that assign their partitions themselves only commit offsets.
     pub classic: Option<Arc<GroupValue>>,
     pub consumer: Option<Arc<ConsumerGroup>>,
     pub share: Option<Arc<ShareGroup>>,
-    pub topics: BTreeMap<Arc<str>, Arc<BTreeMap<i32, Committed>>>,
+    pub topics: BTreeMap<Arc<str>, Arc<TopicOffsets>>,
     pub pending: PendingOffsets,
 }
 
@@ -53,12 +54,28 @@ impl Group {
 pub struct Committed {
     pub offset: i64,
     pub leader_epoch: i32,
-    pub metadata: Box<str>,
     pub committed_ms: i64,
-    /// The client asked for a time of its own.
-    pub expires_ms: Option<i64>,
     /// Zero: an older version of Kafka wrote the record.
     pub topic_id: TopicId,
+    /// Most offsets have neither metadata nor an end of their own, and need no memory for them.
+    rare: Option<Box<Rare>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Rare {
+    metadata: Box<str>,
+    expires_ms: Option<i64>,
+}
+
+impl Committed {
+    pub fn metadata(&self) -> &str {
+        self.rare.as_ref().map_or("", |rare| &rare.metadata)
+    }
+
+    /// `Some`: the client asked for a time of its own.
+    pub fn expires_ms(&self) -> Option<i64> {
+        self.rare.as_ref()?.expires_ms
+    }
 }
 
 /// What the coordinator knows without a record.
@@ -171,6 +188,10 @@ impl Shard for GroupShard {
 }
 
 impl GroupShard {
+    pub fn group(&self, id: &str) -> Option<&Group> {
+        self.groups.get(id).map(|group| &**group)
+    }
+
     pub(super) fn change(&mut self, id: &str, change: impl FnOnce(&mut Group)) {
         match self.groups.get_mut(id) {
             Some(group) => {
@@ -198,11 +219,11 @@ impl GroupShard {
                     Arc::make_mut(partitions).insert(partition, committed);
                 }
                 (Some(committed), None) => {
-                    group.topics.insert(topic.into(), Arc::new(BTreeMap::from([(partition, committed)])));
+                    Arc::make_mut(group.topics.entry(topic.into()).or_default()).insert(partition, committed);
                 }
                 (None, Some(partitions)) => {
                     let partitions = Arc::make_mut(partitions);
-                    partitions.remove(&partition);
+                    partitions.remove(partition);
                     if partitions.is_empty() {
                         group.topics.remove(topic);
                     }
@@ -283,9 +304,9 @@ impl From<(OffsetValue, Option<i64>)> for Committed {
         Committed {
             offset: value.offset,
             leader_epoch: value.leader_epoch,
-            metadata: value.metadata.as_str().into(),
             committed_ms: value.committed_ms,
-            expires_ms,
+            rare: (!value.metadata.is_empty() || expires_ms.is_some())
+                .then(|| Box::new(Rare { metadata: value.metadata.as_str().into(), expires_ms })),
             topic_id: TopicId(value.topic_id),
         }
     }

@@ -21,6 +21,8 @@ pub struct LogConfig {
     /// `None`: batches stay as the producer compressed them.
     pub compression: Option<StoredCompression>,
     pub max_message_bytes: u32,
+    /// For each record of a compressed batch.
+    pub max_decompressed_message_bytes: u32,
     pub message_timestamp_type: TimestampType,
     pub message_timestamp_before_max_ms: i64,
     pub message_timestamp_after_max_ms: i64,
@@ -49,6 +51,7 @@ impl Default for LogConfig {
             compact: false,
             compression: None,
             max_message_bytes: 1_048_588,
+            max_decompressed_message_bytes: 2_147_483_639,
             message_timestamp_type: TimestampType::CreateTime,
             message_timestamp_before_max_ms: i64::MAX,
             message_timestamp_after_max_ms: 3_600_000,

@@ -20,6 +20,8 @@ pub(crate) struct RecordPlace {
     pub timestamp_delta: i64,
     pub start: usize,
     pub end: usize,
+    /// The size that the record declares: all bytes behind its length field.
+    pub length: usize,
     pub key_start: usize,
     /// None: the record has no key.
     pub key_bytes: Option<usize>,
@@ -139,7 +141,17 @@ fn walk_record<S: ByteSource>(source: &mut S, index: i32) -> Result<RecordPlace,
         return Err(malformed("length does not match the content"));
     }
     let value_is_null = value_length == -1;
-    Ok(RecordPlace { index, offset_delta, timestamp_delta, start, end, key_start, key_bytes, value_is_null })
+    Ok(RecordPlace {
+        index,
+        offset_delta,
+        timestamp_delta,
+        start,
+        end,
+        length,
+        key_start,
+        key_bytes,
+        value_is_null,
+    })
 }
 
 trait ByteSource {

@@ -4,7 +4,8 @@
 use std::ops::ControlFlow;
 
 use protocol::record_batch::{
-    Batch, BatchError, BatchHeader, HEADER_BYTES, NO_TIMESTAMP, TimestampType, check_crc, set_max_timestamp,
+    Batch, BatchError, BatchHeader, Compression, HEADER_BYTES, NO_TIMESTAMP, TimestampType, check_crc,
+    set_max_timestamp,
 };
 
 use super::append::{AppendOrigin, LeaderAppend, PlacedBatch};
@@ -150,6 +151,10 @@ fn check_records(
 ) -> Result<i64, AppendError> {
     let compression = header.compression().map_err(|error| refused(0, error))?;
     let cap = expansion_cap(config);
+    let most_record_bytes = match compression {
+        Compression::None => usize::MAX,
+        _ => config.max_decompressed_message_bytes as usize,
+    };
     let create_time = config.message_timestamp_type == TimestampType::CreateTime;
     let earliest = now_ms.saturating_sub(config.message_timestamp_before_max_ms);
     let latest = now_ms.saturating_add(config.message_timestamp_after_max_ms);
@@ -159,6 +164,13 @@ fn check_records(
         if record.offset_delta != record.index {
             refusals.push(record.index, false, || {
                 format!("offset delta {} of record {}", record.offset_delta, record.index)
+            });
+            return ControlFlow::Break(());
+        }
+        if record.length > most_record_bytes {
+            refusals.push(record.index, false, || {
+                let length = record.length;
+                format!("the record unpacks to {length} bytes, max.decompressed.message.bytes is {most_record_bytes}")
             });
             return ControlFlow::Break(());
         }

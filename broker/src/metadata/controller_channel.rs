@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use common::ids::{BrokerEpoch, BrokerId};
+use common::network::grpc::{BARRED_KEY, Transport};
 use protocol::proto::controller::controller_client::ControllerClient;
 use protocol::proto::controller::*;
 use thiserror::Error;
@@ -54,6 +55,10 @@ pub enum ChannelError {
     #[error("the controller refused the call: {0}")]
     Refused(String),
 
+    /// No controller will take a call with this broker's key again.
+    #[error("{0}")]
+    Barred(String),
+
     #[error("controller.quorum.voters names no usable address: {0}")]
     Address(String),
 }
@@ -70,12 +75,13 @@ pub struct ControllerChannel {
 impl ControllerChannel {
     /// Connects lazily: no controller needs to be there yet.
     pub fn new(
+        transport: Transport,
         cluster_id: String,
         broker_id: BrokerId,
         voters: &[QuorumVoter],
     ) -> Result<ControllerChannel, ChannelError> {
         Ok(ControllerChannel {
-            controllers: Controllers::new(cluster_id, voters)?,
+            controllers: Controllers::new(transport, cluster_id, voters)?,
             broker_id,
             broker_epoch: AtomicI64::new(-1),
             active: AtomicUsize::new(0),
@@ -305,6 +311,9 @@ impl ControllerChannel {
                     self.active.store(index, Ordering::Relaxed);
                     self.controllers.note_answer(&controller.address);
                     return Ok(response.into_inner());
+                }
+                Ok(Err(status)) if status.metadata().contains_key(BARRED_KEY) => {
+                    return Err(ChannelError::Barred(status.message().to_owned()));
                 }
                 Ok(Err(status)) if is_stranger(&status) => {
                     strangers += 1;

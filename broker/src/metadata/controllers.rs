@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use common::network::grpc::endpoint;
+use common::network::grpc::{Transport, endpoint};
 use parking_lot::{Mutex, RwLock};
 use protocol::proto::controller::controller_client::ControllerClient;
 use protocol::proto::controller::peers_client::PeersClient;
@@ -50,6 +50,7 @@ struct Announced {
 }
 
 pub struct Controllers {
+    transport: Transport,
     cluster_id: String,
     configured: usize,
     /// As configured, and after them the announced ones.
@@ -60,15 +61,20 @@ pub struct Controllers {
 
 impl Controllers {
     /// Connects lazily: no controller needs to be there yet.
-    pub fn new(cluster_id: String, configured: &[QuorumVoter]) -> Result<Controllers, ChannelError> {
+    pub fn new(
+        transport: Transport,
+        cluster_id: String,
+        configured: &[QuorumVoter],
+    ) -> Result<Controllers, ChannelError> {
         if configured.is_empty() {
             return Err(ChannelError::Address("the list is empty".to_owned()));
         }
         let known = configured
             .iter()
-            .map(|voter| Controller::new(voter.node_id, &voter.address, None))
+            .map(|voter| Controller::new(&transport, voter.node_id, &voter.address, None))
             .collect::<Result<Vec<_>, ChannelError>>()?;
         Ok(Controllers {
+            transport,
             cluster_id,
             configured: known.len(),
             known: RwLock::new(Arc::new(known)),
@@ -106,7 +112,7 @@ impl Controllers {
         for member in wanted {
             match learned.iter().find(|controller| is_known(controller, member)) {
                 Some(controller) => all.push(controller.clone()),
-                None => all.extend(announced(member)),
+                None => all.extend(announced(&self.transport, member)),
             }
         }
         *self.known.write() = Arc::new(all);
@@ -124,7 +130,9 @@ impl Controllers {
                 Some(index) => member.incarnation != 0 && all[index].is_unproved_and_not(member.incarnation),
                 None => all.len() < self.configured + MAX_LEARNED,
             };
-            let Some(controller) = announced(&member).filter(|_| is_wanted) else { continue };
+            let Some(controller) = announced(&self.transport, &member).filter(|_| is_wanted) else {
+                continue;
+            };
             match place {
                 Some(index) => all[index] = controller,
                 None => all.push(controller),
@@ -156,15 +164,20 @@ impl Controllers {
     }
 }
 
-fn announced(member: &QuorumMember) -> Option<Controller> {
+fn announced(transport: &Transport, member: &QuorumMember) -> Option<Controller> {
     let announced = Announced { incarnation: member.incarnation, proved: AtomicBool::new(false) };
-    let controller = Controller::new(member.node_id, &member.address, Some(announced));
+    let controller = Controller::new(transport, member.node_id, &member.address, Some(announced));
     controller.inspect_err(|error| debug!(%error, "address of a controller")).ok()
 }
 
 impl Controller {
-    fn new(node_id: i32, address: &str, announced: Option<Announced>) -> Result<Controller, ChannelError> {
-        let channel = lazy_channel(address)?;
+    fn new(
+        transport: &Transport,
+        node_id: i32,
+        address: &str,
+        announced: Option<Announced>,
+    ) -> Result<Controller, ChannelError> {
+        let channel = lazy_channel(transport, address)?;
         let client = ControllerClient::new(channel.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -243,13 +256,13 @@ pub fn is_stranger(status: &Status) -> bool {
     status.code() == Code::PermissionDenied
 }
 
-fn lazy_channel(address: &str) -> Result<Channel, ChannelError> {
+fn lazy_channel(transport: &Transport, address: &str) -> Result<Channel, ChannelError> {
     let endpoint = endpoint(address).map_err(|error| ChannelError::Address(error.to_string()))?;
-    Ok(endpoint
+    let endpoint = endpoint
         .connect_timeout(CONNECT_TIMEOUT)
         // Notices a controller whose machine is gone, which TCP alone would not for minutes.
         .http2_keep_alive_interval(Duration::from_secs(2))
         .keep_alive_timeout(Duration::from_secs(2))
-        .keep_alive_while_idle(true)
-        .connect_lazy())
+        .keep_alive_while_idle(true);
+    Ok(transport.channel(&endpoint))
 }

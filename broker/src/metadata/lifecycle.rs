@@ -51,6 +51,10 @@ pub struct Registration {
     pub directories: Vec<DirectoryId>,
     /// The epoch that ended with a clean shutdown; -1 after an unclean one (KIP-966).
     pub previous_broker_epoch: BrokerEpoch,
+    /// Each heartbeat repeats these ids, because a new active controller does not know them.
+    pub master_key_ids: Vec<u64>,
+    /// The broker compares this value with the value in the answers to its heartbeats.
+    pub has_authorizer: bool,
 }
 
 pub struct Lifecycle {
@@ -189,6 +193,7 @@ impl Lifecycle {
         let mut offline_directories = self.offline_directories.clone();
         let mut fenced = true;
         let mut rival = String::new();
+        let mut controller_has_authorizer = self.registration.has_authorizer;
         loop {
             let want_shutdown = self.controlled_shutdown.wanted.is_cancelled();
             let is_caught_up = *caught_up.borrow_and_update();
@@ -201,6 +206,7 @@ impl Lifecycle {
                     .iter()
                     .map(|directory| Bytes::copy_from_slice(directory.0.as_bytes()))
                     .collect(),
+                master_key_ids: self.registration.master_key_ids.clone(),
                 ..wire::HeartbeatRequest::default()
             };
             fault::point("broker.heartbeat", self.broker_id).await;
@@ -208,6 +214,10 @@ impl Lifecycle {
                 Ok(response) => match error_code(response.error_code) {
                     ErrorCode::None => {
                         self.channel.learn(&response.controllers);
+                        if response.has_authorizer != controller_has_authorizer {
+                            controller_has_authorizer = response.has_authorizer;
+                            tell_of_authorizers(self.registration.has_authorizer, controller_has_authorizer);
+                        }
                         if !response.rival.is_empty() && response.rival != rival {
                             rival = response.rival;
                             error!(
@@ -238,6 +248,8 @@ impl Lifecycle {
                     // another process that took our place the metadata log tells, which stops the loader.
                     error => debug!(error = error.name(), "heartbeat refused"),
                 },
+                // A barred broker gets no metadata any more, so only this answer tells that it was unregistered.
+                Err(error @ ChannelError::Barred(_)) => return Err(error.into()),
                 Err(error) => warn!(%error, "heartbeat not answered"),
             }
             let pause = if want_shutdown || (fenced && is_caught_up) {
@@ -254,6 +266,21 @@ impl Lifecycle {
                 changed = caught_up.changed() => if changed.is_err() { sleep(pause).await },
             }
         }
+    }
+}
+
+/// A difference does not stop the broker, because operators restart one node after the other.
+fn tell_of_authorizers(on_broker: bool, on_controller: bool) {
+    match (on_broker, on_controller) {
+        (true, false) => error!(
+            "the active controller has no authorizer: its own listener serves every client. \
+             Set authorizer.class.name on all nodes"
+        ),
+        (false, true) => error!(
+            "this broker has no authorizer, unlike the active controller: every client can read and write all topics \
+             here. Set authorizer.class.name on all nodes"
+        ),
+        _ => info!("this broker and the active controller agree on authorizer.class.name"),
     }
 }
 

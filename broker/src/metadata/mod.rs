@@ -2,11 +2,13 @@
 //! committed, and applies each change in a fixed order.
 
 pub mod cache;
+pub mod certificates;
 pub mod controller_channel;
 pub mod controllers;
 pub mod dynamic_config;
 pub mod lifecycle;
 pub mod loader;
+mod peer_address;
 pub mod publisher;
 pub mod separation;
 pub mod store;
@@ -14,6 +16,7 @@ pub mod store;
 pub use cache::MetadataCache;
 pub use controller_channel::{ChannelError, ControllerChannel, QuorumVoter};
 pub use dynamic_config::DynamicBrokerConfig;
+pub use peer_address::peer_address;
 pub use publisher::{MetadataPublisher, MetadataSubscriber};
 
 #[cfg(test)]

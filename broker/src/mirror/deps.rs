@@ -11,8 +11,9 @@ use protocol::{Request, Response};
 use thiserror::Error;
 
 use super::coordinator::record::{StateEpoch, StateKey, StateRecord};
+use super::state::FailureReason;
 use crate::log::{BatchMark, LogRange};
-use common::client::NodeIdentity;
+use common::client::{NodeIdentity, Security};
 
 /// What a led partition's log looks like at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,10 +100,12 @@ pub trait SourceConnector: Send + Sync {
 pub enum ConnectFailure {
     /// Somebody answers at the address, and is not the node that was meant.
     OtherNode(String),
+    /// Another try does not help before somebody changes settings, here or at the source.
+    Refused(FailureReason),
     Failed(String),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ConnectSettings {
     pub connect_timeout: Duration,
     pub request_timeout: Duration,
@@ -110,6 +113,8 @@ pub struct ConnectSettings {
     pub max_response_bytes: usize,
     /// `None`: any node of the source will do.
     pub meant_for: Option<NodeIdentity>,
+    pub security: Security,
+    pub bootstrap: Vec<String>,
 }
 
 /// One connection; requests are answered one by one.

@@ -244,6 +244,14 @@ impl Lag {
         }
     }
 
+    /// The source has denied the partition. A denial does not pass by itself, so the lag is unknown at once.
+    pub fn denied(&self, step: u32) {
+        if let Some(mut known) = self.current(step) {
+            known.settle();
+            known.begun_ms = known.begun_ms.max(known.told_ms + 1);
+        }
+    }
+
     fn current(&self, step: u32) -> Option<MutexGuard<'_, Known>> {
         Some(self.known.lock()).filter(|known| known.step == step)
     }

@@ -14,12 +14,14 @@ use uuid::Uuid;
 use crate::log::{BatchMark, LogRange};
 use crate::metadata::ControllerChannel;
 use crate::replica::{MirrorAppendError as ReplicaMirrorError, Partition, ReadFailure};
-use common::client::{ClientError, Connection, Dialer, Timeouts};
+use common::client::{ClientError, Connection, Dialer, Reach, Timeouts};
+use common::security::reach::AllowedHosts;
 
 use super::deps::{
     Appended, ConnectFailure, ConnectSettings, LocalPartition, LocalReadError, LocalStatus,
     MirrorAppendError, SourceCallError, SourceConnection, SourceConnector,
 };
+use super::state::{FailureKind, FailureReason};
 
 /// Proposals wait for a majority of the controllers; what takes longer is asked again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -141,10 +143,10 @@ impl LocalPartition for Partition {
     }
 }
 
-/// Plaintext connections to source clusters.
-pub struct PlaintextConnector;
+/// Connections to source clusters.
+pub struct NetworkConnector(pub AllowedHosts);
 
-impl SourceConnector for PlaintextConnector {
+impl SourceConnector for NetworkConnector {
     fn connect<'a>(
         &'a self,
         address: &'a str,
@@ -155,16 +157,36 @@ impl SourceConnector for PlaintextConnector {
             let dialer = Dialer {
                 timeouts: Timeouts { connect: settings.connect_timeout, request: settings.request_timeout },
                 max_response_bytes: settings.max_response_bytes,
+                security: settings.security,
+                reach: Some(Reach { allowed: self.0.clone(), bootstrap: settings.bootstrap }),
                 ..Dialer::new(client_id)
             };
             let connected = dialer.connect_expecting(address, settings.meant_for.as_ref()).await;
-            let connection = connected.map_err(|error| match error {
-                ClientError::OtherNode { .. } => ConnectFailure::OtherNode(error.to_string()),
-                error => ConnectFailure::Failed(error.to_string()),
-            })?;
+            let connection = connected.map_err(|error| connect_failure(address, &error))?;
             let connection: Box<dyn SourceConnection> = Box::new(connection);
             Ok(connection)
         })
+    }
+}
+
+/// The owner of a mirror reads these texts. A closed port, a silent port and a port of another service get the same
+/// text, so that the texts are no map of the broker's network.
+fn connect_failure(address: &str, error: &ClientError) -> ConnectFailure {
+    let refused = |kind| ConnectFailure::Refused(FailureReason::new(kind, error.to_string()));
+    match error {
+        ClientError::OtherNode { .. } => ConnectFailure::OtherNode(error.to_string()),
+        ClientError::Forbidden { .. } => refused(FailureKind::ForbiddenAddress),
+        ClientError::Tls { .. } | ClientError::Login { .. } => refused(FailureKind::Authentication),
+        ClientError::Resolve { .. } | ClientError::UnsupportedApi { .. } => {
+            ConnectFailure::Failed(error.to_string())
+        }
+        _ => {
+            tracing::debug!(%error, "no connection to a mirror's source");
+            let advice = "check that a broker listens there, and security.protocol";
+            ConnectFailure::Failed(format!(
+                "cannot connect to {address}: it does not answer as a broker; {advice}"
+            ))
+        }
     }
 }
 

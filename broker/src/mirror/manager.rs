@@ -15,11 +15,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::client::Security;
 use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, utc};
 use common::process::task::spawn_on;
+use common::security::MasterKeys;
+use common::security::reach::AllowedHosts;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
@@ -76,6 +79,12 @@ pub struct MirrorManagerConfig {
     pub refresh_interval: Duration,
     /// `offsets.retention.minutes`.
     pub offsets_retention_ms: i64,
+    /// `None`: this broker has no authorizer.
+    pub own_rights: Option<Arc<crate::own_rights::OwnRights>>,
+    pub master_keys: MasterKeys,
+    /// `mirror.source.allowed.hosts`.
+    pub source_hosts: AllowedHosts,
+    pub between_brokers: Security,
     pub retry: RetryPolicy,
 }
 

@@ -21,6 +21,7 @@ pub struct MirrorSnapshot {
     pub fetch_connection_errors: u64,
     pub topic_metadata_refresh_errors: u64,
     pub topic_config_sync_errors: u64,
+    pub acl_sync_errors: u64,
 }
 
 /// Counts real errors only.
@@ -30,6 +31,7 @@ pub struct MirrorMetrics {
     fetchers: Arc<FetcherMetrics>,
     pub topic_metadata_refresh_errors: AtomicU64,
     pub topic_config_sync_errors: AtomicU64,
+    pub acl_sync_errors: AtomicU64,
 }
 
 impl MirrorMetrics {
@@ -40,6 +42,7 @@ impl MirrorMetrics {
             fetchers,
             topic_metadata_refresh_errors: AtomicU64::new(0),
             topic_config_sync_errors: AtomicU64::new(0),
+            acl_sync_errors: AtomicU64::new(0),
         }
     }
 
@@ -53,6 +56,7 @@ impl MirrorMetrics {
             fetch_connection_errors: read(&self.fetchers.connection_errors),
             topic_metadata_refresh_errors: read(&self.topic_metadata_refresh_errors),
             topic_config_sync_errors: read(&self.topic_config_sync_errors),
+            acl_sync_errors: read(&self.acl_sync_errors),
         }
     }
 }

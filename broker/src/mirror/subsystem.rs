@@ -16,7 +16,7 @@ use crate::metadata::{ControllerChannel, MetadataCache, MetadataSubscriber};
 use crate::replica::ReplicaManager;
 
 use super::coordinator::{MirrorShard, MirrorStateService};
-use super::local::{MirrorController, PlaintextConnector};
+use super::local::{MirrorController, NetworkConnector};
 use super::manager::{MirrorDeps, MirrorManager, MirrorManagerConfig};
 
 /// How long a state record waits for its replicas (KIP-1279's `mirror.coordinator.write.timeout.ms`).
@@ -55,7 +55,8 @@ impl Mirroring {
             clock.clone(),
             WRITE_TIMEOUT,
         );
-        let peers = Arc::new(Peers::new(cache.clone(), broker, channel.cluster_id()));
+        let peers =
+            Arc::new(Peers::new(cache.clone(), broker, channel.cluster_id(), config.between_brokers.clone()));
         let states =
             Arc::new(MirrorStateService::new(broker, cache.clone(), coordinator.clone(), peers.clone()));
         let deps = MirrorDeps {
@@ -65,7 +66,7 @@ impl Mirroring {
             controller: MirrorController(channel),
             states: states.clone(),
             peers: peers.clone(),
-            connector: Arc::new(PlaintextConnector),
+            connector: Arc::new(NetworkConnector(config.source_hosts.clone())),
         };
         let manager = MirrorManager::start(runtime, config, deps);
         let runtime = runtime.clone();

@@ -127,6 +127,8 @@ pub enum ReadFailure {
     /// A leader that does not know yet how far the followers are (KIP-320's OFFSET_NOT_AVAILABLE).
     #[error("the high watermark is not known yet")]
     OffsetNotAvailable,
+    #[error("the client may not read the topic")]
+    Denied,
     #[error(transparent)]
     Storage(LogError),
 }
@@ -136,6 +138,7 @@ impl ReadFailure {
         match self {
             ReadFailure::Partition(error) => error.code(),
             ReadFailure::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+            ReadFailure::Denied => ErrorCode::TopicAuthorizationFailed,
             ReadFailure::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
             // A batch that is damaged on the disk: the others are well (Kafka's CorruptRecordException).
             ReadFailure::Storage(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,

@@ -1,23 +1,26 @@
 //! Fetches of consumers and followers: read what is there, else wait until enough is, or the deadline.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::*;
+use common::service::Call;
 use parking_lot::Mutex;
 use protocol::{ErrorCode, StrBytes};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::error::PartitionError;
 use super::fetch_session::*;
+use super::gathered::Gathered;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
-use super::purgatory::{FetchWatch, Pending};
+use super::purgatory::FetchWatch;
 use super::session_cache::Owner;
 
 #[derive(Clone, Debug)]
-pub struct FetchParams {
+pub struct FetchParams<'a> {
+    /// Each read checks the right of a consumer. The caller has checked the right of a follower.
+    pub call: &'a Call,
     pub reader: FetchReader,
     /// The consumer's rack, empty where it has none; `None`: it reads from leaders only (KIP-392).
     pub rack: Option<StrBytes>,
@@ -38,10 +41,6 @@ pub struct SessionMetadata {
 impl SessionMetadata {
     pub const NONE: SessionMetadata = SessionMetadata { session_id: 0, session_epoch: FINAL_EPOCH };
 }
-
-/// How long a new high watermark waits for records that a follower is sent anyway. At a busy leader they
-/// come within it, and each append costs a follower one fetch instead of two.
-const NEWS_PATIENCE: Duration = Duration::from_millis(5);
 
 /// Opens a session, closing the one it names.
 const INITIAL_EPOCH: i32 = 0;
@@ -90,7 +89,7 @@ impl ReplicaManager {
     /// `partitions` are those the request names, `forgotten` those it takes out of its session.
     pub async fn fetch(
         &self,
-        params: FetchParams,
+        params: FetchParams<'_>,
         session: SessionMetadata,
         partitions: Vec<FetchPartition>,
         forgotten: Vec<PartitionKey>,
@@ -98,7 +97,7 @@ impl ReplicaManager {
         if !self.counts(params.reader) {
             return FetchAnswer::refused(ErrorCode::StaleBrokerEpoch);
         }
-        let context = match self.fetch_context(params.reader, session, partitions, &forgotten) {
+        let context = match self.fetch_context(&params, session, partitions, &forgotten) {
             Ok(context) => context,
             Err(error) => return FetchAnswer::refused(error),
         };
@@ -134,7 +133,12 @@ impl ReplicaManager {
     }
 
     /// Reads whatever is queued; true once the answer should go out.
-    fn visit_queued(&self, context: &FetchContext, params: &FetchParams, gathered: &mut Gathered) -> bool {
+    fn visit_queued(
+        &self,
+        context: &FetchContext,
+        params: &FetchParams<'_>,
+        gathered: &mut Gathered,
+    ) -> bool {
         let watch = context.watch();
         let nudged = watch.take_nudge();
         let mut queue = watch.take();
@@ -193,32 +197,42 @@ impl ReplicaManager {
 
     fn fetch_context(
         &self,
-        reader: FetchReader,
+        params: &FetchParams<'_>,
         metadata: SessionMetadata,
         partitions: Vec<FetchPartition>,
         forgotten: &[PartitionKey],
     ) -> Result<FetchContext, ErrorCode> {
         let SessionMetadata { session_id, session_epoch } = metadata;
         if session_epoch == INITIAL_EPOCH || session_epoch == FINAL_EPOCH {
-            if session_id != 0 {
+            if session_id != 0 && self.own_session(params.call, session_id).is_some() {
                 self.end_session(session_id);
             }
             let session = (session_epoch == INITIAL_EPOCH && !partitions.is_empty())
-                .then(|| self.open_session(reader, &partitions))
+                .then(|| self.open_session(params.call, params.reader, &partitions))
                 .flatten();
             if let Some((id, session)) = session {
                 return Ok(FetchContext::Session { id, session, incremental: false });
             }
             let watch = FetchWatch::new();
-            let mut set = FetchSet::new(watch.clone(), reader.interest(), false);
+            let mut set = FetchSet::new(watch.clone(), params.reader.interest(), false);
             partitions.into_iter().for_each(|partition| set.set(partition));
             return Ok(FetchContext::Single(Mutex::new(set), watch));
         }
-        self.continue_session(metadata, partitions, forgotten)
+        self.continue_session(params, metadata, partitions, forgotten)
+    }
+
+    fn own_session(&self, call: &Call, id: i32) -> Option<Arc<FetchSession>> {
+        let now_ms = self.context.clock.monotonic_ms();
+        self.sessions
+            .lock()
+            .get(id, now_ms)
+            .filter(|session| session.owner == call.session.caller.principal)
+            .cloned()
     }
 
     fn open_session(
         &self,
+        call: &Call,
         reader: FetchReader,
         partitions: &[FetchPartition],
     ) -> Option<(i32, Arc<FetchSession>)> {
@@ -230,9 +244,14 @@ impl ReplicaManager {
         let state = SessionState {
             next_epoch: INITIAL_EPOCH + 1,
             uses_topic_ids: partitions.first().is_some_and(|first| first.key.topic.is_none()),
+            checked_at: call.image.offset,
             set,
         };
-        let session = Arc::new(FetchSession { watch: watch.clone(), state: Mutex::new(state) });
+        let session = Arc::new(FetchSession {
+            owner: call.session.caller.principal.clone(),
+            watch: watch.clone(),
+            state: Mutex::new(state),
+        });
         let id = {
             let mut sessions = self.sessions.lock();
             if !sessions.make_room(owner, partitions.len(), now_ms) {
@@ -249,14 +268,14 @@ impl ReplicaManager {
 
     fn continue_session(
         &self,
+        params: &FetchParams<'_>,
         metadata: SessionMetadata,
         partitions: Vec<FetchPartition>,
         forgotten: &[PartitionKey],
     ) -> Result<FetchContext, ErrorCode> {
         let SessionMetadata { session_id, session_epoch } = metadata;
-        let now_ms = self.context.clock.monotonic_ms();
-        let session = self.sessions.lock().get(session_id, now_ms).cloned();
-        let session = session.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let call = params.call;
+        let session = self.own_session(call, session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let size = {
             let mut state = session.state.lock();
             if state.next_epoch != session_epoch {
@@ -270,6 +289,10 @@ impl ReplicaManager {
             state.next_epoch = if session_epoch == i32::MAX { 1 } else { session_epoch + 1 };
             forgotten.iter().for_each(|key| state.set.forget(key));
             partitions.into_iter().for_each(|partition| state.set.set(partition));
+            if call.checks_rights() && !params.reader.is_follower() && state.checked_at != call.image.offset {
+                state.checked_at = call.image.offset;
+                state.set.queue_denied(call);
+            }
             state.set.len()
         };
         if !self.sessions.lock().resize(session_id, size) {
@@ -312,78 +335,5 @@ impl ReplicaManager {
             }
         };
         self.local_partition(id)
-    }
-}
-
-/// What a fetch has read so far, by slot, in the order in which it came.
-#[derive(Default)]
-struct Gathered {
-    fetched: Vec<(u32, FetchedPartition)>,
-    places: HashMap<u32, usize>,
-    skipped: Vec<u32>,
-    /// Held back by a throttle until then.
-    throttled: Vec<u32>,
-    unthrottled_at: Option<Instant>,
-    /// There is something to tell that waits for records until then.
-    news_due_at: Option<Instant>,
-    bytes: usize,
-}
-
-impl Gathered {
-    fn bytes_of(&self, slot: u32) -> usize {
-        self.places.get(&slot).and_then(|place| self.fetched.get(*place)).map_or(0, |(_, f)| f.len())
-    }
-
-    fn throttle(&mut self, slot: u32, wait_ms: u64) {
-        let at = Instant::now() + Duration::from_millis(wait_ms);
-        self.unthrottled_at = Some(self.unthrottled_at.map_or(at, |earlier| earlier.min(at)));
-        self.throttled.push(slot);
-    }
-
-    fn news(&mut self) {
-        self.news_due_at.get_or_insert_with(|| Instant::now() + NEWS_PATIENCE);
-    }
-
-    fn news_are_due(&self) -> bool {
-        self.news_due_at.is_some_and(|at| at <= Instant::now())
-    }
-
-    /// Until another look is worth while.
-    async fn wait(&mut self, watch: &FetchWatch, deadline: Instant) {
-        loop {
-            let unthrottled_at = self.unthrottled_at.unwrap_or(deadline);
-            let wake_at = deadline.min(unthrottled_at).min(self.news_due_at.unwrap_or(deadline));
-            tokio::select! {
-                biased;
-                () = watch.arrived() => match watch.pending() {
-                    Pending::Due => return,
-                    Pending::News => self.news(),
-                    Pending::Nothing => {}
-                },
-                () = sleep_until(wake_at) => {
-                    if Instant::now() >= unthrottled_at {
-                        self.keep_throttled(watch);
-                    }
-                    return;
-                }
-            }
-        }
-    }
-
-    /// Queues them for another look.
-    fn keep_throttled(&mut self, watch: &FetchWatch) {
-        self.unthrottled_at = None;
-        self.throttled.drain(..).for_each(|slot| watch.keep(slot));
-    }
-
-    fn put(&mut self, slot: u32, fetched: FetchedPartition) {
-        self.bytes = self.bytes - self.bytes_of(slot) + fetched.len();
-        match self.places.get(&slot) {
-            Some(place) => self.fetched[*place].1 = fetched,
-            None => {
-                self.places.insert(slot, self.fetched.len());
-                self.fetched.push((slot, fetched));
-            }
-        }
     }
 }

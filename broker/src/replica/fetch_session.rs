@@ -7,6 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::security::acl::{Operation, Resource};
+use common::service::{Call, Principal};
 use parking_lot::Mutex;
 use protocol::messages::TopicName;
 
@@ -23,6 +25,18 @@ pub struct PartitionKey {
     pub topic_id: TopicId,
     pub topic: Option<TopicName>,
     pub partition: i32,
+}
+
+/// Whether a consumer may read the topic of this name, or else of this id.
+pub fn check_reader(call: &Call, name: Option<&TopicName>, id: TopicId) -> Result<(), ReadFailure> {
+    if !call.checks_rights() {
+        return Ok(());
+    }
+    let name = match name {
+        Some(name) => name.as_str(),
+        None => &*call.image.topic_by_id(id).ok_or(PartitionError::UnknownTopicId)?.name,
+    };
+    if call.may(Operation::Read, Resource::Topic(name)) { Ok(()) } else { Err(ReadFailure::Denied) }
 }
 
 #[derive(Clone, Debug)]
@@ -79,6 +93,8 @@ impl FetchedPartition {
 
 #[derive(Debug)]
 pub struct FetchSession {
+    /// No other principal can use or end the session.
+    pub(super) owner: Principal,
     pub(super) watch: Arc<FetchWatch>,
     pub(super) state: Mutex<SessionState>,
 }
@@ -88,6 +104,8 @@ pub(super) struct SessionState {
     /// What the next request has to carry.
     pub(super) next_epoch: i32,
     pub(super) uses_topic_ids: bool,
+    /// The metadata with which the rights on all partitions were last checked.
+    pub(super) checked_at: MetadataOffset,
     pub(super) set: FetchSet,
 }
 
@@ -152,6 +170,15 @@ impl FetchSet {
         self.free.push(slot);
     }
 
+    /// A consumer hears of a lost right also where a partition is idle.
+    pub(super) fn queue_denied(&self, call: &Call) {
+        for (key, slot) in &self.index {
+            if check_reader(call, key.topic.as_ref(), key.topic_id).is_err() {
+                self.watch.keep(*slot);
+            }
+        }
+    }
+
     /// A single fetch is about to wait: whatever happened since its reads is queued.
     pub(super) fn register(&mut self) {
         if std::mem::replace(&mut self.registered, true) {
@@ -169,11 +196,17 @@ impl FetchSet {
         &mut self,
         slot: u32,
         manager: &ReplicaManager,
-        params: &FetchParams,
+        params: &FetchParams<'_>,
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Option<FetchedPartition> {
         let known = self.slots.get_mut(slot as usize)?.as_mut()?;
+        let key = &known.wanted.key;
+        if !params.reader.is_follower()
+            && let Err(failure) = check_reader(params.call, key.topic.as_ref(), key.topic_id)
+        {
+            return Some(FetchedPartition { key: key.clone(), result: Err(failure) });
+        }
         let request = ReadRequest {
             from: params.rack.as_ref().map_or(ReadFrom::Leader, |rack| ReadFrom::Nearest { rack }),
             reader: match params.reader {

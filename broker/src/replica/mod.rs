@@ -16,6 +16,7 @@ pub mod fetch;
 pub mod fetch_session;
 pub mod fetcher;
 pub mod follower;
+mod gathered;
 mod log_dir_moves;
 pub mod manager;
 pub mod mirrored;

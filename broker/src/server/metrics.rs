@@ -208,6 +208,7 @@ impl Collector for MirrorCollector {
                 "Configs not taken over from a source",
                 seen.topic_config_sync_errors,
             ),
+            ("mirror_acl_sync_errors", "Rounds that did not copy all ACLs of a source", seen.acl_sync_errors),
             (
                 "mirror_state_records_left_out",
                 "Records of __mirror_state that could not be read, at each loading",

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::client::Security;
 use common::config::BrokerConfig;
 use common::process::clock::SystemClock;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -13,6 +14,7 @@ use crate::metadata::{ControllerChannel, MetadataCache};
 use crate::mirror::manager::MirrorManagerConfig;
 use crate::mirror::state::RetryPolicy;
 use crate::mirror::subsystem::Mirroring;
+use crate::own_rights::OwnRights;
 use crate::replica::ReplicaManager;
 
 /// Fetching from a source is I/O and a checksum; two threads take more than one network brings.
@@ -48,6 +50,8 @@ pub fn start(
     cache: &Arc<MetadataCache>,
     channel: &Arc<ControllerChannel>,
     replicas: &Arc<ReplicaManager>,
+    between_brokers: Security,
+    own_rights: Option<Arc<OwnRights>>,
 ) -> Arc<Mirroring> {
     let manager_config = MirrorManagerConfig {
         broker: config.node_id,
@@ -58,6 +62,10 @@ pub fn start(
             u64::try_from(config.mirror_metadata_refresh_interval_ms).unwrap_or(5_000),
         ),
         offsets_retention_ms: i64::from(config.groups.offsets_retention_minutes) * 60_000,
+        master_keys: config.security.master_keys.clone(),
+        source_hosts: config.security.outgoing.source_hosts.clone(),
+        between_brokers,
+        own_rights,
         retry: RetryPolicy {
             initial_ms: config.mirror_failed_retry_initial_backoff_ms,
             maximum_ms: config.mirror_failed_retry_max_backoff_ms,

@@ -16,6 +16,7 @@ use super::StartError;
 use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
 use crate::metadata::{ControllerChannel, MetadataCache};
+use crate::own_rights::OwnRights;
 
 pub(super) fn serve_listeners(
     config: &BrokerConfig,
@@ -28,12 +29,11 @@ pub(super) fn serve_listeners(
     let in_flight_bytes =
         InFlightBytes::new(usize::try_from(config.queued_max_request_bytes).unwrap_or(usize::MAX));
     let count = |number: i32| usize::try_from(number).unwrap_or(usize::MAX);
-    let dispatcher = Arc::new(Dispatcher(context));
+    let dispatcher = Arc::new(Dispatcher(context.clone()));
     for (name, listener, _) in bound {
+        let Some(entrance) = context.certificates.entrances.get(&name).cloned() else { continue };
         let limits = Limits {
             max_frame_bytes: count(config.socket_request_max_bytes),
-            max_connections: count(config.max_connections),
-            max_connections_per_ip: count(config.max_connections_per_ip),
             in_flight_bytes: in_flight_bytes.clone(),
             idle_timeout: config.idle_timeout(),
             metrics: metrics.network(&name),
@@ -45,7 +45,7 @@ pub(super) fn serve_listeners(
             // Before that an answer would come from an empty image: clients wait in the backlog.
             let wait = async { caught_up.wait_for(|caught_up| *caught_up).await.is_ok() };
             if shutdown.run_until_cancelled(wait).await == Some(true) {
-                network::serve(listener, name, dispatcher, limits, shutdown).await;
+                network::serve(listener, entrance, dispatcher, limits, shutdown).await;
             }
         });
     }
@@ -56,13 +56,15 @@ pub(super) async fn serve_metrics(
     metrics: Metrics,
     cache: &Arc<MetadataCache>,
     channel: &Arc<ControllerChannel>,
+    own_rights: Option<Arc<OwnRights>>,
     group: &TaskGroup,
 ) -> Result<Option<SocketAddr>, StartError> {
     let Some(address) = &config.metrics_listener else { return Ok(None) };
     let failed = |source| StartError::Listen { address: address.to_string(), source };
     let listener = network::bind(&address.host, address.port).await.map_err(failed)?;
     let local = listener.local_addr().map_err(failed)?;
-    let status = StatusPages { cache: cache.clone(), channel: channel.clone(), broker_id: config.node_id };
+    let status =
+        StatusPages { cache: cache.clone(), channel: channel.clone(), broker_id: config.node_id, own_rights };
     group.spawn("metrics-http", serve_http(listener, metrics, status, group.shutdown_token()));
     Ok(Some(local))
 }
@@ -71,6 +73,7 @@ struct StatusPages {
     cache: Arc<MetadataCache>,
     channel: Arc<ControllerChannel>,
     broker_id: BrokerId,
+    own_rights: Option<Arc<OwnRights>>,
 }
 
 impl Status for StatusPages {
@@ -84,7 +87,7 @@ impl Status for StatusPages {
             return Err("catching up with the metadata".to_owned());
         }
         if is_unfenced(&image, self.broker_id, epoch) {
-            Ok(())
+            self.own_rights.as_ref().map_or(Ok(()), |own| own.check(&image.acls))
         } else {
             Err("fenced by the controller".to_owned())
         }

@@ -45,6 +45,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i32) -> LogCon
         compact: topic.compact,
         compression: topic.compression,
         max_message_bytes: size(topic.max_message_bytes),
+        max_decompressed_message_bytes: size(topic.max_decompressed_message_bytes),
         message_timestamp_type: match topic.message_timestamp_type {
             ConfiguredTimestampType::CreateTime => TimestampType::CreateTime,
             ConfiguredTimestampType::LogAppendTime => TimestampType::LogAppendTime,

@@ -12,10 +12,11 @@ mod partitions;
 mod service;
 mod shard;
 mod state;
-mod steps;
+pub mod steps;
 pub mod verification;
 
 pub use error::TransactionError;
 pub use service::TransactionCoordinator;
-pub use state::{Ending, Producer};
+pub use shard::{Entry, TransactionShard};
+pub use state::{Ending, Partitions, Producer, Status, Transaction};
 pub use steps::VERSION_2;

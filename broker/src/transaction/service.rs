@@ -176,12 +176,15 @@ impl TransactionCoordinator {
             .with_transactional_id(id)
     }
 
+    /// `None`: a shard is being loaded.
+    pub fn shards(&self) -> Option<Vec<TransactionShard>> {
+        self.runtime.shards()
+    }
+
     /// The ids that this broker coordinates. While a shard is being loaded, the answer is an error and not a part.
     pub async fn list(&self, request: ListTransactionsRequest) -> ListTransactionsResponse {
-        let read = |partition| self.runtime.read(partition, TransactionShard::clone);
         let refused = |why: ErrorCode| ListTransactionsResponse::default().with_error_code(why.code());
-        let Ok(shards) = self.runtime.partitions().into_iter().map(read).collect::<Result<Vec<_>, _>>()
-        else {
+        let Some(shards) = self.shards() else {
             // Also if a shard has just moved: admin clients ask again on this error.
             return refused(ErrorCode::CoordinatorLoadInProgress);
         };

@@ -31,7 +31,7 @@ pub struct Entry {
     pub transaction: Transaction,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct TransactionShard {
     entries: imbl::OrdMap<TransactionalId, Arc<Entry>>,
     /// The entries that wait for markers.

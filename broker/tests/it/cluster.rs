@@ -1,6 +1,5 @@
 //! Starts a controller and a broker on free ports and in directories of their own.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -24,10 +23,6 @@ pub struct Cluster {
     pub broker: Option<BrokerServer>,
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 fn format(directory: &Path, node_id: i32) {
     common::process::storage::format(&[directory.to_owned()], CLUSTER_ID, node_id, true).unwrap();
 }
@@ -36,7 +31,7 @@ impl Cluster {
     pub async fn start() -> Cluster {
         let mut cluster = Cluster {
             directory: tempfile::tempdir().unwrap(),
-            quorum_port: free_port(),
+            quorum_port: common::network::ports::unused_ports(1).unwrap(),
             controller: None,
             broker: None,
         };

@@ -118,7 +118,8 @@ async fn choose(session: &mut Session, mirror: &str, patterns: &[String]) -> Res
     let topics = source_topics(session, mirror, patterns).await?;
     if topics.is_empty() {
         return Err(Failure::refused(format!(
-            "no topic at the source of {mirror} matches {}",
+            "no topic at the source of {mirror} matches {}; a source shows only topics that the mirror's user may \
+             describe",
             patterns.join(", ")
         )));
     }

@@ -1,9 +1,11 @@
 //! create, alter and delete, and what every command that changes something shares.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use common::process::properties_file;
+use common::security::tls::inline_stores;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest};
@@ -13,6 +15,7 @@ use protocol::mirror::create_mirror::{CreateMirrorRequest, MirrorConfig};
 use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
+use crate::command_config::require_protocol;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -26,12 +29,6 @@ const NAMED: usize = 10;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Kafka's file-based keys, and the inline ones (KIP-651) that carry the file's content instead.
-const INLINED: [(&str, &str); 2] = [
-    ("ssl.truststore.location", "ssl.truststore.certificates"),
-    ("ssl.keystore.location", "ssl.keystore.certificate.chain"),
-];
-
 pub(super) fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
 }
@@ -43,10 +40,7 @@ pub async fn create(
     mirror_config: Option<PathBuf>,
     configs: Vec<String>,
 ) -> Result<(), Failure> {
-    let mut settings = match &mirror_config {
-        Some(path) => read_mirror_config(path)?,
-        None => BTreeMap::new(),
-    };
+    let mut settings = read_mirror_config(mirror_config.as_deref())?;
     for (key, value) in key_values(&configs)? {
         if key == BOOTSTRAP_SERVERS && value != source {
             return Err(Failure::usage(format!(
@@ -54,6 +48,10 @@ pub async fn create(
             )));
         }
         settings.insert(key, value);
+    }
+    if mirror_config.is_some() {
+        require_protocol(settings.keys().map(String::as_str))
+            .map_err(|error| Failure::usage(format!("--mirror-config: {error}")))?;
     }
     settings.insert(BOOTSTRAP_SERVERS.to_owned(), source);
     let mut session = target.session()?;
@@ -100,33 +98,32 @@ fn are_configs(response: &DescribeConfigsResponse, settings: &BTreeMap<String, S
 
 /// The properties of the file; a file that one of them names is read here and sent inline, since no path
 /// of this machine means anything to a broker.
-fn read_mirror_config(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    let properties =
-        properties_file::load(path).map_err(|error| Failure::usage(format!("--mirror-config: {error}")))?;
-    let mut settings: BTreeMap<String, String> = BTreeMap::new();
-    for (key, value) in properties.iter() {
-        match INLINED.iter().find(|(file_key, _)| *file_key == key) {
-            Some((_, inline_key)) => {
-                let content = std::fs::read_to_string(value)
-                    .map_err(|error| Failure::usage(format!("--mirror-config: {key}={value}: {error}")))?;
-                settings.insert((*inline_key).to_owned(), content);
-            }
-            None => {
-                settings.insert(key.to_owned(), value.to_owned());
-            }
-        }
-    }
-    Ok(settings)
+fn read_mirror_config(path: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {
+    let Some(path) = path else { return Ok(BTreeMap::new()) };
+    let usage = |error: &dyn Display| Failure::usage(format!("--mirror-config: {error}"));
+    let properties = properties_file::load(path).map_err(|error| usage(&error))?;
+    let properties = inline_stores(properties).map_err(|error| usage(&error))?;
+    Ok(properties.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
 }
 
-pub async fn alter(target: AnyTarget, mirror: String, configs: Vec<String>) -> Result<(), Failure> {
+pub async fn alter(
+    target: AnyTarget,
+    mirror: String,
+    mirror_config: Option<PathBuf>,
+    configs: Vec<String>,
+) -> Result<(), Failure> {
     let mut session = target.session()?;
-    let configs = key_values(&configs)?.into_iter().map(|(key, value)| {
-        let operation = if value.is_empty() { DELETE } else { SET };
+    // An empty value in the file is a value. An empty value in an argument deletes the key.
+    let of_file = read_mirror_config(mirror_config.as_deref())?;
+    let mut changes: BTreeMap<_, _> = of_file.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    changes.extend(
+        key_values(&configs)?.into_iter().map(|(key, value)| (key, (!value.is_empty()).then_some(value))),
+    );
+    let configs = changes.iter().map(|(key, value)| {
         AlterableConfig::default()
-            .with_name(text(&key))
-            .with_config_operation(operation)
-            .with_value((operation == SET).then(|| text(&value)))
+            .with_name(text(key))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.as_deref().map(text))
     });
     let resource = AlterConfigsResource::default()
         .with_resource_type(MIRROR_RESOURCE)

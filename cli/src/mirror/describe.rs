@@ -1,16 +1,14 @@
 //! list and describe.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::StrBytes;
-use protocol::mirror::describe_mirrors::GroupOffsets;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use serde_json::{Value, json};
 
-use super::gather::{DescribedPartition, describe_with_groups};
-use super::group_offsets;
+use super::gather::{DescribedPartition, Reports, describe_with_reports};
 use super::selection::Selection;
+use super::{acls, group_offsets};
 use crate::failure::Failure;
 use crate::output;
 use crate::target::AnyTarget;
@@ -29,14 +27,14 @@ pub async fn describe(
     };
     loop {
         let mut session = target.session()?;
-        let (mut partitions, groups) = describe_with_groups(&mut session, mirror.as_deref()).await?;
+        let (mut partitions, reports) = describe_with_reports(&mut session, mirror.as_deref()).await?;
         let topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
         partitions.retain(|partition| topics.contains(&partition.topic));
         if target.common.json {
-            output::print_json(&as_value(&partitions, &groups))?;
+            output::print_json(&as_value(&partitions, &reports))?;
         } else {
             print_partitions(&partitions);
-            print_groups(&partitions, &groups);
+            print_reports(&partitions, &reports);
         }
         if !watch {
             return Ok(());
@@ -53,8 +51,8 @@ fn by_mirror(partitions: &[DescribedPartition]) -> impl Iterator<Item = &[Descri
     partitions.chunk_by(|one, next| one.mirror == next.mirror)
 }
 
-/// One object for each partition. The first object of each mirror also tells of the mirror's group offsets.
-fn as_value(partitions: &[DescribedPartition], groups: &BTreeMap<String, GroupOffsets>) -> Value {
+/// One object for each partition. The first object of each mirror also tells of the mirror's sync jobs.
+fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
     let rows = by_mirror(partitions).flat_map(|rows| rows.iter().enumerate()).map(|(index, row)| {
         let mut value = json!({
             "mirror": row.mirror, "topic": row.topic, "partition": row.partition,
@@ -64,7 +62,10 @@ fn as_value(partitions: &[DescribedPartition], groups: &BTreeMap<String, GroupOf
             "complete_ms_ago": row.complete_ms_ago,
         });
         if index == 0 {
-            value["group_offsets"] = groups.get(&row.mirror).map_or(Value::Null, group_offsets::as_value);
+            value["warning"] = json!(row.warning);
+            value["group_offsets"] =
+                reports.group_offsets.get(&row.mirror).map_or(Value::Null, group_offsets::as_value);
+            value["acls"] = reports.acls.get(&row.mirror).map_or(Value::Null, acls::as_value);
         }
         value
     });
@@ -72,11 +73,15 @@ fn as_value(partitions: &[DescribedPartition], groups: &BTreeMap<String, GroupOf
 }
 
 /// After a failover of all its topics a mirror copies no offsets, so there is nothing to tell.
-fn print_groups(partitions: &[DescribedPartition], groups: &BTreeMap<String, GroupOffsets>) {
+fn print_reports(partitions: &[DescribedPartition], reports: &Reports) {
     for copied in by_mirror(partitions).filter_map(|rows| rows.iter().find(|row| !row.writable)) {
         println!();
-        group_offsets::lines(&copied.mirror, groups.get(&copied.mirror))
+        if let Some(warning) = &copied.warning {
+            println!("Warning for mirror {}: {warning}.", copied.mirror);
+        }
+        group_offsets::lines(&copied.mirror, reports.group_offsets.get(&copied.mirror))
             .iter()
+            .chain(&acls::lines(&copied.mirror, reports.acls.get(&copied.mirror)))
             .for_each(|line| println!("{line}"));
     }
 }

@@ -10,7 +10,7 @@ use common::mirror_state::MirrorState;
 use futures::future::join_all;
 use protocol::messages::BrokerId;
 use protocol::mirror::describe_mirrors::{
-    DescribeMirrorsRequest, DescribeMirrorsResponse, GroupOffsets, PartitionDetail,
+    AclReport, DescribeMirrorsRequest, DescribeMirrorsResponse, GroupOffsets, PartitionDetail,
 };
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
@@ -37,6 +37,8 @@ pub struct DescribedPartition {
     pub complete_ms_ago: Option<i64>,
     /// The source was asked and does not answer.
     pub source_silent: bool,
+    /// What is unsafe about the mirror's connections.
+    pub warning: Option<String>,
 }
 
 impl DescribedPartition {
@@ -52,17 +54,30 @@ pub async fn describe_all(
     session: &mut Session,
     mirror: Option<&str>,
 ) -> Result<Vec<DescribedPartition>, Failure> {
-    gather_answers(session, mirror).await?.partitions()
+    let gathered = gather_answers(session, mirror).await?;
+    // Else a failover or a wait would report success for a part of the mirror.
+    match gathered.hidden.values().next() {
+        Some(why) => Err(Failure::refused(why.clone())),
+        None => gathered.partitions(),
+    }
 }
 
-/// As `describe_all`, and what brokers have told of group offsets, by mirror.
-pub async fn describe_with_groups(
+/// What the coordinators have told of their sync jobs, by mirror.
+#[derive(Default)]
+pub struct Reports {
+    pub group_offsets: BTreeMap<String, GroupOffsets>,
+    pub acls: BTreeMap<String, AclReport>,
+}
+
+/// As `describe_all`, with the reports.
+pub async fn describe_with_reports(
     session: &mut Session,
     mirror: Option<&str>,
-) -> Result<(Vec<DescribedPartition>, BTreeMap<String, GroupOffsets>), Failure> {
+) -> Result<(Vec<DescribedPartition>, Reports), Failure> {
     let mut gathered = gather_answers(session, mirror).await?;
-    let group_offsets = std::mem::take(&mut gathered.group_offsets);
-    Ok((gathered.partitions()?, group_offsets))
+    gathered.hidden.values().for_each(|why| eprintln!("warning: {why}"));
+    let reports = std::mem::take(&mut gathered.reports);
+    Ok((gathered.partitions()?, reports))
 }
 
 async fn gather_answers(session: &mut Session, mirror: Option<&str>) -> Result<Gathered, Failure> {
@@ -132,7 +147,9 @@ fn worth(answerer: Answerer, detail: &PartitionDetail) -> Worth {
 #[derive(Default)]
 struct Gathered {
     partitions: BTreeMap<(String, String, i32), (Worth, DescribedPartition)>,
-    group_offsets: BTreeMap<String, GroupOffsets>,
+    reports: Reports,
+    /// For each mirror that the user sees only in part: a sentence that says so.
+    hidden: BTreeMap<String, String>,
     /// Some answer knew the mirror: that of a broker that lags behind counts for nothing then.
     known: bool,
     refusal: Option<Failure>,
@@ -148,12 +165,20 @@ impl Gathered {
                 continue;
             }
             self.known = true;
-            self.group_offsets.extend(mirror.group_offsets.map(|told| (name.clone(), told)));
+            if let count @ 1.. = mirror.hidden_topics {
+                let why = format!(
+                    "you may not see {count} of the topics of mirror {name}: you need DESCRIBE on them"
+                );
+                self.hidden.insert(name.clone(), why);
+            }
+            self.reports.acls.extend(mirror.acls.map(|told| (name.clone(), told)));
+            self.reports.group_offsets.extend(mirror.group_offsets.map(|told| (name.clone(), told)));
             for topic in mirror.topics {
                 for detail in topic.partitions {
                     let key = (name.clone(), topic.topic_name.to_string(), detail.partition_index);
                     let worth = worth(answerer, &detail);
-                    let new = described(&name, &key.1, topic.topic_id, detail, worth);
+                    let mut new = described(&name, &key.1, topic.topic_id, detail, worth);
+                    new.warning = mirror.warning.as_deref().map(str::to_owned);
                     let better = self.partitions.get(&key).is_none_or(|(had, old)| {
                         (worth, new.destination_offset >= 0) > (*had, old.destination_offset >= 0)
                     });
@@ -205,6 +230,7 @@ fn described(
         source_answered_ms_ago: not_negative(detail.source_answered_ms_ago),
         complete_ms_ago: not_negative(detail.complete_ms_ago),
         source_silent: detail.source_silent,
+        warning: None,
     }
 }
 

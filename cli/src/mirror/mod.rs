@@ -1,5 +1,6 @@
 //! `kagami mirror`: create mirrors, add topics, fail over, look.
 
+mod acls;
 mod add;
 mod change;
 mod describe;
@@ -45,8 +46,11 @@ pub enum MirrorCommand {
         target: AnyTarget,
         #[arg(long)]
         mirror: String,
+        /// Client properties to set; files they name are sent inline as PEM.
+        #[arg(long, value_name = "FILE")]
+        mirror_config: Option<PathBuf>,
         /// A mirror config, empty value: back to its default; may be repeated.
-        #[arg(long = "config", value_name = "KEY=VALUE", required = true)]
+        #[arg(long = "config", value_name = "KEY=VALUE", required_unless_present = "mirror_config")]
         configs: Vec<String>,
     },
     /// Mirror topics of the source.
@@ -112,7 +116,9 @@ pub async fn run(command: MirrorCommand) -> Result<(), Failure> {
         MirrorCommand::Create { target, mirror, source, mirror_config, configs } => {
             change::create(target, mirror, source, mirror_config, configs).await
         }
-        MirrorCommand::Alter { target, mirror, configs } => change::alter(target, mirror, configs).await,
+        MirrorCommand::Alter { target, mirror, mirror_config, configs } => {
+            change::alter(target, mirror, mirror_config, configs).await
+        }
         MirrorCommand::Add { target, arguments } => add::add(target, arguments).await,
         MirrorCommand::Delete { target, mirror } => change::delete(target, mirror).await,
         MirrorCommand::Remove { target, selection, wait } => remove::remove(target, selection, wait).await,

@@ -3,8 +3,10 @@
 use protocol::StrBytes;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::{DescribeQuorumRequest, TopicName, describe_quorum_response};
+use protocol::quorum::SealedValues;
 use serde_json::json;
 
+use super::sealed;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -30,6 +32,8 @@ pub async fn ask(session: &mut Session) -> Result<describe_quorum_response::Part
 pub async fn run(target: AnyTarget) -> Result<(), Failure> {
     let mut session = target.session()?;
     let partition = ask(&mut session).await?;
+    let secrets = SealedValues::find(&partition.unknown_tagged_fields)
+        .map_err(|error| Failure::refused(format!("quorum: the count of secrets cannot be read: {error}")))?;
     let leader = partition.leader_id.0;
     let voters = partition.current_voters.iter().map(|voter| (voter, "voter"));
     let nodes = voters.chain(partition.observers.iter().map(|observer| (observer, "observer")));
@@ -51,6 +55,7 @@ pub async fn run(target: AnyTarget) -> Result<(), Failure> {
             "leader_epoch": partition.leader_epoch,
             "high_watermark": partition.high_watermark,
             "nodes": rows,
+            "secrets": secrets.as_ref().map(sealed::as_json),
         }));
     }
     println!(
@@ -65,6 +70,9 @@ pub async fn run(target: AnyTarget) -> Result<(), Failure> {
     let columns = ["node", "directory_id", "role", "log_end_offset", "lag"];
     let table = rows.iter().map(|row| columns.iter().map(|column| text(&row[*column])).collect()).collect();
     output::print_table(&["node", "directory-id", "role", "log-end-offset", "lag"], table);
+    if let Some(secrets) = &secrets {
+        sealed::print(secrets);
+    }
     Ok(())
 }
 

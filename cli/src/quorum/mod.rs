@@ -4,6 +4,7 @@ mod change;
 mod describe;
 #[cfg(feature = "embedded")]
 mod recover;
+mod sealed;
 
 use clap::{Args, Subcommand};
 
@@ -45,7 +46,7 @@ pub enum QuorumCommand {
     /// Run it where that controller was stopped. Without --confirm nothing is written: it shows what the
     /// controller has, and what would be given up.
     Recover(recover::RecoverArgs),
-    /// Take a broker that is stopped out of the cluster for good.
+    /// Take a broker out of the cluster for good, and bar its keys. A broker without a certificate must be stopped.
     UnregisterBroker {
         #[arg(long, value_name = "ID")]
         node_id: i32,

@@ -1,6 +1,7 @@
 //! `kagami storage`: ids, formatting of log directories before the first start, and copies that become clusters of
 //! their own.
 
+mod first_users;
 #[cfg(feature = "embedded")]
 mod separate;
 
@@ -26,6 +27,8 @@ pub enum StorageCommand {
         /// Leave directories alone that are formatted already.
         #[arg(long)]
         ignore_formatted: bool,
+        #[command(flatten)]
+        users: first_users::FirstUsers,
     },
     #[cfg(feature = "embedded")]
     /// Make a copy of a cluster a cluster of its own, one stopped node at a time: one controller, then the brokers.
@@ -49,10 +52,11 @@ pub async fn run(command: StorageCommand) -> Result<(), Failure> {
             println!("{}", random_uuid());
             Ok(())
         }
-        StorageCommand::Format { config, cluster_id, ignore_formatted } => {
+        StorageCommand::Format { config, cluster_id, ignore_formatted, users } => {
+            let stored = users.store(&config, &cluster_id)?;
             let formatted = common::process::storage::format_node(&config, &cluster_id, ignore_formatted)
                 .map_err(|error| Failure::refused(error.to_string()))?;
-            for line in formatted {
+            for line in formatted.into_iter().chain(stored) {
                 println!("{line}");
             }
             Ok(())

@@ -84,6 +84,8 @@ pub fn key_values(arguments: &[String]) -> Result<Vec<(String, String)>, Failure
         let (key, value) = argument
             .split_once('=')
             .ok_or_else(|| Failure::usage(format!("--config {argument:?} is not KEY=VALUE")))?;
+        common::config::properties::check_argument(key.trim(), value)
+            .map_err(|error| Failure::usage(error.to_string()))?;
         Ok((key.trim().to_owned(), value.to_owned()))
     };
     arguments.iter().map(pair).collect()

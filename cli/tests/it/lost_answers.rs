@@ -21,7 +21,7 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Cluster {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().min(65_000);
+        let port = common::network::ports::unused_ports(3).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_kagami"));
         let directory = tempfile::tempdir().unwrap();
         command.args(["dev", "--port", &port.to_string(), "--directory"]).arg(directory.path());

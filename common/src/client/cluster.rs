@@ -66,6 +66,9 @@ pub enum CallError {
     /// The node and this program have no version of the API in common.
     #[error(transparent)]
     Incompatible(ClientError),
+    /// TLS or the login has failed.
+    #[error(transparent)]
+    Distrust(ClientError),
 }
 
 /// The newest reason of each address. The last reason alone may be of a node that is down, while another node has
@@ -230,7 +233,10 @@ impl Cluster {
 
     async fn connect(&self, address: &str) -> Result<Connection, Attempt> {
         let connection = self.dialer_for(self.time_left()).connect(address).await;
-        let connection = connection.map_err(|error| Attempt::Failed(error.to_string()))?;
+        let connection = connection.map_err(|error| match error.is_distrust() {
+            true => Attempt::Hopeless(CallError::Distrust(error)),
+            false => Attempt::Failed(error.to_string()),
+        })?;
         // Kafka's clients find out in the same way: no controller serves Metadata.
         let found = match connection.served_versions(ApiKey::Metadata) {
             Some(_) => NodeKind::Broker,

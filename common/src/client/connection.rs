@@ -1,4 +1,4 @@
-//! One TCP connection to a Kafka node, one request at a time.
+//! One connection to a Kafka node, one request at a time.
 //!
 //! A call that fails or is dropped half way leaves an answer in the pipe that nobody waits for, so the
 //! connection is unusable afterwards; the owner connects again. What the other side sends is untrusted:
@@ -15,12 +15,14 @@ use protocol::api::ApiKey;
 use protocol::{ApiRequest, DecodeError, Request, Response};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use super::dialer::Dialer;
 use super::error::ClientError;
+use super::login::Renewal;
 use super::negotiation::PeerVersions;
+use crate::network::Stream;
+use crate::security::tls;
 
 /// First growth step of a response buffer.
 const READ_STEP_BYTES: usize = 64 * 1024;
@@ -28,7 +30,7 @@ const READ_STEP_BYTES: usize = 64 * 1024;
 const KEPT_SHARE: usize = 16;
 
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     address: String,
     peer: SocketAddr,
     client_id: Arc<str>,
@@ -39,7 +41,8 @@ pub struct Connection {
     /// The node said that it is the node that the connection is meant for.
     pub(super) proved: bool,
     next_correlation_id: i32,
-    broken: bool,
+    pub(super) broken: bool,
+    pub(super) renewal: Option<Renewal>,
     buffer: BytesMut,
     /// The shortest time from a request to the first byte of its answer.
     round_trip: Duration,
@@ -47,7 +50,7 @@ pub struct Connection {
 
 impl Connection {
     /// The versions that the node serves are not known yet.
-    pub(super) fn new(stream: TcpStream, address: &str, peer: SocketAddr, dialer: &Dialer) -> Connection {
+    pub(super) fn new(stream: Stream, address: &str, peer: SocketAddr, dialer: &Dialer) -> Connection {
         Connection {
             stream,
             address: address.to_owned(),
@@ -60,6 +63,7 @@ impl Connection {
             proved: false,
             next_correlation_id: 0,
             broken: false,
+            renewal: None,
             buffer: BytesMut::new(),
             round_trip: Duration::MAX,
         }
@@ -77,7 +81,7 @@ impl Connection {
     /// False after a failure or a dropped call, and when the node has closed the connection: connect again.
     pub fn is_usable(&self) -> bool {
         // Nothing is on its way between two calls. So there is nothing to read, unless the connection has ended.
-        let read = SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]);
+        let read = SockRef::from(self.stream.socket()).peek(&mut [MaybeUninit::uninit()]);
         !self.broken && read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
@@ -109,21 +113,28 @@ impl Connection {
 
     /// As `call`, in the highest version that both sides know.
     pub async fn call_latest(&mut self, request: Request) -> Result<Response, ClientError> {
-        let key = request.key();
-        let version = self.version_of(key).ok_or_else(|| ClientError::UnsupportedApi {
+        let version = self.common_version(request.key())?;
+        self.call(request, version).await
+    }
+
+    pub(super) fn common_version(&self, key: ApiKey) -> Result<i16, ClientError> {
+        self.version_of(key).ok_or_else(|| ClientError::UnsupportedApi {
             address: self.address.clone(),
             api: key.name(),
             theirs: match self.versions.range(key as i16) {
                 Some((min, max)) => format!("{min} to {max}"),
                 None => "none".to_owned(),
             },
-        })?;
-        self.call(request, version).await
+        })
     }
 
     /// As `call_latest`, with the response in its own type.
     pub async fn ask<R: ApiRequest>(&mut self, request: R) -> Result<R::Response, ClientError> {
         let response = self.call_latest(request.into()).await?;
+        self.in_own_type::<R>(response)
+    }
+
+    pub(super) fn in_own_type<R: ApiRequest>(&self, response: Response) -> Result<R::Response, ClientError> {
         R::Response::try_from(response).map_err(|_| ClientError::UnexpectedResponse {
             address: self.address.clone(),
             api: R::KEY.name(),
@@ -132,6 +143,19 @@ impl Connection {
 
     /// As `call` with a timeout of its own: for requests that wait at the other side.
     pub async fn call_within(
+        &mut self,
+        request: Request,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<Response, ClientError> {
+        // A server also takes a new login after the session's end, so an idle connection needs no timer.
+        if let Some(renewal) = self.renewal.take_if(|renewal| renewal.due <= Instant::now()) {
+            self.log_in(renewal.account, timeout).await?;
+        }
+        self.call_in_session(request, version, timeout).await
+    }
+
+    pub(super) async fn call_in_session(
         &mut self,
         request: Request,
         version: i16,
@@ -187,6 +211,7 @@ impl Connection {
         let sent_and_read = async {
             let sent = Instant::now();
             self.stream.write_all(&frame).await.map_err(|source| self.failed(api, source))?;
+            self.stream.flush().await.map_err(|source| self.failed(api, source))?;
             self.read_frame(api, sent).await
         };
         match timeout_at(deadline, sent_and_read).await {
@@ -240,6 +265,10 @@ impl Connection {
 
     fn failed(&self, api: &'static str, source: io::Error) -> ClientError {
         let address = self.address.clone();
+        // In TLS 1.3 a client learns only at its first read that the server has refused its certificate.
+        if let Some(reason) = tls::refusal(&source) {
+            return ClientError::Tls { address, reason };
+        }
         match source.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
                 ClientError::Closed { address, api }

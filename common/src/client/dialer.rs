@@ -5,16 +5,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connection::Connection;
 use super::error::ClientError;
 use super::identity::NodeIdentity;
+use super::reach::{Reach, host_of, resolve};
+use super::security::Security;
+use crate::network::Stream;
+use crate::security::tls::HandshakeError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// For finding and opening the address, and once more for the version negotiation.
+    /// For finding and opening the address, and once more for each step of TLS, negotiation and login.
     pub connect: Duration,
     /// For each call that has no timeout of its own.
     pub request: Duration,
@@ -36,6 +41,9 @@ pub struct Dialer {
     /// For one large response after the other: the next response takes the buffer of the last one, if nobody
     /// holds on to that.
     pub keep_buffer: bool,
+    pub security: Security,
+    /// `None`: every address is allowed.
+    pub reach: Option<Reach>,
 }
 
 impl Dialer {
@@ -45,6 +53,8 @@ impl Dialer {
             timeouts: Timeouts::default(),
             max_response_bytes: 100 * 1024 * 1024,
             keep_buffer: false,
+            security: Security::default(),
+            reach: None,
         }
     }
 
@@ -69,29 +79,47 @@ impl Dialer {
 
     /// As `connect`. Where `node` is given, another node is refused; a node that is too old to say who it is
     /// leaves `has_proved_identity` false.
-    pub async fn connect_expecting(
-        &self,
-        address: &str,
-        node: Option<&NodeIdentity>,
-    ) -> Result<Connection, ClientError> {
-        let stream = open(address, self.timeouts.connect).await?;
+    pub fn connect_expecting<'a>(
+        &'a self,
+        address: &'a str,
+        node: Option<&'a NodeIdentity>,
+    ) -> BoxFuture<'a, Result<Connection, ClientError>> {
+        Box::pin(self.establish(address, node))
+    }
+
+    async fn establish(&self, address: &str, node: Option<&NodeIdentity>) -> Result<Connection, ClientError> {
+        let stream = open(address, self.reach.as_ref(), self.timeouts.connect).await?;
         let peer = stream
             .peer_addr()
             .map_err(|source| ClientError::Connect { address: address.to_owned(), source })?;
-        let mut connection = Connection::new(stream, address, peer, self);
+        let mut connection = Connection::new(self.encrypt(address, stream).await?, address, peer, self);
         connection.negotiate(node, self.timeouts.connect).await?;
+        if let Some(account) = &self.security.account {
+            connection.log_in(account.clone(), self.timeouts.connect).await?;
+            // Before the login a node need not check whether it is the node that is meant.
+            connection.negotiate(node, self.timeouts.connect).await?;
+        }
         Ok(connection)
+    }
+
+    async fn encrypt(&self, address: &str, socket: TcpStream) -> Result<Stream, ClientError> {
+        let Some(tls) = &self.security.tls else { return Ok(Stream::Plain(socket)) };
+        let handshake = timeout(self.timeouts.connect, tls.connect(host_of(address), socket)).await;
+        let (address, api) = (address.to_owned(), "the TLS handshake");
+        match handshake {
+            Ok(Ok(stream)) => Ok(stream),
+            Ok(Err(HandshakeError::Refused(reason))) => Err(ClientError::Tls { address, reason }),
+            Ok(Err(HandshakeError::Io(_))) => Err(ClientError::Closed { address, api }),
+            Err(_) => Err(ClientError::Timeout { address, api, timeout: self.timeouts.connect }),
+        }
     }
 }
 
 /// Tries each address the name resolves to within one timeout.
-async fn open(address: &str, timeout: Duration) -> Result<TcpStream, ClientError> {
+async fn open(address: &str, reach: Option<&Reach>, timeout: Duration) -> Result<TcpStream, ClientError> {
     let deadline = Instant::now() + timeout;
     let timed_out = || ClientError::ConnectTimeout { address: address.to_owned(), timeout };
-    let candidates = timeout_at(deadline, tokio::net::lookup_host(address))
-        .await
-        .map_err(|_| timed_out())?
-        .map_err(|source| ClientError::Resolve { address: address.to_owned(), source })?;
+    let candidates = timeout_at(deadline, resolve(address, reach)).await.map_err(|_| timed_out())??;
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for candidate in candidates {
         match timeout_at(deadline, TcpStream::connect(candidate)).await {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::identity::NodeIdentity;
+use super::login::LoginFailure;
+use crate::security::reach::Forbidden;
 
 #[derive(Debug, Error)]
 pub enum ClientError {
@@ -18,17 +20,29 @@ pub enum ClientError {
     #[error("no connection to {address} within {} ms; check the address and what lies between", .timeout.as_millis())]
     ConnectTimeout { address: String, timeout: Duration },
 
+    #[error("{address}: {reason}")]
+    Forbidden { address: String, reason: Forbidden },
+
+    #[error("TLS with {address} failed: {reason}")]
+    Tls { address: String, reason: String },
+
+    #[error("the login at {address} failed: {reason}")]
+    Login { address: String, reason: LoginFailure },
+
     #[error("{address} did not answer {api} within {} ms; the connection is given up, connect again", .timeout.as_millis())]
     Timeout { address: String, api: &'static str, timeout: Duration },
 
-    #[error("{address} closed the connection before it answered {api}; connect again")]
+    #[error(
+        "{address} closed the connection before it answered {api}; if that repeats, check security.protocol"
+    )]
     Closed { address: String, api: &'static str },
 
     #[error("connection to {address} failed during {api}: {source}; connect again")]
     Io { address: String, api: &'static str, source: io::Error },
 
     #[error(
-        "{address} claims an answer of {claimed} bytes to {api}, allowed are {allowed}; it may not be a Kafka broker"
+        "{address} claims an answer of {claimed} bytes to {api}, allowed are {allowed}; it may not be a Kafka broker, \
+         or it may expect TLS"
     )]
     ResponseSize { address: String, api: &'static str, claimed: i64, allowed: usize },
 
@@ -67,6 +81,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// One side does not trust the other side. Another try with the same settings would end in the same way.
+    pub fn is_distrust(&self) -> bool {
+        matches!(self, ClientError::Tls { .. } | ClientError::Login { .. })
+    }
+
     /// Whether the connection can carry further calls.
     pub fn connection_is_usable(&self) -> bool {
         matches!(self, ClientError::Encode { .. } | ClientError::UnsupportedApi { .. })

@@ -6,13 +6,19 @@ mod connection;
 mod dialer;
 mod error;
 mod identity;
+mod login;
 mod negotiation;
+mod reach;
+mod security;
 
 pub use cluster::{CallError, Changed, Cluster, NodeKind, QUICK, Reasons};
 pub use connection::Connection;
 pub use dialer::{Dialer, Timeouts};
 pub use error::ClientError;
 pub use identity::NodeIdentity;
+pub use login::LoginFailure;
+pub use reach::Reach;
+pub use security::Security;
 
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,7 @@ use super::listener::{
 use super::properties::Properties;
 use super::reader::{Reader, find};
 use super::resolve::BrokerLevels;
+use super::security::{NodeFile, SecurityConfig, tls};
 use super::topic::TopicConfig;
 use super::transactions::TransactionConfig;
 
@@ -46,6 +47,7 @@ pub struct BrokerConfig {
     pub controller_quorum_voters: Vec<QuorumVoter>,
     pub log_dirs: Vec<PathBuf>,
     pub metrics_listener: Option<HostPort>,
+    pub security: SecurityConfig,
 
     pub auto_create_topics_enable: bool,
     pub delete_topic_enable: bool,
@@ -77,8 +79,6 @@ pub struct BrokerConfig {
 
     pub connections_max_idle_ms: i64,
     pub fetch_max_bytes: i32,
-    pub max_connections: i32,
-    pub max_connections_per_ip: i32,
     pub max_incremental_fetch_session_cache_slots: i32,
     pub max_request_partition_size_limit: i32,
     pub message_max_bytes: i32,
@@ -121,11 +121,17 @@ pub struct BrokerConfig {
 
 impl BrokerConfig {
     pub fn from_properties(properties: &Properties) -> Result<(BrokerConfig, Vec<Warning>), ConfigError> {
-        let (reader, warnings) = Reader::new(BROKER_CONFIGS, CONTROLLER_CONFIGS, properties)?;
+        let (reader, mut warnings) = Reader::new(BROKER_CONFIGS, CONTROLLER_CONFIGS, properties)?;
         check_role(&reader, "broker")?;
         let listeners = Listeners::read(&reader)?;
         let topic_defaults = TopicConfig::defaults(properties);
+        let node = NodeFile {
+            properties,
+            listeners: &listeners.bound,
+            inter_broker_listener: Some(&listeners.inter_broker),
+        };
         let config = BrokerConfig {
+            security: SecurityConfig::read(&node, &mut warnings)?,
             node_id: BrokerId(node_id(&reader)?),
             broker_rack: reader.non_empty_text("broker.rack")?.map(str::to_owned),
             inter_broker_listener_name: listeners.inter_broker,
@@ -164,8 +170,6 @@ impl BrokerConfig {
                 .number("replica.alter.log.dirs.io.max.bytes.per.second")?,
             connections_max_idle_ms: reader.number("connections.max.idle.ms")?,
             fetch_max_bytes: reader.number("fetch.max.bytes")?,
-            max_connections: reader.number("max.connections")?,
-            max_connections_per_ip: reader.number("max.connections.per.ip")?,
             max_incremental_fetch_session_cache_slots: reader
                 .number("max.incremental.fetch.session.cache.slots")?,
             max_request_partition_size_limit: reader.number("max.request.partition.size.limit")?,
@@ -227,6 +231,7 @@ impl BrokerConfig {
         }
         let (mut config, _) = BrokerConfig::from_properties(&effective)?;
         config.properties = self.properties.clone();
+        config.security.master_keys = self.security.master_keys.clone();
         Ok(config)
     }
 
@@ -263,7 +268,7 @@ impl BrokerConfig {
 
 /// Whether this dynamic configuration of one broker (`per_broker`) or of all may be set. `None` deletes.
 pub fn validate_broker_config(key: &str, value: Option<&str>, per_broker: bool) -> Result<(), ConfigError> {
-    let Some(def) = find(BROKER_CONFIGS, key) else {
+    let Some(def) = broker_config_def(key) else {
         let nearest = nearest_key(key, BROKER_CONFIGS.iter().map(|def| def.name));
         return Err(ConfigError::Unknown { key: key.to_owned(), nearest });
     };
@@ -272,6 +277,7 @@ pub fn validate_broker_config(key: &str, value: Option<&str>, per_broker: bool) 
     match def.dynamic {
         Dynamic::ReadOnly => refused("it cannot be updated dynamically, only in the properties file"),
         Dynamic::PerBroker if !per_broker => refused("it is set for each broker, not for all"),
+        _ if tls::definition(key).is_some() => refused("put listener.name.NAME. before the key"),
         // Kafka moves sockets at run time; here the file is the one place for addresses.
         _ if matches!(key, "listeners" | "listener.security.protocol.map") => {
             refused("changing it without a restart is not yet supported")
@@ -281,7 +287,7 @@ pub fn validate_broker_config(key: &str, value: Option<&str>, per_broker: bool) 
 }
 
 pub fn broker_config_def(key: &str) -> Option<&'static ConfigDef> {
-    find(BROKER_CONFIGS, key)
+    find(BROKER_CONFIGS, key).or_else(|| tls::listener_key(key).map(|(_, def)| def))
 }
 
 struct Listeners {

@@ -1,6 +1,6 @@
 //! The broker keys that Kagami uses: Kafka 4.4's names, defaults and ranges, and its own.
 
-use super::definition::{ConfigDef, ValueType, joined, types};
+use super::definition::{ConfigDef, ValueType, concatenated, total_length, types};
 use super::groups::BROKER_KEYS as GROUP_KEYS;
 use super::shared_keys;
 use super::transactions;
@@ -9,7 +9,8 @@ use super::transactions;
 const LEADER_SELECTOR: &str = "org.apache.kafka.common.replica.LeaderSelector";
 pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-pub static BROKER_CONFIGS: &[ConfigDef] = &joined::<{ KEYS.len() + GROUP_KEYS.len() }>(KEYS, GROUP_KEYS);
+pub static BROKER_CONFIGS: &[ConfigDef] = &concatenated::<{ total_length(TABLES) }>(TABLES);
+const TABLES: &[&[ConfigDef]] = &[KEYS, GROUP_KEYS, super::security::KEYS];
 
 /// In the order of their names, Kafka's first.
 const KEYS: &[ConfigDef] = &[
@@ -20,7 +21,6 @@ const KEYS: &[ConfigDef] = &[
         "The addresses that clients are told, where they differ from listeners.",
     ),
     shared_keys::ALTER_CONFIG_POLICY_CLASS_NAME,
-    shared_keys::AUTHORIZER_CLASS_NAME,
     shared_keys::AUTO_CREATE_TOPICS_ENABLE,
     ConfigDef::new(
         "broker.heartbeat.interval.ms",
@@ -395,7 +395,6 @@ const KEYS: &[ConfigDef] = &[
         Some("2147483647"),
         "Open connections of one client address.",
     ),
-    shared_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES,
     ConfigDef::new(
         "max.decompressed.message.bytes",
         types::int_range(1, 2147483639),

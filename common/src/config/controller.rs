@@ -15,6 +15,7 @@ use super::listener::{
 };
 use super::properties::Properties;
 use super::reader::Reader;
+use super::security::{NodeFile, SecurityConfig};
 use super::topic::TopicConfig;
 
 pub use super::controller_keys::CONTROLLER_CONFIGS;
@@ -30,6 +31,7 @@ pub struct ControllerConfig {
     /// A controller has one data directory.
     pub log_dir: PathBuf,
     pub metrics_listener: Option<HostPort>,
+    pub security: SecurityConfig,
 
     pub quorum_heartbeat_interval_ms: u64,
     /// To twice that.
@@ -52,8 +54,6 @@ pub struct ControllerConfig {
     pub mirror_state_topic_min_isr: i32,
 
     pub connections_max_idle_ms: i64,
-    pub max_connections: i32,
-    pub max_connections_per_ip: i32,
     /// Never -1: the choice for it is in it.
     pub queued_max_request_bytes: i64,
     pub request_timeout_ms: i32,
@@ -69,7 +69,7 @@ pub struct ControllerConfig {
 
 impl ControllerConfig {
     pub fn from_properties(properties: &Properties) -> Result<(ControllerConfig, Vec<Warning>), ConfigError> {
-        let (reader, warnings) = Reader::new(CONTROLLER_CONFIGS, BROKER_CONFIGS, properties)?;
+        let (reader, mut warnings) = Reader::new(CONTROLLER_CONFIGS, BROKER_CONFIGS, properties)?;
         check_role(&reader, "controller")?;
         let node_id = node_id(&reader)?;
         let voters = parse_voters(reader.text("controller.quorum.voters")?)?;
@@ -81,9 +81,12 @@ impl ControllerConfig {
             return Err(ConfigError::inconsistent("node.id", node_id, reason));
         }
         let topic_defaults = TopicConfig::defaults(properties);
+        let listeners = listeners(&reader)?;
+        let node = NodeFile { properties, listeners: &listeners, inter_broker_listener: None };
         let config = ControllerConfig {
+            security: SecurityConfig::read(&node, &mut warnings)?,
             node_id: ControllerId(node_id),
-            listeners: listeners(&reader)?,
+            listeners,
             quorum_listener,
             controller_quorum_voters: voters,
             log_dir: log_dir(&reader)?,
@@ -105,8 +108,6 @@ impl ControllerConfig {
             mirror_state_topic_replication_factor: reader.number("mirror.state.topic.replication.factor")?,
             mirror_state_topic_min_isr: reader.number("mirror.state.topic.min.isr")?,
             connections_max_idle_ms: reader.number("connections.max.idle.ms")?,
-            max_connections: reader.number("max.connections")?,
-            max_connections_per_ip: reader.number("max.connections.per.ip")?,
             queued_max_request_bytes: queued_max_request_bytes(&reader)?,
             request_timeout_ms: reader.number("request.timeout.ms")?,
             socket_request_max_bytes: reader.number("socket.request.max.bytes")?,

@@ -1,12 +1,14 @@
 //! The controller keys that Kagami uses: Kafka 4.4's names, defaults and ranges, and its own.
 
-use super::definition::{ConfigDef, ValueType, types};
+use super::definition::{ConfigDef, ValueType, concatenated, total_length, types};
 use super::shared_keys;
 
+pub static CONTROLLER_CONFIGS: &[ConfigDef] = &concatenated::<{ total_length(TABLES) }>(TABLES);
+const TABLES: &[&[ConfigDef]] = &[KEYS, super::security::KEYS];
+
 /// In the order of their names, Kafka's first.
-pub static CONTROLLER_CONFIGS: &[ConfigDef] = &[
+const KEYS: &[ConfigDef] = &[
     shared_keys::ALTER_CONFIG_POLICY_CLASS_NAME,
-    shared_keys::AUTHORIZER_CLASS_NAME,
     shared_keys::AUTO_CREATE_TOPICS_ENABLE,
     ConfigDef::new(
         "auto.leader.rebalance.enable",
@@ -67,7 +69,6 @@ pub static CONTROLLER_CONFIGS: &[ConfigDef] = &[
         "Open connections of one client address.",
     )
     .cluster_wide(),
-    shared_keys::MAX_CONNECTIONS_PER_IP_OVERRIDES,
     shared_keys::MIN_INSYNC_REPLICAS,
     shared_keys::NODE_ID,
     shared_keys::NUM_PARTITIONS,

@@ -190,15 +190,26 @@ impl ConfigDef {
     }
 }
 
-/// Two tables of keys as one table. `N` is the sum of their lengths.
-pub(super) const fn joined<const N: usize>(first: &[ConfigDef], second: &[ConfigDef]) -> [ConfigDef; N] {
-    let mut all = [first[0]; N];
-    let mut index = 0;
+/// Several tables of keys as one table. `N` is their `total_length`.
+pub(super) const fn concatenated<const N: usize>(tables: &[&[ConfigDef]]) -> [ConfigDef; N] {
+    let mut all = [tables[0][0]; N];
+    let (mut table, mut row, mut index) = (0, 0, 0);
     while index < N {
-        all[index] = if index < first.len() { first[index] } else { second[index - first.len()] };
-        index += 1;
+        if row == tables[table].len() {
+            (table, row) = (table + 1, 0);
+        } else {
+            all[index] = tables[table][row];
+            (row, index) = (row + 1, index + 1);
+        }
     }
     all
+}
+
+pub(super) const fn total_length(tables: &[&[ConfigDef]]) -> usize {
+    match tables {
+        [] => 0,
+        [first, rest @ ..] => first.len() + total_length(rest),
+    }
 }
 
 /// Kafka trims every value but a password's before it reads it.

@@ -1,6 +1,6 @@
 //! What DescribeConfigs answers: every key with its value, where that comes from, and what it means.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker_keys::BROKER_CONFIGS;
 use super::definition::{ConfigDef, Dynamic, ValueType, trimmed};
@@ -82,10 +82,21 @@ pub fn describe_broker(
     requested: Requested<'_>,
 ) -> Vec<ConfigEntry> {
     let levels = BrokerLevels { broker, cluster, file };
+    let set: BTreeSet<&str> =
+        broker.into_iter().flatten().map(|(key, _)| key.as_str()).chain(file.keys()).collect();
+    let of_listeners = set.into_iter().filter(|key| is_requested(requested, key)).filter_map(|key| {
+        let (_, def) = super::security::tls::listener_key(key)?;
+        let synonyms = [levels.synonyms_named(key, def), levels.synonyms(def)].concat();
+        Some(ConfigEntry {
+            name: key.to_owned(),
+            ..first_of(def, synonyms, def.dynamic == Dynamic::ReadOnly)
+        })
+    });
     BROKER_CONFIGS
         .iter()
         .filter(|def| is_requested(requested, def.name))
         .map(|def| first_of(def, levels.synonyms(def), def.dynamic == Dynamic::ReadOnly))
+        .chain(of_listeners)
         .collect()
 }
 

@@ -64,12 +64,25 @@ impl ConfigError {
 /// Something in a properties file that is passed over; the daemon logs it and starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    UnknownKey { key: String, nearest: Option<String> },
+    UnknownKey {
+        key: String,
+        nearest: Option<String>,
+    },
+    /// The key has no effect, or its effect may surprise the operator.
+    About {
+        key: String,
+        text: String,
+    },
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Warning::About { key, text } => write!(f, "configuration {key}: {text}"),
+            // If the backslashes are missing in an inline private key, each line of the private key reads as a key.
+            Warning::UnknownKey { key, .. } if key.len() >= 32 && !key.contains('.') => f.write_str(
+                "a line that may be part of a secret is ignored; does the line before it lack a backslash?",
+            ),
             Warning::UnknownKey { key, nearest } => {
                 write!(f, "unknown configuration {key} is ignored{}", nearest_hint(nearest.as_deref()))
             }
@@ -112,6 +125,12 @@ fn edits_within(limit: usize, key: &BatchComparator<u8>, candidate: &str) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn threat_a_stray_line_of_a_private_key_is_not_logged() {
+        let warning = Warning::UnknownKey { key: "MIGH".repeat(16), nearest: None };
+        assert!(!warning.to_string().contains("MIGH"));
+    }
 
     #[test]
     fn edits_are_counted() {

@@ -28,7 +28,24 @@ impl SecurityProtocol {
         }
     }
 
-    fn from_name(name: &str) -> Option<SecurityProtocol> {
+    pub fn name(self) -> &'static str {
+        match self {
+            SecurityProtocol::Plaintext => "PLAINTEXT",
+            SecurityProtocol::Ssl => "SSL",
+            SecurityProtocol::SaslPlaintext => "SASL_PLAINTEXT",
+            SecurityProtocol::SaslSsl => "SASL_SSL",
+        }
+    }
+
+    pub fn uses_tls(self) -> bool {
+        matches!(self, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+    }
+
+    pub fn uses_sasl(self) -> bool {
+        matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
+    }
+
+    pub fn from_name(name: &str) -> Option<SecurityProtocol> {
         match name {
             "PLAINTEXT" => Some(SecurityProtocol::Plaintext),
             "SSL" => Some(SecurityProtocol::Ssl),
@@ -193,12 +210,7 @@ impl ProtocolMap {
 
     fn protocol(&self, key: &str, name: &str, item: &str) -> Result<SecurityProtocol, ConfigError> {
         match self.protocols.get(name) {
-            Some(SecurityProtocol::Plaintext) => Ok(SecurityProtocol::Plaintext),
-            Some(_) => Err(ConfigError::NotSupported {
-                key: key.to_owned(),
-                value: item.to_owned(),
-                supported: "listeners with the security protocol PLAINTEXT".to_owned(),
-            }),
+            Some(protocol) => Ok(*protocol),
             None => Err(ConfigError::inconsistent(
                 key,
                 item,
@@ -288,8 +300,7 @@ mod tests {
         ] {
             assert!(listeners(wrong, map).is_err(), "{wrong}");
         }
-        let error = listeners("SSL://a:1", map).unwrap_err();
-        assert!(error.to_string().contains("not yet supported"), "{error}");
+        assert_eq!(listeners("SSL://a:1", map).unwrap()[0].security_protocol, SecurityProtocol::Ssl);
         assert!(ProtocolMap::parse("A:TLS").is_err());
     }
 

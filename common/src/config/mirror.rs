@@ -11,7 +11,11 @@ use super::reader::find;
 use super::topic::MIRROR_NAME;
 use crate::expression::{Alternative, Expression, ExpressionError, PROGRAM_BYTES};
 
-mod jaas;
+mod secrets;
+
+pub use secrets::{check_redirection, check_secrets, client_properties, security_warning};
+
+pub mod acls;
 
 /// The longest value; certificates are the longest there are.
 pub const MAX_VALUE_BYTES: usize = 64 << 10;
@@ -30,6 +34,8 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         None,
         "Brokers of the source cluster to start from, as host:port.",
     ),
+    acls::INCLUDE_KEY,
+    acls::DELETE_DELAY_KEY,
     ConfigDef::new(
         "mirror.fetch.backoff.ms",
         types::NATURAL_INT,
@@ -113,7 +119,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new(
         "sasl.mechanism",
         ValueType::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]),
-        Some("PLAIN"),
+        None,
         "SASL mechanism towards the source.",
     ),
     ConfigDef::new(
@@ -121,13 +127,24 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         ValueType::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
         Some("PLAINTEXT"),
         "Security protocol towards the source.",
-    )
-    .only("PLAINTEXT"),
+    ),
     ConfigDef::new(
         "socket.connection.setup.timeout.ms",
         types::POSITIVE_LONG,
         Some("10000"),
         "How long a connection to the source may take.",
+    ),
+    ConfigDef::new(
+        "ssl.cipher.suites",
+        ValueType::List,
+        None,
+        "Cipher suites, by Java's names. Empty means all.",
+    ),
+    ConfigDef::new(
+        "ssl.enabled.protocols",
+        ValueType::ListOf(&["TLSv1.2", "TLSv1.3"]),
+        Some("TLSv1.2,TLSv1.3"),
+        "Versions of TLS towards the source.",
     ),
     ConfigDef::new(
         "ssl.endpoint.identification.algorithm",
@@ -144,6 +161,12 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     ),
     ConfigDef::new("ssl.keystore.key", ValueType::Password, None, "Private key, in PEM."),
     ConfigDef::new("ssl.keystore.type", ValueType::OneOf(&["PEM"]), Some("PEM"), "Format of the key."),
+    ConfigDef::new(
+        "ssl.protocol",
+        ValueType::OneOf(&["TLS", "TLSv1.2", "TLSv1.3"]),
+        Some("TLSv1.3"),
+        "Has no effect: ssl.enabled.protocols chooses the versions.",
+    ),
     ConfigDef::new(
         "ssl.truststore.certificates",
         ValueType::Password,
@@ -294,15 +317,20 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
     def.validate(value)?;
     match key {
         BOOTSTRAP_SERVERS => bootstrap_servers(plain).map(drop),
+        acls::INCLUDE => acls::include(plain).map(drop),
         TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE => Patterns::parse(key, plain).map(drop),
-        "sasl.jaas.config" => match jaas::check(value) {
-            Ok(()) => Ok(()),
+        "sasl.jaas.config" => match crate::security::sasl::Credentials::of_jaas(value) {
+            Ok(_) => Ok(()),
             Err(allowed) => refused(allowed),
         },
         "ssl.truststore.certificates" | "ssl.keystore.certificate.chain" | "ssl.keystore.key"
             if !value.trim_start().starts_with("-----BEGIN ") =>
         {
             refused("allowed is PEM, inline")
+        }
+        // Certificates are stored without a seal.
+        "ssl.truststore.certificates" | "ssl.keystore.certificate.chain" if value.contains("PRIVATE KEY") => {
+            refused("allowed are only certificates; a private key belongs in ssl.keystore.key")
         }
         _ => Ok(()),
     }
@@ -314,7 +342,7 @@ pub fn validate_mirror_configs(values: &BTreeMap<String, String>) -> Result<(), 
         validate_mirror_config(key, value)?;
     }
     if values.contains_key(BOOTSTRAP_SERVERS) {
-        Ok(())
+        check_secrets(values)
     } else {
         Err(ConfigError::Missing {
             key: BOOTSTRAP_SERVERS.to_owned(),

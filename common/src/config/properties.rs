@@ -2,8 +2,11 @@
 //! lines continued with a backslash. The last of equal keys wins.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use thiserror::Error;
+
+use crate::security::is_secret_key;
 
 #[derive(Debug, Error)]
 pub enum PropertiesError {
@@ -11,12 +14,32 @@ pub enum PropertiesError {
     Unicode { line: usize },
     #[error("{0:?} is not of the form KEY=VALUE")]
     Override(String),
+    #[error(
+        "{0} is secret, and all users of a machine can read arguments. Put the key into a properties file"
+    )]
+    SecretArgument(String),
 }
 
 /// Keys and values, in the order of the keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties {
     values: BTreeMap<String, String>,
+}
+
+impl fmt::Debug for Properties {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown =
+            self.iter().map(|(key, value)| (key, if is_secret_key(key) { "[hidden]" } else { value }));
+        f.debug_map().entries(shown).finish()
+    }
+}
+
+/// Refuses a secret that was given on the command line. An empty value is no secret.
+pub fn check_argument(key: &str, value: &str) -> Result<(), PropertiesError> {
+    if is_secret_key(key) && !value.is_empty() {
+        return Err(PropertiesError::SecretArgument(key.to_owned()));
+    }
+    Ok(())
 }
 
 impl Properties {
@@ -51,6 +74,7 @@ impl Properties {
     pub fn set_override(&mut self, key_value: &str) -> Result<(), PropertiesError> {
         match key_value.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
+                check_argument(key.trim(), value)?;
                 self.set(key.trim(), value);
                 Ok(())
             }
@@ -189,6 +213,13 @@ mod tests {
         assert_eq!(properties.get("empty"), Some(""));
         assert!(properties.set_override("novalue").is_err());
         assert!(properties.set_override("=x").is_err());
+    }
+
+    #[test]
+    fn a_secret_is_no_argument_and_is_not_shown() {
+        let mut properties = Properties::parse("listener.name.a.ssl.key.password=hunter2").unwrap();
+        let refusal = properties.set_override("sasl.jaas.config=hunter2").unwrap_err();
+        assert!(!format!("{properties:?} {refusal}").contains("hunter2"));
     }
 
     proptest::proptest! {

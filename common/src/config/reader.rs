@@ -19,10 +19,13 @@ impl<'a> Reader<'a> {
         properties: &'a Properties,
     ) -> Result<(Reader<'a>, Vec<Warning>), ConfigError> {
         let mut warnings = Vec::new();
+        let is_known = |key: &str| {
+            find(defs, key).or(find(other, key)).is_some() || KNOWN_UNUSED.binary_search(&key).is_ok()
+        };
         for (key, value) in properties.iter() {
             if let Some(def) = find(defs, key) {
                 def.validate(value)?;
-            } else if find(other, key).is_none() && !is_known_unused(key) {
+            } else if !without_prefixes(key).any(is_known) {
                 let known = defs.iter().map(|def| def.name).chain(KNOWN_UNUSED.iter().copied());
                 warnings.push(Warning::UnknownKey { key: key.to_owned(), nearest: nearest_key(key, known) });
             }
@@ -85,7 +88,14 @@ pub(super) fn find(defs: &'static [ConfigDef], key: &str) -> Option<&'static Con
     defs.iter().find(|def| def.name == key)
 }
 
-/// Kafka's keys without a use here; keys of one listener (`listener.name.NAME.KEY`) among them.
-fn is_known_unused(key: &str) -> bool {
-    KNOWN_UNUSED.binary_search(&key).is_ok() || key.starts_with("listener.name.")
+/// The key itself, and what is left of the key behind the prefix of the quorum, of a listener, or of a mechanism.
+fn without_prefixes(key: &str) -> impl Iterator<Item = &str> {
+    let of_quorum = key.strip_prefix("quorum.").filter(|rest| rest.starts_with("ssl."));
+    let of_listener =
+        key.strip_prefix(crate::security::LISTENER_PREFIX).and_then(|rest| rest.split_once('.'));
+    // With a capital letter in its name no listener reads the key. The operator must hear of that.
+    let of_listener =
+        of_listener.filter(|(name, _)| !name.contains(char::is_uppercase)).map(|(_, rest)| rest);
+    let of_mechanism = of_listener.and_then(|rest| rest.split_once('.')).map(|(_, rest)| rest);
+    [Some(key), of_quorum, of_listener, of_mechanism].into_iter().flatten()
 }

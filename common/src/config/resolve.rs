@@ -69,24 +69,29 @@ impl BrokerLevels<'_> {
     /// All values of one key. Values that do not fit their definition are left out: the metadata log
     /// may come from a version that knew others.
     pub(super) fn synonyms(&self, def: &ConfigDef) -> Vec<Synonym> {
+        self.synonyms_named(def.name, def)
+    }
+
+    /// `name` may have a listener's prefix.
+    pub(super) fn synonyms_named(&self, name: &str, def: &ConfigDef) -> Vec<Synonym> {
         let levels = [
             (
-                self.broker.and_then(|values| values.get(def.name)).map(String::as_str),
+                self.broker.and_then(|values| values.get(name)).map(String::as_str),
                 ConfigSource::DynamicBroker,
             ),
             (
-                self.cluster.and_then(|values| values.get(def.name)).map(String::as_str),
+                self.cluster.and_then(|values| values.get(name)).map(String::as_str),
                 ConfigSource::DynamicDefaultBroker,
             ),
-            (self.file.get(def.name), ConfigSource::StaticBroker),
-            (def.default, ConfigSource::Default),
+            (self.file.get(name), ConfigSource::StaticBroker),
+            (def.default.filter(|_| name == def.name), ConfigSource::Default),
         ];
         levels
             .into_iter()
             .filter_map(|(value, source)| value.map(|value| (value, source)))
             .filter(|(value, source)| *source == ConfigSource::Default || def.validate(value).is_ok())
             .map(|(value, source)| Synonym {
-                name: def.name.to_owned(),
+                name: name.to_owned(),
                 value: trimmed(def.value_type, value).to_owned(),
                 source,
             })

@@ -9,8 +9,6 @@ pub(super) const ALTER_CONFIG_POLICY_CLASS_NAME: ConfigDef = ConfigDef::new(
     "Policy that admits changes of configurations.",
 )
 .only("");
-pub(super) const AUTHORIZER_CLASS_NAME: ConfigDef =
-    ConfigDef::new("authorizer.class.name", ValueType::String, Some(""), "The authorizer.").only("");
 pub(super) const AUTO_CREATE_TOPICS_ENABLE: ConfigDef = ConfigDef::new(
     "auto.create.topics.enable",
     ValueType::Boolean,
@@ -91,14 +89,6 @@ pub(super) const LOG_DIRS: ConfigDef = ConfigDef::new(
     None,
     "Data directories, each formatted before the first start.",
 );
-pub(super) const MAX_CONNECTIONS_PER_IP_OVERRIDES: ConfigDef = ConfigDef::new(
-    "max.connections.per.ip.overrides",
-    ValueType::String,
-    Some(""),
-    "Other limits for single addresses.",
-)
-.cluster_wide()
-.only("");
 pub(super) const METRICS_LISTENER: ConfigDef = ConfigDef::new(
     "metrics.listener",
     ValueType::String,

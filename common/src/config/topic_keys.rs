@@ -114,7 +114,7 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         "max.decompressed.message.bytes",
         types::int_range(1, 2147483639),
         Some("2147483639"),
-        "The largest size of a batch after decompression.",
+        "The largest size of a record of a compressed batch, after decompression.",
     ),
     ConfigDef::new(
         "max.message.bytes",

@@ -11,11 +11,14 @@ use uuid::Uuid;
 
 use crate::ids::*;
 use crate::mirror_state::SourceGone;
+use crate::security::acl::{Acl, Operation, Origin, Resource};
+use crate::security::sasl::ScramHash;
 
 use super::features::{KnownLevels, METADATA_LEVEL};
 use super::fields::{NeedsLevel, Reader, Writer};
 use super::quotas::{Entity, Name, Quota};
 use super::record::*;
+use super::scram::ScramCredential;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
 const TOPIC: TopicId = TopicId(Uuid::from_bytes([0x11; 16]));
@@ -153,6 +156,18 @@ fn samples() -> Vec<MetadataRecord> {
             quota: Quota::RequestTime,
             per_second: Some(12.5),
         },
+        R::Acl {
+            acl: Acl::allow("User:u", Operation::Write, Resource::Topic("t")),
+            origin: Origin { operator: true, mirrors: vec!["m".into()] },
+        },
+        R::RemoveAcl { acl: Acl::deny("User:u", Operation::Alter, Resource::Mirror("m")) },
+        R::BrokerKey { broker_id, key: Fingerprint(Uuid::from_bytes([0x44; 16])), barred: true },
+        R::ScramUser {
+            user: "u".into(),
+            hash: ScramHash::Sha512,
+            credential: Some(ScramCredential { salt: vec![1, 200], iterations: 4096, keys: "keys".into() }),
+        },
+        R::ScramDecoyKey { key: Uuid::from_bytes([0x44; 16]) },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {

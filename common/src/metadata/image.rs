@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use crate::ids::*;
+use crate::security::acl::Acls;
 
+use super::broker_keys::BrokerKeys;
 use super::brokers::Brokers;
 pub use super::configs::ConfigMap;
 use super::configs::Configs;
@@ -13,6 +15,7 @@ use super::lineage::Lineage;
 pub use super::mirrors::MirrorImage;
 use super::mirrors::{Mirrors, PendingMirrorTopics};
 use super::quotas::QuotaLimits;
+use super::scram::ScramUsers;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
 
 /// Everything the metadata log says up to `offset`.
@@ -28,9 +31,12 @@ pub struct MetadataImage {
     pub cluster_id: Option<Arc<str>>,
     pub features: FeatureLevels,
     pub brokers: Brokers,
+    pub broker_keys: BrokerKeys,
     pub topics: TopicsImage,
     pub configs: Configs,
     pub quotas: QuotaLimits,
+    pub acls: Acls,
+    pub scram: ScramUsers,
     pub mirrors: Mirrors,
     pub pending_mirror_topics: PendingMirrorTopics,
     /// `None` until the first block was handed out.

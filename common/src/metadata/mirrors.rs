@@ -255,6 +255,7 @@ impl MetadataImage {
     pub(super) fn remove_mirror(&mut self, name: &Arc<str>, delta: &mut MetadataDelta) -> Result<(), String> {
         self.mirrors.remove(name).ok_or_else(|| format!("no mirror {name}"))?;
         self.remove_configs(ConfigResourceType::Mirror, name, delta);
+        self.adopt_acls_of(name);
         delta.mirrors.insert(name.clone());
         Ok(())
     }

@@ -1,8 +1,11 @@
 //! The metadata log: records, their bytes, and the image that replaying them gives.
 //!
-//! `brokers`, `configs`, `features`, `mirrors`, `producer_ids`, `quotas` and `topics` are the aspects of the image.
+//! `acls`, `brokers`, `configs`, `features`, `mirrors`, `producer_ids`, `quotas` and `topics`
+//! are the aspects of the image.
 //! Each holds its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
 
+mod acls;
+pub mod broker_keys;
 mod brokers;
 pub mod codec;
 mod configs;
@@ -17,6 +20,7 @@ mod producer_ids;
 pub mod quotas;
 pub mod record;
 mod replay;
+pub mod scram;
 pub mod snapshot;
 mod topics;
 

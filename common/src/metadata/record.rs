@@ -5,8 +5,12 @@
 
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use crate::ids::*;
 use crate::mirror_state::SourceGone;
+use crate::security::acl::{Acl, Origin};
+use crate::security::sasl::ScramHash;
 
 pub use super::brokers::{BrokerRegistration, Endpoint};
 pub use super::configs::{ConfigMap, ConfigResource, ConfigResourceType};
@@ -14,6 +18,7 @@ use super::features::KnownLevels;
 use super::fields::{FieldError, Reader, Writer, put_field, take_field};
 pub use super::mirrors::{Cut, CutKind, MirrorImage, PartitionMirror, Release, TopicMirror};
 use super::quotas::{Entity, Quota};
+use super::scram::ScramCredential;
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 
 /// The records of one request, in one atomic step of the log.
@@ -195,6 +200,21 @@ records! {
 
     /// A client quota was set. `None`: the quota was removed.
     23 @1 ClientQuota { entity: Entity, quota: Quota, per_second: Option<f64> },
+
+    /// An ACL was created, or its origin has changed.
+    24 @1 Acl { acl: Acl, origin: Origin },
+
+    /// An ACL was deleted.
+    25 @1 RemoveAcl { acl: Acl },
+
+    /// A user got a password for one SCRAM mechanism. `None`: the password was deleted.
+    26 @1 ScramUser { user: Arc<str>, hash: ScramHash, credential: Option<ScramCredential> },
+
+    /// The random key from which all nodes make the salts of users who do not exist (ADR 28).
+    27 @1 ScramDecoyKey { key: Uuid },
+
+    /// A broker has shown a new key on the quorum's channel, or that key was barred.
+    28 @1 BrokerKey { broker_id: BrokerId, key: Fingerprint, barred: bool },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

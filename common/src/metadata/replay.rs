@@ -96,6 +96,7 @@ impl MetadataImage {
             R::BrokerDirectories { broker_id, broker_epoch, online } => {
                 self.set_broker_directories(*broker_id, *broker_epoch, online, delta)?;
             }
+            R::BrokerKey { broker_id, key, barred } => self.broker_keys.set(*broker_id, *key, *barred),
             R::UnregisterBroker { broker_id, broker_epoch } => {
                 self.unregister_broker(*broker_id, *broker_epoch, delta)?;
             }
@@ -123,6 +124,10 @@ impl MetadataImage {
             }
             R::ConfigSnapshot { resource, configs } => self.set_configs(resource, configs.clone(), delta),
             R::ClientQuota { entity, quota, per_second } => self.set_quota(entity, *quota, *per_second),
+            R::Acl { acl, origin } => self.acls.set(acl.clone(), origin.clone()),
+            R::RemoveAcl { acl } => self.acls.remove(acl),
+            R::ScramUser { user, hash, credential } => self.scram.set(*hash, user, credential.clone()),
+            R::ScramDecoyKey { key } => self.scram.decoy_key = Some(*key),
 
             R::Mirror { name } => self.create_mirror(at, name, delta)?,
             R::RemoveMirror { name } => self.remove_mirror(name, delta)?,

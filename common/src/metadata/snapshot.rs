@@ -10,7 +10,7 @@ use super::fields::{Reader, Writer, fields};
 use super::image::MetadataImage;
 use super::lineage::Lineage;
 use super::record::MetadataRecord;
-use super::{brokers, configs, features, mirrors, producer_ids, quotas, topics};
+use super::{acls, brokers, configs, features, mirrors, producer_ids, quotas, scram, topics};
 
 /// Records a frame holds, so that no frame grows with the cluster.
 const RECORDS_PER_FRAME: usize = 512;
@@ -104,9 +104,12 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
         cluster_id,
         features,
         brokers,
+        broker_keys,
         topics,
         configs,
         quotas,
+        scram,
+        acls,
         mirrors,
         pending_mirror_topics,
         next_producer_id,
@@ -115,9 +118,12 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
     out.extend(cluster_id.clone().map(|cluster_id| MetadataRecord::Cluster { cluster_id }));
     features::restate(features, &mut out);
     brokers::restate(brokers, &mut out);
+    broker_keys.restate(&mut out);
     topics::restate(topics, &mut out);
     configs::restate(configs, &mut out);
     quotas::restate(quotas, &mut out);
+    acls::restate(acls, &mut out);
+    scram::restate(scram, &mut out);
     mirrors::restate(mirrors, pending_mirror_topics, topics, &mut out);
     producer_ids::restate(*next_producer_id, &mut out);
     out

@@ -94,16 +94,17 @@ impl<H: Handler> Connection<H> {
     }
 
     pub(super) async fn run(mut self) {
+        self.ask_how_to_read();
         loop {
             match poll_fn(|context| self.poll_event(context)).await {
                 Event::Frame(frame) => {
                     self.handle(frame).await;
-                    self.ask_for_mute();
+                    self.ask_how_to_read();
                 }
                 Event::Reply(answered) => {
                     self.pending_bytes -= answered.bytes;
                     self.stage(answered.reply);
-                    self.ask_for_mute();
+                    self.ask_how_to_read();
                 }
                 Event::Flush => self.flush().await,
                 Event::ReadFailed(error) => {
@@ -149,15 +150,17 @@ impl<H: Handler> Connection<H> {
         self.poll_timer(context)
     }
 
-    fn ask_for_mute(&mut self) {
+    fn ask_how_to_read(&mut self) {
         self.mute = self.handler.muted_for(&self.context).map(|time| Box::pin(sleep(time)));
+        self.reader.login_frame_bytes = self.handler.login_frame_bytes(&self.context);
     }
 
     fn may_read(&self) -> bool {
         self.reading
             && (self.mute.is_none() || self.reader.is_within_frame())
             && (self.pending.is_empty()
-                || self.pending.len() < self.limits.max_in_flight_requests_per_connection
+                || self.reader.login_frame_bytes.is_none()
+                    && self.pending.len() < self.limits.max_in_flight_requests_per_connection
                     && self.pending_bytes < self.limits.in_flight_bytes.total() / SHARE_OF_BUDGET)
     }
 
@@ -234,6 +237,10 @@ impl<H: Handler> Connection<H> {
                 self.out_replies += 1;
             }
             Reply::Send(_) | Reply::None => {}
+            Reply::SendAndClose(chunks) => {
+                self.stage(Reply::Send(chunks));
+                self.stage(Reply::Close);
+            }
             Reply::Close => {
                 // Earlier answers still go out; later requests get none, though what they began goes on.
                 self.reading = false;

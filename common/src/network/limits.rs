@@ -8,6 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::lobby::LoginLimits;
+use crate::config::security::ConnectionLimits;
 use crate::process::telemetry::NetworkMetrics;
 
 /// Limits of one listener. `in_flight_bytes` is meant to be shared by the listeners of a process.
@@ -15,10 +17,7 @@ use crate::process::telemetry::NetworkMetrics;
 pub struct Limits {
     /// Largest request; `socket.request.max.bytes`.
     pub max_frame_bytes: usize,
-    /// Open connections of this listener; `max.connections`.
-    pub max_connections: usize,
-    /// Open connections of one address; `max.connections.per.ip`.
-    pub max_connections_per_ip: usize,
+    pub before_login: LoginLimits,
     /// Memory for the requests that are being read or handled.
     pub in_flight_bytes: InFlightBytes,
     /// Requests of one connection that may wait for their answers.
@@ -36,8 +35,7 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             max_frame_bytes: 100 << 20,
-            max_connections: usize::MAX,
-            max_connections_per_ip: usize::MAX,
+            before_login: LoginLimits::default(),
             in_flight_bytes: InFlightBytes::new(256 << 20),
             max_in_flight_requests_per_connection: 64,
             idle_timeout: Duration::from_secs(600),
@@ -150,6 +148,12 @@ pub struct Share {
 }
 
 impl Share {
+    /// For a frame of a login. Else a few hundred strangers could hold the budget that logged-in clients need. The
+    /// lobby bounds the memory of these frames.
+    pub(super) fn outside_the_budget(bytes: usize) -> Share {
+        Share { pool: None, beyond: None, bytes }
+    }
+
     /// What the request takes, once it is here.
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -183,11 +187,16 @@ struct Counts {
 
 impl ConnectionCounts {
     /// `None` when a limit is reached.
-    pub(super) fn admit(self: &Arc<Self>, address: IpAddr, limits: &Limits) -> Option<ConnectionSlot> {
+    pub(super) fn admit(
+        self: &Arc<Self>,
+        address: IpAddr,
+        limits: &ConnectionLimits,
+    ) -> Option<ConnectionSlot> {
         let address = address.to_canonical();
         let mut counts = self.counts.lock();
         let from_here = counts.per_ip.get(&address).copied().unwrap_or(0);
-        if counts.total >= limits.max_connections || from_here >= limits.max_connections_per_ip {
+        let most_from_here = limits.per_ip_overrides.get(&address).copied().unwrap_or(limits.per_ip);
+        if counts.total >= limits.total || from_here >= most_from_here {
             return None;
         }
         counts.total += 1;
@@ -222,7 +231,7 @@ mod tests {
 
     #[test]
     fn connections_are_counted_per_address_and_together() {
-        let limits = Limits { max_connections: 3, max_connections_per_ip: 2, ..Limits::default() };
+        let limits = ConnectionLimits { total: 3, per_ip: 2, ..ConnectionLimits::default() };
         let counts = Arc::new(ConnectionCounts::default());
         let here: IpAddr = "127.0.0.1".parse().unwrap();
         let mapped: IpAddr = "::ffff:127.0.0.1".parse().unwrap();

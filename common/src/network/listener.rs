@@ -1,11 +1,15 @@
 //! Accepts connections within the limits, and ends them at shutdown.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::task::Poll;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -14,8 +18,12 @@ use tracing::Instrument;
 
 use super::connection::Connection;
 use super::limits::{ConnectionCounts, ConnectionSlot, Limits};
+use super::lobby::{Lobby, Place};
 use super::stream::Stream;
-use super::{ConnectionInfo, Handler};
+use super::{ConnectionInfo, Entrance, Handler};
+use crate::config::SecurityProtocol;
+use crate::rate::Bucket;
+use crate::security::tls::{HandshakeError, TlsContext};
 
 /// Answers that are pending at shutdown have this long to go out.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
@@ -23,11 +31,22 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client that is not admitted hears so only after this time. Else the client would connect again at once.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
+/// The wait of a listener that has reached `max.connection.creation.rate`.
+const RATE_PAUSE: Duration = Duration::from_millis(10);
+/// If the system's queue of new connections is full, a client tries again only after seconds. The system lowers this
+/// length to its own limit.
+const BACKLOG: i32 = 65_535;
 
 static NEXT_CONNECTION_ID: AtomicU64 = AtomicU64::new(1);
 
 /// Binds a listener; an empty host means every address, IPv4 and IPv6.
 pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
+    let listener = bind_address(host, port).await?;
+    SockRef::from(&listener).listen(BACKLOG)?;
+    Ok(listener)
+}
+
+async fn bind_address(host: &str, port: u16) -> io::Result<TcpListener> {
     if !host.is_empty() {
         return TcpListener::bind((host, port)).await;
     }
@@ -45,38 +64,28 @@ pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
 /// all connections end.
 pub async fn serve<H: Handler>(
     listener: TcpListener,
-    name: impl Into<Arc<str>>,
+    entrance: Entrance,
     handler: Arc<H>,
     limits: Limits,
     shutdown: CancellationToken,
 ) {
-    let name = name.into();
-    let limits = Arc::new(limits);
-    let counts = Arc::new(ConnectionCounts::default());
+    let name = entrance.name.clone();
     let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            () = shutdown.cancelled() => break,
-            Some(ended) = connections.join_next(), if !connections.is_empty() => {
-                report(ended);
+    if let Some(tls) = &entrance.tls {
+        connections.spawn(tls.watch_files(shutdown.clone()));
+    }
+    let door = Arc::new(Door::new(entrance, limits, shutdown.clone()));
+    'serving: loop {
+        // This future may hold a socket that waits for room, so the end of another connection must not drop it.
+        let mut next = pin!(door.next(&listener));
+        let accepted = loop {
+            tokio::select! {
+                () = shutdown.cancelled() => break 'serving,
+                Some(ended) = connections.join_next(), if !connections.is_empty() => report(ended),
+                accepted = &mut next => break accepted,
             }
-            accepted = listener.accept() => match accepted {
-                Ok((stream, peer)) => {
-                    let Some(slot) = counts.admit(peer.ip(), &limits) else {
-                        limits.metrics.connections_refused.inc();
-                        tracing::debug!(listener = %name, %peer, "connection refused: too many");
-                        continue;
-                    };
-                    limits.metrics.connections_accepted.inc();
-                    let accepted = Accepted { stream, peer, name: name.clone(), slot };
-                    connections.spawn(connection(accepted, handler.clone(), limits.clone(), shutdown.clone()));
-                }
-                Err(error) => {
-                    tracing::warn!(listener = %name, "accepting a connection failed: {error}");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            },
-        }
+        };
+        connections.spawn(connection(accepted, door.clone(), handler.clone()));
     }
     drop(listener);
     let drained = async {
@@ -90,45 +99,151 @@ pub async fn serve<H: Handler>(
     }
 }
 
-struct Accepted {
-    stream: TcpStream,
-    peer: SocketAddr,
-    name: Arc<str>,
-    slot: ConnectionSlot,
-}
-
-async fn connection<H: Handler>(
-    accepted: Accepted,
-    handler: Arc<H>,
+/// What the connections of one listener share.
+struct Door {
+    entrance: Entrance,
     limits: Arc<Limits>,
     shutdown: CancellationToken,
-) {
-    let Accepted { stream, peer, name, slot: _slot } = accepted;
-    let prepared = stream
-        .set_nodelay(true)
-        .and_then(|()| SockRef::from(&stream).set_keepalive(true))
-        .and_then(|()| stream.local_addr());
-    let local = match prepared {
-        Ok(local) => local,
-        // The client has gone already.
-        Err(error) => {
-            tracing::debug!(%peer, "connection lost: {error}");
-            return;
+    counts: Arc<ConnectionCounts>,
+    lobby: Arc<Lobby>,
+    opened: Instant,
+    new_connections: Mutex<Bucket>,
+    /// Strangers must not be able to fill the disk.
+    log_lines: Mutex<Bucket>,
+}
+
+struct Accepted {
+    id: u64,
+    socket: TcpStream,
+    peer: SocketAddr,
+    slot: ConnectionSlot,
+    /// `None`: the listener has no login.
+    place: Option<Place>,
+}
+
+impl Door {
+    fn new(entrance: Entrance, limits: Limits, shutdown: CancellationToken) -> Door {
+        Door {
+            lobby: Lobby::new(limits.before_login),
+            new_connections: Mutex::new(Bucket::full(
+                entrance.connections.per_second.max(1) as f64,
+                1_000,
+                0,
+            )),
+            log_lines: Mutex::new(Bucket::full(1.0, 100_000, 0)),
+            counts: Arc::default(),
+            opened: Instant::now(),
+            limits: Arc::new(limits),
+            entrance,
+            shutdown,
         }
-    };
-    let id = NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed);
-    let span = tracing::debug_span!("connection", listener = %name, id, %peer);
-    let context = Arc::new(handler.connected(ConnectionInfo { id, peer, local, listener_name: name }));
-    let _open = Open::new(&*handler, &context, &limits);
-    if !handler.admits(&context) {
+    }
+
+    /// The next connection that the limits admit. No handshake runs here.
+    async fn next(&self, listener: &TcpListener) -> Accepted {
+        let name = &self.entrance.name;
+        loop {
+            let (socket, peer) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    tracing::warn!(listener = %name, "accepting a connection failed: {error}");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            let Some(slot) = self.counts.admit(peer.ip(), &self.entrance.connections) else {
+                self.limits.metrics.connections_refused.inc();
+                tracing::debug!(listener = %name, %peer, "connection refused: too many");
+                continue;
+            };
+            while !self.take_one(&self.new_connections) {
+                tokio::time::sleep(RATE_PAUSE).await;
+            }
+            let id = NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed);
+            let place = match self.entrance.protocol {
+                SecurityProtocol::Plaintext => None,
+                _ => Some(
+                    self.lobby
+                        .enter(id, || self.entrance.tls.as_ref().is_some_and(TlsContext::is_busy))
+                        .await,
+                ),
+            };
+            self.limits.metrics.connections_accepted.inc();
+            return Accepted { id, socket, peer, slot, place };
+        }
+    }
+
+    fn take_one(&self, bucket: &Mutex<Bucket>) -> bool {
+        let mut bucket = bucket.lock();
+        bucket.refill(self.opened.elapsed().as_millis() as u64);
+        let has_one = bucket.credit() >= 1.0;
+        if has_one {
+            bucket.take(1.0);
+        }
+        has_one
+    }
+
+    /// `None`: the client was too slow.
+    async fn in_time<T>(&self, place: Option<&Place>, step: impl Future<Output = T>) -> Option<T> {
+        let Some(place) = place else { return Some(step.await) };
+        let outcome = Box::pin(place.limit(step)).await;
+        if outcome.is_none() {
+            self.limits.metrics.logins_too_slow.inc();
+        }
+        outcome
+    }
+
+    async fn open(&self, id: u64, socket: TcpStream, peer: SocketAddr) -> Option<(Stream, ConnectionInfo)> {
+        let Entrance { name, protocol, .. } = &self.entrance;
+        let opening = async {
+            socket.set_nodelay(true)?;
+            SockRef::from(&socket).set_keepalive(true)?;
+            Ok::<_, HandshakeError>((socket.local_addr()?, self.entrance.enter(socket).await?))
+        };
+        match self.shutdown.run_until_cancelled(opening).await? {
+            Ok((local, (stream, user))) => {
+                let (listener_name, protocol) = (name.clone(), *protocol);
+                return Some((stream, ConnectionInfo { id, peer, local, listener_name, protocol, user }));
+            }
+            Err(HandshakeError::Io(error)) => tracing::debug!(%peer, "connection lost: {error}"),
+            Err(HandshakeError::Refused(reason)) => {
+                self.limits.metrics.tls_handshakes_failed.inc();
+                if self.take_one(&self.log_lines) {
+                    tracing::info!(listener = %name, %peer, "TLS handshake failed: {reason}");
+                }
+            }
+        }
+        None
+    }
+}
+
+async fn connection<H: Handler>(accepted: Accepted, door: Arc<Door>, handler: Arc<H>) {
+    let Accepted { id, socket, peer, slot: _slot, place } = accepted;
+    if !handler.admits(peer.ip()) {
         tracing::debug!(%peer, "connection not admitted");
-        shutdown.run_until_cancelled(tokio::time::sleep(REFUSAL_DELAY)).await;
+        drop(place);
+        door.shutdown.run_until_cancelled(tokio::time::sleep(REFUSAL_DELAY)).await;
         return;
     }
-    Connection::new(Stream::Plain(stream), handler.clone(), context.clone(), limits.clone(), shutdown)
-        .run()
-        .instrument(span)
-        .await;
+    let opening = Box::pin(door.open(id, socket, peer));
+    let Some((stream, info)) = door.in_time(place.as_ref(), opening).await.flatten() else { return };
+    let span = tracing::debug_span!("connection", listener = %info.listener_name, id, %peer);
+    let context = Arc::new(handler.connected(info));
+    let _open = Open::new(&*handler, &context, &door.limits);
+    let (limits, shutdown) = (door.limits.clone(), door.shutdown.clone());
+    let mut running = pin!(
+        Connection::new(stream, handler.clone(), context.clone(), limits, shutdown).run().instrument(span)
+    );
+    // A login moves on only while its connection runs, so one look after each poll is enough.
+    let logged_in = poll_fn(|task| match running.as_mut().poll(task) {
+        Poll::Ready(()) => Poll::Ready(false),
+        Poll::Pending if handler.is_logged_in(&context) => Poll::Ready(true),
+        Poll::Pending => Poll::Pending,
+    });
+    if door.in_time(place.as_ref(), logged_in).await == Some(true) {
+        drop(place);
+        running.await;
+    }
 }
 
 /// However the connection ends, also by a panic or by being aborted, the handler hears of it.

@@ -7,24 +7,33 @@
 //! while the client does not take its answers.
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::config::SecurityProtocol;
+
 mod connection;
+mod entrance;
 pub mod grpc;
 mod limits;
 mod listener;
+mod lobby;
+pub mod ports;
 mod read;
 mod stream;
+mod tls_stream;
 mod write;
 
+pub use entrance::{Entrance, Entrances};
 pub use limits::{InFlightBytes, Limits, Share};
 pub use listener::{bind, serve};
+pub use lobby::LoginLimits;
 pub use read::Frame;
 pub use stream::Stream;
+pub(crate) use tls_stream::{ReadAhead, TlsStream};
 pub use write::Chunk;
 
 /// What a request is answered with.
@@ -32,6 +41,8 @@ pub use write::Chunk;
 pub enum Reply {
     /// The response, without its length: the connection adds that.
     Send(Vec<Chunk>),
+    /// The last response of the connection.
+    SendAndClose(Vec<Chunk>),
     /// No response, as Kafka's produce with acks=0 wants it.
     None,
     /// The connection is closed after the answers of earlier requests.
@@ -52,6 +63,9 @@ pub struct ConnectionInfo {
     pub peer: SocketAddr,
     pub local: SocketAddr,
     pub listener_name: Arc<str>,
+    pub protocol: SecurityProtocol,
+    /// From the client's certificate on an SSL listener.
+    pub user: Option<String>,
 }
 
 /// Answers requests.
@@ -62,7 +76,7 @@ pub trait Handler: Send + Sync + 'static {
     fn connected(&self, info: ConnectionInfo) -> Self::Connection;
 
     /// `false`: the listener closes the new connection without reading from it.
-    fn admits(&self, _connection: &Self::Connection) -> bool {
+    fn admits(&self, _address: IpAddr) -> bool {
         true
     }
 
@@ -70,6 +84,17 @@ pub trait Handler: Send + Sync + 'static {
     /// request has begun, and again when its answer is ready.
     fn muted_for(&self, _connection: &Self::Connection) -> Option<Duration> {
         None
+    }
+
+    /// `Some`: a login or its renewal is under way. The connection then reads a frame only after all earlier frames are
+    /// answered, and only up to this length. The connection asks at its start, and whenever it asks for `muted_for`.
+    fn login_frame_bytes(&self, _connection: &Self::Connection) -> Option<usize> {
+        None
+    }
+
+    /// Stays `true` during a renewal of the login.
+    fn is_logged_in(&self, _connection: &Self::Connection) -> bool {
+        true
     }
 
     /// What must happen in the order of requests has to happen before the future first waits.
@@ -86,5 +111,7 @@ pub trait Handler: Send + Sync + 'static {
     fn disconnected(&self, _connection: &Arc<Self::Connection>) {}
 }
 
+#[cfg(test)]
+mod secured_tests;
 #[cfg(test)]
 mod tests;

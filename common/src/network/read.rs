@@ -42,8 +42,8 @@ pub(super) enum ReadError {
     Closed,
     #[error("closed by the client in the middle of a request")]
     Truncated,
-    #[error("a request's length is {length}, allowed is {MIN_FRAME_BYTES} to {max}")]
-    Length { length: i32, max: usize },
+    #[error("a request's length is {length}, allowed is {min} to {max}")]
+    Length { length: i32, min: usize, max: usize },
     #[error("the process is out of service")]
     BudgetClosed,
     #[error(transparent)]
@@ -75,11 +75,19 @@ pub(super) struct FrameReader {
     proven: usize,
     /// When the present frame was first waited for.
     waiting_since: Option<Instant>,
+    /// `Some` during a login: the longest frame that is allowed.
+    pub(super) login_frame_bytes: Option<usize>,
 }
 
 impl FrameReader {
     pub(super) fn new() -> FrameReader {
-        FrameReader { head: BytesMut::new(), state: State::Length, proven: 0, waiting_since: None }
+        FrameReader {
+            head: BytesMut::new(),
+            state: State::Length,
+            proven: 0,
+            waiting_since: None,
+            login_frame_bytes: None,
+        }
     }
 
     /// Whether the next frame is here already, so that handling it needs no wait.
@@ -122,13 +130,18 @@ impl FrameReader {
                         ready!(self.poll_head(context, stream))?;
                         continue;
                     };
-                    let max = limits.max_frame_bytes;
+                    let (min, max) = match self.login_frame_bytes {
+                        // Old clients send SASL tokens without a header.
+                        Some(max) => (1, max.min(limits.max_frame_bytes)),
+                        None => (MIN_FRAME_BYTES, limits.max_frame_bytes),
+                    };
                     let length = match usize::try_from(length) {
-                        Ok(bytes) if (MIN_FRAME_BYTES..=max).contains(&bytes) => bytes,
-                        _ => return Poll::Ready(Err(ReadError::Length { length, max })),
+                        Ok(bytes) if (min..=max).contains(&bytes) => bytes,
+                        _ => return Poll::Ready(Err(ReadError::Length { length, min, max })),
                     };
                     self.head.advance(4);
-                    self.state = match limits.in_flight_bytes.try_begin(length) {
+                    let of_login = self.login_frame_bytes.map(|_| Share::outside_the_budget(length));
+                    self.state = match of_login.or_else(|| limits.in_flight_bytes.try_begin(length)) {
                         Some(share) => State::body(length, share, self.proven),
                         None => State::Budget {
                             length,

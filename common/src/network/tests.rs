@@ -97,6 +97,10 @@ struct Server {
 }
 
 async fn start(limits: Limits) -> Server {
+    start_with(Entrance::plaintext("TEST"), limits).await
+}
+
+async fn start_with(entrance: Entrance, limits: Limits) -> Server {
     let listener = bind("127.0.0.1", 0).await.unwrap();
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&file_content()).unwrap();
@@ -109,7 +113,7 @@ async fn start(limits: Limits) -> Server {
     let address = listener.local_addr().unwrap();
     let (gate, begun, open) = (handler.gate.clone(), handler.begun.clone(), handler.open.clone());
     let shutdown = CancellationToken::new();
-    let serving = tokio::spawn(serve(listener, "TEST", Arc::new(handler), limits, shutdown.clone()));
+    let serving = tokio::spawn(serve(listener, entrance, Arc::new(handler), limits, shutdown.clone()));
     Server { address, gate, begun, open, shutdown, serving }
 }
 
@@ -287,7 +291,9 @@ async fn a_panic_ends_only_its_connection() {
 
 #[tokio::test]
 async fn connections_above_the_limit_are_closed() {
-    let server = start(Limits { max_connections_per_ip: 2, ..Limits::default() }).await;
+    let mut entrance = Entrance::plaintext("TEST");
+    entrance.connections.per_ip = 2;
+    let server = start_with(entrance, Limits::default()).await;
     let mut first = server.connect().await;
     let mut second = server.connect().await;
     for client in [&mut first, &mut second] {

@@ -1,6 +1,8 @@
 //! The identity of a log directory: `meta.properties`, written when it is formatted, and the lock that
 //! keeps a second process out.
 
+pub mod first_users;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

@@ -118,10 +118,12 @@ mod tests {
     fn node(role: Role) -> Node {
         Node {
             role,
+            authorizer: None,
             id: 1,
             cluster_id: "here".into(),
             metrics: Default::default(),
             quotas: Default::default(),
+            logins: Default::default(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::{ApiSpec, DecodeError, Request, RequestHeader};
 
+use super::Authorizer;
 use super::session::Session;
 use crate::metadata::MetadataImage;
 
@@ -17,6 +18,8 @@ pub struct Call {
     /// The metadata at the moment when the request came, so that an answer speaks of one moment. A handler that has
     /// waited for a change loads a newer image.
     pub image: Arc<MetadataImage>,
+    /// `None`: the node checks no rights.
+    pub authorizer: Option<Arc<Authorizer>>,
 }
 
 impl Call {

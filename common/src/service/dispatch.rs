@@ -9,45 +9,85 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Buf;
+use futures::future::Either;
 use protocol::api::ApiKey;
 use protocol::frame::{MAX_REQUEST_BYTES, peek_request_header};
-use protocol::outcome::first_error;
+use protocol::outcome::{first_error, refuse};
 use protocol::{ErrorCode, Request, Response, encode_response_frame};
 use tracing::{error, info};
 
+use super::login::Login;
 use super::{Answer, Call, Role, Service, Session, api_versions};
 use crate::network::{ConnectionInfo, Frame, Handler, Reply};
 
 /// Serves the requests of all listeners of a node.
 pub struct Dispatcher<S>(pub Arc<S>);
 
+/// What the dispatcher keeps for a connection.
+pub struct Client(Entry);
+
+enum Entry {
+    /// The listener asks for no login.
+    Free(Arc<Session>),
+    Sasl(Arc<Login>),
+}
+
+impl Client {
+    fn session(&self) -> &Arc<Session> {
+        match &self.0 {
+            Entry::Free(session) => session,
+            Entry::Sasl(login) => login.session(),
+        }
+    }
+
+    fn login(&self) -> Option<&Arc<Login>> {
+        if let Entry::Sasl(login) = &self.0 { Some(login) } else { None }
+    }
+}
+
 impl<S: Service> Handler for Dispatcher<S> {
-    type Connection = Session;
+    type Connection = Client;
 
-    fn connected(&self, info: ConnectionInfo) -> Session {
-        Session::of_connection(info)
+    fn connected(&self, info: ConnectionInfo) -> Client {
+        let uses_sasl = info.protocol.uses_sasl();
+        let session = Arc::new(Session::of_connection(info));
+        let logins = &self.0.node().logins;
+        Client(if uses_sasl { Entry::Sasl(Arc::new(logins.begin(session))) } else { Entry::Free(session) })
     }
 
-    fn hung_up(&self, session: &Arc<Session>) {
-        session.closed.cancel();
+    fn hung_up(&self, client: &Arc<Client>) {
+        client.session().closed.cancel();
     }
 
-    fn disconnected(&self, session: &Arc<Session>) {
-        session.closed.cancel();
+    fn disconnected(&self, client: &Arc<Client>) {
+        client.session().closed.cancel();
     }
 
     /// A controller admits every address, so that an operator can always take a quota back.
-    fn admits(&self, session: &Session) -> bool {
+    fn admits(&self, address: std::net::IpAddr) -> bool {
         let node = self.0.node();
-        node.role == Role::Controller || node.quotas.admits(&self.0.image(), session.caller.address.ip())
+        node.role == Role::Controller || node.quotas.admits(&self.0.image(), address)
     }
 
-    fn muted_for(&self, session: &Session) -> Option<Duration> {
-        session.muted_for()
+    fn muted_for(&self, client: &Client) -> Option<Duration> {
+        client.session().muted_for()
     }
 
-    fn handle(&self, session: &Arc<Session>, frame: Frame) -> impl Future<Output = Reply> + Send + 'static {
-        dispatch(self.0.clone(), session.clone(), frame)
+    fn login_frame_bytes(&self, client: &Client) -> Option<usize> {
+        client.login()?.frame_bytes()
+    }
+
+    fn is_logged_in(&self, client: &Client) -> bool {
+        client.login().is_none_or(|login| login.has_user())
+    }
+
+    fn handle(&self, client: &Arc<Client>, frame: Frame) -> impl Future<Output = Reply> + Send + 'static {
+        match client.login() {
+            Some(login) if !login.lets_pass(&frame) => {
+                Either::Left(login.clone().answer(frame, self.0.image()))
+            }
+            _ => Either::Right(dispatch(self.0.clone(), client.session().clone(), frame)),
+        }
     }
 }
 
@@ -81,13 +121,17 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
         info!(%client, api = spec.name, bytes = frame.body.len(), "request too large, connection closed");
         return Reply::Close;
     }
-    let call = Call { session, header, spec, image: service.image() };
-    let answer = if spec.key == ApiKey::ApiVersions {
+    let call = Call { session, header, spec, image: service.image(), authorizer: node.authorizer.clone() };
+    let answer = if matches!(spec.key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
+    {
         match call.decode(frame.body.freeze()) {
             Ok(Request::ApiVersions(request)) => {
                 Answer::Response(api_versions::answer(&call, node, &request).into())
             }
-            Ok(other) => Answer::Close(format!("ApiVersions read as {}", other.key().name())),
+            Ok(sasl) => {
+                refuse(&sasl, version, ErrorCode::IllegalSaslState, Some("the node expects no login now"))
+                    .map_or(Answer::Nothing, Answer::Response)
+            }
             Err(error) => error.into(),
         }
     } else {

@@ -7,17 +7,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::RequestHeader;
 use protocol::api::{self, ApiKey};
-use protocol::proto::controller::ForwardRequest;
+use protocol::proto::controller::{ForwardRequest, forward_request};
 
-use super::{Call, Caller, ClientSoftware, Principal, Session};
+use super::{Authorizer, Call, Caller, ClientSoftware, Principal, Session};
 use crate::ids::BrokerId;
 use crate::metadata::MetadataImage;
+use crate::security::acl::Policy;
 
 /// Why the message of a broker is no call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoCall {
     #[error("API {0} is not known here")]
     Api(i32),
+    #[error("a broker may not forward {0}")]
+    NotForwarded(&'static str),
     #[error("{0} is not a version")]
     Version(i32),
     #[error("'{0}' is not a principal")]
@@ -40,15 +43,35 @@ pub fn envelope(call: &Call, key: ApiKey, version: i16, body: Bytes) -> ForwardR
         principal: principal.to_string(),
         client_address: address.to_string(),
         listener: listener.to_string(),
+        policy: call.authorizer.as_ref().map(|authorizer| forward_request::Policy {
+            is_super_user: authorizer.policy.super_users.iter().any(|user| &**user == principal.as_str()),
+            allow_if_no_acl: authorizer.policy.allow_if_no_acl,
+        }),
         body,
         ..ForwardRequest::default()
     }
 }
 
+/// The broker leaves the check of rights to the controller. If the operator has forgotten the authorizer in the
+/// controller's file, the broker's listeners must not become open.
+fn authorizer_of_the_broker(request: &ForwardRequest) -> Option<Arc<Authorizer>> {
+    let policy = request.policy.as_ref()?;
+    let super_users =
+        policy.is_super_user.then(|| Arc::from(request.principal.as_str())).into_iter().collect();
+    Some(Arc::new(Authorizer::new(Policy { super_users, allow_if_no_acl: policy.allow_if_no_acl })))
+}
+
 /// The call that the controller answers.
-pub fn call(request: &ForwardRequest, image: Arc<MetadataImage>) -> Result<Call, NoCall> {
+pub fn call(
+    request: &ForwardRequest,
+    image: Arc<MetadataImage>,
+    authorizer: Option<Arc<Authorizer>>,
+) -> Result<Call, NoCall> {
     let spec = i16::try_from(request.api_key).ok().and_then(api::spec);
     let spec = spec.ok_or(NoCall::Api(request.api_key))?;
+    if !spec.forwarded {
+        return Err(NoCall::NotForwarded(spec.name));
+    }
     let api_version = i16::try_from(request.api_version).map_err(|_| NoCall::Version(request.api_version))?;
     let principal = Principal::parse(&request.principal);
     let principal = principal.ok_or_else(|| NoCall::Principal(request.principal.clone()))?;
@@ -67,7 +90,8 @@ pub fn call(request: &ForwardRequest, image: Arc<MetadataImage>) -> Result<Call,
         client_id: request.client_id.clone().map(protocol::StrBytes::from_string),
     };
     let session = Arc::new(Session::sent_on(caller, BrokerId(request.broker_id), software));
-    Ok(Call { session, header, spec, image })
+    let authorizer = authorizer.or_else(|| authorizer_of_the_broker(request));
+    Ok(Call { session, header, spec, image, authorizer })
 }
 
 #[cfg(test)]
@@ -90,6 +114,7 @@ mod tests {
             },
             spec: ApiKey::CreateTopics.spec(),
             image: Arc::default(),
+            authorizer: None,
         }
     }
 
@@ -99,7 +124,7 @@ mod tests {
         for call in [sent(Some(software), Some("tool")), sent(None, None)] {
             let envelope =
                 ForwardRequest { broker_id: 7, ..envelope(&call, ApiKey::CreateTopics, 7, Bytes::new()) };
-            let arrived = super::call(&envelope, Arc::default()).unwrap();
+            let arrived = super::call(&envelope, Arc::default(), None).unwrap();
             assert_eq!(arrived.session.caller, call.session.caller);
             assert_eq!(arrived.session.software(), call.session.software());
             assert_eq!(arrived.session.sent_on_by, Some(BrokerId(7)));
@@ -113,7 +138,7 @@ mod tests {
         let refusal = |change: fn(&mut ForwardRequest)| {
             let mut envelope = good.clone();
             change(&mut envelope);
-            super::call(&envelope, Arc::default()).expect_err("refused")
+            super::call(&envelope, Arc::default(), None).expect_err("refused")
         };
         assert_eq!(refusal(|envelope| envelope.api_key = 70_000), NoCall::Api(70_000));
         assert_eq!(refusal(|envelope| envelope.api_version = 70_000), NoCall::Version(70_000));

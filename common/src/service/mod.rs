@@ -2,13 +2,17 @@
 //!
 //! `dispatch` reads the header, checks the version, answers ApiVersions, and hands everything else to the node's
 //! `Service` with a `Call`, which says who asks. It also encodes the response, counts the request, and logs why it
-//! closes a connection.
+//! closes a connection. On a SASL listener, `login` sees each frame first.
 
 pub mod api_versions;
+mod authorizer;
 mod call;
 mod dispatch;
 pub mod forwarding;
+pub mod gate;
+pub mod login;
 mod quota;
+pub mod repeats;
 mod session;
 
 use std::future::Future;
@@ -16,8 +20,10 @@ use std::sync::Arc;
 
 use protocol::{ApiSpec, DecodeError, Response};
 
+pub use authorizer::Authorizer;
 pub use call::Call;
 pub use dispatch::Dispatcher;
+pub use login::Logins;
 pub use quota::{FetchAllowance, Quotas};
 pub use session::{Caller, ClientSoftware, Principal, Session};
 
@@ -48,6 +54,9 @@ pub struct Node {
     pub cluster_id: Arc<str>,
     pub metrics: RequestMetrics,
     pub quotas: Quotas,
+    pub logins: Logins,
+    /// `None`: the node checks no rights.
+    pub authorizer: Option<Arc<Authorizer>>,
 }
 
 /// What becomes of a request.

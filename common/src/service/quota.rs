@@ -19,7 +19,6 @@ use self::ledger::Ledger;
 use super::Call;
 use crate::metadata::MetadataImage;
 use crate::metadata::quotas::{Limit, Quota};
-use crate::names::is_client_id_of_a_broker;
 use crate::process::clock::{Clock, SystemClock};
 use crate::process::telemetry::Metrics;
 
@@ -104,7 +103,7 @@ fn limit(call: &Call, quota: Quota) -> Option<Limit> {
     }
     let client_id = call.header.client_id.as_deref().unwrap_or_default();
     // Else a default quota would slow down replication and the coordinators.
-    if call.session.is_meant_for_this_node() && is_client_id_of_a_broker(client_id) {
+    if call.is_from_a_broker() {
         return None;
     }
     call.image.client_limit(quota, call.session.caller.principal.name(), client_id)

@@ -21,6 +21,14 @@ impl Principal {
         Principal("User:ANONYMOUS".into())
     }
 
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub fn user(name: &str) -> Principal {
+        Principal(format!("User:{name}").into())
+    }
+
     /// Without the kind.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or(&*self.0, |(_, name)| name)
@@ -88,10 +96,20 @@ impl Session {
 
     pub fn of_connection(connection: ConnectionInfo) -> Session {
         Session::new(Caller {
-            principal: Principal::anonymous(),
+            principal: connection.user.as_deref().map_or_else(Principal::anonymous, Principal::user),
             address: connection.peer,
             listener: connection.listener_name,
         })
+    }
+
+    /// The session of the same connection after its login.
+    pub(super) fn logged_in(&self, principal: Principal) -> Session {
+        Session {
+            closed: self.closed.clone(),
+            software: self.software.clone(),
+            meant_for_this_node: self.is_meant_for_this_node().into(),
+            ..Session::new(Caller { principal, ..self.caller.clone() })
+        }
     }
 
     /// Of a client that is connected to `broker`.

@@ -1,22 +1,28 @@
 //! Connections to the quorum listener that tell when they end: a broker that was killed has lost its
 //! connections long before its session lapses.
 
+use std::collections::VecDeque;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use common::ids::BrokerId;
+use common::network::grpc::{Link, Peer};
+use common::security::node_name::NodeName;
 use futures::{Stream, stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Sleep, sleep};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Sleep, sleep, timeout};
 use tonic::transport::server::Connected;
 
+use super::ApiContext;
+use crate::control::channel::check_peer;
 use crate::control::heartbeat::ConnectionId;
-use crate::quorum::QuorumController;
-
-static NEXT: AtomicU64 = AtomicU64::new(1);
+use crate::quorum::{MetadataListener, QuorumController};
 
 /// After a failed accept: with no descriptor left the next one fails at once, too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -24,15 +30,23 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// descriptor; from the preface on HTTP/2's own pings tell who is gone.
 const PREFACE_DEADLINE: Duration = Duration::from_secs(10);
 const PREFACE_BYTES: usize = 24;
+/// Connections whose peer is not known yet. One more connection ends the oldest, so silent peers keep no node out.
+const MAX_OPENING: usize = 1_000;
+/// A peer that may make no call keeps its connection for so long. The answer to its first call tells the reason.
+const TIME_TO_HEAR_REFUSAL: Duration = Duration::from_millis(500);
 
 /// In the extensions of each request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Connection(pub ConnectionId);
+#[derive(Clone, Debug)]
+pub struct Connection {
+    pub id: ConnectionId,
+    pub address: SocketAddr,
+    pub peer: Peer,
+}
 
-/// A TCP stream that reports its end.
+/// A stream that reports its end.
 pub struct TrackedStream {
-    stream: TcpStream,
-    id: ConnectionId,
+    stream: Link,
+    connection: Connection,
     controller: QuorumController,
     preface: Preface,
 }
@@ -61,34 +75,88 @@ impl Preface {
 
 impl Drop for TrackedStream {
     fn drop(&mut self) {
-        self.controller.connection_closed(self.id);
+        self.controller.connection_closed(self.connection.id);
     }
 }
 
-/// The connections of a listener, without Nagle's delay: each commit would wait for it. Never an error: the
-/// server would try again at once.
+/// The connections of a listener. Never an error: the server would try again at once.
 pub fn incoming(
     listener: TcpListener,
-    controller: QuorumController,
+    context: Arc<ApiContext>,
 ) -> impl Stream<Item = io::Result<TrackedStream>> {
-    stream::unfold((listener, controller), |(listener, controller)| async move {
-        let stream = accept(&listener).await;
-        // Without it the connection works all the same.
-        let _ = stream.set_nodelay(true);
-        let tracked = TrackedStream {
-            stream,
-            id: NEXT.fetch_add(1, Ordering::Relaxed),
-            controller: controller.clone(),
-            preface: Preface::awaited(PREFACE_DEADLINE),
-        };
-        Some((Ok(tracked), (listener, controller)))
-    })
+    let acceptor =
+        Acceptor { listener, context, last_id: 0, opening: JoinSet::new(), by_age: VecDeque::new() };
+    stream::unfold(acceptor, |mut acceptor| async move { Some((Ok(acceptor.next().await), acceptor)) })
 }
 
-async fn accept(listener: &TcpListener) -> TcpStream {
+/// Accepts connections, and never waits for a handshake.
+struct Acceptor {
+    listener: TcpListener,
+    context: Arc<ApiContext>,
+    last_id: ConnectionId,
+    opening: JoinSet<Option<TrackedStream>>,
+    /// The tasks in `opening`, the oldest first.
+    by_age: VecDeque<AbortHandle>,
+}
+
+impl Acceptor {
+    async fn next(&mut self) -> TrackedStream {
+        loop {
+            tokio::select! {
+                (socket, address) = accept(&self.listener) => self.begin(socket, address),
+                Some(opened) = self.opening.join_next() => if let Ok(Some(stream)) = opened { return stream },
+            }
+        }
+    }
+
+    fn begin(&mut self, socket: TcpStream, address: SocketAddr) {
+        self.by_age.retain(|task| !task.is_finished());
+        if self.by_age.len() >= MAX_OPENING
+            && let Some(oldest) = self.by_age.pop_front()
+        {
+            oldest.abort();
+        }
+        self.last_id += 1;
+        self.by_age.push_back(self.opening.spawn(open(self.context.clone(), socket, address, self.last_id)));
+    }
+}
+
+async fn open(
+    context: Arc<ApiContext>,
+    socket: TcpStream,
+    address: SocketAddr,
+    id: ConnectionId,
+) -> Option<TrackedStream> {
+    let preface = Preface::awaited(PREFACE_DEADLINE);
+    let (mut stream, peer) =
+        timeout(PREFACE_DEADLINE, context.transport.accept(socket, address)).await.ok()??;
+    if check_peer(&context.image(), &peer).is_err() {
+        stream.end_when(Box::pin(sleep(TIME_TO_HEAR_REFUSAL)));
+    } else if let Peer::Certified { name: NodeName::Broker(id), .. } = peer {
+        stream.end_when(Box::pin(unregistered(context.listener.clone(), BrokerId(id), peer.clone())));
+    }
+    let connection = Connection { id, address, peer };
+    Some(TrackedStream { stream, connection, controller: context.controller.clone(), preface })
+}
+
+/// Resolves when the broker loses its registration, or when its key is barred.
+async fn unregistered(listener: Arc<MetadataListener>, broker: BrokerId, peer: Peer) {
+    let mut committed = listener.publisher().position();
+    let mut was_registered = false;
+    loop {
+        let is_registered = listener.image().brokers.contains_key(&broker);
+        let is_barred = check_peer(&listener.image(), &peer).is_err();
+        if is_barred || (was_registered && !is_registered) || committed.changed().await.is_err() {
+            return;
+        }
+        was_registered = is_registered;
+    }
+}
+
+async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => return stream,
+            Ok(accepted) => return accepted,
             Err(error) => {
                 tracing::warn!(listener = "quorum", "accepting a connection failed: {error}");
                 sleep(ACCEPT_PAUSE).await;
@@ -101,7 +169,7 @@ impl Connected for TrackedStream {
     type ConnectInfo = Connection;
 
     fn connect_info(&self) -> Connection {
-        Connection(self.id)
+        self.connection.clone()
     }
 }
 

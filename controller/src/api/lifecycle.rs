@@ -3,18 +3,21 @@
 use common::ids::*;
 use common::metadata::features;
 use common::metadata::record::Endpoint;
+use common::security::sealing::KeyId;
 use protocol::error_code::ErrorCode;
 use protocol::proto::controller as wire;
 use tonic::Status;
 
+use super::connection::Connection;
 use super::{ApiContext, rivals, sender, uuid};
 use crate::control::broker::Sender;
 use crate::control::broker::{self, Heartbeat, Registration};
-use crate::control::heartbeat::{ConnectionId, Liveness};
+use crate::control::channel::note_key;
+use crate::control::heartbeat::Liveness;
 
 pub async fn register(
     context: &ApiContext,
-    connection: Option<ConnectionId>,
+    connection: Connection,
     request: wire::RegisterBrokerRequest,
 ) -> Result<wire::RegisterBrokerResponse, Status> {
     let configured = context.config.controller_quorum_voters.iter().map(|voter| voter.node_id);
@@ -30,8 +33,10 @@ pub async fn register(
                 Some(broker) => op.heartbeats.liveness(id, broker.broker_epoch, op.now_ms),
                 None => Liveness::Gone,
             };
-            let result = broker::register(op.image, op.settings, &registration, &controllers, liveness)?;
-            op.heartbeats.heard(id, result.response, connection, op.now_ms);
+            let new_key = note_key(op.image, id, connection.peer.key())?;
+            let mut result = broker::register(op.image, op.settings, &registration, &controllers, liveness)?;
+            result.records.extend(new_key);
+            op.heartbeats.heard(id, result.response, Some(connection.id), op.now_ms);
             Ok(result)
         })
         .await;
@@ -90,7 +95,7 @@ fn registration(request: wire::RegisterBrokerRequest) -> Result<Registration, St
 
 pub async fn heartbeat(
     context: &ApiContext,
-    connection: Option<ConnectionId>,
+    connection: Connection,
     request: wire::HeartbeatRequest,
 ) -> Result<wire::HeartbeatResponse, Status> {
     let beat = Heartbeat {
@@ -105,14 +110,18 @@ pub async fn heartbeat(
             .collect::<Result<_, Status>>()?,
     };
     let broker_id = beat.sender.broker_id;
+    let master_keys: Vec<KeyId> = request.master_key_ids.iter().copied().map(KeyId).collect();
     let name = if request.want_shutdown { "controlled shutdown" } else { "heartbeat" };
     let outcome = context
         .controller
         .write(name, move |op| {
             let (Sender { broker_id, broker_epoch }, metadata_offset) = (beat.sender, beat.metadata_offset);
-            let result = broker::heartbeat(op.image, op.settings, beat)?;
-            op.heartbeats.heard(broker_id, broker_epoch, connection, op.now_ms);
+            let mut result = broker::heartbeat(op.image, op.settings, beat)?;
+            // The broker may have read a new certificate since its registration.
+            result.records.extend(note_key(op.image, broker_id, connection.peer.key())?);
+            op.heartbeats.heard(broker_id, broker_epoch, Some(connection.id), op.now_ms);
             op.heartbeats.replayed(broker_id, metadata_offset, op.image.offset, op.now_ms);
+            op.heartbeats.told_master_keys(broker_id, master_keys);
             Ok(result)
         })
         .await;
@@ -124,6 +133,7 @@ pub async fn heartbeat(
             should_shut_down: committed.response.should_shut_down,
             controllers: members(context),
             rival: context.rivals.take(broker_id),
+            has_authorizer: context.node.authorizer.is_some(),
         }),
         Err(error) => {
             let (error_code, _) = context.refused(error)?;
@@ -134,6 +144,7 @@ pub async fn heartbeat(
                 should_shut_down: false,
                 controllers: Vec::new(),
                 rival: String::new(),
+                has_authorizer: context.node.authorizer.is_some(),
             })
         }
     }

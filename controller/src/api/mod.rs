@@ -5,8 +5,10 @@ pub mod admin;
 pub mod alter_partition;
 mod assign_directories;
 pub mod connection;
+pub mod door;
 pub mod lifecycle;
 mod log_ends;
+pub mod master_keys;
 pub mod mirror_reports;
 pub mod peers;
 pub mod producer_ids;
@@ -16,12 +18,13 @@ pub mod service;
 pub mod subscribe;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use common::config::ControllerConfig;
-use common::ids::{BrokerEpoch, BrokerId, TopicId};
+use common::ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::record::Endpoint;
+use common::network::grpc::Transport;
 use common::service::Node;
 use protocol::error_code::ErrorCode;
 use raft_log::RaftLog;
@@ -51,8 +54,11 @@ pub struct ApiContext {
     pub listener: Arc<MetadataListener>,
     pub raft: RaftLog,
     pub reports: MirrorReports,
+    pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,
+    /// The offset of the first image that was current since the start. No older image may decide on rights.
+    pub acls_known_at: OnceLock<MetadataOffset>,
     /// Where this controller listens for Kafka's protocol.
     pub endpoints: Vec<Endpoint>,
     pub shutdown: CancellationToken,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use common::metadata::features::{self, KnownLevels};
 use common::metadata::record::Endpoint;
-use common::network::grpc;
+use common::network::grpc::{self, Transport};
+use common::security::sealing::KeyId;
 use parking_lot::Mutex;
 use protocol::proto::controller::IdentifyRequest;
 use protocol::proto::controller::peers_client::PeersClient;
@@ -21,20 +22,22 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 pub struct Peer {
     pub endpoints: Vec<Endpoint>,
     pub features: KnownLevels,
+    pub master_keys: Vec<KeyId>,
 }
 
 /// Channels to the other controllers, and what they last said.
 pub struct Peers {
     cluster_id: String,
     own: i32,
+    transport: Transport,
     /// By quorum address.
     channels: Mutex<HashMap<String, Channel>>,
     known: Mutex<BTreeMap<i32, (Instant, Peer)>>,
 }
 
 impl Peers {
-    pub fn new(cluster_id: String, own: i32) -> Peers {
-        Peers { cluster_id, own, channels: Mutex::default(), known: Mutex::default() }
+    pub fn new(cluster_id: String, own: i32, transport: Transport) -> Peers {
+        Peers { cluster_id, own, transport, channels: Mutex::default(), known: Mutex::default() }
     }
 
     /// The others among these members, as far as they answer or answered before.
@@ -60,7 +63,9 @@ impl Peers {
             {
                 let answer = answer.into_inner();
                 let endpoints = answer.endpoints.into_iter().filter_map(endpoint).collect();
-                known.insert(id, (now, Peer { endpoints, features: features::from_wire(answer.features) }));
+                let features = features::from_wire(answer.features);
+                let master_keys = answer.master_key_ids.into_iter().map(KeyId).collect();
+                known.insert(id, (now, Peer { endpoints, features, master_keys }));
             }
         }
         known.iter().map(|(id, (_, peer))| (*id, peer.clone())).collect()
@@ -71,7 +76,7 @@ impl Peers {
         if let Some(channel) = channels.get(address) {
             return Some(channel.clone());
         }
-        let channel = grpc::endpoint(address).ok()?.connect_timeout(ASK_TIMEOUT).connect_lazy();
+        let channel = self.transport.channel(&grpc::endpoint(address).ok()?.connect_timeout(ASK_TIMEOUT));
         channels.insert(address.to_owned(), channel.clone());
         Some(channel)
     }

@@ -3,10 +3,12 @@
 use common::ids::*;
 use common::metadata::record::CutKind;
 use common::mirror_state::SourceGone;
+use common::security::acl::Acl;
 use protocol::proto::controller as wire;
 use tonic::Status;
 
 use super::{ApiContext, sender, topic_id, uuid};
+use crate::control::mirror::acls::AclChanges;
 use crate::control::mirror::cut::{CutRequest, RaiseRequest};
 use crate::control::mirror::propose::{Proposal, propose};
 use crate::control::mirror::release::ReleaseRequest;
@@ -105,7 +107,16 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
             unset: configs.unset,
         });
     }
+    if let Some(changes) = request.acls {
+        let (copy, withdraw) = (acls(&changes.copy)?, acls(&changes.withdraw)?);
+        proposals.push(Proposal::Acls(AclChanges { mirror: changes.mirror, copy, withdraw }));
+    }
     Ok(proposals)
+}
+
+fn acls(proposed: &[wire::propose_mirror_request::Acl]) -> Result<Vec<Acl>, Status> {
+    let read: Result<Vec<Acl>, _> = proposed.iter().map(Acl::of_proposal).collect();
+    read.map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 fn cut_request(cut: &wire::propose_mirror_request::Cut) -> Result<CutRequest, Status> {

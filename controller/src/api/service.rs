@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use common::metadata::features;
+use common::network::grpc::Peer;
+use common::security::node_name::NodeName;
 use futures::Stream;
 use protocol::proto::controller as wire;
 use protocol::proto::controller::controller_server::Controller;
@@ -19,7 +21,6 @@ use super::{
     ApiContext, admin, alter_partition, assign_directories, lifecycle, log_ends, mirror_reports,
     producer_ids, propose_mirror, subscribe,
 };
-use crate::control::heartbeat::ConnectionId;
 
 /// Serves all of them.
 #[derive(Clone)]
@@ -27,12 +28,24 @@ pub struct Services {
     pub context: Arc<ApiContext>,
 }
 
-fn connection_of<T>(request: &Request<T>) -> Option<ConnectionId> {
-    request.extensions().get::<Connection>().map(|connection| connection.0)
+fn connection_of<T>(request: &Request<T>) -> Result<&Connection, Status> {
+    request.extensions().get().ok_or_else(|| Status::internal("the call has no connection"))
 }
 
-macro_rules! timed {
-    ($self:ident, $name:literal, $answer:expr) => {{
+impl Services {
+    /// A broker speaks only for itself.
+    fn check_broker(&self, connection: &Connection, broker_id: i32) -> Result<(), Status> {
+        let checked = connection.peer.check_is(NodeName::Broker(broker_id));
+        checked
+            .inspect_err(|status| self.context.transport.note_refusal(connection.address, status.message()))
+    }
+}
+
+/// Checks the cluster and the broker that a request names. Then answers, and measures the time of the answer.
+macro_rules! of_broker {
+    ($self:ident, $request:ident, $name:literal, $answer:expr) => {{
+        $self.context.check_cluster(&$request.get_ref().cluster_id)?;
+        $self.check_broker(connection_of(&$request)?, $request.get_ref().broker_id)?;
         let started = Instant::now();
         let answer = $answer;
         $self.context.node.metrics.observe($name, started.elapsed());
@@ -46,10 +59,10 @@ impl Controller for Services {
         &self,
         request: Request<wire::RegisterBrokerRequest>,
     ) -> Result<Response<wire::RegisterBrokerResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        let connection = connection_of(&request);
-        timed!(
+        let connection = connection_of(&request)?.clone();
+        of_broker!(
             self,
+            request,
             "RegisterBroker",
             lifecycle::register(&self.context, connection, request.into_inner()).await
         )
@@ -59,18 +72,22 @@ impl Controller for Services {
         &self,
         request: Request<wire::HeartbeatRequest>,
     ) -> Result<Response<wire::HeartbeatResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        let connection = connection_of(&request);
-        timed!(self, "Heartbeat", lifecycle::heartbeat(&self.context, connection, request.into_inner()).await)
+        let connection = connection_of(&request)?.clone();
+        of_broker!(
+            self,
+            request,
+            "Heartbeat",
+            lifecycle::heartbeat(&self.context, connection, request.into_inner()).await
+        )
     }
 
     async fn alter_partition(
         &self,
         request: Request<wire::AlterPartitionRequest>,
     ) -> Result<Response<wire::AlterPartitionResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(
+        of_broker!(
             self,
+            request,
             "AlterPartition",
             alter_partition::alter_partition(&self.context, request.into_inner()).await
         )
@@ -80,9 +97,9 @@ impl Controller for Services {
         &self,
         request: Request<wire::AssignReplicasToDirsRequest>,
     ) -> Result<Response<wire::AssignReplicasToDirsResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(
+        of_broker!(
             self,
+            request,
             "AssignReplicasToDirs",
             assign_directories::assign_directories(&self.context, request.into_inner()).await
         )
@@ -92,33 +109,40 @@ impl Controller for Services {
         &self,
         request: Request<wire::ReportLogEndsRequest>,
     ) -> Result<Response<wire::ReportLogEndsResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(self, "ReportLogEnds", log_ends::report(&self.context, request.into_inner()).await)
+        of_broker!(
+            self,
+            request,
+            "ReportLogEnds",
+            log_ends::report(&self.context, request.into_inner()).await
+        )
     }
 
     async fn allocate_producer_ids(
         &self,
         request: Request<wire::AllocateProducerIdsRequest>,
     ) -> Result<Response<wire::AllocateProducerIdsResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(self, "AllocateProducerIds", producer_ids::allocate(&self.context, request.into_inner()).await)
+        of_broker!(
+            self,
+            request,
+            "AllocateProducerIds",
+            producer_ids::allocate(&self.context, request.into_inner()).await
+        )
     }
 
     async fn forward(
         &self,
         request: Request<wire::ForwardRequest>,
     ) -> Result<Response<wire::ForwardResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(self, "Forward", admin::forwarded(&self.context, request.into_inner()).await)
+        of_broker!(self, request, "Forward", admin::forwarded(&self.context, request.into_inner()).await)
     }
 
     async fn propose_mirror(
         &self,
         request: Request<wire::ProposeMirrorRequest>,
     ) -> Result<Response<wire::ProposeMirrorResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(
+        of_broker!(
             self,
+            request,
             "ProposeMirror",
             propose_mirror::propose_mirror(&self.context, request.into_inner()).await
         )
@@ -128,8 +152,12 @@ impl Controller for Services {
         &self,
         request: Request<wire::ReportMirrorRequest>,
     ) -> Result<Response<wire::ReportMirrorResponse>, Status> {
-        self.context.check_cluster(&request.get_ref().cluster_id)?;
-        timed!(self, "ReportMirror", mirror_reports::report_mirror(&self.context, request.into_inner()))
+        of_broker!(
+            self,
+            request,
+            "ReportMirror",
+            mirror_reports::report_mirror(&self.context, request.into_inner())
+        )
     }
 }
 
@@ -141,6 +169,10 @@ impl Metadata for Services {
         &self,
         request: Request<SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let connection = connection_of(&request)?;
+        if !matches!(connection.peer, Peer::Certified { name: NodeName::Controller(_), .. }) {
+            self.check_broker(connection, request.get_ref().broker_id)?;
+        }
         let messages = subscribe::subscribe(self.context.clone(), request.into_inner()).await?;
         Ok(Response::new(Box::pin(ReceiverStream::new(messages))))
     }
@@ -158,6 +190,7 @@ impl Peers for Services {
             cluster_id: self.context.node.cluster_id.to_string(),
             incarnation: self.context.raft.incarnation(),
             features: features::to_wire(features::known_levels()),
+            master_key_ids: self.context.settings.master_keys.ids().map(|id| id.0).collect(),
             endpoints: self
                 .context
                 .endpoints

@@ -2,7 +2,7 @@
 
 use common::ids::{LeaderEpoch, Term};
 use common::metadata::record::PartitionChange;
-use common::metadata::{MetadataImage, MetadataRecord};
+use common::metadata::{MetadataImage, MetadataRecord, scram};
 use raft_log::recovery::TERMS_SKIPPED;
 
 use super::partition::elect_leaderless;
@@ -16,8 +16,8 @@ pub fn is_separated(image: &MetadataImage, settings: &ControlSettings) -> bool {
     image.cluster_id.as_deref().is_some_and(|cluster_id| cluster_id != settings.cluster_id)
 }
 
-/// The cluster's id, features of a new cluster and its `min.insync.replicas`, the mirrors' own topic where it is wanted
-/// and could not be created before, and leaders for partitions that have none and could.
+/// The cluster's id, features, first users and `min.insync.replicas` of a new cluster, the mirrors' own topic where it
+/// is wanted and could not be created before, and leaders for partitions that have none and could.
 pub fn activate(
     image: &MetadataImage,
     settings: &ControlSettings,
@@ -26,8 +26,12 @@ pub fn activate(
     let mut records = Vec::new();
     if image.cluster_id.as_deref() != Some(settings.cluster_id.as_str()) {
         records.push(MetadataRecord::Cluster { cluster_id: settings.cluster_id.as_str().into() });
+        records.extend(super::secrets::of_the_original(image, settings));
     }
     records.extend(feature::bootstrap(image));
+    if image.cluster_id.is_none() {
+        scram::restate(&settings.first_users, &mut records);
+    }
     records.extend(min_isr::safety_records(image, settings));
     if !image.mirrors.is_empty() {
         records.extend(mirror::create::mirror_state_topic(image, settings, random));

@@ -216,8 +216,8 @@ pub fn heartbeat(
     Ok(ControllerResult::unchanged(answer(broker.fenced, false)))
 }
 
-/// A broker is taken out for good. One that runs would register again at once, so it has to be stopped
-/// before; its replicas stay where they are until they are reassigned.
+/// A broker is taken out for good. Its replicas stay where they are until they are reassigned, and the keys of its
+/// certificates are barred. A broker without a certificate could register again at once, so it has to be stopped first.
 pub fn unregister(
     image: &MetadataImage,
     settings: &ControlSettings,
@@ -229,11 +229,13 @@ pub fn unregister(
             format!("Broker ID {broker_id} is not currently registered"),
         );
     };
-    if !broker.fenced {
+    let keys = image.broker_keys.in_use(broker_id);
+    if !broker.fenced && keys.is_empty() {
         let message = format!("broker {broker_id} is running: stop it before it is unregistered");
         return refuse(ErrorCode::InvalidRequest, message);
     }
     let mut records = broker_changes(image, settings, broker_id, BrokerEvent::Gone);
+    records.extend(keys.iter().map(|&key| MetadataRecord::BrokerKey { broker_id, key, barred: true }));
     records.push(MetadataRecord::UnregisterBroker { broker_id, broker_epoch: broker.broker_epoch });
     Ok(ControllerResult::new(records, ()))
 }

@@ -37,6 +37,11 @@ pub fn validate_mirror(key: &str, value: &str) -> Result<(), ControlError> {
     common::config::mirror::validate_mirror_config(key, value).map_err(refusal)
 }
 
+/// The keys of a mirror that need each other.
+pub fn validate_mirror_secrets(values: &ConfigMap) -> Result<(), ControlError> {
+    common::config::mirror::check_secrets(values).map_err(refusal)
+}
+
 /// The configs of CreateTopics.
 pub fn validate_new_topic_configs(
     image: &MetadataImage,
@@ -180,6 +185,7 @@ fn alter<C>(
             let current = image.configs.get(&resource).map(|map| (**map).clone()).unwrap_or_default();
             let next = next_map(&resource, &current, &asked.changes)?;
             validate_map(image, settings, &resource, &current, &next)?;
+            super::secrets::check_configs(settings, &current, &next)?;
             records.extend(difference(&resource, &current, &next));
             Ok(())
         })
@@ -338,7 +344,8 @@ fn validate_map(
                     format!("a mirror cannot be without '{BOOTSTRAP_SERVERS_CONFIG}'"),
                 );
             }
-            Ok(())
+            common::config::mirror::check_redirection(current, next).map_err(refusal)?;
+            validate_mirror_secrets(next)
         }
     }
 }

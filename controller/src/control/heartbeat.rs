@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use common::ids::{BrokerEpoch, BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
+use common::security::sealing::KeyId;
 
 /// Names one connection to the quorum listener.
 pub type ConnectionId = u64;
@@ -34,6 +35,8 @@ struct Contact {
     heard: bool,
     connections: HashSet<ConnectionId>,
     replayed: Replayed,
+    /// `None`: this incarnation has sent no heartbeat to this controller.
+    master_keys: Option<Vec<KeyId>>,
 }
 
 /// How far a broker has come with the metadata log.
@@ -73,6 +76,7 @@ impl Heartbeats {
                     heard: false,
                     connections: HashSet::new(),
                     replayed: Replayed::unknown(now_ms),
+                    master_keys: None,
                 };
                 (*id, contact)
             })
@@ -98,10 +102,12 @@ impl Heartbeats {
             heard: true,
             connections: HashSet::new(),
             replayed: Replayed::unknown(now_ms),
+            master_keys: None,
         });
         if contact.broker_epoch != epoch {
             contact.broker_epoch = epoch;
             contact.connections.clear();
+            contact.master_keys = None;
         }
         contact.heard = true;
         contact.last_contact_ms = now_ms;
@@ -125,6 +131,17 @@ impl Heartbeats {
             last_caught_up_ms: caught_up,
             end_at_last_contact: end,
         };
+    }
+
+    /// A heartbeat told with which keys the broker can open secrets.
+    pub fn told_master_keys(&mut self, broker: BrokerId, ids: Vec<KeyId>) {
+        if let Some(contact) = self.contacts.get_mut(&broker) {
+            contact.master_keys = Some(ids);
+        }
+    }
+
+    pub fn master_keys(&self, broker: BrokerId) -> Option<Vec<KeyId>> {
+        self.contacts.get(&broker)?.master_keys.clone()
     }
 
     /// All brokers that were heard of here, with what they have replayed.

@@ -1,8 +1,10 @@
 //! PURE: from (image, request, time and random numbers handed in) to records and a response. Nothing
 //! here changes an image; only replaying the records does.
 
+pub mod acl;
 pub mod activation;
 pub mod broker;
+pub mod channel;
 pub mod config;
 pub mod directories;
 pub mod election;
@@ -20,6 +22,8 @@ pub mod producer_id;
 pub mod quota;
 pub mod reassignment;
 pub mod result;
+pub mod scram;
+pub mod secrets;
 pub mod settings;
 pub mod topic;
 pub mod unclean;

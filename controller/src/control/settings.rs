@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use common::config::security::AclConfig;
 use common::config::{ControllerConfig, Properties};
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResourceType, PartitionRegistration};
+use common::metadata::scram::ScramUsers;
+use common::security::MasterKeys;
 
 pub const MIN_INSYNC_REPLICAS_CONFIG: &str = "min.insync.replicas";
 pub const UNCLEAN_LEADER_ELECTION_CONFIG: &str = "unclean.leader.election.enable";
@@ -22,6 +25,10 @@ pub struct ControlSettings {
     pub mirror_state_num_partitions: i32,
     pub mirror_state_replication_factor: i16,
     pub mirror_state_min_isr: i32,
+    pub acl: AclConfig,
+    pub master_keys: MasterKeys,
+    /// From `kagami storage format --add-scram`. These users count only if this controller founds the cluster.
+    pub first_users: ScramUsers,
     /// The properties file: what the topic configs fall back to.
     pub properties: Arc<Properties>,
 }
@@ -38,6 +45,9 @@ impl ControlSettings {
             mirror_state_num_partitions: config.mirror_state_topic_num_partitions,
             mirror_state_replication_factor: config.mirror_state_topic_replication_factor,
             mirror_state_min_isr: config.mirror_state_topic_min_isr,
+            acl: config.security.acl.clone(),
+            master_keys: config.security.master_keys.clone(),
+            first_users: ScramUsers::default(),
             properties: Arc::new(config.properties.clone()),
         }
     }
@@ -55,6 +65,9 @@ impl Default for ControlSettings {
             mirror_state_num_partitions: 50,
             mirror_state_replication_factor: 3,
             mirror_state_min_isr: 2,
+            acl: AclConfig::default(),
+            master_keys: MasterKeys::default(),
+            first_users: ScramUsers::default(),
             properties: Arc::new(Properties::default()),
         }
     }

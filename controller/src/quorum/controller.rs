@@ -14,6 +14,7 @@ use common::ids::{MetadataOffset, Term};
 use common::metadata::{MetadataBatch, codec};
 use common::process::clock::Clock;
 use common::process::fault;
+use common::security::sealing::new_salt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
 use protocol::error_code::ErrorCode;
@@ -34,7 +35,7 @@ use crate::control::fast_detection::{self, Evidence, Suspect};
 use crate::control::heartbeat::{ConnectionId, Heartbeats};
 use crate::control::unclean::LogEnds;
 use crate::control::{
-    ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, mirror,
+    ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, mirror, secrets,
 };
 
 /// Requests that may wait for the writer.
@@ -295,10 +296,24 @@ impl Writer {
             self.fatal = Some(format!("this controller cannot be active: {problem}"));
             return;
         }
+        let is_separated = activation::is_separated(&image, &self.settings);
+        let keys = &self.settings.master_keys;
+        if is_separated && let lost @ 1.. = secrets::lost_by_separation(&image, keys) {
+            if keys.is_empty() {
+                self.fatal = Some(format!(
+                    "without a master key, this separated copy would lose its secrets ({lost}). Set secret.keys.file \
+                     to the keys of the original. To give the secrets up, use a new key"
+                ));
+                return;
+            }
+            tracing::warn!(
+                lost,
+                "no master key here opens some secrets of the original. Set these secrets again"
+            );
+        }
         tracing::info!(term, offset = image.offset.0, "this controller is active");
         self.heartbeats.restart(&image, self.clock.monotonic_ms());
         self.log_ends.restart();
-        let is_separated = activation::is_separated(&image, &self.settings);
         if is_separated {
             self.heartbeats.expect_nobody();
         }
@@ -339,7 +354,7 @@ impl Writer {
             now_ms: self.clock.monotonic_ms(),
             random: &mut random,
         };
-        let Prepared { records, reply } = match (operation.decide)(&mut context) {
+        let Prepared { mut records, reply } = match (operation.decide)(&mut context) {
             Ok(prepared) => prepared,
             Err(refusal) => return refusal(),
         };
@@ -353,6 +368,14 @@ impl Writer {
                 self.entry.replies.push(waiting);
             }
             return;
+        }
+        match secrets::seal(&mut records, &self.settings, new_salt) {
+            Ok(0) => {}
+            Ok(credentials) => tracing::warn!(
+                credentials,
+                "keys of SCRAM users enter the metadata log in clear, because secret.keys.file is not set"
+            ),
+            Err(error) => return (waiting.reply)(Err(WriteError::Refused(error))),
         }
         let batch = draft.batch(records, self.clock.now_ms());
         let bytes = match codec::encode(&batch, draft.image().metadata_level()) {

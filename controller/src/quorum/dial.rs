@@ -65,8 +65,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_nobody_listens_on_is_evidence_and_an_open_one_is_not() {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let port = listener.local_addr().unwrap().port();
+        let port = common::network::ports::unused_ports(1).unwrap();
+        let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         assert_eq!(dial("127.0.0.1", port).await, Dial::NoEvidence);
         assert_eq!(dial_until_clear(suspect("127.0.0.1", port), clock.clone()).await.1, None);

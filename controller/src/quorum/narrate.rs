@@ -44,6 +44,8 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
         R::BrokerDirectories { broker_id, online, .. } => {
             format!("broker {broker_id} has lost a log directory, {} are left", online.len())
         }
+        R::BrokerKey { broker_id, key, barred: false } => format!("broker {broker_id} has a new key, {key}"),
+        R::BrokerKey { broker_id, key, barred: true } => format!("key {key} of broker {broker_id} is barred"),
         R::UnregisterBroker { broker_id, .. } => format!("broker {broker_id} unregistered"),
         R::Topic { topic_id, name } => format!("topic {name} created with the id {topic_id}"),
         R::RemoveTopic { topic_id } => format!("topic {topic_id} deleted"),

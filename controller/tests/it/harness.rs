@@ -167,6 +167,7 @@ impl Broker {
             want_fence: false,
             want_shutdown,
             offline_directories: Vec::new(),
+            master_key_ids: Vec::new(),
         };
         self.client.heartbeat(request).await.unwrap().into_inner()
     }

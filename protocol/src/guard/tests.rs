@@ -154,7 +154,7 @@ fn strings_in_arrays_are_no_tags() {
 
 #[test]
 fn a_boolean_cannot_hide_a_count() {
-    let mut guard = Guard::new(Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x07, 0]), false);
+    let mut guard = Guard::new(Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x07, 0]), false, MAX_VALUES);
     // The decoder takes the first byte for a boolean, the next four for a count.
     for _ in 0..4 {
         guard.try_get_u8().unwrap();

@@ -36,6 +36,37 @@ structure! {
         2 => source_cluster_id: Option<StrBytes>,
         /// Only the broker that copies the mirror's group offsets tells this.
         3 => group_offsets: Option<GroupOffsets>,
+        /// What is unsafe about the connections to the source.
+        4 => warning: Option<StrBytes>,
+        /// How many topics of the mirror the client may not see.
+        6 => hidden_topics: i32,
+        /// Only the broker that copies the mirror's ACLs tells this.
+        5 => acls: Option<AclReport>,
+    }
+
+    pub struct AclReport {
+        /// Why no round runs, or why the newest round failed.
+        obstacle: Option<StrBytes>,
+        /// The newest round that succeeded.
+        round: Option<AclRound>,
+    }
+
+    pub struct AclRound {
+        ended_ms_ago: i64,
+        copied: i32,
+        /// `mirror.acl.include` chooses these ACLs, but they are protected or not valid.
+        skipped: i32,
+        /// The source has copied these ACLs from this cluster.
+        came_from_here: i32,
+        /// The mirror did not make these ACLs, and does not delete them.
+        only_here: i32,
+        /// Changes beyond the limit of a round.
+        left_for_later: i32,
+        /// The source no longer has these ACLs, and their delay runs.
+        to_delete: i32,
+        named_to_delete: Vec<StrBytes>,
+        /// Counted from the end of the round. -1: no deletion waits.
+        next_deletion_in_ms: i64 = -1,
     }
 
     /// How the copying of group offsets stands. A full round has dealt with every group of the source.

@@ -14,7 +14,7 @@ use tonic::metadata::MetadataValue;
 use crate::config::VoterId;
 use crate::identity::{Claim, Incarnation, PATIENCE, Processes, Refusal};
 use crate::network::peers::Peers;
-use crate::network::probe::{self, ProbeAnswer, probe};
+use crate::network::probe::{self, ProbeAnswer};
 
 /// With a refusal: another process has the caller's identity.
 pub(crate) const DUPLICATE_KEY: &str = "kagami-duplicate";
@@ -90,7 +90,7 @@ impl Admission {
     /// A controller says that it has moved, or observes. It counts once it has answered there.
     pub async fn prove(&self, caller: &Process) -> Result<ProbeAnswer, Status> {
         let Process { voter, incarnation, address } = caller;
-        let found = match probe(address, self.0.peers.cluster_id(), probe::TIMEOUT / 2).await {
+        let found = match self.0.peers.probe(address, probe::TIMEOUT / 2).await {
             Ok(found) if (found.voter, found.incarnation) == (*voter, *incarnation) => return Ok(found),
             Ok(found) => format!("process {} of controller {} answers there", found.incarnation, found.voter),
             Err(reason) => reason,
@@ -110,7 +110,7 @@ impl Inner {
             return Ok(());
         }
         let answers = addresses.into_iter().map(|address| async move {
-            let answer = probe(&address, self.peers.cluster_id(), probe::TIMEOUT / 2).await.ok()?;
+            let answer = self.peers.probe(&address, probe::TIMEOUT / 2).await.ok()?;
             (answer.voter == caller.voter).then_some((address, answer.incarnation))
         });
         let answered: Vec<_> = join_all(answers).await.into_iter().flatten().collect();

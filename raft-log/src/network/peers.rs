@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use common::network::grpc::{BadAddress, endpoint};
+use common::network::grpc::{BadAddress, Transport, endpoint};
 use parking_lot::Mutex;
 use protocol::proto::raft::raft_client::RaftClient;
 use tonic::transport::Channel;
@@ -16,6 +16,7 @@ use crate::lineage::Lineage;
 use crate::network::addresses::Addresses;
 use crate::network::admission::{DUPLICATE_KEY, Process, TELL_AGAIN};
 use crate::network::message_limit_bytes;
+use crate::network::probe::{ProbeAnswer, probe};
 use crate::network::silence::Silence;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -28,6 +29,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// Connections to the other voters: made when first used, then kept for ever.
 pub(crate) struct Peers {
+    transport: Transport,
     cluster_id: String,
     /// This one.
     me: Process,
@@ -52,6 +54,7 @@ pub(crate) enum Use {
 
 impl Peers {
     pub fn new(
+        transport: Transport,
         cluster_id: String,
         me: Process,
         lineage: Lineage,
@@ -59,6 +62,7 @@ impl Peers {
         max_payload_bytes: usize,
     ) -> Arc<Peers> {
         Arc::new(Peers {
+            transport,
             cluster_id,
             me,
             lineage,
@@ -91,20 +95,24 @@ impl Peers {
         let channel = match channels.get(&key) {
             Some(channel) => channel.clone(),
             None => {
-                let channel = endpoint(address)?
+                let endpoint = endpoint(address)?
                     .connect_timeout(CONNECT_TIMEOUT)
                     .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
                     .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
                     .keep_alive_while_idle(true)
                     .initial_stream_window_size(STREAM_WINDOW_BYTES)
-                    .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-                    .connect_lazy();
-                channels.entry(key).or_insert(channel).clone()
+                    .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+                channels.entry(key).or_insert(self.transport.channel(&endpoint)).clone()
             }
         };
         Ok(RaftClient::new(channel)
             .max_decoding_message_size(self.message_limit_bytes)
             .max_encoding_message_size(self.message_limit_bytes))
+    }
+
+    /// Asks who listens at the address. An error is for people.
+    pub async fn probe(&self, address: &str, patience: Duration) -> Result<ProbeAnswer, String> {
+        probe(&self.transport, address, &self.cluster_id, patience).await.map_err(|error| error.to_string())
     }
 
     /// The membership has changed.
@@ -186,7 +194,7 @@ mod tests {
 
         let lineage = Lineage::new(ours.clone());
         let me = Process { voter: voter(1), incarnation: Incarnation(1), address: String::new() };
-        let peers = Peers::new("test".into(), me, lineage.clone(), &[], 1 << 20);
+        let peers = Peers::new(Transport::default(), "test".into(), me, lineage.clone(), &[], 1 << 20);
         let members = (1..=3).map(|node_id| (voter(node_id), "host:1".to_owned()));
         peers.set_members(members.collect(), [1, 2].map(voter).into());
         for (node_id, given_up) in [(3, None), (4, None), (2, Some(9))] {

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use common::network::grpc::endpoint;
+use common::network::grpc::{DialError, Transport, endpoint};
 use protocol::proto::raft as wire;
 use protocol::proto::raft::raft_client::RaftClient;
+use tonic::Code;
 
 use crate::config::VoterId;
 use crate::identity::Incarnation;
@@ -23,23 +24,39 @@ pub(crate) struct ProbeAnswer {
     pub end_index: u64,
 }
 
-/// An error says why there is no answer; it is for people.
+/// Why there is no answer. The texts are for people.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoAnswer {
+    #[error("{0}")]
+    NotFound(String),
+    /// A process is there, but the two sides do not agree on TLS. That process may be the controller.
+    #[error("{0}")]
+    NotAllowed(String),
+}
+
 pub(crate) async fn probe(
+    transport: &Transport,
     address: &str,
     cluster_id: &str,
     patience: Duration,
-) -> Result<ProbeAnswer, String> {
+) -> Result<ProbeAnswer, NoAnswer> {
     let asked = async {
-        let endpoint = endpoint(address).map_err(|error| error.to_string())?;
-        let channel = endpoint.connect().await.map_err(|_| "nobody listens there".to_owned())?;
+        let endpoint = endpoint(address).map_err(|error| NoAnswer::NotFound(error.to_string()))?;
+        let channel = transport.connect(&endpoint).await.map_err(|error| match error {
+            DialError::Unreachable(_) => NoAnswer::NotFound("nobody listens there".to_owned()),
+            DialError::Handshake(_) => NoAnswer::NotAllowed(error.to_string()),
+        })?;
         let request = wire::ProbeRequest { cluster_id: cluster_id.to_owned(), sender: None };
         let answer = RaftClient::new(channel).probe(request).await;
-        answer.map_err(|status| status.message().to_owned())
+        answer.map_err(|status| match status.code() {
+            Code::Unauthenticated => NoAnswer::NotAllowed(status.message().to_owned()),
+            _ => NoAnswer::NotFound(status.message().to_owned()),
+        })
     };
     let answer = tokio::time::timeout(patience, asked).await;
-    let answer = answer.map_err(|_| "no answer in time".to_owned())??.into_inner();
+    let answer = answer.map_err(|_| NoAnswer::NotFound("no answer in time".to_owned()))??.into_inner();
     if answer.cluster_id != cluster_id {
-        return Err(format!("it belongs to cluster {}", answer.cluster_id));
+        return Err(NoAnswer::NotFound(format!("it belongs to cluster {}", answer.cluster_id)));
     }
     let voter = answer.voter.as_ref().and_then(from_wire);
     let founding: Option<Vec<VoterId>> = answer.founding.iter().map(from_wire).collect();
@@ -51,6 +68,6 @@ pub(crate) async fn probe(
             founding,
             end_index: answer.end_index,
         }),
-        _ => Err("its answer is malformed".into()),
+        _ => Err(NoAnswer::NotFound("its answer is malformed".into())),
     }
 }

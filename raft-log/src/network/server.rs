@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use common::network::grpc::{NodeName, Peer};
 use futures::stream::{self, Stream, StreamExt as _};
 use openraft::LogIdOptionExt as _;
 use openraft::alias::SnapshotOf;
@@ -99,7 +100,7 @@ impl QuorumService {
     }
 
     /// Who calls, if the call is for this very voter.
-    fn check(&self, header: Option<&wire::Header>) -> Result<Caller, Status> {
+    fn check(&self, peer: &Peer, header: Option<&wire::Header>) -> Result<Caller, Status> {
         let header = header.ok_or_else(|| malformed("no header"))?;
         self.check_cluster(&header.cluster_id)?;
         let voter = |voter: &Option<wire::Voter>| voter.as_ref().and_then(from_wire);
@@ -108,6 +109,7 @@ impl QuorumService {
             return Err(refuse(format!("this is {}, not {target}", self.identity.voter)));
         }
         let sender = voter(&header.sender).ok_or_else(|| malformed("no sender"))?;
+        check_certificate(peer, sender)?;
         let incarnation = Incarnation(header.incarnation);
         let process = Process { voter: sender, incarnation, address: header.address.clone() };
         Ok(Caller { process, recovery: header.recovery })
@@ -117,8 +119,8 @@ impl QuorumService {
         answer(self.me, message)
     }
 
-    fn read<T: DeserializeOwned>(&self, call: &wire::Call) -> Result<(Caller, T), Status> {
-        let caller = self.check(call.header.as_ref())?;
+    fn read<T: DeserializeOwned>(&self, peer: &Peer, call: &wire::Call) -> Result<(Caller, T), Status> {
+        let caller = self.check(peer, call.header.as_ref())?;
         Ok((caller, decode(&call.body).map_err(malformed)?))
     }
 
@@ -153,6 +155,18 @@ impl QuorumService {
 struct Caller {
     process: Process,
     recovery: u64,
+}
+
+/// A server that knows TLS puts the peer into each request.
+fn peer_of<T>(request: &Request<T>) -> Peer {
+    request.extensions().get().cloned().unwrap_or(Peer::Plaintext)
+}
+
+/// A controller speaks only with the node id of its certificate.
+fn check_certificate(peer: &Peer, sender: VoterId) -> Result<(), Status> {
+    // No certificate has a negative id.
+    let checked = peer.check_is(NodeName::Controller(i32::try_from(sender.node_id).unwrap_or(-1)));
+    checked.inspect_err(|status| tracing::warn!(reason = status.message(), "call of the quorum refused"))
 }
 
 /// Not a voter of ours under a new directory, which has forgotten whom it voted for.
@@ -215,19 +229,20 @@ impl RaftService for QuorumService {
     }
 
     async fn pre_vote(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
-        let (caller, request) = self.read(request.get_ref())?;
+        let (caller, request) = self.read(&peer_of(&request), request.get_ref())?;
         self.check_candidate(&caller, &request).await?;
         self.answer(&self.raft.pre_vote(request).await.map_err(unavailable)?).map(Response::new)
     }
 
     async fn vote(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
-        let (caller, request) = self.read(request.get_ref())?;
+        let (caller, request) = self.read(&peer_of(&request), request.get_ref())?;
         self.check_candidate(&caller, &request).await?;
         self.answer(&self.raft.vote(request).await.map_err(unavailable)?).map(Response::new)
     }
 
     async fn transfer_leader(&self, request: Request<wire::Call>) -> Result<Response<wire::Answer>, Status> {
-        let (caller, request): (_, TransferLeaderRequest<TypeConfig>) = self.read(request.get_ref())?;
+        let (caller, request): (_, TransferLeaderRequest<TypeConfig>) =
+            self.read(&peer_of(&request), request.get_ref())?;
         self.check_speaker(&caller, request.from_leader(), false).await?;
         self.answer(&self.raft.handle_transfer_leader(request).await.map_err(unavailable)?).map(Response::new)
     }
@@ -236,9 +251,10 @@ impl RaftService for QuorumService {
         &self,
         request: Request<wire::AnnounceRequest>,
     ) -> Result<Response<wire::AnnounceResponse>, Status> {
-        let request = request.into_inner();
+        let (peer, request) = (peer_of(&request), request.into_inner());
         self.check_cluster(&request.cluster_id)?;
         let sender = request.sender.as_ref().and_then(from_wire).ok_or_else(|| malformed("no sender"))?;
+        check_certificate(&peer, sender)?;
         if request.has_log {
             self.lineage.check_announced(request.recovery)?;
         }
@@ -272,9 +288,9 @@ impl RaftService for QuorumService {
         &self,
         request: Request<Streaming<wire::Call>>,
     ) -> Result<Response<Answers>, Status> {
-        let mut calls = request.into_inner();
+        let (peer, mut calls) = (peer_of(&request), request.into_inner());
         let first = calls.message().await?.ok_or_else(|| malformed("no message"))?;
-        let (caller, first): (_, AppendEntriesRequest<TypeConfig>) = self.read(&first)?;
+        let (caller, first): (_, AppendEntriesRequest<TypeConfig>) = self.read(&peer, &first)?;
         self.check_speaker(&caller, &first.vote, true).await?;
         check_entries(first.prev_log_id, &first.entries).map_err(malformed)?;
         self.history.check_append(&first.vote, first.prev_log_id, &first.entries).map_err(refuse)?;
@@ -307,9 +323,9 @@ impl RaftService for QuorumService {
         &self,
         request: Request<Streaming<wire::SnapshotChunk>>,
     ) -> Result<Response<wire::Answer>, Status> {
-        let mut chunks = request.into_inner();
+        let (peer, mut chunks) = (peer_of(&request), request.into_inner());
         let first = chunks.message().await?.ok_or_else(|| malformed("no message"))?;
-        let caller = self.check(first.header.as_ref())?;
+        let caller = self.check(&peer, first.header.as_ref())?;
         let (vote, meta, length): (Vote, SnapshotMeta, u64) = decode(&first.body).map_err(malformed)?;
         self.check_speaker(&caller, &vote, true).await?;
         self.history.check_snapshot(&vote, meta.last_log_id).map_err(refuse)?;

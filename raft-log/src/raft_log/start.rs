@@ -52,6 +52,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
     let address = config.address.clone().unwrap_or_default();
     tracing::info!(voter = %config.voter, process = %incarnation, "a process of the quorum starts");
     let peers = Peers::new(
+        config.transport.clone(),
         identity.cluster_id.clone(),
         Process { voter: config.voter, incarnation, address },
         lineage.clone(),
@@ -84,7 +85,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
             voters: config.voters.clone(),
             raft: raft.clone(),
             store: store.clone(),
-            cluster_id: identity.cluster_id.clone(),
+            peers: peers.clone(),
         };
         tasks.push(start("quorum-founding", Box::pin(founding.run())));
     } else if config.address.is_some() {
@@ -105,7 +106,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
             me: config.voter,
             address,
             raft: raft.clone(),
-            peers,
+            peers: peers.clone(),
             changer: changer.clone(),
             admission: admission.clone(),
             contact: contact.clone(),
@@ -134,7 +135,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         store,
         gate,
         me: config.voter,
-        cluster_id: config.cluster_id,
+        peers,
         incarnation,
         admission,
         history,

@@ -119,6 +119,11 @@ pub enum RecoveryError {
          (quorum.listener and controller.quorum.voters)"
     )]
     AddressInUse(String),
+    #[error(
+        "a process listens at {address}, and may be a living controller of this cluster. This command could not ask \
+         that process ({reason}). Correct the quorum.ssl keys in the properties file, or stop that process"
+    )]
+    NotAsked { address: String, reason: String },
     #[error("the quorum's store: {0}")]
     Io(#[from] std::io::Error),
 }

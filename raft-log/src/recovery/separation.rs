@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use common::network::grpc::Transport;
 use futures::future::BoxFuture;
 use openraft::entry::RaftEntry as _;
 use openraft::impls::BasicNode;
@@ -16,7 +17,7 @@ use openraft::{EntryPayload, Membership};
 use super::{Read, RecoveryError, close, fill_gap, inspect, open, read};
 use crate::config::{Identity, VoterId};
 use crate::error::OpenError;
-use crate::network::probe::probe;
+use crate::network::probe::{NoAnswer, probe};
 use crate::store::Store;
 use crate::term::{self, Term};
 use crate::type_config::{Entry, LogId, Vote};
@@ -26,11 +27,18 @@ const PROBE_PATIENCE: Duration = Duration::from_secs(3);
 const TERMS_AHEAD: u64 = 1_000;
 
 /// Why a copy may not be separated as it is configured: somebody of the original answers at its new address.
-pub fn check_address<'a>(cluster_id: &'a str, address: &'a str) -> BoxFuture<'a, Result<(), RecoveryError>> {
+pub fn check_address<'a>(
+    transport: &'a Transport,
+    cluster_id: &'a str,
+    address: &'a str,
+) -> BoxFuture<'a, Result<(), RecoveryError>> {
     Box::pin(async move {
-        match probe(address, cluster_id, PROBE_PATIENCE).await {
+        match probe(transport, address, cluster_id, PROBE_PATIENCE).await {
             Ok(_) => Err(RecoveryError::AddressInUse(address.to_owned())),
-            Err(_) => Ok(()),
+            Err(NoAnswer::NotAllowed(reason)) => {
+                Err(RecoveryError::NotAsked { address: address.to_owned(), reason })
+            }
+            Err(NoAnswer::NotFound(_)) => Ok(()),
         }
     })
 }

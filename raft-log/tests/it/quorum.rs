@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use common::network::ports::unused_ports;
 use futures::future::join_all;
 use raft_log::{AppendError, Leadership, Listener, MembershipError, RaftLog, RaftLogConfig, VoterId};
 use tempfile::TempDir;
@@ -102,6 +103,10 @@ impl Voter {
     }
 }
 
+pub fn free_addresses(count: usize) -> Vec<SocketAddr> {
+    (0..count).map(|_| (Ipv4Addr::LOCALHOST, unused_ports(1).unwrap()).into()).collect()
+}
+
 pub struct Quorum {
     pub directories: Vec<TempDir>,
     pub addresses: Vec<SocketAddr>,
@@ -115,12 +120,9 @@ pub struct Quorum {
 impl Quorum {
     /// A quorum of `count`, none started.
     pub fn new(count: usize) -> Quorum {
-        // Held together, so that no two get the same port.
-        let probes: Vec<_> =
-            (0..count).map(|_| std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).collect();
         Quorum {
             directories: (0..count).map(|_| tempfile::tempdir().unwrap()).collect(),
-            addresses: probes.iter().map(|probe| probe.local_addr().unwrap()).collect(),
+            addresses: free_addresses(count),
             ids: (0..count).map(|_| Uuid::new_v4()).collect(),
             voters: (0..count).map(|_| None).collect(),
             snapshot_every_entries: 10_000,

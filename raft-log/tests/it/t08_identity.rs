@@ -1,14 +1,14 @@
 //! Addresses that change, copies of directories, and restored ones.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use raft_log::recovery::{RecoveryError, find_living, inspect};
 use tempfile::TempDir;
 
-use crate::quorum::{CLUSTER, PATIENCE, Quorum, Voter, eventually, payloads};
+use crate::quorum::{CLUSTER, PATIENCE, Quorum, Voter, eventually, free_addresses, payloads};
 
 fn copy(from: &Path) -> TempDir {
     fn copy_into(from: &Path, to: &Path) {
@@ -25,11 +25,6 @@ fn copy(from: &Path) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     copy_into(from, copy.path());
     copy
-}
-
-fn free_addresses(count: usize) -> Vec<SocketAddr> {
-    let probes: Vec<_> = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()).collect();
-    probes.iter().map(|probe| probe.local_addr().unwrap()).collect()
 }
 
 /// A renumbered site, or a restore elsewhere.
@@ -188,15 +183,15 @@ async fn a_voter_that_answers_is_not_lost() {
     quorum.append_all(payloads("a", 3)).await;
     quorum.stop(0).await;
     let found = inspect(quorum.directories[0].path(), CLUSTER, quorum.id(0)).await.unwrap();
-    let lives = find_living(CLUSTER, &found, &[]).await.unwrap_err();
+    let lives = find_living(&Default::default(), CLUSTER, &found, &[]).await.unwrap_err();
     assert!(matches!(lives, RecoveryError::Lives { me: false, .. }), "{lives}");
     // It has moved since, as only the configuration knows.
     quorum.stop_all().await;
-    assert_eq!(find_living(CLUSTER, &found, &[]).await.unwrap().len(), 3);
+    assert_eq!(find_living(&Default::default(), CLUSTER, &found, &[]).await.unwrap().len(), 3);
     quorum.addresses[1] = free_addresses(1)[0];
     quorum.start(1).await;
     let configured = [(2, quorum.addresses[1].to_string())];
-    let lives = find_living(CLUSTER, &found, &configured).await.unwrap_err();
+    let lives = find_living(&Default::default(), CLUSTER, &found, &configured).await.unwrap_err();
     assert!(lives.to_string().contains("controller 2 is not lost"), "{lives}");
     quorum.stop_all().await;
 }

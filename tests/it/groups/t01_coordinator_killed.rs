@@ -11,8 +11,8 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use protocol::messages::{
-    FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-    OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
+    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
+    JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
 };
 use protocol::{ApiRequest, ErrorCode, Response};
 use tokio::time::sleep;
@@ -99,12 +99,16 @@ async fn sync(client: &mut Client, joined: &JoinGroupResponse) -> Result<String>
 
 #[tokio::test]
 async fn case_22_members_and_offsets_outlive_their_coordinator() -> Result<()> {
-    let mut side = Side::start(ClusterSpec::new(1, 3)).await?;
+    let mut side =
+        Side::start(ClusterSpec::new(1, 3).with("group.initial.rebalance.delay.ms", "1000")).await?;
     side.client.create_topic("orders", 1, 3, &[]).await?;
     let bootstrap = side.bootstrap();
     let (mut first, mut second) = (Client::new(&bootstrap), Client::new(&bootstrap));
-    // They start together, so that the group has one generation.
-    coordinator(&mut first).await?;
+    // They start together, so that the group has one generation. A coordinator that still loads would separate them.
+    let describe = DescribeGroupsRequest::default().with_groups(vec![group()]);
+    for client in [&mut first, &mut second] {
+        ask(client, describe.clone(), |answer| answer.groups[0].error_code).await?;
+    }
     let (one, two) = tokio::try_join!(join(&mut first), join(&mut second))?;
     ensure!(one.generation_id == two.generation_id, "{one:?} {two:?}");
     let assigned = tokio::try_join!(sync(&mut first, &one), sync(&mut second, &two))?;

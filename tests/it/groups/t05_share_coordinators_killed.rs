@@ -105,6 +105,9 @@ async fn a_share_group_outlives_both_its_coordinators() -> Result<()> {
         answer.assignment.iter().flat_map(|all| &all.topic_partitions).any(|topic| topic.partitions == [0, 1])
     };
     let (group_broker, joined) = of_group.ask(heartbeat(0), has_both).await?;
+    for gauge in ["share_groups", "share_group_members"] {
+        side.await_gauge(group_broker, gauge, 1.0..=1.0).await?;
+    }
     let earliest = ListOffsetsTopic::default()
         .with_name(topic_name(SHARE_STATE_TOPIC))
         .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(-2)]);

@@ -7,7 +7,7 @@ mod t03_mirror;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use kagami_tests::client::{text, topic_name};
+use kagami_tests::client::{Client, text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -155,6 +155,10 @@ async fn await_stable_offset(side: &mut Side, wanted: i64) -> Result<()> {
 async fn start(brokers: i16) -> Result<(Side, Sender)> {
     let mut side = Side::start(ClusterSpec::new(1, brokers.into())).await?;
     side.client.create_topic(TOPIC, 1, brokers, &[]).await?;
+    // `ask` takes UNKNOWN_TOPIC_OR_PARTITION from any broker as final.
+    for broker in side.cluster.brokers() {
+        Client::new(&side.cluster.broker_address(broker)).await_leaders(TOPIC, 1).await?;
+    }
     let sender = Sender::start(&mut side, "payer").await?;
     Ok((side, sender))
 }

@@ -1,7 +1,6 @@
 //! No write opens a transaction that its coordinator does not know.
 
 use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
-use kagami_tests::client::Client;
 use kagami_tests::raw::{Answer, RawConnection};
 use protocol::{ApiKey, decode_response, encode_request};
 

@@ -26,7 +26,7 @@ async fn case_42_clients_cannot_set_mirror_name() -> Result<()> {
 
 #[tokio::test]
 async fn case_58_connections_are_rebuilt_and_states_stay() -> Result<()> {
-    let mut pair = Pair::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 1)).await?;
+    let mut pair = Pair::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 1).with_master_key()).await?;
     pair.source.client.create_topic("orders", 2, 2, &[]).await?;
     pair.source.write("orders", 0, batch(&["a"])).await?;
     pair.mirror("orders", 2).await?;
@@ -36,9 +36,9 @@ async fn case_58_connections_are_rebuilt_and_states_stay() -> Result<()> {
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let second_broker = pair.source.cluster.broker_address(2);
     for (key, value) in [
+        ("bootstrap.servers", second_broker.as_str()),
         ("sasl.jaas.config", &*format!("{module} username=\"u\" password=\"s3cret-word\";")),
         ("request.timeout.ms", "9000"),
-        ("bootstrap.servers", &second_broker),
     ] {
         let (code, message) = pair.here.set_config(MIRROR_RESOURCE, MIRROR, key, value).await?;
         assert_eq!(code, ErrorCode::None, "{key}: {message:?}");

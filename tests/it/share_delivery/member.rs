@@ -44,7 +44,7 @@ pub async fn move_to(side: &mut Side, name: &str, start_offset: i64) -> Result<(
         if let Response::FindCoordinator(found) = side.client.call_any(find.into(), 3).await?
             && found.error_code == 0
         {
-            let coordinator = side.client.connection(&side.cluster.broker_address(found.node_id.0)).await?;
+            let coordinator = side.client.connection(&format!("{}:{}", &*found.host, found.port)).await?;
             let answer = coordinator.ask(request.clone()).await?;
             if answer.error_code == 0 && answer.responses[0].partitions[0].error_code == 0 {
                 return Ok(());
@@ -65,7 +65,8 @@ pub struct Member {
 
 impl Member {
     pub async fn connect(side: &mut Side, name: &str, id: &str) -> Result<Member> {
-        let (leader, topic_id) = (side.leader(name, 0).await?, side.client.topic_id(name).await?);
+        side.leader(name, 0).await?;
+        let (leader, topic_id) = (side.client.leader(name, 0).await?, side.client.topic_id(name).await?);
         let request = ShareFetchRequest {
             group_id: Some(text(name)),
             member_id: Some(text(id)),
@@ -74,7 +75,8 @@ impl Member {
             topics: vec![AskedTopic { topic_id, partitions: vec![AskedPartition::default()] }],
             ..Default::default()
         };
-        let connection = Dialer::new(id).connect(&side.cluster.broker_address(leader)).await?;
+        let dialer = Dialer { security: side.client.dialer.security.clone(), ..Dialer::new(id) };
+        let connection = dialer.connect(&leader).await?;
         Ok(Member { connection, request, topic_id })
     }
 

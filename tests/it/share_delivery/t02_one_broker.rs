@@ -59,6 +59,9 @@ async fn records_come_back_when_a_lock_or_a_connection_ends() -> Result<()> {
         (first.request.max_wait_ms, second.request.max_wait_ms) = (600_000, 600_000);
         assert_eq!(first.fetch().await?, [(0..1, 1)]);
         if name == "gone" {
+            side.await_gauge(1, "share_records_acquired", 1.0..=1.0).await?;
+            side.await_gauge(1, "share_sessions", 1.0..=2.0).await?;
+            side.await_gauge(1, "share_states", 2.0..=2.0).await?;
             assert!(tokio::time::timeout(PAUSE, first.fetch()).await.is_err());
             drop(first);
             assert_eq!(second.fetch().await?, [(0..1, 2)]);

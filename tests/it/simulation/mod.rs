@@ -3,3 +3,4 @@
 mod t01_seeds;
 mod t02_replication;
 mod t03_unclean_elections;
+mod t04_coordinators;

@@ -1,5 +1,7 @@
 //! What operators do to topics and replicas.
 
+use std::ops::RangeBounds;
+
 use anyhow::{Context, Result, bail, ensure};
 use kagami_tests::client::topic_name;
 use kagami_tests::eventually::eventually;
@@ -12,6 +14,18 @@ use super::LIMIT;
 use super::side::Side;
 
 impl Side {
+    /// Waits until a gauge of the broker has a value in the range.
+    pub async fn await_gauge(&self, broker: i32, name: &str, wanted: impl RangeBounds<f64>) -> Result<()> {
+        let (address, prefix) = (self.cluster.metrics_address(broker), format!("kagami_{name} "));
+        eventually(name, LIMIT, || async {
+            let page = kagami_tests::http::get(&address, "/metrics").await?.body;
+            let value = page.lines().find_map(|line| line.strip_prefix(&prefix)?.parse::<f64>().ok());
+            ensure!(value.is_some_and(|value| wanted.contains(&value)), "the gauge is {value:?}");
+            Ok(Some(()))
+        })
+        .await
+    }
+
     /// Records below the offset go; the leader answers once every replica has heard.
     pub async fn delete_records(&mut self, topic: &str, partition: i32, offset: i64) -> Result<()> {
         let asked = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset);

@@ -36,9 +36,17 @@ async fn case_47_a_silent_producer_is_aborted_and_then_forgotten() -> Result<()>
     let (mut side, mut producer) = start(spec, 600_000).await?;
     producer.send(TOPIC, 0, &["never".to_owned()]).await?;
     ensure!(side.client.end_offset(TOPIC, 0, true).await? == 0, "the transaction holds readers back");
+    side.await_gauge(1, "transactions_open", 1.0..=1.0).await?;
+    side.cluster.faults(1).skew_clock(200_000)?;
+    side.await_gauge(1, "transaction_oldest_age_seconds", 200.0..600.0).await?;
     side.cluster.faults(1).skew_clock(600_001)?;
     ensure!(read_to_end(&mut side.client, TOPIC, 0).await?.is_empty(), "the record is visible");
     producer.await_state("CompleteAbort").await?;
+    for (gauge, value) in
+        [("transactional_ids", 1.0), ("transactions_open", 0.0), ("transactions_ending", 0.0)]
+    {
+        side.await_gauge(1, gauge, value..=value).await?;
+    }
     ensure!(producer.end(true).await.is_err(), "an aborted transaction was committed");
 
     side.cluster.faults(1).skew_clock(8 * 86_400_000)?;

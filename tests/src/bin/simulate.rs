@@ -1,5 +1,5 @@
-//! `simulate`: runs seeds of the deterministic simulations, of the machines and of the quorum, prints each
-//! seed that fails and how to replay it, and with `--mutations` shows that they find each safety rule that
+//! `simulate`: runs seeds of the deterministic simulations, of the machines, the coordinators and the quorum, prints
+//! each seed that fails and how to replay it, and with `--mutations` shows that they find each safety rule that
 //! is taken out.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_tests::simulation::{Mutation, Outcome, Run};
+use kagami_tests::simulation::{Mutation, Outcome, Run, coordinators};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -42,6 +42,12 @@ struct Options {
     mutations: bool,
     #[arg(long, default_value_t = 2)]
     jobs: usize,
+    /// How many seeds of the coordinators.
+    #[arg(long, default_value_t = 2_000)]
+    coordinator_seeds: u64,
+    /// Only this one of the coordinators.
+    #[arg(long)]
+    coordinator_seed: Option<u64>,
     /// How many seeds of the quorum, after the others.
     #[arg(long, default_value_t = 500)]
     quorum_seeds: u64,
@@ -49,6 +55,14 @@ struct Options {
     #[arg(long)]
     quorum_seed: Option<u64>,
 }
+
+impl Options {
+    fn of_coordinators(&self) -> Options {
+        Options { seeds: self.coordinator_seeds, minutes: None, ..self.clone() }
+    }
+}
+
+type RunSeed<'a> = &'a (dyn Fn(u64) -> Outcome + Sync);
 
 #[derive(Default)]
 struct Totals {
@@ -67,38 +81,60 @@ fn main() -> anyhow::Result<()> {
     if let Some(mutation) = options.mutation.as_deref().and_then(quorum::mutation) {
         return quorum::search(options.quorum_seeds, options.jobs, Some(mutation));
     }
-    let mutation = match &options.mutation {
+    let of_coordinators = options.mutation.as_deref().and_then(coordinators::Mutation::named);
+    let mutation = match options.mutation.as_ref().filter(|_| of_coordinators.is_none()) {
         Some(name) => Some(Mutation::named(name).ok_or_else(|| anyhow::anyhow!("no mutation '{name}'"))?),
         None => None,
     };
+    if let Some(seed) = options.coordinator_seed {
+        return show(&coordinators::run(seed, of_coordinators, options.trace));
+    }
     if let Some(seed) = options.seed {
-        let outcome = Run { seed, steps: options.steps, mutation, trace: options.trace }.go();
-        outcome.trace.iter().for_each(|line| println!("{line}"));
-        println!(
-            "seed {seed}: {} steps, {:.1} s simulated",
-            outcome.steps,
-            outcome.simulated_ms as f64 / 1e3
-        );
-        anyhow::ensure!(outcome.violation.is_none(), "{}", describe(&outcome));
-        return Ok(());
+        return show(&Run { seed, steps: options.steps, mutation, trace: options.trace }.go());
     }
     if options.mutations {
         return find_mutations(&options);
     }
-    let totals = search(&options, mutation, usize::MAX);
-    let failed = totals.failed.lock().map_err(|_| anyhow::anyhow!("a job panicked"))?;
-    for outcome in failed.iter() {
-        println!("{}", describe(outcome));
-        println!(
-            "  replay: target/release/simulate --steps {} --seed {} --trace",
-            options.steps, outcome.seed
-        );
+    if of_coordinators.is_none() {
+        let run = |seed| Run { seed, steps: options.steps, mutation, trace: false }.go();
+        check_seeds(&options, &run, &format!("--steps {} --seed", options.steps))?;
     }
-    anyhow::ensure!(failed.is_empty(), "{} seeds failed", failed.len());
-    if mutation.is_some() {
+    if mutation.is_none() {
+        print!("coordinators: ");
+        let run = |seed| coordinators::run(seed, of_coordinators, false);
+        check_seeds(&options.of_coordinators(), &run, "--coordinator-seed")?;
+    }
+    if options.mutation.is_some() {
         return Ok(());
     }
     quorum::search(options.quorum_seeds, options.jobs, None)
+}
+
+#[allow(clippy::print_stdout)]
+fn show(outcome: &Outcome) -> anyhow::Result<()> {
+    outcome.trace.iter().for_each(|line| println!("{line}"));
+    println!(
+        "seed {}: {} steps, {:.1} s simulated",
+        outcome.seed,
+        outcome.steps,
+        outcome.simulated_ms as f64 / 1e3
+    );
+    anyhow::ensure!(outcome.violation.is_none(), "{}", describe(outcome));
+    Ok(())
+}
+
+/// `replay` holds the arguments that stand before the number of a seed.
+#[allow(clippy::print_stdout)]
+fn check_seeds(options: &Options, run: RunSeed<'_>, replay: &str) -> anyhow::Result<()> {
+    let totals = search(options, run, usize::MAX);
+    let failed = totals.failed.lock().map_err(|_| anyhow::anyhow!("a job panicked"))?;
+    let mutated = options.mutation.as_ref().map_or_else(String::new, |name| format!(" --mutation {name}"));
+    for outcome in failed.iter() {
+        println!("{}", describe(outcome));
+        println!("  replay: target/release/simulate {replay} {} --trace{mutated}", outcome.seed);
+    }
+    anyhow::ensure!(failed.is_empty(), "{} seeds failed", failed.len());
+    Ok(())
 }
 
 fn describe(outcome: &Outcome) -> String {
@@ -111,36 +147,51 @@ fn describe(outcome: &Outcome) -> String {
 #[allow(clippy::print_stdout)]
 fn find_mutations(options: &Options) -> anyhow::Result<()> {
     let mut missed = Vec::new();
-    for mutation in Mutation::ALL {
-        let begun = Instant::now();
-        let totals = search(&Options { minutes: None, ..options.clone() }, Some(*mutation), 1);
-        let failed = totals.failed.lock().map_err(|_| anyhow::anyhow!("a job panicked"))?;
-        let seeds = totals.seeds.load(Ordering::Relaxed);
-        match failed.first() {
-            Some(outcome) => {
-                println!(
-                    "{:<26} found by seed {:<6} ({seeds} seeds, {:.1} s): {}",
-                    mutation.name(),
-                    outcome.seed,
-                    begun.elapsed().as_secs_f64(),
-                    outcome.violation.as_ref().map_or("", |v| v.rule)
-                );
-            }
-            None => {
-                println!("{:<26} NOT FOUND in {seeds} seeds: {}", mutation.name(), mutation.rule());
-                missed.push(mutation.name());
-            }
-        }
+    for &mutation in Mutation::ALL {
+        let run = |seed| Run { seed, steps: options.steps, mutation: Some(mutation), trace: false }.go();
+        missed.extend(find(
+            &Options { minutes: None, ..options.clone() },
+            &run,
+            mutation.name(),
+            mutation.rule(),
+        )?);
+    }
+    for &mutation in coordinators::Mutation::ALL {
+        let run = |seed| coordinators::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_coordinators(), &run, mutation.name(), mutation.rule())?);
     }
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
-    println!("all {} mutations found", Mutation::ALL.len() + quorum::mutations());
+    println!(
+        "all {} mutations found",
+        Mutation::ALL.len() + coordinators::Mutation::ALL.len() + quorum::mutations()
+    );
     Ok(())
+}
+
+/// Gives the name of the mutation if no seed finds the mutation.
+#[allow(clippy::print_stdout)]
+fn find<'a>(
+    options: &Options,
+    run: RunSeed<'_>,
+    name: &'a str,
+    rule: &str,
+) -> anyhow::Result<Option<&'a str>> {
+    let begun = Instant::now();
+    let totals = search(options, run, 1);
+    let failed = totals.failed.lock().map_err(|_| anyhow::anyhow!("a job panicked"))?;
+    let (seeds, seconds) = (totals.seeds.load(Ordering::Relaxed), begun.elapsed().as_secs_f64());
+    let Some(Outcome { seed, violation: Some(violation), .. }) = failed.first() else {
+        println!("{name:<26} NOT FOUND in {seeds} seeds: {rule}");
+        return Ok(Some(name));
+    };
+    println!("{name:<26} found by seed {seed:<6} ({seeds} seeds, {seconds:.1} s): {}", violation.rule);
+    Ok(None)
 }
 
 /// Runs seeds on some threads until there are enough, the time is up, or `most` have failed.
 #[allow(clippy::print_stdout)]
-fn search(options: &Options, mutation: Option<Mutation>, most: usize) -> Arc<Totals> {
+fn search(options: &Options, run: RunSeed<'_>, most: usize) -> Arc<Totals> {
     let totals = Arc::new(Totals::default());
     let next = AtomicU64::new(options.first_seed);
     let enough = AtomicBool::new(false);
@@ -158,7 +209,7 @@ fn search(options: &Options, mutation: Option<Mutation>, most: usize) -> Arc<Tot
                     if over {
                         return;
                     }
-                    let outcome = Run { seed, steps: options.steps, mutation, trace: false }.go();
+                    let outcome = run(seed);
                     totals.seeds.fetch_add(1, Ordering::Relaxed);
                     totals.steps.fetch_add(outcome.steps, Ordering::Relaxed);
                     totals.simulated_ms.fetch_add(outcome.simulated_ms.unsigned_abs(), Ordering::Relaxed);
@@ -174,7 +225,7 @@ fn search(options: &Options, mutation: Option<Mutation>, most: usize) -> Arc<Tot
             });
         }
     });
-    if mutation.is_none() || most == usize::MAX {
+    if most == usize::MAX {
         let seconds = begun.elapsed().as_secs_f64();
         let steps = totals.steps.load(Ordering::Relaxed);
         println!(

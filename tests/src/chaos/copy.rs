@@ -23,7 +23,9 @@ pub struct Copy {
 
 impl Copy {
     pub async fn start(source: &str) -> Result<Copy> {
-        let (cluster, client) = start(ClusterSpec::new(1, 1)).await.context("the copy's cluster")?;
+        // A mirror copies the configs of topics, but not the defaults of brokers.
+        let spec = ClusterSpec::new(1, 1).with("log.retention.ms", "-1");
+        let (cluster, client) = start(spec).await.context("the copy's cluster")?;
         mirror(&cluster, source, &format!("{TOPIC}|{LEDGER}")).await?;
         Ok(Copy { cluster, client })
     }

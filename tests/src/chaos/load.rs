@@ -157,7 +157,7 @@ fn batch(partition: i32, first: u64, identity: ProducerIdentity) -> Bytes {
     builder.build()
 }
 
-fn records(partition: i32, bytes: &[u8]) -> Result<Vec<(i64, u64)>> {
+pub fn records(partition: i32, bytes: &[u8]) -> Result<Vec<(i64, u64)>> {
     let mut found = Vec::new();
     for batch in batches(bytes) {
         // The last one may be cut off by the answer's limit.

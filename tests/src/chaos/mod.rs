@@ -16,11 +16,13 @@ use crate::transactional::Version;
 
 mod copy;
 mod fault;
+mod groups;
 mod load;
 mod money;
 mod stage;
 
 pub use fault::{Action, Fault, Kind, Node, Nodes, Plan};
+use groups::Groups;
 use load::{Outcomes, PARTITIONS, Running, TOPIC};
 use money::Bank;
 use stage::Stage;
@@ -93,6 +95,7 @@ pub async fn run(options: &Options) -> Result<Summary> {
         note("this user may not mount file systems: no disk is filled");
     }
     let mut running = Running::start(&stage.cluster.bootstrap());
+    let mut groups = Groups::start(&stage.cluster.bootstrap());
     running.load.await_progress().await?;
     let begin = Instant::now();
     let mut summary = Summary::default();
@@ -115,12 +118,14 @@ pub async fn run(options: &Options) -> Result<Summary> {
         let place = || format!("seed {}, after {at:.1} s: {named}", options.seed);
         round(&mut stage, &mut running, &faults).await.with_context(place)?;
         bank.await_balance().await.with_context(place)?;
+        groups.ensure_running().with_context(place)?;
         note(&format!("{at:6.1} s  {named}: whole after {:.1} s", begin.elapsed().as_secs_f64() - at));
         struck += faults.len();
         for fault in &faults {
             *summary.faults.entry(fault.kind()).or_default() += 1;
         }
     }
+    note(&groups.finish(&stage.cluster.bootstrap()).await?);
     note(&bank.close().await?);
     let ledger = equal_replicas(&stage.cluster, money::LEDGER, money::PARTITIONS).await?;
     stage.ensure_copy_equals(money::LEDGER, &ledger).await?;

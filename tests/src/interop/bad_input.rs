@@ -10,6 +10,7 @@ use super::mirroring::start;
 use super::note;
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
+use crate::process::resident_kib;
 
 mod batches;
 mod commands;
@@ -32,7 +33,7 @@ struct Target {
 }
 
 pub async fn run() -> Result<()> {
-    let (cluster, mut client) = start(ClusterSpec::new(1, 1)).await?;
+    let (cluster, mut client) = start(ClusterSpec::new(1, 1).with_master_key()).await?;
     client.create_topic("t", 2, 1, &[]).await?;
     let (controller, broker) = (cluster.controllers()[0], cluster.brokers()[0]);
     let mut target = Target {
@@ -88,10 +89,4 @@ impl Target {
         note(&format!("{after}: {}", sizes.join(", ")));
         Ok(())
     }
-}
-
-fn resident_kib(pid: u32) -> Result<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    line.trim().trim_end_matches("kB").trim().parse().context("VmRSS")
 }

@@ -20,6 +20,7 @@ use crate::kafka::RealKafka;
 use crate::process::Conversation;
 
 const TOPIC: &str = "orders";
+const FROM_KAFKA: &str = "from-kafka";
 const PARTITIONS: i32 = 2;
 const PROGRAMS: [(&str, &str); 2] = [("interop/java.sh", "Consumers"), ("interop/python.sh", "consumers.py")];
 const GROUPS: usize = 7;
@@ -27,6 +28,10 @@ const LIMIT: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Rounds follow each other after a second. The rest is room for a loaded machine.
 const OLDEST_ROUND: Duration = Duration::from_secs(10);
+/// The default of `mirror.groups.sync.interval.ms`.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// For the work of two rounds, and for the two commands that tell of these rounds.
+const ROUNDS_WORK: Duration = Duration::from_secs(1);
 /// Each group commits so often in each cluster.
 const COMMITS: usize = 5;
 
@@ -37,7 +42,7 @@ pub async fn run() -> Result<()> {
     let (at_first, at_second) = (first.bootstrap(), second.bootstrap());
 
     let stay = Stay::begin(&kafka.bootstrap()).await?;
-    let stay = stay.move_to(&at_first, "from-kafka", || kafka.kill()).await?;
+    let stay = stay.move_to(&at_first, FROM_KAFKA, || kafka.kill()).await?;
     let stay = stay.move_to(&at_second, "onward", || first.kill(1)).await?;
     first.start_node(1)?;
     client.await_brokers(1, LIMIT).await?;
@@ -135,6 +140,30 @@ impl Stay {
         Ok(())
     }
 
+    /// `check` shows that a group repeats only what it has read since the last full round began. That time is longest
+    /// just before the next round ends. Here it has to be one sync interval and the work of the rounds. Load can delay
+    /// any round, so the scenario waits for a pair of rounds that was not delayed. A slower mirror has no such pair.
+    async fn await_punctual_round(&mut self, mirror: &Mirror<'_>) -> Result<Duration> {
+        let (deadline, mut shortest) = (Instant::now() + LIMIT, Duration::MAX);
+        let mut rounds: Vec<(Instant, Instant)> = Vec::new();
+        while shortest > SYNC_INTERVAL + ROUNDS_WORK {
+            ensure!(Instant::now() < deadline, "even the best rounds let a failover repeat {shortest:?}");
+            self.go_on().await?;
+            let (asked, told) = (Instant::now(), mirror.group_offsets().await?);
+            let ago = |field: &str| told[field].as_u64().map(Duration::from_millis);
+            let Some((began, ended)) = ago("full_round_began_ms_ago").zip(ago("full_round_ended_ms_ago"))
+            else {
+                continue;
+            };
+            // The earliest beginning and the latest end that the answer allows.
+            let (began, ended) = (asked - began, Instant::now() - ended);
+            let earlier = rounds.iter().filter(|(_, earlier_end)| *earlier_end + PAUSE < began);
+            shortest = earlier.map(|(earlier_begin, _)| ended - *earlier_begin).fold(shortest, Duration::min);
+            rounds.push((began, ended));
+        }
+        Ok(shortest)
+    }
+
     async fn move_to(mut self, copy: &str, mirror: &str, kill: impl FnOnce() -> Result<()>) -> Result<Stay> {
         let mirror = Mirror { server: copy, name: mirror };
         mirror
@@ -151,6 +180,11 @@ impl Stay {
                 break;
             }
             ensure!(Instant::now() < deadline, "not all groups are copied: {told}");
+        }
+        // All mirrors keep the same pace, so one measurement is enough.
+        if mirror.name == FROM_KAFKA {
+            let at_worst = self.await_punctual_round(&mirror).await?;
+            note(&format!("a kill just before the end of a punctual round repeats at most {at_worst:.1?}"));
         }
         let killed = Instant::now();
         kill()?;

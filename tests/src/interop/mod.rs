@@ -10,6 +10,7 @@ mod mirror_kafka;
 mod mirror_kagami;
 pub(crate) mod mirroring;
 mod nearest_replica;
+mod security;
 mod streams;
 mod tools;
 mod tools_quorum;
@@ -68,6 +69,13 @@ pub fn scenarios() -> Vec<Scenario> {
         "streams", 360, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
         "dump-tool", 180, dump_tool::run, "Kafka's dump tool reads our files";
         "compare", 300, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/protocol.md";
+        "security-tls", 400, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
+        "security-roll", 420, security::roll::case_47_six_nodes_are_secured_under_load, "six nodes go from plaintext to mutual TLS and to an authorizer while Java producers write";
+        "security-mirror", 400, security::mirror::case_51_and_case_52_mirrors_of_a_secured_kafka, "mirrors of a secured Kafka 4.4: SCRAM, mutual TLS, rights, a restart, a changed password";
+        "security-rights", 400, security::rights::run, "every API with no, wrong and exact rights at Kafka 4.4 and at Kagami: the denials are equal";
+        "security-acls", 300, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
+        "security-page", 300, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
+        "security-sasl", 480, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
         "kill-loop", 400, kill_loop, "kill -9 of every process in turn under acks=all load";
         "bad-input", 180, bad_input::run, "what no client should send";
     }
@@ -76,6 +84,9 @@ pub fn scenarios() -> Vec<Scenario> {
 /// Scenarios that take too long to run for every change.
 pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
+        "security-sasl-kafka", 300, security::sasl::beside_kafka, "Kafka 4.4 answers scripted logins as our tests expect of Kagami";
+        "security-sasl-renewals", 300, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
+        "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
         "suite-librdkafka", 6600, tools::librdkafka, "the tests of librdkafka, built from its sources";
     }

@@ -1,5 +1,5 @@
 //! Stock clients and tools, by the suites of `scripts/suites`, with the settings that real Kafka's counts were taken
-//! with. docs/compatibility.md explains each check that is expected to fail.
+//! with. docs/compatibility.md has the counts.
 
 use std::time::Duration;
 
@@ -23,8 +23,6 @@ struct Suite {
     environment: &'static [(&'static str, &'static str)],
     /// A suite that skips what it ran before has failed too.
     passes_at_least: usize,
-    /// Beginnings of the names of checks that need what Kagami does not have yet.
-    may_fail: &'static [&'static str],
 }
 
 pub async fn clients() -> Result<()> {
@@ -41,16 +39,7 @@ pub async fn case_30_java_clients_work_as_on_kafka() -> Result<()> {
         script: "suites/java_tools.sh",
         // The tools end before the second compiler of the JVM pays off.
         environment: &[("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1")],
-        passes_at_least: 100,
-        may_fail: &[
-            "acls-",
-            "configs-scram",
-            "admin: createAcls",
-            "admin: describeAcls",
-            "admin: deleteAcls",
-            "admin: alterUserScramCredentials",
-            "admin: createDelegationToken",
-        ],
+        passes_at_least: 110,
         ..Suite::default()
     };
     suite.run().await
@@ -65,8 +54,7 @@ pub async fn librdkafka() -> Result<()> {
         script: "suites/librdkafka.sh",
         three_brokers: true,
         environment: &[("RDK_FULL", "1"), ("SUITE_TIMEOUT", "5400")],
-        passes_at_least: 103,
-        may_fail: &["0081", "0109", "0115", "0119"],
+        passes_at_least: 107,
     };
     suite.run().await
 }
@@ -76,6 +64,8 @@ impl Suite {
         let spec = ClusterSpec::new(1, if self.three_brokers { 3 } else { 1 })
             .with("auto.create.topics.enable", "true")
             .with("num.partitions", "4")
+            .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+            .with("allow.everyone.if.no.acl.found", "true")
             .with("default.replication.factor", "1")
             .with("min.insync.replicas", "1")
             .with("group.initial.rebalance.delay.ms", "0")
@@ -90,9 +80,8 @@ impl Suite {
         let mut command = Command::new(script(self.script));
         command.arg(cluster.bootstrap()).env("SUITE_NICE", "0").envs(self.environment.iter().copied());
         let outcome = run(self.script, command, LIMIT).await?;
-        let failed = outcome.output.lines().filter_map(|line| line.strip_prefix("FAIL "));
         let failed: Vec<&str> =
-            failed.filter(|name| !self.may_fail.iter().any(|known| name.starts_with(known))).collect();
+            outcome.output.lines().filter_map(|line| line.strip_prefix("FAIL ")).collect();
         // "NAME: N passed, N failed, N skipped". Exit code 1 says that the suite ran to its end.
         let last = outcome.output.lines().last().unwrap_or_default();
         ensure!(

@@ -5,6 +5,7 @@
 pub mod client;
 mod comparing;
 pub mod coordinator;
+pub mod coordinators;
 pub mod drill;
 pub mod event;
 pub mod faults;

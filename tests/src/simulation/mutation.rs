@@ -16,6 +16,10 @@ macro_rules! mutations {
                 match self { $(Mutation::$name => stringify!($name),)* }
             }
 
+            pub fn named(name: &str) -> Option<Mutation> {
+                Mutation::ALL.iter().copied().find(|mutation| mutation.name().eq_ignore_ascii_case(name))
+            }
+
             /// What is no longer done.
             pub fn rule(self) -> &'static str {
                 match self { $(Mutation::$name => concat!($($doc),*),)* }
@@ -23,6 +27,7 @@ macro_rules! mutations {
         }
     };
 }
+pub(super) use mutations;
 
 mutations! {
     /// rules.md#records-then-replay: a batch computed on another predecessor is ignored
@@ -146,12 +151,6 @@ mutations! {
     MirrorsCountWallClock,
     /// ADR 11: a copy takes note of its source's cuts with a cut of its own
     SourceCutIsNotNoted,
-}
-
-impl Mutation {
-    pub fn named(name: &str) -> Option<Mutation> {
-        Mutation::ALL.iter().copied().find(|mutation| mutation.name().eq_ignore_ascii_case(name))
-    }
 }
 
 #[cfg(test)]

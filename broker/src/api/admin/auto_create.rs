@@ -83,6 +83,7 @@ pub async fn create(
 }
 
 async fn request(call: &Call, broker: &BrokerContext, topics: Vec<CreatableTopic>) {
+    let for_the_broker = topics.iter().all(|topic| topic_names::is_internal(&topic.name));
     let request = CreateTopicsRequest { topics, timeout_ms: 30_000, ..CreateTopicsRequest::default() };
     let body = match protocol::message::encode_request_body(&Request::CreateTopics(request), VERSION) {
         Ok(body) => body,
@@ -92,7 +93,8 @@ async fn request(call: &Call, broker: &BrokerContext, topics: Vec<CreatableTopic
         }
     };
     let client = call.session.caller.address;
-    let envelope = forwarding::envelope(call, ApiKey::CreateTopics, VERSION, body);
+    let mut envelope = forwarding::envelope(call, ApiKey::CreateTopics, VERSION, body);
+    envelope.for_the_broker = for_the_broker;
     let answer = match broker.controller.forward(envelope, FORWARD_TIMEOUT).await {
         Ok(answer) => answer.body,
         Err(error) => {

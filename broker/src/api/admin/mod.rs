@@ -3,13 +3,14 @@
 
 pub mod auto_create;
 pub mod coordinator_topics;
+mod stores;
 
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use common::ids::MetadataOffset;
 use common::network::Chunk;
-use common::service::{Answer, Call, forwarding};
+use common::service::{Answer, Call, forwarding, gate};
 use protocol::Request;
 use protocol::frame::encode_response_header;
 use protocol::message::decode_response_body;
@@ -30,16 +31,27 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
         Ok(request) => request,
         Err(error) => return error.into(),
     };
-    if let Request::AddTopicsToMirror(request) = &request
-        && let Some(refusal) = mirror::add_topics::refusal(call, broker, request).await
-    {
-        return Answer::Response(refusal.into());
+    // The controller checks the rights of forwarded requests. But here the broker asks the mirror's source first.
+    if let Request::AddTopicsToMirror(addition) = &request {
+        if let Err(denied) = gate::admit(call, &mut request.clone()) {
+            return refusal(&request, version, denied.into());
+        }
+        if let Some(refusal) = mirror::add_topics::refusal(call, broker, addition).await {
+            return Answer::Response(refusal.into());
+        }
     }
-    let envelope = forwarding::envelope(call, call.spec.key, version, body);
+    let changed_listeners = match stores::check(call, broker, &request).await {
+        Ok(listeners) => listeners,
+        Err(error) => return refusal(&request, version, error),
+    };
+    let mut envelope = forwarding::envelope(call, call.spec.key, version, body);
+    // A broker without an authorizer cannot tell a broker from a client.
+    envelope.for_the_broker = call.checks_rights() && call.is_from_a_broker();
     match broker.controller.forward(envelope, FORWARD_TIMEOUT).await {
         Ok(response) => {
             // What a client has been told is done it finds at the broker that told it.
             broker.metadata.wait_for(MetadataOffset(response.metadata_offset), APPLY_TIMEOUT).await;
+            stores::reload(broker, changed_listeners).await;
             // The controller counts mutations, but only this broker can mute the client.
             if !call.image.quotas.is_empty()
                 && let Ok(decoded) = decode_response_body(call.spec.key, version, response.body.clone())
@@ -53,11 +65,14 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
         }
         Err(error) => {
             warn!(api = call.spec.name, client = %call.session.caller.address, %error, "not forwarded");
-            let ApiError { code, message } = ApiError::from(&error);
-            match refuse(&request, version, code, message.as_deref()) {
-                Some(response) => Answer::Response(response),
-                None => Answer::Close(error.to_string()),
-            }
+            refusal(&request, version, ApiError::from(&error))
         }
+    }
+}
+
+fn refusal(request: &Request, version: i16, ApiError { code, message }: ApiError) -> Answer {
+    match refuse(request, version, code, message.as_deref()) {
+        Some(response) => Answer::Response(response),
+        None => Answer::Close(message.unwrap_or_else(|| format!("{code:?}"))),
     }
 }

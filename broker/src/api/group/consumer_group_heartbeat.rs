@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat.
 
+use common::security::acl::Resource;
 use common::service::Call;
 use protocol::StrBytes;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -20,5 +21,6 @@ pub async fn handle(
     {
         request.member_id = StrBytes::from_string(Uuid::new_v4().to_string());
     }
-    broker.groups.consumer_heartbeat(ConsumerHeartbeat { request, client: super::client(call) }).await
+    let sees = |topic: &str| call.sees(Resource::Topic(topic));
+    broker.groups.consumer_heartbeat(ConsumerHeartbeat { request, client: super::client(call) }, &sees).await
 }

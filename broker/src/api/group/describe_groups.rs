@@ -1,11 +1,12 @@
 //! DescribeGroups.
 
+use common::security::acl::Resource;
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
-use crate::api::{BrokerContext, authorized_operations};
+use crate::api::BrokerContext;
 
 /// Before this version a group that does not exist is dead, and no error.
 const FIRST_VERSION_WITH_NOT_FOUND: i16 = 6;
@@ -15,7 +16,7 @@ pub async fn handle(
     broker: &BrokerContext,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let operations = authorized_operations::group(request.include_authorized_operations);
+    let with_operations = request.include_authorized_operations;
     let groups = request.groups.into_iter().map(|id| async move {
         let described = broker.groups.describe(id.clone()).await;
         let mut group = described
@@ -27,7 +28,8 @@ pub async fn handle(
             }
         }
         let is_there = group.error_code == ErrorCode::None.code();
-        group.with_authorized_operations(if is_there { operations } else { authorized_operations::OMITTED })
+        let operations = call.operations_if(with_operations && is_there, Resource::Group(&group.group_id));
+        group.with_authorized_operations(operations)
     });
     DescribeGroupsResponse::default().with_groups(super::in_order(groups).await)
 }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use common::ids::TopicId;
 use common::service::Call;
+use common::service::gate::Denied;
 use protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
+use protocol::rights::{Kind, Verb};
 use protocol::{ErrorCode, StrBytes};
 
 use super::{FIRST_VERSION_WITH_TOPIC_IDS, refusal};
@@ -22,7 +24,7 @@ pub async fn handle(
     commit_known(call, request, by_id, |request| broker.groups.commit(request, call.version(), None)).await
 }
 
-/// Hands the partitions that exist to `commit`, and refuses the other partitions.
+/// Hands the partitions that exist and that the client may read to `commit`, and refuses the other partitions.
 pub async fn commit_known<F: Future<Output = Result<OffsetCommitResponse, ErrorCode>>>(
     call: &Call,
     mut request: OffsetCommitRequest,
@@ -68,9 +70,11 @@ fn merged(mut topics: Vec<OffsetCommitResponseTopic>, answer: OffsetCommitRespon
 fn find(call: &Call, topic: &mut OffsetCommitRequestTopic, by_id: bool) -> Result<usize, ErrorCode> {
     if by_id {
         let found = call.image.topic_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)?;
+        call.require(Verb::Read, Kind::Topic, &found.name).map_err(Denied::code)?;
         topic.name = TopicName(StrBytes::from_string(found.name.to_string()));
         Ok(found.partitions.len())
     } else {
+        call.require(Verb::Read, Kind::Topic, &topic.name).map_err(Denied::code)?;
         let found = call.image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         topic.topic_id = found.id.0;
         Ok(found.partitions.len())

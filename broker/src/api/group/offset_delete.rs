@@ -1,5 +1,6 @@
 //! OffsetDelete.
 
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -12,26 +13,30 @@ pub async fn handle(
     broker: &BrokerContext,
     mut request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let mut unknown = Vec::new();
+    let mut refused = Vec::new();
     request.topics.retain(|topic| {
-        let is_known = call.image.topic(&topic.name).is_some();
-        if !is_known {
+        let refusal = if call.may(Operation::Read, Resource::Topic(&topic.name)) {
+            call.image.topic(&topic.name).is_none().then_some(ErrorCode::UnknownTopicOrPartition)
+        } else {
+            Some(ErrorCode::TopicAuthorizationFailed)
+        };
+        if let Some(why) = refusal {
             let partitions = topic.partitions.iter().map(|partition| {
                 OffsetDeleteResponsePartition::default()
                     .with_partition_index(partition.partition_index)
-                    .with_error_code(ErrorCode::UnknownTopicOrPartition.code())
+                    .with_error_code(why.code())
             });
             let answer = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
-            unknown.push(answer.with_partitions(partitions.collect()));
+            refused.push(answer.with_partitions(partitions.collect()));
         }
-        is_known
+        refusal.is_none()
     });
     if request.topics.is_empty() {
-        return OffsetDeleteResponse::default().with_topics(unknown);
+        return OffsetDeleteResponse::default().with_topics(refused);
     }
     match broker.groups.delete_offsets(request).await {
         Ok(mut answer) if answer.error_code == 0 => {
-            answer.topics.extend(unknown);
+            answer.topics.extend(refused);
             answer
         }
         Ok(answer) => answer,

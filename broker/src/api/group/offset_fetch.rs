@@ -1,13 +1,16 @@
 //! OffsetFetch. Version 2 may ask for all partitions (null), 8 asks for many groups.
 
 use common::ids::TopicId;
+use common::security::acl::Resource;
 use common::service::Call;
+use common::service::gate::Denied;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
+use protocol::rights::{Kind, Verb};
 use protocol::{ErrorCode, StrBytes};
 
 use super::{FIRST_VERSION_WITH_TOPIC_IDS, refusal};
@@ -47,21 +50,27 @@ async fn fetch(
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let (id, by_id) = (group.group_id.clone(), call.version() >= FIRST_VERSION_WITH_TOPIC_IDS);
-    let mut unknown = Vec::new();
+    if let Err(denied) = call.require(Verb::Describe, Kind::Group, &id) {
+        return OffsetFetchResponseGroup::default().with_group_id(id).with_error_code(denied.code().code());
+    }
+    let (asks_for_all, mut refused) = (group.topics.is_none(), Vec::new());
     if let Some(topics) = &mut group.topics {
         topics.retain_mut(|topic| {
-            let is_known = complete(call, topic, by_id);
-            if !is_known {
-                unknown.push(unknown_topic(topic));
-            }
-            is_known
+            let refusal = if complete(call, topic, by_id) {
+                call.require(Verb::Describe, Kind::Topic, &topic.name).err().map(Denied::code)
+            } else {
+                Some(ErrorCode::UnknownTopicId)
+            };
+            refused.extend(refusal.map(|why| refused_topic(topic, why)));
+            refusal.is_none()
         });
     }
     match broker.groups.fetch(group, require_stable).await {
         Ok(mut answer) => {
             // Offsets of a topic that was deleted have no id to tell.
             answer.topics.retain(|topic| !by_id || !topic.topic_id.is_nil());
-            answer.topics.extend(unknown);
+            answer.topics.retain(|topic| !asks_for_all || call.sees(Resource::Topic(&topic.name)));
+            answer.topics.extend(refused);
             answer
         }
         Err(why) => OffsetFetchResponseGroup::default().with_group_id(id).with_error_code(why.code()),
@@ -81,15 +90,19 @@ fn complete(call: &Call, topic: &mut OffsetFetchRequestTopics, by_id: bool) -> b
     found.is_some()
 }
 
-fn unknown_topic(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+/// A version sends either the name or the id: the same field that the client has sent.
+fn refused_topic(topic: &OffsetFetchRequestTopics, why: ErrorCode) -> OffsetFetchResponseTopics {
     let partitions = topic.partition_indexes.iter().map(|index| {
         OffsetFetchResponsePartitions::default()
             .with_partition_index(*index)
             .with_committed_offset(-1)
             .with_metadata(Some(StrBytes::default()))
-            .with_error_code(ErrorCode::UnknownTopicId.code())
+            .with_error_code(why.code())
     });
-    OffsetFetchResponseTopics::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())
+    OffsetFetchResponseTopics::default()
+        .with_name(topic.name.clone())
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }
 
 fn older_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use common::metadata::MetadataImage;
 use common::service::Call;
+use common::service::gate::mirrors::denied_addition;
 use protocol::ErrorCode;
 use protocol::StrBytes;
 use protocol::messages::TopicName;
@@ -24,6 +25,9 @@ pub async fn refusal(
     broker: &BrokerContext,
     request: &AddTopicsToMirrorRequest,
 ) -> Option<AddTopicsToMirrorResponse> {
+    if let Some(denied) = denied_addition(call, request) {
+        return Some(denied);
+    }
     let image = broker.mirroring.cache.image();
     let mut refused: BTreeMap<String, Refusal> = BTreeMap::new();
     for (mirror, topics) in to_plan(&image, request) {

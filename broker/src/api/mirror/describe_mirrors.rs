@@ -10,7 +10,9 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror_state::MirrorState;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use common::service::gate::mirrors::shown;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId as WireBroker, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
@@ -25,7 +27,7 @@ use crate::mirror::view::{Now, ViewEntry};
 use super::{bootstrap_of, text};
 
 pub async fn handle(
-    _: &Call,
+    call: &Call,
     broker: &BrokerContext,
     request: DescribeMirrorsRequest,
 ) -> DescribeMirrorsResponse {
@@ -39,7 +41,12 @@ pub async fn handle(
     for name in asked {
         response.mirrors.push(describe(mirroring, &image, &name, request.include_led_elsewhere).await);
     }
-    response
+    // The texts of ACLs need the same right here as in DescribeAcls.
+    if !call.may_quietly(Operation::Describe, Resource::Cluster) {
+        let rounds = response.mirrors.iter_mut().filter_map(|mirror| mirror.acls.as_mut()?.round.as_mut());
+        rounds.for_each(|round| round.named_to_delete.clear());
+    }
+    shown(call, &request, response)
 }
 
 async fn describe(
@@ -55,8 +62,10 @@ async fn describe(
         return described;
     };
     described.source_bootstrap = bootstrap_of(image, name).map(text);
+    described.warning = super::warning_of(image, name).map(text);
     described.source_cluster_id = mirror.source_cluster_id.clone().map(text);
     described.group_offsets = mirroring.manager.mirrors().group_offsets(name);
+    described.acls = mirroring.manager.mirrors().acls(name);
     let recorded: HashMap<TopicIdPartition, StateRecord> = if leaderless(image, name) {
         mirroring
             .states

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use common::metadata::MetadataImage;
+use common::security::acl::Resource;
 use common::service::Call;
 use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};
@@ -10,8 +11,10 @@ use protocol::mirror::{ListMirrorsRequest, ListMirrorsResponse};
 use super::{bootstrap_of, text};
 use crate::api::BrokerContext;
 
-pub async fn handle(_: &Call, broker: &BrokerContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
-    list(&broker.mirroring.cache.image())
+pub async fn handle(call: &Call, broker: &BrokerContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
+    let mut response = list(&broker.mirroring.cache.image());
+    response.mirrors.retain(|mirror| call.sees(Resource::Mirror(&mirror.mirror_name)));
+    response
 }
 
 fn list(image: &MetadataImage) -> ListMirrorsResponse {

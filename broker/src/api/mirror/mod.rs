@@ -25,6 +25,10 @@ fn bootstrap_of(image: &MetadataImage, mirror: &str) -> Option<String> {
     image.configs.get(&resource)?.get("bootstrap.servers").cloned()
 }
 
+fn warning_of(image: &MetadataImage, mirror: &str) -> Option<&'static str> {
+    common::config::mirror::security_warning(image.config(ConfigResourceType::Mirror, mirror)?)
+}
+
 /// The code for what went wrong with a source; the message says the rest.
 fn source_code(failure: &SourceFailure) -> ErrorCode {
     match failure {

@@ -38,6 +38,7 @@ pub async fn handle(_: &Call, broker: &BrokerContext, request: VerifyMirrorReque
             ..Default::default()
         };
     };
+    let _turn = client.verifying.lock().await;
     let time = u64::try_from(request.for_ms).ok().filter(|time| *time > 0).map(Duration::from_millis);
     let ends_at = time.map(|time| Instant::now() + time);
     let asked: Vec<Asked<'_>> = request

@@ -1,19 +1,27 @@
 //! DeleteShareGroupOffsets: a group without members forgets whole topics.
 
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use uuid::Uuid;
 
-use super::{told, told_result, topic_id};
+use super::{told, told_denial, told_result, topic_id};
 use crate::api::BrokerContext;
 
 pub async fn handle(
     call: &Call,
     broker: &BrokerContext,
-    request: DeleteShareGroupOffsetsRequest,
+    mut request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
     let mut response = DeleteShareGroupOffsetsResponse::default();
+    let denied =
+        request.topics.extract_if(.., |topic| !call.may(Operation::Read, Resource::Topic(&topic.topic_name)));
+    response.responses.extend(denied.map(|topic| {
+        let mut refused = DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
+        (refused.error_code, refused.error_message) = told_denial();
+        refused
+    }));
     let names = request.topics.iter().map(|topic| topic.topic_name.as_str().to_owned()).collect();
     match broker.groups.delete_share_offsets(&broker.share_states, &request.group_id, Some(names)).await {
         Ok(results) => response.responses.extend(request.topics.into_iter().map(|topic| {

@@ -46,10 +46,10 @@ async fn try_fetch(
         topics: request.topics,
         forgotten: Some(request.forgotten_topics_data),
     };
-    let mut turn = broker.share_delivery.begin(&call.image, &call.session.closed, request)?;
+    let mut turn = broker.share_delivery.begin(call, request)?;
     // The acknowledgements come first, so that no lock runs while the answer waits for a write.
     let acknowledged = turn.acknowledged().await;
-    let fetched = turn.fetch(limits).await;
+    let fetched = turn.fetch(call, limits).await;
     let bytes = fetched.values().flatten().map(|delivered| delivered.batches.len()).sum();
     broker.node.quotas.charge(call, Quota::FetchedBytes, bytes);
 
@@ -111,7 +111,7 @@ pub async fn acknowledge(
     let ShareAcknowledgeRequest { group_id: group, member_id: member, topics, .. } = request;
     let (epoch, renews) = (request.share_session_epoch, request.is_renew_ack);
     let request = SessionRequest { group, member, epoch, renews, topics, forgotten: None };
-    let mut turn = match broker.share_delivery.begin(&call.image, &call.session.closed, request) {
+    let mut turn = match broker.share_delivery.begin(call, request) {
         Ok(turn) => turn,
         Err(error) => {
             let (error_code, error_message) = (error.code().code(), Some(error.to_string().into()));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::*;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use futures::future::join_all;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -19,7 +20,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Response, StrBytes};
 
-use super::{check_length, told, topic_id};
+use super::{check_length, told, told_denial, topic_id};
 use crate::api::BrokerContext;
 use crate::coordinator::share_states::{Answers, ShareStateError};
 
@@ -50,13 +51,18 @@ async fn describe(
     wanted: DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<Topic>, ErrorCode> {
     check_length(&wanted.group_id)?;
-    let topics: Vec<(TopicName, Vec<i32>)> = match wanted.topics {
+    let mut topics: Vec<(TopicName, Vec<i32>)> = match wanted.topics {
         Some(topics) => topics.into_iter().map(|topic| (topic.topic_name, topic.partitions)).collect(),
         None => {
             let known = broker.groups.share_partitions(&wanted.group_id).await?;
-            known.into_iter().filter_map(|(id, indexes)| Some((topic_name(call, id)?, indexes))).collect()
+            let named = known.into_iter().filter_map(|(id, indexes)| Some((topic_name(call, id)?, indexes)));
+            named.filter(|(name, _)| call.sees(Resource::Topic(name))).collect()
         }
     };
+    let denied: Vec<Topic> = topics
+        .extract_if(.., |(name, _)| !call.may(Operation::Describe, Resource::Topic(name)))
+        .map(|(name, indexes)| denied_topic(name, indexes))
+        .collect();
     let mut questions = Vec::new();
     for (name, indexes) in &topics {
         let id = topic_id(call, name);
@@ -75,7 +81,15 @@ async fn describe(
         let partitions = ids.map(|id| described(id.partition, summaries.get(&id), ends.get(&id))).collect();
         Topic { topic_name, topic_id: id.0, partitions }
     });
-    Ok(topics.collect())
+    Ok(topics.chain(denied).collect())
+}
+
+fn denied_topic(topic_name: TopicName, indexes: Vec<i32>) -> Topic {
+    let (error_code, error_message) = told_denial();
+    let denied = Partition { start_offset: -1, error_code, error_message, ..Partition::default() };
+    let partitions =
+        indexes.into_iter().map(|partition_index| Partition { partition_index, ..denied.clone() });
+    Topic { topic_name, partitions: partitions.collect(), ..Topic::default() }
 }
 
 fn described(

@@ -56,6 +56,10 @@ fn told_result(result: Option<&Result<(), ShareStateError>>) -> (i16, Option<Str
     }
 }
 
+fn told_denial() -> (i16, Option<StrBytes>) {
+    told(&ErrorCode::TopicAuthorizationFailed.into())
+}
+
 /// Zero: there is no such topic.
 fn topic_id(call: &Call, name: &str) -> TopicId {
     call.image.topic(name).map_or(TopicId::ZERO, |topic| topic.id)

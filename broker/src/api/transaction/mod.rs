@@ -5,6 +5,7 @@ pub mod add_partitions_to_txn;
 pub mod describe_transactions;
 pub mod end_txn;
 pub mod init_producer_id;
+pub mod list_transactions;
 pub mod txn_offset_commit;
 pub mod write_txn_markers;
 pub(super) mod writes;
@@ -28,7 +29,7 @@ pub async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Op
         R::WriteTxnMarkers(request) => write_txn_markers::handle(call, broker, request).await.into(),
         R::TxnOffsetCommit(request) => txn_offset_commit::handle(call, broker, request).await.into(),
         R::DescribeTransactions(request) => describe_transactions::handle(call, broker, request).await.into(),
-        R::ListTransactions(request) => broker.transactions.list(request).await.into(),
+        R::ListTransactions(request) => list_transactions::handle(call, broker, request).await.into(),
         _ => return None,
     })
 }

@@ -11,7 +11,6 @@ use futures::future::BoxFuture;
 use protocol::record_batch::batches;
 
 use crate::coordinator::answer::{Answer, CoordinatorError, Responder};
-use crate::coordinator::load::Loaded;
 use crate::coordinator::serving::{Serving, Settled, Turn};
 use crate::coordinator::shard::{At, CoordinatorRecord, Event, Outcome, Shard};
 
@@ -36,8 +35,6 @@ pub fn replayed<S: Shard>(log: &[CoordinatorRecord]) -> S {
 pub struct Leader<S: Shard> {
     pub(in crate::coordinator) serving: Serving<S>,
     pub log: Vec<CoordinatorRecord>,
-    /// The batches as they were appended, with their producers and markers, each with the log end behind the batch.
-    pub batches: Vec<(Bytes, usize)>,
     pub high_watermark: usize,
     pub now_ms: i64,
     pub steady_ms: i64,
@@ -59,7 +56,6 @@ impl<S: Shard> Leader<S> {
         let mut leader = Leader {
             serving,
             log,
-            batches: Vec::new(),
             high_watermark,
             now_ms: 1_000_000,
             steady_ms: 0,
@@ -72,26 +68,10 @@ impl<S: Shard> Leader<S> {
         leader
     }
 
-    /// The leader of a log that holds transactions.
-    pub fn of_batches(stored: Vec<Bytes>, most_batch_bytes: usize) -> Leader<S> {
-        let mut leader = Leader::new(Vec::new(), most_batch_bytes);
-        let mut loaded = Loaded::<S>::default();
-        for bytes in stored {
-            batches(&bytes).for_each(|batch| loaded.replay(&batch.unwrap()).unwrap());
-            leader.store(bytes);
-        }
-        leader.high_watermark = leader.log.len();
-        leader.serving =
-            Serving::new(loaded.state, S::Soft::default(), Offset(leader.log.len() as i64), TIMEOUT_MS);
-        leader.events();
-        leader
-    }
-
     /// The next leader, with the same image and clocks. No event has run yet.
     pub fn reload(&mut self, log: Vec<CoordinatorRecord>) {
         self.serving = Serving::new(replayed(&log), S::Soft::default(), Offset(log.len() as i64), TIMEOUT_MS);
         self.high_watermark = log.len();
-        self.batches.clear();
         self.log = log;
     }
 
@@ -101,7 +81,6 @@ impl<S: Shard> Leader<S> {
             let (key, value) = (record.key.unwrap(), record.value.map(Bytes::copy_from_slice));
             self.log.push(CoordinatorRecord { key: Bytes::copy_from_slice(key), value });
         }
-        self.batches.push((batch, self.log.len()));
     }
 
     fn turn(&self) -> Turn {

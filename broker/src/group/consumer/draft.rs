@@ -34,7 +34,7 @@ pub struct Draft<'a, 'b> {
 }
 
 impl GroupShard {
-    pub(in crate::group) fn draft<'a, 'b>(
+    pub fn draft<'a, 'b>(
         &'a self,
         soft: &'a mut AllMembers,
         at: &'a mut At<'b, Timer>,

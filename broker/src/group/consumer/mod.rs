@@ -8,7 +8,7 @@
 //! - `mixed.rs`: classic members in such a group. `migration.rs`: a group with members changes its protocol.
 //! - `describe.rs`, `error.rs`, and `service.rs`, which runs the operations.
 
-mod assignor;
+pub mod assignor;
 mod describe;
 mod draft;
 mod error;
@@ -21,7 +21,7 @@ mod service;
 mod state;
 mod target;
 
-pub use heartbeat::Heartbeat;
+pub use heartbeat::{Heard, Heartbeat};
 pub use state::ConsumerGroup;
 pub use target::Seen;
 

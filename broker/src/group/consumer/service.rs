@@ -13,16 +13,27 @@ use super::target::Resolved;
 use crate::coordinator::search;
 use crate::group::service::{GroupCoordinator, answered, check_id};
 
+/// Whether the member may see a topic. A regular expression finds only such topics.
+type Sees<'a> = &'a (dyn Fn(&str) -> bool + Sync);
+
 impl GroupCoordinator {
-    pub async fn consumer_heartbeat(&self, beat: Heartbeat) -> ConsumerGroupHeartbeatResponse {
-        self.hear_consumer(Arc::new(beat)).await.unwrap_or_else(|why| {
+    pub async fn consumer_heartbeat(
+        &self,
+        beat: Heartbeat,
+        sees: Sees<'_>,
+    ) -> ConsumerGroupHeartbeatResponse {
+        self.hear_consumer(Arc::new(beat), sees).await.unwrap_or_else(|why| {
             ConsumerGroupHeartbeatResponse::default()
                 .with_error_code(why.code().code())
                 .with_error_message(why.message())
         })
     }
 
-    async fn hear_consumer(&self, beat: Arc<Heartbeat>) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    async fn hear_consumer(
+        &self,
+        beat: Arc<Heartbeat>,
+        sees: Sees<'_>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         self.check_consumer_protocol()?;
         beat.check(&self.config.consumer)?;
         let mut resolved = None;
@@ -41,7 +52,7 @@ impl GroupCoordinator {
                         search::bounded(move |has_time| Resolved::search(&expression, &image, has_time));
                     let found =
                         search.await.ok_or(Refusal::Coordinator(ErrorCode::CoordinatorNotAvailable))?;
-                    resolved = Some(found?);
+                    resolved = Some(found?.only(sees));
                 }
             }
         }

@@ -44,6 +44,11 @@ pub struct Resolved {
 }
 
 impl Resolved {
+    pub fn only(mut self, is_kept: impl Fn(&str) -> bool) -> Resolved {
+        self.topics.retain(|topic| is_kept(topic));
+        self
+    }
+
     pub fn search(
         expression: &str,
         image: &MetadataImage,

@@ -158,15 +158,15 @@ impl GroupShard {
         }
         let records = above.into_iter().filter_map(|(topic, partition)| {
             let mut record = tombstone(id, topic, partition)?;
-            if let Some(committed) = group.topics.get(topic).and_then(|offsets| offsets.get(&partition)) {
+            if let Some(committed) = group.topics.get(topic).and_then(|offsets| offsets.get(partition)) {
                 let value = OffsetValue {
                     offset: lowered(topic, partition, committed).unwrap_or(committed.offset),
                     leader_epoch: NO_EPOCH,
-                    metadata: text(&committed.metadata),
+                    metadata: text(committed.metadata()),
                     committed_ms: committed.committed_ms,
                     topic_id: committed.topic_id.0,
                 };
-                record.value = Some(value.encode(committed.expires_ms).ok()?);
+                record.value = Some(value.encode(committed.expires_ms()).ok()?);
             }
             Some(record)
         });

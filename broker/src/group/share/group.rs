@@ -96,7 +96,7 @@ impl ShareGroup {
 }
 
 /// A copy of a group, with the records that an operation has decided so far.
-pub(super) struct Draft<'a, 'b> {
+pub struct Draft<'a, 'b> {
     pub id: Arc<str>,
     pub group: ShareGroup,
     /// Before the operation.
@@ -158,7 +158,7 @@ impl GroupShard {
     }
 
     /// Runs a step on a share group, or on an id that no group has. A step that refuses leaves no record.
-    pub(super) fn draft_share<R>(
+    pub fn draft_share<R>(
         &self,
         soft: &AllMembers,
         at: &mut At<'_, Timer>,
@@ -233,12 +233,9 @@ impl GroupShard {
     }
 }
 
-pub(super) type Drafted<R> = Result<(R, Vec<CoordinatorRecord>), Refusal>;
+pub type Drafted<R> = Result<(R, Vec<CoordinatorRecord>), Refusal>;
 
-pub(super) fn conclude<R: Send + 'static>(
-    drafted: Drafted<R>,
-    caller: Responder<Result<R, Refusal>>,
-) -> Outcome {
+pub fn conclude<R: Send + 'static>(drafted: Drafted<R>, caller: Responder<Result<R, Refusal>>) -> Outcome {
     let mut outcome = Outcome::default();
     let answer = drafted.map(|(answer, records)| {
         outcome.records = records;

@@ -13,7 +13,8 @@ mod heartbeat;
 mod partitions;
 mod service;
 
-pub use group::{ShareGroup, ShareTimer};
+pub use group::{Draft, ShareGroup, ShareTimer, conclude};
+pub use partitions::{Report, Work};
 
 #[cfg(test)]
 mod tests;

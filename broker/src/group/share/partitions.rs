@@ -32,14 +32,14 @@ pub(super) struct Topic {
 
 /// Questions for share coordinators.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Work {
+pub struct Work {
     pub initialize: Vec<(TopicId, Initialize)>,
     pub delete: Vec<(TopicId, Delete)>,
 }
 
 /// What became of some `Work`.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Report {
+pub struct Report {
     pub failed: BTreeMap<TopicIdPartition, Refusal>,
     /// The highest state epoch that has fenced a question.
     pub fenced_by: Option<i32>,

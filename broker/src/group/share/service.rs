@@ -50,6 +50,13 @@ impl GroupCoordinator {
         self.share_step(group, |draft| draft.describe()).await
     }
 
+    /// The number of members of each share group here. `None`: a shard is being loaded.
+    pub fn share_group_sizes(&self) -> Option<Vec<usize>> {
+        let shards = self.runtime.shards()?;
+        let groups = shards.iter().flat_map(|shard| shard.groups.values());
+        Some(groups.filter_map(|group| Some(group.share.as_ref()?.members.len())).collect())
+    }
+
     /// The initialised partitions. An id that names no share group has none.
     pub async fn share_partitions(&self, group: &GroupId) -> Result<Vec<(TopicId, Vec<i32>)>, ErrorCode> {
         let id = group.clone();

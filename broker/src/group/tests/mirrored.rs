@@ -7,7 +7,6 @@ use common::ids::*;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataRecord};
 use common::metadata::{MetadataBatch, MetadataDelta};
 use common::mirror_state::REMOVED_SUFFIX;
-use proptest::prelude::*;
 use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::mirror::CopiedOffsets;
@@ -217,7 +216,7 @@ fn a_transaction_that_commits_after_a_cut_brings_no_offset_above_the_cut() {
         shard.replay(&record.stored(Offset::ZERO, 0)).unwrap();
     }
     shard.transaction_ended(ProducerId(1), true);
-    assert_eq!(shard.groups[GROUP].topics[TOPIC][&0].offset, 50);
+    assert_eq!(shard.groups[GROUP].topics[TOPIC].get(0).unwrap().offset, 50);
 }
 
 #[test]
@@ -240,7 +239,10 @@ fn more_offsets_are_lowered_than_one_batch_holds() {
     }
     copying.stop(80);
     let stored: GroupShard = replayed(&copying.0.leader.log);
-    assert_eq!(stored.groups.values().filter(|group| group.topics[TOPIC][&0].offset == 80).count(), 300);
+    assert_eq!(
+        stored.groups.values().filter(|group| group.topics[TOPIC].get(0).unwrap().offset == 80).count(),
+        300
+    );
 }
 
 #[test]
@@ -251,93 +253,5 @@ fn a_mark_that_cannot_be_read_is_refused() {
         request.topics[0].unknown_tagged_fields = copying.mark().tagged_fields();
         request.topics[0].unknown_tagged_fields.values_mut().for_each(|mark| mark.truncate(length));
         assert_eq!(copying.send(&request), Some(ErrorCode::InvalidRequest), "{length} bytes");
-    }
-}
-
-#[derive(Clone, Debug)]
-enum Step {
-    Append,
-    /// A round looks at the log. Its write may arrive at any later time, and more than once.
-    Look,
-    Arrive(usize),
-    /// A client commits the log end, with or without an epoch.
-    Commit(bool),
-    /// A failover, or the next `mirror add`, takes so many records.
-    Turn(i64),
-    Lose(i64),
-    Wait(i64),
-    ClockJumps(i64),
-    Refuse(bool),
-    Reload,
-}
-
-fn step() -> impl Strategy<Value = Step> {
-    prop_oneof![
-        3 => Just(Step::Append),
-        3 => Just(Step::Look),
-        4 => (0..3_usize).prop_map(Step::Arrive),
-        1 => any::<bool>().prop_map(Step::Commit),
-        2 => (0..15_i64).prop_map(Step::Turn),
-        1 => (0..15_i64).prop_map(Step::Lose),
-        2 => (0..2 * IDLE_MS).prop_map(Step::Wait),
-        1 => (0..10 * IDLE_MS).prop_map(Step::ClockJumps),
-        2 => prop::bool::weighted(0.3).prop_map(Step::Refuse),
-        1 => Just(Step::Reload),
-    ]
-}
-
-proptest! {
-    /// C18, C19 and C20: the offset is the last acknowledged offset, lowered to each cut since.
-    #[test]
-    fn offsets_stay_within_the_log_whatever_comes_late(steps in prop::collection::vec(step(), 0..80)) {
-        let mut copying = Copying::new();
-        let (mut end, mut expected, mut is_copied) = (0_i64, -1_i64, true);
-        let (mut writes, mut used_ms) = (Vec::new(), None::<i64>);
-        for step in steps {
-            match step {
-                Step::Append => end += 10,
-                Step::Look => writes.insert(0, (end, copying.mark())),
-                Step::Arrive(age) => {
-                    if let Some(&(offset, mark)) = writes.get(age) && copying.copy(offset, mark) == TAKEN {
-                        prop_assert!(offset <= end, "C18");
-                        let is_idle = used_ms.is_none_or(|used_ms| copying.0.leader.steady_ms - used_ms >= IDLE_MS);
-                        prop_assert!(is_idle && is_copied, "C19");
-                        expected = offset;
-                    }
-                }
-                Step::Commit(with_epoch) => {
-                    if copying.commit(end, if with_epoch { copying.epoch() } else { -1 }) == TAKEN {
-                        (expected, used_ms) = (end, Some(copying.0.leader.steady_ms));
-                    }
-                }
-                Step::Turn(records) => {
-                    (end, is_copied) = ((end - records).max(0), !is_copied);
-                    if is_copied {
-                        copying.add(end);
-                        used_ms = None;
-                    } else {
-                        copying.stop(end);
-                        copying.release();
-                    }
-                }
-                Step::Lose(records) => {
-                    // The image keeps only the newest LOSS, so the coordinator gets the time to apply the former LOSS.
-                    let refuses = std::mem::take(&mut copying.0.leader.refuses);
-                    copying.0.leader.wait_ms(1_000);
-                    copying.0.leader.refuses = refuses;
-                    end = (end - records).max(0);
-                    copying.cut(CutKind::Loss, end);
-                }
-                Step::Wait(passed_ms) => copying.0.leader.wait_ms(passed_ms),
-                Step::ClockJumps(now_ms) => copying.0.leader.now_ms = now_ms,
-                Step::Refuse(refuses) => copying.0.leader.refuses = refuses,
-                Step::Reload => {
-                    copying.reload();
-                    used_ms = None;
-                }
-            }
-            expected = expected.min(end);
-            prop_assert_eq!(copying.fetch().0, expected, "C20");
-        }
     }
 }

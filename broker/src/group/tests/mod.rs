@@ -2,7 +2,6 @@
 
 mod admin;
 mod bounds;
-mod history;
 mod members;
 mod mirrored;
 mod offsets;

@@ -10,7 +10,7 @@ use crate::metadata::{ChannelError, ControllerChannel, QuorumVoter};
 const ENOUGH: Duration = Duration::from_secs(10);
 
 fn channel(cluster_id: &str, voters: &[QuorumVoter]) -> ControllerChannel {
-    ControllerChannel::new(cluster_id.to_owned(), BrokerId(7), voters).expect("addresses")
+    ControllerChannel::new(Default::default(), cluster_id.to_owned(), BrokerId(7), voters).expect("addresses")
 }
 
 #[tokio::test]

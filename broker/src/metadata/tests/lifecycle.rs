@@ -13,7 +13,8 @@ use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, LifecycleError, 
 use crate::metadata::{ControllerChannel, MetadataCache, QuorumVoter};
 
 fn lifecycle(voter: QuorumVoter, image: MetadataImage) -> Lifecycle {
-    let channel = ControllerChannel::new("cluster".to_owned(), BrokerId(1), &[voter]).expect("address");
+    let channel = ControllerChannel::new(Default::default(), "cluster".to_owned(), BrokerId(1), &[voter])
+        .expect("address");
     Lifecycle {
         broker_id: BrokerId(1),
         channel: Arc::new(channel),
@@ -22,6 +23,8 @@ fn lifecycle(voter: QuorumVoter, image: MetadataImage) -> Lifecycle {
         session_timeout: Duration::from_secs(9),
         registration_timeout: Duration::from_millis(300),
         registration: Registration {
+            master_key_ids: Vec::new(),
+            has_authorizer: false,
             incarnation_id: IncarnationId(Uuid::nil()),
             endpoints: Vec::new(),
             inter_broker_endpoint: 0,

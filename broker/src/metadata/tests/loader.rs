@@ -84,7 +84,8 @@ async fn run_as(
     let loader = MetadataLoader {
         broker_id: BrokerId(7),
         channel: Arc::new(
-            ControllerChannel::new("cluster".to_owned(), BrokerId(7), &voters).expect("addresses"),
+            ControllerChannel::new(Default::default(), "cluster".to_owned(), BrokerId(7), &voters)
+                .expect("addresses"),
         ),
         store: MetadataStore::new(directory),
         publisher: Arc::new(MetadataPublisher::new(

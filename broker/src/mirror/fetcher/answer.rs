@@ -102,6 +102,7 @@ pub fn refused(error_code: i16, told_epoch: Option<LeaderEpoch>) -> Outcome {
         Some(ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower) => moved(told_epoch),
         // The source is behind what we know; an epoch never falls.
         Some(ErrorCode::UnknownLeaderEpoch) => Outcome::Retry("UNKNOWN_LEADER_EPOCH"),
+        Some(ErrorCode::TopicAuthorizationFailed) => Outcome::Stop(FetchStop::Denied),
         Some(ErrorCode::OffsetOutOfRange) => Outcome::Stop(FetchStop::OffsetOutOfRange),
         Some(ErrorCode::OffsetMovedToTieredStorage) => {
             failed(FailureKind::TieredStorage, "the source does not serve it to consumers")

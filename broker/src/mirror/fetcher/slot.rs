@@ -113,6 +113,9 @@ impl FetchSlot {
     /// Closes it and tells the state machine why; once.
     pub fn stop(&self, why: FetchStop) {
         if self.open.swap(false, Ordering::AcqRel) {
+            if why == FetchStop::Denied {
+                self.lag.denied(self.token.step);
+            }
             self.lag.left(self.token.step);
             (self.events)(self.id, MirrorEvent::FetchStopped { token: self.token, why });
         }

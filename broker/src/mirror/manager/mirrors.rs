@@ -1,16 +1,16 @@
 //! What runs for each mirror on this broker: a client of its source, the queue of questions, the watch
 //! over its leaders, and, where this broker is the mirror's coordinator, the refresh of topics and
-//! configs and the copying of group offsets. Started when first needed, stopped with the mirror.
+//! configs and the copying of group offsets and ACLs. Started when first needed, stopped with the mirror.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::metadata::MetadataImage;
-use common::metadata::record::{ConfigResource, ConfigResourceType};
+use common::metadata::record::ConfigResourceType;
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
-use protocol::mirror::describe_mirrors::GroupOffsets;
+use protocol::mirror::describe_mirrors::{AclReport, GroupOffsets};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -20,6 +20,7 @@ use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::asker::{Answer, Answers};
 use crate::mirror::source::{Asker, SourceClient, SourceIdentity, SourceSettings, Trouble};
 use crate::mirror::state::SourceFailure;
+use crate::mirror::sync::acls::{self, AclSync};
 use crate::mirror::sync::offsets::{OffsetSync, Report};
 use crate::mirror::sync::refresh::Refresh;
 use crate::mirror::sync::runner::Runner;
@@ -52,14 +53,8 @@ struct SyncHandle {
     /// Ends the job that copies group offsets. Other settings get a new job, and the report stays.
     offsets_job: Option<DropGuard>,
     offsets_report: Arc<Mutex<Report>>,
-}
-
-fn settings_of(image: &MetadataImage, mirror: &Arc<str>) -> SourceSettings {
-    let resource = ConfigResource { resource_type: ConfigResourceType::Mirror, name: mirror.clone() };
-    match image.configs.get(&resource) {
-        Some(config) => SourceSettings::of(config),
-        None => SourceSettings::of(&Default::default()),
-    }
+    acls_job: Option<DropGuard>,
+    acls_report: Arc<Mutex<acls::Report>>,
 }
 
 pub(super) fn unknown_mirror() -> SourceFailure {
@@ -76,6 +71,13 @@ impl Mirrors {
         stop: CancellationToken,
     ) -> Mirrors {
         Mirrors { config, deps, runtime, messages, metrics, stop, running: Mutex::default() }
+    }
+
+    fn settings_of(&self, image: &MetadataImage, mirror: &str) -> SourceSettings {
+        match self.config.master_keys.open_configs(image, ConfigResourceType::Mirror, mirror) {
+            Ok(values) => SourceSettings::of(&values),
+            Err(error) => SourceSettings::unusable(error.to_string()),
+        }
     }
 
     fn identity_of(&self, image: &MetadataImage, mirror: &str) -> SourceIdentity {
@@ -112,7 +114,7 @@ impl Mirrors {
     }
 
     fn new_client(&self, name: &Arc<str>, image: &MetadataImage) -> SourceClient {
-        let (settings, identity) = (settings_of(image, name), self.identity_of(image, name));
+        let (settings, identity) = (self.settings_of(image, name), self.identity_of(image, name));
         SourceClient::new(name.clone(), self.config.broker, self.deps.connector.clone(), settings, identity)
     }
 
@@ -142,7 +144,7 @@ impl Mirrors {
         });
         let mut changed = Vec::new();
         for (name, mirror) in running.iter_mut() {
-            let (settings, identity) = (settings_of(image, name), self.identity_of(image, name));
+            let (settings, identity) = (self.settings_of(image, name), self.identity_of(image, name));
             if *mirror.client.settings() != settings {
                 info!(mirror = %name, "mirror configuration changed, connections are rebuilt");
                 changed.push(name.clone());
@@ -151,6 +153,7 @@ impl Mirrors {
                 && (changed.contains(name) || *mirror.client.identity() != identity)
             {
                 sync.offsets_job = None;
+                sync.acls_job = None;
             }
             mirror.client.reconfigure(settings, identity);
         }
@@ -171,6 +174,14 @@ impl Mirrors {
                 let started = self.start_offsets(name, image, sync);
                 sync.offsets_report.lock().obstacle = started.as_ref().err().map(|why| (*why).to_owned());
                 sync.offsets_job = started.ok();
+            }
+            if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.acls_job.is_none()) {
+                // What an earlier job has announced does not hold under other settings.
+                sync.acls_report = Arc::default();
+                match acls::planner(image, &mirror.client, self.config.own_rights.as_deref()) {
+                    Ok(planner) => sync.acls_job = Some(self.start_acls(name, image, planner, sync)),
+                    Err(why) => sync.acls_report.lock().obstacle = Some(why),
+                }
             }
         }
         changed
@@ -197,7 +208,15 @@ impl Mirrors {
         };
         info!(mirror = %name, "this broker coordinates the mirror");
         spawn_on(&self.runtime, "mirror-sync", runner.run(refresh));
-        SyncHandle { stop, waiting, wake, offsets_job: None, offsets_report: Arc::default() }
+        SyncHandle {
+            stop,
+            waiting,
+            wake,
+            offsets_job: None,
+            offsets_report: Arc::default(),
+            acls_job: None,
+            acls_report: Arc::default(),
+        }
     }
 
     /// The error tells the operator why no job runs.
@@ -208,6 +227,7 @@ impl Mirrors {
         sync: &SyncHandle,
     ) -> Result<DropGuard, &'static str> {
         let client = self.new_client(name, image);
+        client.settings().check().map_err(|_| "the mirror's configuration cannot be used")?;
         let config = client.settings().groups.clone().ok_or("mirror.groups.include is empty")?;
         if client.identity().source_cluster_id.is_none() {
             return Err("the source has not told its cluster id yet");
@@ -232,6 +252,32 @@ impl Mirrors {
     /// `None`: another broker coordinates the mirror, or the mirror copies no topic.
     pub fn group_offsets(&self, mirror: &str) -> Option<GroupOffsets> {
         let report = self.running.lock().get(mirror)?.sync.as_ref()?.offsets_report.clone();
+        Some(report.lock().described(self.deps.clock.steady_ms()))
+    }
+
+    fn start_acls(
+        &self,
+        name: &Arc<str>,
+        image: &MetadataImage,
+        planner: acls::plan::Planner,
+        sync: &SyncHandle,
+    ) -> DropGuard {
+        let (stop, interval) = (sync.stop.child_token(), self.config.refresh_interval);
+        let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
+        let job = AclSync {
+            client: self.new_client(name, image),
+            planner: Arc::new(planner),
+            deps: self.deps.clone(),
+            metrics: self.metrics.clone(),
+            report: sync.acls_report.clone(),
+        };
+        spawn_on(&self.runtime, "mirror-acls", runner.run(job));
+        stop.drop_guard()
+    }
+
+    /// `None`: as for `group_offsets`.
+    pub fn acls(&self, mirror: &str) -> Option<AclReport> {
+        let report = self.running.lock().get(mirror)?.sync.as_ref()?.acls_report.clone();
         Some(report.lock().described(self.deps.clock.steady_ms()))
     }
 

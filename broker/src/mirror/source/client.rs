@@ -72,6 +72,8 @@ pub struct SourceClient {
     /// Why the controller did not take this source at first contact; told once, then tried again.
     refusal: Mutex<Option<FailureReason>>,
     trouble: Mutex<Option<Trouble>>,
+    /// One VerifyMirror runs at a time, so that clients of this cluster cannot overload the source.
+    pub verifying: tokio::sync::Mutex<()>,
 }
 
 /// No node of the source has answered a question since then.
@@ -106,6 +108,7 @@ impl SourceClient {
             preferred: Mutex::new(None),
             refusal: Mutex::new(None),
             trouble: Mutex::new(None),
+            verifying: tokio::sync::Mutex::default(),
         }
     }
 
@@ -122,10 +125,12 @@ impl SourceClient {
         if *self.settings.load_full() == settings && *self.identity.load_full() == identity {
             return;
         }
-        self.settings.store(Arc::new(settings));
+        if *self.settings.load_full() != settings {
+            self.nodes.lock().clear();
+            self.settings.store(Arc::new(settings));
+        }
         self.identity.store(Arc::new(identity));
         self.idle.lock().clear();
-        self.nodes.lock().clear();
         *self.preferred.lock() = None;
     }
 
@@ -147,7 +152,17 @@ impl SourceClient {
         let settings = self.settings.load_full();
         let request_timeout = settings.request_timeout;
         let connect_timeout = settings.connect_timeout.min(QUESTION_TIMEOUT);
+        let security = settings.security().await?;
+        // A question that began under other settings must not carry the new password to an old address.
+        let is_named = settings.bootstrap_servers.iter().any(|named| named == address)
+            || self.nodes.lock().contains_key(address);
+        self.check_unchanged(&settings)?;
+        if security.has_password() && !is_named {
+            return Err(SourceFailure::CouldNotAsk(format!("it no longer names {address}")));
+        }
         let options = ConnectSettings {
+            security,
+            bootstrap: settings.bootstrap_servers.clone(),
             connect_timeout,
             request_timeout,
             max_response_bytes,
@@ -158,6 +173,7 @@ impl SourceClient {
         let mut connection = match self.connector.connect(address, client_id, options.clone()).await {
             Ok(connection) => connection,
             Err(ConnectFailure::Failed(why)) => return could_not_ask(why),
+            Err(ConnectFailure::Refused(reason)) => return Err(SourceFailure::Failed(reason)),
             Err(ConnectFailure::OtherNode(why)) => {
                 self.nodes.lock().remove(address);
                 // Whoever answers there now is asked for its cluster alone: another cluster is for the operator,
@@ -173,9 +189,16 @@ impl SourceClient {
         // Sources before Kafka 4.4 prove nothing else.
         let metadata = ask_metadata(&mut *connection, Some(&[]), question_timeout).await?;
         self.identity.load().check(metadata.cluster_id.as_deref())?;
+        self.check_unchanged(&settings)?;
         self.note_nodes(&metadata);
         let cluster_id = metadata.cluster_id.unwrap_or_default();
         Ok(Checked { connection, cluster_id })
+    }
+
+    /// An answer or a connection from before a change of the settings may belong to another source.
+    fn check_unchanged(&self, settings: &Arc<SourceSettings>) -> Result<(), SourceFailure> {
+        let changed = || SourceFailure::CouldNotAsk("the mirror's configuration has just changed".to_owned());
+        Arc::ptr_eq(settings, &self.settings()).then_some(()).ok_or_else(changed)
     }
 
     fn node_at(&self, address: &str) -> Option<NodeIdentity> {
@@ -203,15 +226,17 @@ impl SourceClient {
     /// one. All questions asked this way may be repeated.
     pub async fn call_at(&self, address: &str, request: Request) -> Result<(Response, i16), SourceFailure> {
         loop {
+            let settings = self.settings();
             let (mut connection, idled) = self.take(address).await?;
             let key = request.key();
             let Some(version) = connection.version_of(key) else {
                 self.idle.lock().insert(address.to_owned(), connection);
                 return Err(SourceFailure::CouldNotAsk(format!("{address} does not serve {}", key.name())));
             };
-            let timeout = QUESTION_TIMEOUT.min(self.settings.load().request_timeout);
+            let timeout = QUESTION_TIMEOUT.min(settings.request_timeout);
             match connection.call(request.clone(), version, timeout).await {
                 Ok(response) => {
+                    self.check_unchanged(&settings)?;
                     self.idle.lock().insert(address.to_owned(), connection);
                     return Ok((response, version));
                 }
@@ -259,6 +284,7 @@ impl SourceClient {
     }
 
     async fn ask_any(&self, request: Request) -> Result<(Response, i16), SourceFailure> {
+        self.settings().check()?;
         let mut addresses: Vec<String> = self.preferred.lock().clone().into_iter().collect();
         for address in &self.settings.load().bootstrap_servers {
             if !addresses.contains(address) {
@@ -272,8 +298,15 @@ impl SourceClient {
                     *self.preferred.lock() = Some(address);
                     return Ok(answer);
                 }
+                // The next broker may have a good certificate. If no broker answers, the refusal tells the most.
+                Err(SourceFailure::Failed(reason))
+                    if matches!(reason.kind, FailureKind::Authentication | FailureKind::ForbiddenAddress) =>
+                {
+                    last = SourceFailure::Failed(reason);
+                }
                 // Another cluster, or our own, is told; the other addresses would hide it.
                 Err(failed @ SourceFailure::Failed(_)) => return Err(failed),
+                Err(_) if matches!(last, SourceFailure::Failed(_)) => {}
                 Err(could_not_ask) => last = could_not_ask,
             }
         }

@@ -8,6 +8,7 @@ pub mod lineage;
 pub mod metadata;
 pub mod position;
 pub mod settings;
+pub mod sight;
 
 pub use asker::{Asker, LocalLog, Question, QuestionKind};
 pub use client::{SourceClient, SourceIdentity, Trouble};

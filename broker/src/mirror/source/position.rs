@@ -14,6 +14,7 @@ use protocol::{ErrorCode, Request, Response, StrBytes};
 use crate::mirror::state::{LastMirrored, SourceCuts, SourceFailure};
 
 use super::client::{SourceClient, unexpected};
+use super::sight;
 
 /// What the source answered for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +137,7 @@ pub async fn mirrors_other(
     leader: &str,
     asked: &Asked,
 ) -> Result<bool, SourceFailure> {
+    sight::check(client, std::slice::from_ref(&asked.topic)).await?;
     let request = Request::DescribeMirrors(DescribeMirrorsRequest::default());
     match client.call_at(leader, request).await? {
         (Response::DescribeMirrors(answer), _) => {
@@ -154,6 +156,7 @@ pub async fn copied_from_here(
     if !client.serves(ApiKey::DescribeMirrors).await? {
         return Ok(HashMap::new());
     }
+    sight::check(client, topics).await?;
     let request = DescribeMirrorsRequest { include_led_elsewhere: true, ..Default::default() };
     match client.call(Request::DescribeMirrors(request)).await? {
         (Response::DescribeMirrors(answer), _) => {

@@ -2,12 +2,20 @@
 
 use std::time::Duration;
 
-use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude};
+use common::client::Security;
+use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties};
 use common::metadata::image::ConfigMap;
+use tokio::sync::OnceCell;
 
-#[derive(Clone, Debug)]
+use crate::mirror::state::{FailureKind, FailureReason, SourceFailure};
+
+/// Has no `Debug`, because the secrets among the values are open.
+#[derive(Clone)]
 pub struct SourceSettings {
     values: ConfigMap,
+    /// Why the configuration cannot be read.
+    defect: Option<String>,
+    security: OnceCell<Result<Security, String>>,
     /// `host:port` each; none if the configuration cannot be read.
     pub bootstrap_servers: Vec<String>,
     pub connect_timeout: Duration,
@@ -26,7 +34,7 @@ pub struct SourceSettings {
 /// The same configuration gives the same settings.
 impl PartialEq for SourceSettings {
     fn eq(&self, other: &SourceSettings) -> bool {
-        self.values == other.values
+        self.values == other.values && self.defect == other.defect
     }
 }
 
@@ -34,12 +42,15 @@ impl SourceSettings {
     /// Values were validated when they were set. Should they not be understood all the same (a record of
     /// a later version), the mirror contacts nobody and says so.
     pub fn of(values: &ConfigMap) -> SourceSettings {
-        let config = MirrorConfig::from_values(values).ok();
-        let config = config.as_ref();
+        let config = MirrorConfig::from_values(values);
+        let defect = config.as_ref().err().map(ToString::to_string);
+        let config = config.as_ref().ok();
         let millis =
             |value: Option<i64>| Duration::from_millis(u64::try_from(value.unwrap_or(0)).unwrap_or(0));
         SourceSettings {
             values: values.clone(),
+            defect,
+            security: OnceCell::new(),
             bootstrap_servers: config
                 .map(|config| config.bootstrap_servers.iter().map(ToString::to_string).collect())
                 .unwrap_or_default(),
@@ -55,11 +66,37 @@ impl SourceSettings {
         }
     }
 
+    pub fn unusable(why: String) -> SourceSettings {
+        SourceSettings { defect: Some(why), ..SourceSettings::of(&ConfigMap::new()) }
+    }
+
+    pub fn check(&self) -> Result<(), SourceFailure> {
+        self.defect.clone().map_or(Ok(()), |why| Err(failure(why)))
+    }
+
+    /// Made at the first connection and on another thread: the system's root certificates lie in files, and the
+    /// password of a private key takes time.
+    pub async fn security(&self) -> Result<Security, SourceFailure> {
+        self.check()?;
+        let make = || {
+            let properties = client_properties(&self.values);
+            tokio::task::spawn_blocking(move || {
+                Security::of_client(&properties).map_err(|error| error.to_string())
+            })
+        };
+        let made = self.security.get_or_try_init(make).await;
+        made.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?.clone().map_err(failure)
+    }
+
     /// Whether a topic config stays as the destination has it.
     pub fn excludes(&self, key: &str) -> bool {
         // Without a readable list nothing is copied.
         self.exclude.as_ref().is_none_or(|exclude| exclude.is_excluded(key))
     }
+}
+
+fn failure(why: String) -> SourceFailure {
+    SourceFailure::Failed(FailureReason::new(FailureKind::Configuration, why))
 }
 
 #[cfg(test)]

@@ -108,6 +108,8 @@ pub struct SourceBounds {
 /// Why a fetcher let go of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchStop {
+    /// The mirror's user may not read the topic at the source.
+    Denied,
     /// The source's leader or epoch changed; `epoch` if the answer told one.
     SourceMoved {
         epoch: Option<LeaderEpoch>,

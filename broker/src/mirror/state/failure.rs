@@ -36,10 +36,16 @@ pub enum FailureKind {
     ProducerIdRange,
     /// The controller does not record this source for another reason.
     FirstContact,
+    /// TLS or the login has failed.
+    Authentication,
+    /// This broker does not connect to an address of the source.
+    ForbiddenAddress,
+    /// A secret does not open, or a key or a certificate cannot be read.
+    Configuration,
 }
 
 impl FailureKind {
-    pub const ALL: [FailureKind; 15] = [
+    pub const ALL: [FailureKind; 18] = [
         FailureKind::SourceShorter,
         FailureKind::SourceCut,
         FailureKind::SourceDiffers,
@@ -55,6 +61,9 @@ impl FailureKind {
         FailureKind::LocalStorage,
         FailureKind::ProducerIdRange,
         FailureKind::FirstContact,
+        FailureKind::Authentication,
+        FailureKind::ForbiddenAddress,
+        FailureKind::Configuration,
     ];
 
     pub fn text(self) -> &'static str {
@@ -74,6 +83,9 @@ impl FailureKind {
             FailureKind::LocalStorage => "local log",
             FailureKind::ProducerIdRange => "source uses this cluster's producer ids",
             FailureKind::FirstContact => "source was not recorded",
+            FailureKind::Authentication => "authentication failed",
+            FailureKind::ForbiddenAddress => "source address is not allowed",
+            FailureKind::Configuration => "mirror configuration cannot be used",
         }
     }
 

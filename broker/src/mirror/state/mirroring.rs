@@ -178,6 +178,16 @@ impl MirrorPartition {
     ) {
         match why {
             FetchStop::Failed(reason) => self.fail(reason, at, out),
+            FetchStop::Denied => {
+                let why =
+                    "Fetch: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the right READ on the topic";
+                self.pause(
+                    Action::CheckSource,
+                    SourceFailure::CouldNotAsk(why.to_owned()).to_string(),
+                    at,
+                    out,
+                );
+            }
             FetchStop::NotLeader => {
                 self.pause(Action::CheckSource, LEADERSHIP_MOVES.to_owned(), at, out);
             }

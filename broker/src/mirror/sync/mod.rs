@@ -1,6 +1,7 @@
-//! The refresh of a mirror: topics, partitions, configs and group offsets brought in line with the source, by the
-//! mirror's coordinator alone. The differences are computed by pure code.
+//! The refresh of a mirror: topics, partitions, configs, group offsets and ACLs brought in line with the source, by
+//! the mirror's coordinator alone. The differences are computed by pure code.
 
+pub mod acls;
 pub mod configs;
 pub mod offsets;
 pub mod refresh;

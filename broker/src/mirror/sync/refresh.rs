@@ -164,7 +164,10 @@ impl Refresh {
             let Some(configs) = self.configs_of(&names, remarks).await else { continue };
             let (mut creates, mut created) = (Vec::new(), Vec::new());
             for (name, topic_id, partitions) in chunk {
-                let Some(configs) = configs.get(name) else { continue };
+                let Some(configs) = configs.get(name) else {
+                    self.waiting.lacks_configs(name);
+                    continue;
+                };
                 created.push(name.clone());
                 creates.push(wire::Create {
                     mirror: self.mirror.to_string(),

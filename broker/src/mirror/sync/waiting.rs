@@ -19,6 +19,12 @@ impl WaitingTopics {
         self.0.lock().insert(topic.into(), format!("the controller refuses it: {why}"));
     }
 
+    pub fn lacks_configs(&self, topic: &str) {
+        let why =
+            "the source does not tell its configs; the mirror's user needs the right DESCRIBE_CONFIGS there";
+        self.0.lock().insert(topic.into(), why.to_owned());
+    }
+
     pub fn reason(&self, topic: &str) -> Option<String> {
         self.0.lock().get(topic).cloned()
     }

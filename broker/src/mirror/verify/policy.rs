@@ -41,16 +41,20 @@ pub async fn of_source(client: &SourceClient, topic: &Arc<str>) -> CleaningPolic
     }
 }
 
-/// Whether a cleaner works at the source. Unlike above, a source that cannot be asked is not taken for one that
-/// does not compact; one that refuses to describe its configs is.
+/// Whether a cleaner works at the source. Unlike above, a source that does not tell is never taken for a source
+/// that does not compact: a cut of records may follow from the answer.
 pub async fn source_compacts(client: &SourceClient, topic: &Arc<str>) -> Result<bool, SourceFailure> {
     let request = Request::DescribeConfigs(configs::request(std::slice::from_ref(topic)));
     match client.call(request).await? {
-        (Response::DescribeConfigs(answer), _) => {
-            Ok(answer.results.iter().any(|result| result.error_code == 0 && told(result).compacts))
-        }
+        (Response::DescribeConfigs(answer), _) => compacts(&answer.results),
         _ => Err(unexpected("DescribeConfigs")),
     }
+}
+
+fn compacts(results: &[DescribeConfigsResult]) -> Result<bool, SourceFailure> {
+    let not_told = |why: &str| SourceFailure::CouldNotAsk(format!("DescribeConfigs: {why}"));
+    let result = results.first().ok_or_else(|| not_told("the answer leaves the topic out"))?;
+    configs::refusal(result).map_or_else(|| Ok(told(result).compacts), |why| Err(not_told(&why)))
 }
 
 /// Values in force, whether set on the topic or by default.
@@ -81,6 +85,13 @@ mod tests {
             assert_eq!(policy, CleaningPolicy { compacts: true, delete_retention_ms: Some(50) });
         }
         assert!(!told(&described(&[("cleanup.policy", "delete", 5)])).compacts);
+    }
+
+    #[test]
+    fn a_source_that_denies_its_configs_may_well_compact() {
+        let denied = described(&[]).with_error_code(protocol::ErrorCode::TopicAuthorizationFailed.code());
+        assert!(compacts(&[denied]).is_err() && compacts(&[]).is_err());
+        assert_eq!(compacts(&[described(&[("cleanup.policy", "delete", 5)])]), Ok(false));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::fetcher::{Command, Fetcher, Inbox};
 use super::leader_endpoint::{FollowerIdentity, LeaderConnector};
 use crate::log::LogManager;
+use crate::metadata::peer_address;
 use crate::replica::Partition;
 
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +57,7 @@ impl FetcherContext {
 
     /// `host:port` of a broker's inter-broker listener.
     pub(super) fn address(&self, broker: BrokerId) -> Option<String> {
-        let image = self.image.load();
-        let endpoint = image.brokers.get(&broker)?.inter_broker()?;
-        Some(format!("{}:{}", endpoint.host, endpoint.port))
+        peer_address(&self.image.load(), self.config.broker_id, broker)
     }
 }
 

@@ -501,6 +501,12 @@ async fn start_broker(
     let server = CancellationToken::new();
     let context = Arc::new(testing::broker(id, CLUSTER_ID, &replicas));
     let dispatcher = Arc::new(Dispatcher(context.clone()));
-    tokio::spawn(serve(listener, "PLAINTEXT", dispatcher, Limits::default(), server.clone()));
+    tokio::spawn(serve(
+        listener,
+        common::network::Entrance::plaintext("PLAINTEXT"),
+        dispatcher,
+        Limits::default(),
+        server.clone(),
+    ));
     Broker { id, directory, address, replicas, context, applied: Mutex::default(), server, _disk: disk }
 }

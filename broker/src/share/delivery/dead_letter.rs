@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::config::DeadLetter;
 use common::ids::*;
+use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -180,9 +181,7 @@ async fn produce(
         call(broker, broker.replicas.broker_id(), creation(name).into()).await?;
         return Err(Failure::Passing("this broker has not heard of the new topic yet".to_owned()));
     };
-    let enabled =
-        image.config(ConfigResourceType::Topic, &target.topic).and_then(|keys| keys.get(ENABLE_KEY));
-    if !enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+    if !takes_dead_letters(&image, &target.topic) {
         return Err(Failure::Lasting(format!("{ENABLE_KEY} is not true for the topic")));
     }
     let index = source % topic.partitions.len().max(1) as i32;
@@ -195,6 +194,11 @@ async fn produce(
         TopicProduceData::default().with_name(name).with_topic_id(topic.id.0).with_partition_data(partitions);
     let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS);
     call(broker, leader, request.with_topic_data(vec![data]).into()).await
+}
+
+pub fn takes_dead_letters(image: &MetadataImage, topic: &str) -> bool {
+    let enabled = image.config(ConfigResourceType::Topic, topic).and_then(|keys| keys.get(ENABLE_KEY));
+    enabled.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 fn creation(name: TopicName) -> CreateTopicsRequest {

@@ -16,12 +16,15 @@ pub enum SessionError {
     WrongEpoch,
     #[error("this broker has as many share sessions as group.share.max.share.sessions allows")]
     LimitReached,
+    #[error("the share session of this member belongs to another principal")]
+    Foreign,
 }
 
 impl SessionError {
     pub fn code(self) -> ErrorCode {
         match self {
             SessionError::Invalid(_) => ErrorCode::InvalidRequest,
+            SessionError::Foreign => ErrorCode::GroupAuthorizationFailed,
             SessionError::NotFound => ErrorCode::ShareSessionNotFound,
             SessionError::WrongEpoch => ErrorCode::InvalidShareSessionEpoch,
             SessionError::LimitReached => ErrorCode::ShareSessionLimitReached,

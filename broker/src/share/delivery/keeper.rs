@@ -84,6 +84,10 @@ impl SharePartitions {
         })
     }
 
+    pub fn all(&self) -> Vec<Arc<SharePartition>> {
+        self.kept.lock().values().cloned().collect()
+    }
+
     pub fn of_group(&self, group: &Arc<str>) -> Vec<Arc<SharePartition>> {
         let lowest = ShareKey { group: group.clone(), partition: TopicIdPartition::new(TopicId::ZERO, 0) };
         let kept = self.kept.lock();

@@ -16,9 +16,11 @@ mod service;
 mod session;
 #[cfg(test)]
 mod tests;
-mod window;
+pub mod window;
 
+pub use acknowledgement::Verdict;
+pub use dead_letter::takes_dead_letters;
 pub use error::{DeliveryError, SessionError};
 pub use keeper::Surroundings;
-pub use service::{Acknowledged, SessionRequest, ShareDelivery};
+pub use service::{Acknowledged, DeliveryCounts, SessionRequest, ShareDelivery};
 pub use session::{FetchLimits, Fetched};

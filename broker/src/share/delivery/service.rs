@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use common::ids::*;
-use common::metadata::MetadataImage;
+use common::service::Call;
 use parking_lot::Mutex;
 use protocol::StrBytes;
 use protocol::messages::share_delivery::{AcknowledgementBatch, AskedTopic, ForgottenTopic};
-use tokio_util::sync::CancellationToken;
 
 use super::acknowledgement::parse;
 use super::error::{DeliveryError, SessionError};
@@ -17,6 +16,7 @@ use super::partition::Stored;
 use super::session::{FetchLimits, Fetched, Session, check_unknown};
 use super::window::Rules;
 use crate::coordinator::share_states::ShareKey;
+use crate::replica::fetch_session::check_reader;
 
 const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;
@@ -41,6 +41,15 @@ type Named = BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>>;
 /// Group and member.
 type SessionKey = (Arc<str>, Arc<str>);
 
+/// For metrics.
+pub struct DeliveryCounts {
+    pub sessions: usize,
+    /// Records that members hold.
+    pub acquired: usize,
+    /// Records that wait for a dead-letter topic.
+    pub given_up: usize,
+}
+
 pub struct ShareDelivery {
     partitions: Arc<SharePartitions>,
     sessions: Mutex<HashMap<SessionKey, Arc<Session>>>,
@@ -51,14 +60,21 @@ impl ShareDelivery {
         Arc::new(ShareDelivery { partitions: SharePartitions::new(broker), sessions: Mutex::default() })
     }
 
+    pub fn counts(&self) -> DeliveryCounts {
+        let mut counts = DeliveryCounts { sessions: self.sessions.lock().len(), acquired: 0, given_up: 0 };
+        for partition in self.partitions.all() {
+            if let Some(window) = &partition.inner.lock().window {
+                counts.acquired += window.acquired_count() as usize;
+                counts.given_up += window.given_up().count();
+            }
+        }
+        counts
+    }
+
     /// Does all that must happen in the order of a member's requests. The result keeps no memory of the request.
-    /// If the request opens a session, `connection_closed` closes that session.
-    pub fn begin(
-        self: &Arc<Self>,
-        image: &MetadataImage,
-        connection_closed: &CancellationToken,
-        request: SessionRequest,
-    ) -> Result<Turn, SessionError> {
+    /// If the request opens a session, the end of the connection closes that session.
+    pub fn begin(self: &Arc<Self>, call: &Call, request: SessionRequest) -> Result<Turn, SessionError> {
+        let image = &*call.image;
         let key = session_key(&request)?;
         let SessionRequest { epoch, renews, topics, forgotten, .. } = request;
         let named = by_partition(topics);
@@ -70,9 +86,10 @@ impl ShareDelivery {
                     "the request that opens a session cannot acknowledge records",
                 ));
             }
-            OPENING_EPOCH => self.open(key, connection_closed)?,
+            OPENING_EPOCH => self.open(key, call)?,
             _ => self.sessions.lock().get(&key).cloned().ok_or(SessionError::NotFound)?,
         };
+        check_owner(call, &session)?;
         if epoch != OPENING_EPOCH && epoch != CLOSING_EPOCH {
             session.advance(epoch)?;
         }
@@ -88,7 +105,8 @@ impl ShareDelivery {
         let mut turn =
             Turn { partitions: self.partitions.clone(), session, epoch, rules, writes: Vec::new() };
         let listed = named.into_iter().filter(|(_, batches)| epoch == OPENING_EPOCH || !batches.is_empty());
-        turn.writes = listed.map(|(id, batches)| (id, turn.acknowledge(id, &batches, renews))).collect();
+        turn.writes =
+            listed.map(|(id, batches)| (id, turn.acknowledge(call, id, &batches, renews))).collect();
         if epoch == CLOSING_EPOCH {
             self.close(&turn.session);
         }
@@ -96,23 +114,21 @@ impl ShareDelivery {
     }
 
     /// If the member has a session already, the new session takes over the member's locks.
-    fn open(
-        self: &Arc<Self>,
-        key: SessionKey,
-        connection_closed: &CancellationToken,
-    ) -> Result<Arc<Session>, SessionError> {
+    fn open(self: &Arc<Self>, key: SessionKey, call: &Call) -> Result<Arc<Session>, SessionError> {
         let broker = &self.partitions.broker;
         let most_sessions = broker.config.current().groups.share.max_share_sessions.try_into().unwrap_or(0);
         let mut sessions = self.sessions.lock();
+        sessions.get(&key).map_or(Ok(()), |former| check_owner(call, former))?;
         if sessions.len() >= most_sessions && !sessions.contains_key(&key) {
             return Err(SessionError::LimitReached);
         }
-        let session = Arc::new(Session::new(key.0.clone(), key.1.clone()));
+        let session =
+            Arc::new(Session::new(key.0.clone(), key.1.clone(), call.session.caller.principal.clone()));
         if let Some(former) = sessions.insert(key, session.clone()) {
             former.end();
         }
         let (delivery, watched, connection_closed) =
-            (self.clone(), session.clone(), connection_closed.clone());
+            (self.clone(), session.clone(), call.session.closed.clone());
         broker.tasks.spawn("share-session", async move {
             tokio::select! {
                 () = connection_closed.cancelled() => delivery.close(&watched),
@@ -135,6 +151,10 @@ impl ShareDelivery {
             partition.change(|window| window.release_member(&session.member, &rules));
         }
     }
+}
+
+fn check_owner(call: &Call, session: &Session) -> Result<(), SessionError> {
+    if session.owner == call.session.caller.principal { Ok(()) } else { Err(SessionError::Foreign) }
 }
 
 fn session_key(request: &SessionRequest) -> Result<SessionKey, SessionError> {
@@ -174,10 +194,17 @@ pub struct Turn {
 }
 
 impl Turn {
-    fn acknowledge(&self, id: TopicIdPartition, batches: &[AcknowledgementBatch], renews: bool) -> Write {
+    fn acknowledge(
+        &self,
+        call: &Call,
+        id: TopicIdPartition,
+        batches: &[AcknowledgementBatch],
+        renews: bool,
+    ) -> Write {
         if batches.is_empty() {
             return Ok(None);
         }
+        check_reader(call, None, id.topic_id)?;
         let acknowledgements = parse(batches, renews)?;
         let partition =
             self.partitions.get(&ShareKey { group: self.session.group.clone(), partition: id })?;
@@ -202,7 +229,7 @@ impl Turn {
         acknowledged
     }
 
-    pub async fn fetch(&self, limits: FetchLimits) -> Fetched {
-        self.session.fetch(&self.partitions, self.epoch, limits, &self.rules).await
+    pub async fn fetch(&self, call: &Call, limits: FetchLimits) -> Fetched {
+        self.session.fetch(call, &self.partitions, self.epoch, limits, &self.rules).await
     }
 }

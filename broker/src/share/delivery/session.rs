@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
+use common::service::{Call, Principal};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -16,6 +17,7 @@ use super::keeper::SharePartitions;
 use super::partition::{Delivered, Demand, SharePartition, Subscription};
 use super::window::Rules;
 use crate::coordinator::share_states::ShareKey;
+use crate::replica::fetch_session::check_reader;
 
 /// A member may hear of a partition before this broker does, so a session keeps unknown partitions too.
 const MOST_UNKNOWN_PARTITIONS: usize = 1000;
@@ -38,6 +40,8 @@ pub type Fetched = BTreeMap<TopicIdPartition, Result<Delivered, DeliveryError>>;
 pub struct Session {
     pub group: Arc<str>,
     pub member: Arc<str>,
+    /// No other principal can use, replace or close the session.
+    pub owner: Principal,
     pub ended: CancellationToken,
     wake: Arc<Notify>,
     state: Mutex<State>,
@@ -67,11 +71,21 @@ pub fn check_unknown(
     }
 }
 
+fn deny_unreadable(call: &Call, state: &mut State, fetched: &mut Fetched) {
+    for slot in &mut state.partitions {
+        if let Err(failure) = check_reader(call, None, slot.id.topic_id) {
+            slot.subscription = None;
+            fetched.insert(slot.id, Err(failure.into()));
+        }
+    }
+}
+
 impl Session {
-    pub fn new(group: Arc<str>, member: Arc<str>) -> Session {
+    pub fn new(group: Arc<str>, member: Arc<str>, owner: Principal) -> Session {
         Session {
             group,
             member,
+            owner,
             ended: CancellationToken::new(),
             wake: Arc::default(),
             state: Mutex::default(),
@@ -115,6 +129,7 @@ impl Session {
     /// `epoch` is that of the request.
     pub async fn fetch(
         &self,
+        call: &Call,
         all: &Arc<SharePartitions>,
         epoch: i32,
         limits: FetchLimits,
@@ -139,7 +154,13 @@ impl Session {
                 if state.epoch != epoch || self.ended.is_cancelled() || demand.records <= 0 {
                     return fetched;
                 }
-                if is_due || self.has_enough(all, &mut state, &demand, limits.min_bytes.min(demand.bytes)) {
+                // Under the lock, because another request can add a partition while this fetch waits.
+                if call.checks_rights() {
+                    deny_unreadable(call, &mut state, &mut fetched);
+                }
+                if is_due
+                    || self.has_enough(all, &mut state, &demand, &fetched, limits.min_bytes.min(demand.bytes))
+                {
                     self.visit(all, &mut state, &mut demand, &mut fetched);
                 }
                 // As in Kafka, the error of one partition waits for the records of the other partitions.
@@ -158,10 +179,11 @@ impl Session {
         all: &Arc<SharePartitions>,
         state: &mut State,
         demand: &Demand<'_>,
+        fetched: &Fetched,
         bytes: usize,
     ) -> bool {
-        let waiting =
-            state.partitions.iter_mut().map(|slot| self.subscribed(all, slot).ok()?.waiting_bytes(demand));
+        let open = state.partitions.iter_mut().filter(|slot| !fetched.contains_key(&slot.id));
+        let waiting = open.map(|slot| self.subscribed(all, slot).ok()?.waiting_bytes(demand));
         bytes <= 1 || waiting.sum::<Option<usize>>().is_none_or(|waiting| waiting >= bytes)
     }
 

@@ -292,6 +292,10 @@ impl Window {
         }
     }
 
+    pub fn acquired_count(&self) -> i64 {
+        self.runs.all().iter().filter(|run| lock_end_ms(&run.state).is_some()).map(Run::size).sum()
+    }
+
     /// When the first lock ends.
     pub fn next_expiry_ms(&self) -> Option<i64> {
         self.runs.all().iter().filter_map(|run| lock_end_ms(&run.state)).min()

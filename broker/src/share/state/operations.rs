@@ -34,7 +34,7 @@ pub struct Found<'a> {
 }
 
 impl StateShard {
-    pub(super) fn operate<Q: Operation>(
+    pub fn operate<Q: Operation>(
         &self,
         at: &At<'_, Forget>,
         updates_per_snapshot: i32,

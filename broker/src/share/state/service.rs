@@ -64,6 +64,11 @@ impl ShareCoordinator {
         self.runtime.shutdown().await;
     }
 
+    /// `None`: a shard is being loaded.
+    pub fn state_count(&self) -> Option<usize> {
+        Some(self.runtime.shards()?.iter().map(|shard| shard.states.len()).sum())
+    }
+
     pub async fn run<Q: Operation>(&self, key: ShareKey, question: Q) -> Result<Q::Answer, ShareStateError> {
         let Place::Here(partition) = self.locator.place(&self.metadata.image(), &key.to_string()) else {
             return Err(ErrorCode::NotCoordinator.into());

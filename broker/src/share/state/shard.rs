@@ -98,14 +98,14 @@ impl Shard for StateShard {
 
 impl StateShard {
     /// A new coordinator needs no record before this offset.
-    pub(super) fn first_needed(&self) -> i64 {
+    pub fn first_needed(&self) -> i64 {
         self.states.values().map(|stored| stored.snapshot_offset).min().unwrap_or(self.log_end)
     }
 
     /// Replaces some of the snapshots before an offset, so that a resting share-partition does not keep the log from
     /// being deleted. Also removes the states of topics that were deleted while no coordinator was loaded. No records:
     /// nothing is left to do.
-    pub(super) fn renew(&self, at: &At<'_, Forget>, before_offset: i64) -> Vec<CoordinatorRecord> {
+    pub fn renew(&self, at: &At<'_, Forget>, before_offset: i64) -> Vec<CoordinatorRecord> {
         let has_waste = self.log_end - self.first_needed() > self.states.len() as i64;
         self.step(before_offset, |key, stored| match at.image.topic_by_id(key.partition.topic_id) {
             Some(_) => has_waste.then(|| next_snapshot(stored.state.clone(), at.now_ms)),

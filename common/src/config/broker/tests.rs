@@ -52,7 +52,7 @@ fn unknown_keys_warn_and_known_ones_do_not() {
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.replication.factor", "1"),
         ("quorum.listener", "c:1"),
-        ("listener.name.inner.ssl.keystore.type", "PEM"),
+        ("listener.name.plaintext.max.connections", "9"),
     ])
     .unwrap();
     let warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
@@ -69,7 +69,7 @@ fn wrong_values_are_refused_with_key_value_and_range() {
         (&[("process.roles", "broker,controller")], "this process is a broker and only that"),
         (&[("log.dirs", "/a,/a")], "different directories"),
         (&[("controller.quorum.voters", "c:1")], "id@host:port"),
-        (&[("listeners", "SSL://:9093")], "not yet supported"),
+        (&[("listeners", "PLAINTEXT://:9092,SSL://:9093")], "listener.name.ssl.ssl.keystore.location"),
         (&[("listeners", "CONTROLLER://:9093")], "no controller listener"),
         (&[("advertised.listeners", "PLAINTEXT://0.0.0.0:1")], "clients cannot connect"),
         (
@@ -83,10 +83,8 @@ fn wrong_values_are_refused_with_key_value_and_range() {
         (&[("queued.max.request.bytes", "1000")], "socket.request.max.bytes"),
         (&[("replica.fetch.wait.max.ms", "40000")], "replica.lag.time.max.ms"),
         (&[("broker.heartbeat.interval.ms", "9000")], "broker.session.timeout.ms"),
-        (
-            &[("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")],
-            "not yet supported",
-        ),
+        (&[("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer")], "StandardAuthorizer"),
+        (&[("super.users", "User:admin;broker")], "such as User:admin;User:broker"),
         (&[("remote.log.storage.system.enable", "true")], "not yet supported"),
         (&[("log.retention.ms", "soon")], "log.retention.ms"),
         (&[("metrics.listener", "9100")], "allowed is host:port"),

@@ -40,18 +40,20 @@ fn nothing_that_reads_reaches_or_runs_passes() {
         ("mirror.groups.idle.ms", "-1"),
         ("mirror.groups.sync.interval.ms", "0"),
         ("request.timeout.ms", "0"),
-        ("security.protocol", "SASL_SSL"),
+        ("security.protocol", "TLS"),
+        ("ssl.keystore.certificate.chain", "-----BEGIN PRIVATE KEY-----"),
     ] {
         assert!(validate_mirror_config(key, value).is_err(), "{key}={value}");
     }
     let long = "a".repeat(MAX_VALUE_BYTES + 1);
     assert!(validate_mirror_config("bootstrap.servers", &long).is_err());
-    assert!(
-        validate_mirror_config("security.protocol", "SSL")
-            .unwrap_err()
-            .to_string()
-            .contains("not yet supported")
-    );
+    for half in [
+        ("security.protocol", "SASL_SSL"),
+        ("ssl.keystore.key", "k"),
+        ("ssl.keystore.certificate.chain", "c"),
+    ] {
+        assert!(check_secrets(&values(&[half])).is_err(), "{half:?}");
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ macro_rules! unsigned {
         })*
     };
 }
-unsigned!(u16, u32, u64);
+unsigned!(u8, u16, u32, u64);
 
 macro_rules! signed {
     ($($type:ty),*) => {
@@ -64,6 +64,7 @@ ids!(
     CutId,
     DirectoryId,
     IncarnationId,
+    Fingerprint,
     LeaderEpoch,
     MetadataOffset,
     Offset,

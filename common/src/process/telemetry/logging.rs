@@ -1,8 +1,14 @@
 //! Logs go to standard error; `RUST_LOG` says which.
 
+use std::fmt::Write as _;
+use std::io;
 use std::str::FromStr;
 
+use tracing::Level;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
@@ -37,12 +43,62 @@ pub fn init_logging(format: LogFormat) {
         Some(Err(error)) => (EnvFilter::new(DEFAULT_FILTER), Some(error)),
         None => (EnvFilter::new(DEFAULT_FILTER), None),
     };
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // Below INFO, sled prints the bytes that it stores: the metadata log, with the salts and keys of SCRAM users.
+    let no_stored_bytes =
+        filter_fn(|line| *line.level() <= Level::INFO || !line.target().starts_with("sled"))
+            .with_max_level_hint(filter.max_level_hint().unwrap_or(Level::TRACE.into()));
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| OneLine(io::stderr()));
     let first = match format {
-        LogFormat::Text => builder.with_ansi(false).try_init().is_ok(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init().is_ok(),
+        LogFormat::Text => builder.with_ansi(false).finish().with(no_stored_bytes).try_init().is_ok(),
+        LogFormat::Json => {
+            builder.json().flatten_event(true).finish().with(no_stored_bytes).try_init().is_ok()
+        }
     };
     if let (true, Some(problem)) = (first, problem) {
         tracing::warn!("RUST_LOG is not understood and ignored: {problem}");
+    }
+}
+
+/// Keeps each event on a single line, so that a name from a client cannot forge a log line. The subscriber hands
+/// over a whole event in each write. The escapes are valid in JSON too.
+struct OneLine<W>(W);
+
+impl<W: io::Write> io::Write for OneLine<W> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
+        let mut line = String::with_capacity(event.len());
+        for letter in text.chars() {
+            match letter {
+                '\n' => line.push_str("\\n"),
+                '\r' => line.push_str("\\r"),
+                '\t' => line.push_str("\\t"),
+                // Control characters, Unicode's line ends, and the marks that reverse the direction of a text.
+                '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                    write!(line, "\\u{:04x}", u32::from(letter)).map_err(io::Error::other)?;
+                }
+                _ => line.push(letter),
+            }
+        }
+        line.push('\n');
+        self.0.write_all(line.as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::OneLine;
+
+    #[test]
+    fn threat_no_letter_ends_a_log_line_or_steers_a_terminal() {
+        let mut out = OneLine(Vec::new());
+        out.write_all("ä\r\nb\u{1b}[2K\u{85}\u{2028}\u{202e}\n\n".as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(out.0).unwrap(), "ä\\r\\nb\\u001b[2K\\u0085\\u2028\\u202e\\n\n");
     }
 }

@@ -19,6 +19,8 @@ pub struct NetworkMetrics {
     pub connections: Gauge,
     pub connections_accepted: Counter,
     pub connections_refused: Counter,
+    pub tls_handshakes_failed: Counter,
+    pub logins_too_slow: Counter,
 }
 
 /// All metrics of a process, with `kagami_` before their names. Clones share them.
@@ -131,6 +133,8 @@ struct NetworkFamilies {
     connections: Family<ListenerLabel, Gauge>,
     accepted: Family<ListenerLabel, Counter>,
     refused: Family<ListenerLabel, Counter>,
+    handshakes_failed: Family<ListenerLabel, Counter>,
+    too_slow: Family<ListenerLabel, Counter>,
 }
 
 impl NetworkFamilies {
@@ -140,6 +144,16 @@ impl NetworkFamilies {
         registry.register("connections", "Open connections", self.connections.clone());
         registry.register("connections_accepted", "Connections accepted", self.accepted.clone());
         registry.register("connections_refused", "Connections above a limit", self.refused.clone());
+        registry.register(
+            "tls_handshakes_failed",
+            "Handshakes that one side refused",
+            self.handshakes_failed.clone(),
+        );
+        registry.register(
+            "logins_too_slow",
+            "Connections closed before their login ended",
+            self.too_slow.clone(),
+        );
     }
 
     fn of(&self, listener: &str) -> NetworkMetrics {
@@ -150,6 +164,8 @@ impl NetworkFamilies {
             connections: self.connections.get_or_create(&label).clone(),
             connections_accepted: self.accepted.get_or_create(&label).clone(),
             connections_refused: self.refused.get_or_create(&label).clone(),
+            tls_handshakes_failed: self.handshakes_failed.get_or_create(&label).clone(),
+            logins_too_slow: self.too_slow.get_or_create(&label).clone(),
         }
     }
 }

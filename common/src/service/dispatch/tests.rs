@@ -43,10 +43,12 @@ impl Service for Handlers {
 fn service() -> Arc<Handlers> {
     let node = Node {
         role: Role::Broker,
+        authorizer: None,
         id: 7,
         cluster_id: "c".into(),
         metrics: Default::default(),
         quotas: Default::default(),
+        logins: Default::default(),
     };
     Arc::new(Handlers { node, begun: AtomicUsize::new(0) })
 }
@@ -73,7 +75,7 @@ fn ask(service: &Arc<Handlers>, bytes: &[u8]) -> Option<Bytes> {
             other => panic!("one piece, not {other:?}"),
         },
         Reply::Close => None,
-        Reply::None => panic!("no answer"),
+        other => panic!("no plain answer: {other:?}"),
     }
 }
 

@@ -6,17 +6,18 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
 };
 
-use super::{failure, refusal};
+use super::{acls, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::config::{AlterResource, AlterResults, Change, incremental_alter, legacy_alter};
+use crate::control::mirror::acls::guard_change;
 use crate::quorum::{Committed, WriteError};
 
 pub async fn incremental(
-    _: &Call,
+    call: &Call,
     context: &ApiContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let validate_only = request.validate_only;
+    let (validate_only, may_create_acls) = (request.validate_only, acls::may_create(call));
     let resources: Vec<AlterResource<Change>> = request
         .resources
         .iter()
@@ -37,7 +38,8 @@ pub async fn incremental(
     let outcome = context
         .controller
         .write("IncrementalAlterConfigs", move |op| {
-            Ok(incremental_alter(op.image, op.settings, &resources, validate_only))
+            let decided = incremental_alter(op.image, op.settings, &resources, validate_only);
+            Ok(guard_change(op.image, &resources, decided, may_create_acls))
         })
         .await;
     let responses = request
@@ -56,8 +58,8 @@ pub async fn incremental(
     IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
 
-pub async fn legacy(_: &Call, context: &ApiContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let validate_only = request.validate_only;
+pub async fn legacy(call: &Call, context: &ApiContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let (validate_only, may_create_acls) = (request.validate_only, acls::may_create(call));
     let resources: Vec<AlterResource<(String, Option<String>)>> = request
         .resources
         .iter()
@@ -73,7 +75,10 @@ pub async fn legacy(_: &Call, context: &ApiContext, request: AlterConfigsRequest
         .collect();
     let outcome = context
         .controller
-        .write("AlterConfigs", move |op| Ok(legacy_alter(op.image, op.settings, &resources, validate_only)))
+        .write("AlterConfigs", move |op| {
+            let decided = legacy_alter(op.image, op.settings, &resources, validate_only);
+            Ok(guard_change(op.image, &resources, decided, may_create_acls))
+        })
         .await;
     let responses = request
         .resources

@@ -7,15 +7,34 @@ use common::ids::{BrokerId, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
+use common::service::gate::Denied;
+use common::service::gate::mirrors::require_owner_of_id;
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::rights::{Kind, Verb};
+use protocol::{ErrorCode, Response};
 
 use super::{failure, refusal, text};
 use crate::api::ApiContext;
 use crate::control::topic::{NewTopic, create_topics};
 
-pub async fn handle(_: &Call, context: &ApiContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub async fn handle(
+    call: &Call,
+    context: &ApiContext,
+    mut request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let mut denials = Vec::new();
+    request.topics.retain(|topic| {
+        let Err(denied) = check_chosen_id(call, topic) else { return true };
+        let result = CreatableTopicResult::default().with_name(topic.name.clone());
+        denials.push(
+            result.with_error_code(denied.code().code()).with_error_message(Some(text(denied.to_string()))),
+        );
+        false
+    });
     let validate_only = request.validate_only;
     let topics: Vec<NewTopic> = request
         .topics
@@ -76,8 +95,31 @@ pub async fn handle(_: &Call, context: &ApiContext, request: CreateTopicsRequest
             }
             result
         })
+        .chain(denials)
         .collect();
     CreateTopicsResponse::default().with_topics(results)
+}
+
+/// A topic with the id of a source's topic counts as a copy of that topic. So only operators of mirrors choose ids.
+fn check_chosen_id(call: &Call, topic: &CreatableTopic) -> Result<(), Denied> {
+    let Some(info) = topic.mirror_info.as_ref().filter(|info| !info.topic_id.is_nil()) else { return Ok(()) };
+    match call.image.pending_mirror_topics.get(topic.name.as_str()) {
+        Some(mirror) => call.require(Verb::Alter, Kind::Mirror, mirror)?,
+        None => call.require(Verb::Alter, Kind::Cluster, "")?,
+    }
+    require_owner_of_id(call, TopicId(info.topic_id), &topic.name)
+}
+
+/// Comes after the quota, which counts the partitions in the response. The responses of other APIs pass unchanged.
+pub fn hide_configs(call: &Call, mut response: Response) -> Response {
+    let Response::CreateTopics(created) = &mut response else { return response };
+    for topic in created.topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
+        if !call.may_quietly(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+            topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+            (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+        }
+    }
+    response
 }
 
 fn effective_configs(

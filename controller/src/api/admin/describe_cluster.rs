@@ -1,10 +1,12 @@
 //! DescribeCluster on a controller's listener (KIP-919): the controllers, and which one is active. A
 //! client that asks for brokers here (as version 0 does) is told so.
 
+use common::security::acl::Resource;
 use common::service::Call;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use protocol::rights::{Kind, Verb};
 
 use super::text;
 use crate::api::ApiContext;
@@ -13,12 +15,17 @@ const ENDPOINT_TYPE_BROKER: i8 = 1;
 const ENDPOINT_TYPE_CONTROLLER: i8 = 2;
 
 pub async fn handle(
-    _: &Call,
+    call: &Call,
     context: &ApiContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     // Version 0 has no endpoint type: a refusal keeps the default.
     let mut response = DescribeClusterResponse::default();
+    if let Err(denied) = call.require(Verb::Alter, Kind::Cluster, "") {
+        return response
+            .with_error_code(denied.code().code())
+            .with_error_message(Some(text(denied.to_string())));
+    }
     let refused = match request.endpoint_type {
         ENDPOINT_TYPE_CONTROLLER => None,
         ENDPOINT_TYPE_BROKER => Some((
@@ -39,6 +46,8 @@ pub async fn handle(
     response.endpoint_type = ENDPOINT_TYPE_CONTROLLER;
     response.cluster_id = text(&*context.node.cluster_id);
     response.controller_id = BrokerId(leader.and_then(|leader| i32::try_from(leader).ok()).unwrap_or(-1));
+    response.cluster_authorized_operations =
+        call.operations_if(request.include_cluster_authorized_operations, Resource::Cluster);
     response.brokers = controllers
         .into_iter()
         .filter_map(|(id, endpoints)| {

@@ -10,6 +10,7 @@ use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::{ConfigResourceType, TopicMirror};
 use common::mirror_state::MirrorState;
 use common::service::Call;
+use common::service::gate::mirrors::shown;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{BrokerId, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
@@ -25,7 +26,7 @@ use crate::control::mirror::is_released;
 const NOT_REPORTED: &str = "not reported yet";
 
 pub async fn handle(
-    _: &Call,
+    call: &Call,
     context: &ApiContext,
     request: DescribeMirrorsRequest,
 ) -> DescribeMirrorsResponse {
@@ -54,7 +55,7 @@ pub async fn handle(
             describe(context, &image, &name)
         })
         .collect();
-    DescribeMirrorsResponse { throttle_time_ms: 0, mirrors }
+    shown(call, &request, DescribeMirrorsResponse { throttle_time_ms: 0, mirrors })
 }
 
 fn refused(name: String, code: ErrorCode, message: String) -> DescribedMirror {
@@ -100,6 +101,10 @@ fn describe(context: &ApiContext, image: &MetadataImage, name: &str) -> Describe
     DescribedMirror {
         mirror_name: text(name),
         topics,
+        warning: image
+            .config(ConfigResourceType::Mirror, name)
+            .and_then(|values| common::config::mirror::security_warning(values))
+            .map(text),
         source_bootstrap: image
             .config(ConfigResourceType::Mirror, name)
             .and_then(|map| map.get(BOOTSTRAP_SERVERS_CONFIG))

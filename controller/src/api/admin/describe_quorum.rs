@@ -16,7 +16,7 @@ use raft_log::{QuorumReplica, QuorumStatus, VoterId};
 use uuid::Uuid;
 
 use super::text;
-use crate::api::ApiContext;
+use crate::api::{ApiContext, master_keys};
 
 /// The writer answers at once unless it is overwhelmed; the voters are shown all the same.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -62,12 +62,14 @@ pub async fn handle(
         false => Vec::new(),
     };
     let partition = if status.is_leader {
+        let secrets = master_keys::report(context).await.and_then(|report| report.tagged_fields().ok());
         let replicas = |replicas: &[QuorumReplica]| {
             replicas.iter().map(|known| replica(known, version)).collect::<Vec<_>>()
         };
         partition
             .with_leader_id(node_id(status.leader.map(|leader| leader.node_id)))
             .with_leader_epoch(Term(status.term).leader_epoch())
+            .with_unknown_tagged_fields(secrets.unwrap_or_default())
             .with_high_watermark(offset(status.committed_end_index))
             .with_current_voters(replicas(&status.voters))
             .with_observers(replicas(&[status.observers.as_slice(), &brokers].concat()))

@@ -3,16 +3,18 @@
 
 use common::ids::TopicId;
 use common::service::Call;
+use common::service::gate::Denied;
 use protocol::error_code::ErrorCode;
-use protocol::mirror::last_mirrored_offsets::{OffsetResponsePartition, OffsetResponseTopic};
+use protocol::mirror::last_mirrored_offsets::{OffsetResponsePartition, OffsetResponseTopic, TopicState};
 use protocol::mirror::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};
+use protocol::rights::{Kind, Verb};
 
 use super::text;
 use crate::api::ApiContext;
 use crate::control::mirror::last_mirrored::{Answer, Asker, Question, last_mirrored_offset};
 
 pub async fn handle(
-    _: &Call,
+    call: &Call,
     context: &ApiContext,
     request: LastMirroredOffsetsRequest,
 ) -> LastMirroredOffsetsResponse {
@@ -33,6 +35,9 @@ pub async fn handle(
         .topics
         .into_iter()
         .map(|topic| {
+            if let Err(denied) = call.require(Verb::Read, Kind::Topic, &topic.name) {
+                return denied_topic(topic, denied);
+            }
             let mut answered = OffsetResponseTopic::default();
             let name = topic.name.0.to_string();
             answered.topic_id = image.topic(&name).map_or(topic.topic_id, |topic| topic.id.0);
@@ -55,6 +60,18 @@ pub async fn handle(
         })
         .collect();
     response
+}
+
+fn denied_topic(topic: TopicState, denied: Denied) -> OffsetResponseTopic {
+    let why = text(denied.to_string());
+    let partitions = topic.partitions.iter().map(|asked| OffsetResponsePartition {
+        partition_index: asked.partition_index,
+        last_mirrored_offset: -1,
+        error_code: denied.code().code(),
+        error_message: Some(why.clone()),
+        ..Default::default()
+    });
+    OffsetResponseTopic { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
 }
 
 /// The answer for one partition, as it goes over the wire.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::metadata::record::ConfigResourceType;
+use common::security::acl::Resource;
 use common::service::Call;
 use protocol::error_code::ErrorCode;
 use protocol::mirror::list_mirrors::ListedMirror;
@@ -13,7 +14,7 @@ use super::text;
 use crate::api::ApiContext;
 use crate::control::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
 
-pub async fn handle(_: &Call, context: &ApiContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
+pub async fn handle(call: &Call, context: &ApiContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
     let mut response = ListMirrorsResponse::default();
     if !context.controller.is_active() {
         let code = ErrorCode::NotController;
@@ -34,6 +35,7 @@ pub async fn handle(_: &Call, context: &ApiContext, _: ListMirrorsRequest) -> Li
     response.mirrors = image
         .mirrors
         .values()
+        .filter(|mirror| call.sees(Resource::Mirror(&mirror.name)))
         .map(|mirror| ListedMirror {
             mirror_name: text(mirror.name.to_string()),
             source_bootstrap: text(

@@ -3,6 +3,7 @@
 
 use common::ids::TopicId;
 use common::service::Call;
+use common::service::gate::mirrors::{denied_addition, denied_removal};
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::TopicName;
@@ -25,6 +26,9 @@ pub async fn add(
     context: &ApiContext,
     request: AddTopicsToMirrorRequest,
 ) -> AddTopicsToMirrorResponse {
+    if let Some(denied) = denied_addition(call, &request) {
+        return denied;
+    }
     // A broker compares the topics with their source before it sends the request on.
     let is_compared = call.session.sent_on_by.is_some();
     let skip_mirrored = request.skip_mirrored;
@@ -67,10 +71,13 @@ pub async fn add(
 }
 
 pub async fn remove(
-    _: &Call,
+    call: &Call,
     context: &ApiContext,
     request: RemoveTopicsFromMirrorRequest,
 ) -> RemoveTopicsFromMirrorResponse {
+    if let Some(denied) = denied_removal(call, &request) {
+        return denied;
+    }
     let mirror = request.mirror_name.to_string();
     let names: Vec<(Uuid, TopicName)> =
         request.topics.iter().map(|topic| (topic.topic_id, topic.topic_name.clone())).collect();

@@ -2,7 +2,9 @@
 //! the controller's own listener, or a broker sends them on for its client. Both ways end in the same `Call` and in the
 //! same answer.
 
+mod acls;
 mod alter_client_quotas;
+mod alter_user_scram_credentials;
 mod configs;
 mod create_mirror;
 mod create_partitions;
@@ -28,7 +30,7 @@ use std::sync::Arc;
 
 use common::metadata::MetadataImage;
 use common::network::Frame;
-use common::service::{Answer, Call, Node, Service, forwarding};
+use common::service::{Answer, Call, Node, Service, forwarding, gate, repeats};
 use protocol::error_code::ErrorCode;
 use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
@@ -51,12 +53,25 @@ impl Service for ApiContext {
     async fn answer(&self, call: &Call, frame: Frame) -> Answer {
         let Frame { body, share: _share } = frame;
         match call.decode(body.freeze()) {
-            Ok(request) => match answer_within_quota(call, self, request).await {
+            Ok(request) if acls::is_too_early(call, self) => acls::too_early(call, &request)
+                .map_or_else(|| Answer::Close("the ACLs are not loaded yet".to_owned()), Answer::Response),
+            Ok(request) => match answer_within_rights(call, self, request).await {
                 Some(response) => Answer::Response(response),
                 None => Answer::Close("no handler for this API".to_owned()),
             },
             Err(error) => error.into(),
         }
+    }
+}
+
+async fn answer_within_rights(call: &Call, context: &ApiContext, mut request: Request) -> Option<Response> {
+    repeats::remove(&mut request);
+    match gate::admit(call, &mut request) {
+        Ok(admitted) => {
+            let response = answer_within_quota(&admitted.call, context, request).await?;
+            Some(create_topics::hide_configs(call, admitted.complete(response)))
+        }
+        Err(denied) => denied.refuse(call, &request),
     }
 }
 
@@ -70,6 +85,12 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::IncrementalAlterConfigs(request) => configs::incremental(call, context, request).await.into(),
         R::AlterConfigs(request) => configs::legacy(call, context, request).await.into(),
         R::AlterClientQuotas(request) => alter_client_quotas::handle(call, context, request).await.into(),
+        R::AlterUserScramCredentials(request) => {
+            alter_user_scram_credentials::handle(call, context, request).await.into()
+        }
+        R::CreateAcls(request) => acls::create(call, context, request).await.into(),
+        R::DeleteAcls(request) => acls::delete(call, context, request).await.into(),
+        R::DescribeAcls(request) => call.describe_acls(&request).into(),
         R::ElectLeaders(request) => elect_leaders::handle(call, context, request).await.into(),
         R::AlterPartitionReassignments(request) => reassignments::alter(call, context, request).await.into(),
         R::ListPartitionReassignments(request) => reassignments::list(call, context, request).await.into(),
@@ -101,11 +122,24 @@ pub async fn forwarded(
     request: wire::ForwardRequest,
 ) -> Result<wire::ForwardResponse, Status> {
     context.check_active()?;
-    let call = forwarding::call(&request, context.image())
+    if request.policy.is_some() && context.node.authorizer.is_none() {
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(
+                broker = request.broker_id,
+                "a broker checks rights, but the listener of this controller checks none: \
+                 set authorizer.class.name and super.users on all controllers"
+            );
+        });
+    }
+    let mut call = forwarding::call(&request, context.image(), context.node.authorizer.clone())
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if request.for_the_broker && call.spec.key == protocol::ApiKey::CreateTopics {
+        call.authorizer = None;
+    }
     let decoded = call.decode(request.body).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let not_served = || Status::invalid_argument(format!("{} is not served here", call.spec.name));
-    let mut response = answer_within_quota(&call, context, decoded).await.ok_or_else(not_served)?;
+    let mut response = answer_within_rights(&call, context, decoded).await.ok_or_else(not_served)?;
     response.set_throttle_time(call.session.throttle_time_ms());
     let body = encode_response(&response, call.spec.key, call.version())
         .map_err(|error| Status::internal(error.to_string()))?;

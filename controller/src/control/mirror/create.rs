@@ -58,6 +58,8 @@ pub fn create_mirror(
             format!("'{BOOTSTRAP_SERVERS_CONFIG}' is required: where the source cluster is reached"),
         );
     }
+    let values = request.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+    config::validate_mirror_secrets(&values.collect())?;
     records.extend(mirror_state_topic(image, settings, random));
     Ok(ControllerResult::new(records, ()))
 }

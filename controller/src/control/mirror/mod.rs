@@ -1,6 +1,7 @@
 //! Mirrors: the desired state, and the facts that partition leaders have committed (docs/rules.md, "Mirrored data" and
 //! "State and safety").
 
+pub mod acls;
 pub mod before_add;
 pub mod create;
 pub mod cut;

@@ -9,6 +9,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
 use protocol::error_code::ErrorCode;
 
+use super::acls::{self, AclChanges};
 use super::cut::{CutRequest, RaiseRequest, cut, raise};
 use super::release::{ReleaseRequest, release};
 use super::source::{self, SourceTopic};
@@ -29,6 +30,7 @@ pub enum Proposal {
     Create(SourceTopic),
     Grow { mirror: String, topic_id: TopicId, partitions: i32 },
     Configs { mirror: String, topic_id: TopicId, set: BTreeMap<String, String>, unset: Vec<String> },
+    Acls(AclChanges),
 }
 
 /// What an item touches. Two items of one batch cannot touch the same: both would be decided on the
@@ -39,6 +41,7 @@ enum Subject<'a> {
     Topic(TopicId),
     NewTopic(&'a str),
     Mirror(&'a str),
+    Acls,
 }
 
 impl Proposal {
@@ -52,6 +55,7 @@ impl Proposal {
             | Proposal::Configs { topic_id, .. } => Subject::Topic(*topic_id),
             Proposal::Source { mirror, .. } => Subject::Mirror(mirror),
             Proposal::Create(topic) => Subject::NewTopic(&topic.name),
+            Proposal::Acls(_) => Subject::Acls,
         }
     }
 }
@@ -100,6 +104,7 @@ pub fn propose(
                 Proposal::Source { mirror, source_cluster_id } => {
                     source::source_cluster(image, settings, mirror, source_cluster_id)?
                 }
+                Proposal::Acls(changes) => acls::sync(image, settings, changes)?,
                 Proposal::Create(topic) => {
                     if !created_ids.insert(topic.topic_id) {
                         return refuse(ErrorCode::TopicAlreadyExists, "two topics with one id");

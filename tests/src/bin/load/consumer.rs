@@ -1,9 +1,12 @@
 //! The consumer protocol: what it costs when one member joins a large group.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use broker::group::assignor::{self, Candidate};
 use common::client::Connection;
+use common::ids::TopicId;
 use kagami_tests::client::topic_name;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId};
@@ -93,4 +96,19 @@ pub async fn joins(run: &Run) -> Result<Value> {
     }
     let cpu: Option<f64> = cpu.into_iter().sum();
     Ok(json!({"most_heartbeats": rounds, "broker_cpu_ms": cpu.map(|seconds| seconds * 1e3)}))
+}
+
+pub fn assignments(run: &Run) -> Value {
+    let topics = (0..run.scaled(100)).map(|_| (TopicId(uuid::Uuid::new_v4()), 100));
+    let subscriptions = [topics.collect()];
+    let mut targets = vec![BTreeSet::new(); run.scaled(1_000) as usize - 1];
+    let mut join = || {
+        targets.push(BTreeSet::new());
+        let candidates: Vec<_> =
+            targets.iter().map(|previous| Candidate { instance: None, subscription: 0, previous }).collect();
+        let started = Instant::now();
+        targets = assignor::uniform(&subscriptions, &candidates);
+        started.elapsed().as_secs_f64() * 1e3
+    };
+    json!({"first_ms": join(), "one_more_member_ms": join()})
 }

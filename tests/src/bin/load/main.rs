@@ -4,6 +4,7 @@
 // This program's output is what it prints.
 #![allow(clippy::print_stdout)]
 
+mod acls;
 mod classic;
 mod consumer;
 mod meter;
@@ -32,6 +33,8 @@ enum Target {
     P4,
     /// One more member joins a consumer group with 200 members and 1,000 partitions.
     P5,
+    /// Kagami's assignor in this process: 1,000 members and 10,000 partitions. No broker is asked.
+    P6,
     /// The coordinator loads the offsets of p8. Start this while the broker is down, then start the broker.
     P7,
     /// Memory for a million offsets, and for 10,000 idle groups.
@@ -40,6 +43,8 @@ enum Target {
     P9,
     /// 10 members of a share group acknowledge the records of one partition one by one.
     P10,
+    /// Checks of rights with 100,000 ACLs, in this process. No broker is asked.
+    Acls,
 }
 
 #[derive(Parser)]
@@ -74,12 +79,14 @@ impl Run {
             Target::P3 => offsets::commits(self, 4, self.scaled(1_000)).await,
             Target::P4 => classic::rebalances(self).await,
             Target::P5 => consumer::joins(self).await,
+            Target::P6 => Ok(consumer::assignments(self)),
             Target::P7 => offsets::loading(self).await,
             Target::P8 => offsets::memory(self).await,
             Target::P9 => Ok(json!({
                 "50 producers": transactions::commits(self, 50).await?,
                 "1 producer": transactions::commits(self, 1).await?,
             })),
+            Target::Acls => Ok(acls::checks(self)),
             Target::P10 => share::deliveries(self).await,
         }
     }

@@ -69,12 +69,13 @@ pub async fn memory(run: &Run) -> Result<Value> {
     // The first write to each partition takes memory that has nothing to do with the number of groups.
     store(run, &names("first").take(500).collect::<Vec<_>>(), &topic, 1).await?;
     let empty = resident_bytes(run.pid);
-    store(run, &large, &topic, size).await?;
-    let with_offsets = resident_bytes(run.pid);
+    // The small groups come first. Else they would fit into the memory that the large requests have left free.
     store(run, &names("idle").take(idle as usize).collect::<Vec<_>>(), &topic, 1).await?;
+    let with_idle = resident_bytes(run.pid);
+    store(run, &large, &topic, size).await?;
     Ok(json!({
-        "resident_bytes_an_offset": growth(empty, with_offsets, size * size),
-        "resident_bytes_an_idle_group": growth(with_offsets, resident_bytes(run.pid), idle),
+        "resident_bytes_an_offset": growth(with_idle, resident_bytes(run.pid), size * size),
+        "resident_bytes_an_idle_group": growth(empty, with_idle, idle),
     }))
 }
 

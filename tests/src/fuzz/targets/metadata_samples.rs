@@ -7,8 +7,11 @@ use common::metadata::features::known_levels;
 use common::metadata::image::MirrorImage;
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
+use common::metadata::scram::ScramCredential;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
+use common::security::acl::{Acl, Operation, Origin, Resource};
+use common::security::sasl::ScramHash;
 use uuid::Uuid;
 
 /// The term of the image's last batch.
@@ -111,6 +114,16 @@ fn history() -> Vec<Vec<MetadataRecord>> {
             MetadataRecord::Mirror { name: "m1".into() },
             config(ConfigResourceType::Mirror, "m1", "bootstrap.servers", Some("source:9092")),
             config(ConfigResourceType::Group, "g", "share.auto.offset.reset", Some("earliest")),
+            MetadataRecord::ScramDecoyKey { key: Uuid::from_bytes([10; 16]) },
+            MetadataRecord::ScramUser {
+                user: "u".into(),
+                hash: ScramHash::Sha256,
+                credential: Some(ScramCredential {
+                    salt: vec![1; 26],
+                    iterations: 4096,
+                    keys: "keys".into(),
+                }),
+            },
             MetadataRecord::ClientQuota {
                 entity: Entity {
                     user: Some(Name::Default),
@@ -120,6 +133,11 @@ fn history() -> Vec<Vec<MetadataRecord>> {
                 quota: Quota::FetchedBytes,
                 per_second: Some(1024.0),
             },
+            MetadataRecord::Acl {
+                acl: Acl::allow("User:a", Operation::Write, Resource::Topic("orders")),
+                origin: Origin { operator: true, mirrors: vec!["m1".into()] },
+            },
+            MetadataRecord::RemoveAcl { acl: Acl::deny("User:*", Operation::All, Resource::Cluster) },
         ],
         vec![mirror_name("m1")],
         vec![cut(CutKind::Preparing, Some(Association(6)), 0)],
@@ -181,6 +199,7 @@ pub fn batches() -> Vec<MetadataBatch> {
             },
             MetadataRecord::BrokerDirectories { broker_id, broker_epoch, online: vec![] },
         ],
+        vec![MetadataRecord::BrokerKey { broker_id, key: Uuid::from_bytes([9; 16]).into(), barred: true }],
         vec![MetadataRecord::UnregisterBroker { broker_id, broker_epoch }],
         topic(TopicId(Uuid::from_bytes([10; 16])), "new", 3),
         vec![MetadataRecord::RemoveTopic { topic_id: ORDERS }],

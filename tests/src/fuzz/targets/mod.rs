@@ -1,15 +1,18 @@
 //! What is fuzzed.
 
+mod acls;
 mod batch_samples;
 mod checkpoint;
 mod group_records;
 mod index;
 mod log;
 mod log_files;
+mod login;
 mod message_samples;
 mod metadata;
 mod metadata_samples;
 mod mirror_state;
+mod node_name;
 mod own;
 mod properties;
 mod quorum_store;
@@ -17,6 +20,7 @@ mod record_batch;
 mod request;
 mod response;
 mod share_records;
+mod tls_store;
 mod transaction_state;
 
 use super::Target;
@@ -36,10 +40,14 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "checkpoint", make: || Box::new(checkpoint::Checkpoints::new()) },
     TargetEntry { name: "metadata", make: || Box::new(metadata::Metadata::new()) },
     TargetEntry { name: "request", make: || Box::new(request::Requests::new()) },
+    TargetEntry { name: "login", make: || Box::new(login::Logins::new()) },
     TargetEntry { name: "response", make: || Box::new(response::Responses) },
     TargetEntry { name: "mirror-state", make: || Box::new(mirror_state::MirrorStates) },
     TargetEntry { name: "transaction-state", make: || Box::new(transaction_state::TransactionStates) },
     TargetEntry { name: "share-records", make: || Box::new(share_records::ShareRecords) },
     TargetEntry { name: "group-records", make: || Box::new(group_records::GroupRecords) },
+    TargetEntry { name: "tls-store", make: || Box::new(tls_store::TlsStores) },
+    TargetEntry { name: "node-name", make: || Box::new(node_name::NodeNames) },
+    TargetEntry { name: "acls", make: || Box::new(acls::PeerAcls) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];

@@ -37,10 +37,12 @@ impl Requests {
     pub fn new() -> Requests {
         let node = Node {
             role: Role::Broker,
+            authorizer: None,
             id: 1,
             cluster_id: "cluster".into(),
             metrics: Default::default(),
             quotas: Default::default(),
+            logins: Default::default(),
         };
         Requests { image: Arc::new(metadata_samples::image()), node, file: Properties::new(), keys: spoken() }
     }
@@ -50,7 +52,7 @@ impl Requests {
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let caller = Caller { principal: Principal::anonymous(), address, listener: LISTENER.into() };
         let session = Arc::new(Session::new(caller));
-        Call { session, header: header.clone(), spec, image: self.image.clone() }
+        Call { session, header: header.clone(), spec, image: self.image.clone(), authorizer: None }
     }
 
     /// The answers that need nothing but the image.
@@ -66,7 +68,7 @@ impl Requests {
                 describe_cluster::describe(&self.image, request, &asker).into()
             }
             Request::DescribeTopicPartitions(request) => {
-                describe_topic_partitions::describe(&self.image, request, LISTENER).into()
+                describe_topic_partitions::describe(&self.image, request, LISTENER, &|_| true).into()
             }
             Request::ListConfigResources(request) => {
                 list_config_resources::list(&self.image, request, version).into()

@@ -111,7 +111,14 @@ async fn mirror_configs(target: &mut Target) -> Result<()> {
         "no.such.key=1",
         huge.as_str(),
     ];
+    let file = tempfile::NamedTempFile::new()?;
+    let path = file.path().display().to_string();
     for config in bad_configs {
+        // The command takes a secret only from a file.
+        std::fs::write(&file, config)?;
+        let is_secret = config.starts_with("sasl.jaas.config=");
+        let (option, value) =
+            if is_secret { ("--mirror-config", path.as_str()) } else { ("--config", config) };
         let arguments = [
             "mirror",
             "create",
@@ -121,8 +128,8 @@ async fn mirror_configs(target: &mut Target) -> Result<()> {
             "bad",
             "--source",
             "127.0.0.1:1",
-            "--config",
-            config,
+            option,
+            value,
         ];
         let outcome = execute("kagami", &arguments).await?;
         let shown = &config[..config.len().min(60)];
@@ -155,7 +162,9 @@ async fn mirror_configs(target: &mut Target) -> Result<()> {
 
 /// A password goes in and never comes out.
 async fn secrets(target: &mut Target, server: &str) -> Result<()> {
-    let password = format!("ssl.key.password={SECRET}");
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, format!("ssl.key.password={SECRET}"))?;
+    let path = file.path().display().to_string();
     let create = [
         "mirror",
         "create",
@@ -165,8 +174,8 @@ async fn secrets(target: &mut Target, server: &str) -> Result<()> {
         "secretive",
         "--source",
         "127.0.0.1:1",
-        "--config",
-        &password,
+        "--mirror-config",
+        &path,
     ];
     let outcome = execute("kagami", &create).await?;
     ensure!(outcome.code == 0, "mirror with a password: {}", outcome.errors.trim());

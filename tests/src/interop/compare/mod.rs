@@ -3,7 +3,7 @@
 
 mod cases;
 mod explained;
-mod fields;
+pub(crate) mod fields;
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,6 @@
 //! A coordinator with its log, and the requests of both protocols.
 
 mod assignors;
-mod history;
 mod members;
 mod migration;
 mod records;
@@ -38,8 +37,6 @@ const ALL: [i32; 6] = [0, 1, 2, 3, 4, 5];
 struct Coordinator {
     leader: Leader<GroupShard>,
     config: Arc<GroupConfig>,
-    /// `false`: the other replicas do not follow.
-    commits: bool,
 }
 
 fn leader(log: Vec<CoordinatorRecord>, config: &Arc<GroupConfig>) -> Leader<GroupShard> {
@@ -53,7 +50,7 @@ impl Coordinator {
 
     fn with(keys: &[(&str, &str)]) -> Coordinator {
         let config = Arc::new(GroupConfig::from_properties(&keys.iter().copied().collect()).unwrap());
-        let mut coordinator = Coordinator { leader: leader(Vec::new(), &config), config, commits: true };
+        let mut coordinator = Coordinator { leader: leader(Vec::new(), &config), config };
         coordinator.set_topic("t", 1, ALL.len());
         coordinator
     }
@@ -78,14 +75,12 @@ impl Coordinator {
     fn fail_over(&mut self) {
         let mut next = leader(self.leader.log[..self.leader.high_watermark].to_vec(), &self.config);
         (next.image, next.now_ms) = (self.leader.image.clone(), self.leader.now_ms);
-        (self.leader, self.commits) = (next, true);
+        self.leader = next;
     }
 
     fn wait_ms(&mut self, passed_ms: i64) {
         self.leader.wait_ms(passed_ms);
-        if self.commits {
-            self.leader.commit(usize::MAX);
-        }
+        self.leader.commit(usize::MAX);
     }
 
     fn ask<R: Send + 'static>(

@@ -1,7 +1,6 @@
 //! A group coordinator with its log, and members of one share group.
 
 mod golden;
-mod history;
 
 use std::sync::Arc;
 

@@ -29,7 +29,7 @@ fn each_error_has_its_answer() {
     assert_eq!(stop(ErrorCode::UnknownTopicOrPartition, -1), moved(None));
     assert_eq!(stop(ErrorCode::UnknownTopicId, -1), moved(None));
     assert_eq!(stop(ErrorCode::InconsistentTopicId, -1), moved(None));
-    assert_eq!(stop(ErrorCode::TopicAuthorizationFailed, -1), None);
+    assert_eq!(stop(ErrorCode::TopicAuthorizationFailed, -1), Some(FetchStop::Denied));
     let tiered = stop(ErrorCode::OffsetMovedToTieredStorage, -1);
     assert!(matches!(tiered, Some(FetchStop::Failed(reason)) if reason.kind == FailureKind::TieredStorage));
     // No code at all is read as data or as an empty answer.

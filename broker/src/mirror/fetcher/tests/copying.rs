@@ -218,7 +218,7 @@ async fn a_lost_connection_hands_the_partition_back() {
 #[tokio::test]
 async fn a_refusal_that_does_not_pass_is_handed_back() {
     let mut fixture = Fixture::new(FakeSource::new(log()));
-    for code in [ErrorCode::UnknownLeaderEpoch, ErrorCode::TopicAuthorizationFailed] {
+    for code in [ErrorCode::UnknownLeaderEpoch, ErrorCode::UnknownServerError] {
         for _ in 0..10 {
             fixture.source.script(move |_, source| {
                 let mut answer = source.partition_answer(Bytes::new());

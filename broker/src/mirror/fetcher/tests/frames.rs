@@ -5,7 +5,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::mirror::deps::{ConnectSettings, SourceConnector};
-use crate::mirror::local::PlaintextConnector;
+use crate::mirror::local::NetworkConnector;
 
 async fn answered_with(frame: Vec<u8>) -> bool {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -23,8 +23,10 @@ async fn answered_with(frame: Vec<u8>) -> bool {
         request_timeout: Duration::from_millis(500),
         max_response_bytes: 1 << 20,
         meant_for: None,
+        security: Default::default(),
+        bootstrap: vec![address.clone()],
     };
-    let connected = PlaintextConnector.connect(&address, "client", settings).await.is_ok();
+    let connected = NetworkConnector(Default::default()).connect(&address, "client", settings).await.is_ok();
     server.abort();
     connected
 }

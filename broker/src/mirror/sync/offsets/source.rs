@@ -15,7 +15,7 @@ use super::barrier::Ends;
 use super::node::{Node, Read, check};
 use super::plan::{Group, Positions, Topics};
 use super::report::{Cause, Round};
-use crate::mirror::source::SourceClient;
+use crate::mirror::source::{SourceClient, sight};
 
 const LATEST: i64 = -1;
 const CONSUMER_REPLICA_ID: i32 = -1;
@@ -52,6 +52,12 @@ pub async fn offsets(
                 Err(why) => round.left_alone.extend([(Cause::NotRead(why), group.id)]),
             }
         }
+    }
+    // A source that hides the offsets topic also hides that a coordinator is missing.
+    let names = topics.by_id.values().map(|topic| topic.name.clone()).chain([OFFSETS_TOPIC.into()]);
+    let names: Vec<Arc<str>> = names.collect();
+    if let Err(why) = sight::check(client, &names).await {
+        round.listing_failure.get_or_insert(format!("the source may have more offsets than it shows: {why}"));
     }
     Ok(found)
 }

@@ -216,38 +216,4 @@ proptest! {
             prop_assert!(gap > 1 || gap == 1 && progress(&pair[0]) != progress(&pair[1]));
         }
     }
-
-    /// C2 and C16, with lost leaderships, pruning, refused appends, late requests and a clock that jumps.
-    #[test]
-    fn no_acknowledged_write_is_lost(steps in prop::collection::vec((0..12u8, 0..3i32, -1..20i64, batches()), 0..50)) {
-        let mut coordinator = Coordinator::new();
-        let (mut waiting, mut acknowledged, mut least_start) = (Vec::new(), Vec::new(), 0);
-        for (step, leader_epoch, start, batches) in steps {
-            match step {
-                0 => coordinator.fail_over(),
-                1 => coordinator.renew(),
-                2 => coordinator.0.refuses = leader_epoch == 0,
-                3 => coordinator.0.now_ms -= 100_000 * start,
-                4 => drop(coordinator.send(Read { partition: 0, leader_epoch })),
-                5 => drop(coordinator.send(initialize(5, 0))),
-                6 | 7 => {
-                    if let Some(seen) = coordinator.0.commit(usize::MAX) {
-                        prop_assert_eq!(&*seen, &coordinator.shard());
-                    }
-                }
-                _ => waiting.push((coordinator.send(write(leader_epoch, start, batches.clone())), start, batches)),
-            }
-            waiting.retain_mut(|(answered, start, batches)| {
-                let result = answer(answered);
-                if let Some(Ok(Ok(_))) = result {
-                    least_start = (*start).max(least_start);
-                    acknowledged.append(batches);
-                }
-                result.is_none()
-            });
-            let state = states(&coordinator.shard()).remove(0);
-            prop_assert_eq!(state.start_offset, least_start);
-            prop_assert_eq!(by_record(&state.batches, 0), by_record(&acknowledged, least_start));
-        }
-    }
 }

@@ -2,7 +2,6 @@
 
 mod cases;
 mod records;
-mod simulation;
 
 use protocol::StrBytes;
 use protocol::messages::TopicName;

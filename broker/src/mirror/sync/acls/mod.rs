@@ -1,0 +1,185 @@
+//! Copies the ACLs of the source, in rounds (docs/run/acl-sync.md).
+
+pub mod plan;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use common::config::mirror::acls::MirrorAcls;
+use common::ids::MetadataOffset;
+use common::metadata::MetadataImage;
+use common::metadata::record::ConfigResourceType;
+use common::mirror_state::MirrorState;
+use common::security::acl::{Acl, wire};
+use parking_lot::Mutex;
+use protocol::Response;
+use protocol::mirror::describe_mirrors::{AclReport, AclRound};
+use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request};
+use tracing::{info, warn};
+
+use self::plan::{Missing, Plan, Planner};
+use super::runner::SyncJob;
+use crate::mirror::coordinator::record::StateKey;
+use crate::mirror::manager::MirrorDeps;
+use crate::mirror::metrics::MirrorMetrics;
+use crate::mirror::source::SourceClient;
+use crate::mirror::state::SourceFailure;
+use crate::own_rights::OwnRights;
+
+const STATES_AT_ONCE: usize = 32;
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What `mirror describe` shows.
+#[derive(Debug, Default)]
+pub struct Report {
+    pub obstacle: Option<String>,
+    /// The newest round that succeeded, and the time of its end.
+    round: Option<(AclRound, i64)>,
+}
+
+impl Report {
+    pub fn described(&self, now_ms: i64) -> AclReport {
+        let round =
+            self.round.clone().map(|(round, ended_ms)| AclRound { ended_ms_ago: now_ms - ended_ms, ..round });
+        AclReport { obstacle: self.obstacle.clone().map(Into::into), round }
+    }
+}
+
+/// The error tells the operator why the mirror copies no ACLs.
+pub fn planner(
+    image: &MetadataImage,
+    client: &SourceClient,
+    own: Option<&OwnRights>,
+) -> Result<Planner, String> {
+    let own = own.ok_or("this cluster has no authorizer")?;
+    let values =
+        image.config(ConfigResourceType::Mirror, &client.mirror).ok_or("the mirror has no configuration")?;
+    let config = MirrorAcls::of(values).map_err(|error| error.to_string())?;
+    if config.include.is_off() {
+        return Err("mirror.acl.include is NONE".to_owned());
+    }
+    if !own.is_super_user() {
+        return Err("a source could lock the brokers out: add their principals to super.users".to_owned());
+    }
+    if client.identity().source_cluster_id.is_none() {
+        return Err("the source has not told its cluster id yet".to_owned());
+    }
+    Ok(Planner { mirror: client.mirror.to_string(), config, policy: own.policy.clone() })
+}
+
+pub struct AclSync {
+    /// The job has a connection of its own, so that a failed listing does not count as a silent source.
+    pub client: SourceClient,
+    pub planner: Arc<Planner>,
+    pub deps: MirrorDeps,
+    pub metrics: Arc<MirrorMetrics>,
+    pub report: Arc<Mutex<Report>>,
+}
+
+impl SyncJob for AclSync {
+    const NAME: &'static str = "ACLs";
+    type Memory = Missing;
+
+    /// A failure goes into the report, and into the log only when the failure is new.
+    async fn cycle(&self, missing: &mut Missing) -> Result<(), SourceFailure> {
+        if !self.copies_records().await {
+            self.report.lock().obstacle =
+                Some("no partition is known to be PREPARING or MIRRORING".to_owned());
+            return Ok(());
+        }
+        let round = self.round(missing).await;
+        let mut report = self.report.lock();
+        match round {
+            Ok(round) => {
+                *report = Report { obstacle: None, round: Some((round, self.deps.clock.steady_ms())) }
+            }
+            Err(why) => {
+                self.metrics.acl_sync_errors.fetch_add(1, Ordering::Relaxed);
+                if report.obstacle.as_ref() != Some(&why) {
+                    warn!(mirror = %self.client.mirror, %why, "ACLs are not copied");
+                }
+                report.obstacle = Some(why);
+            }
+        }
+        Ok(())
+    }
+
+    fn urgent(&self) -> usize {
+        0
+    }
+}
+
+impl AclSync {
+    async fn copies_records(&self) -> bool {
+        let mirror = &self.client.mirror;
+        let mut keys = Vec::new();
+        for (topic_id, topic) in &self.deps.metadata.image().topics.by_id {
+            if topic.mirror.as_ref().is_some_and(|of| of.mirror == *mirror && !of.removed) {
+                let key = |partition| StateKey { mirror: mirror.clone(), topic_id: *topic_id, partition };
+                keys.extend((0..).take(topic.partitions.len()).map(key));
+            }
+        }
+        for some in keys.chunks(STATES_AT_ONCE) {
+            let mut records = self.deps.states.read(some.to_vec()).await.into_iter().flatten().flatten();
+            if records.any(|record| matches!(record.state, MirrorState::Preparing | MirrorState::Mirroring)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn round(&self, missing: &mut Missing) -> Result<AclRound, String> {
+        let request = wire::listing_for_mirror(&self.client.identity().own_cluster_id);
+        let (answer, _) = self.client.call(request.into()).await.map_err(|why| why.to_string())?;
+        let Response::DescribeAcls(listing) = answer else {
+            return Err("the source gave another answer".to_owned());
+        };
+        let (planner, image, now_ms) =
+            (self.planner.clone(), self.deps.metadata.image(), self.deps.clock.steady_ms());
+        let mut lent = std::mem::take(missing);
+        // A long listing must not hold up the fetchers, which share these threads.
+        let planning = tokio::task::spawn_blocking(move || {
+            (planner.plan(&listing, &image.acls, &mut lent, now_ms), lent)
+        });
+        let plan;
+        (plan, *missing) = planning.await.map_err(|error| error.to_string())?;
+        let plan = plan?;
+        if plan.newly_missing > 0 {
+            warn!(
+                mirror = %self.client.mirror,
+                count = plan.newly_missing,
+                delay_ms = self.planner.config.delete_delay_ms,
+                "the source no longer has some ACLs; the mirror deletes its copies after the delay"
+            );
+        }
+        if !(plan.copy.is_empty() && plan.withdraw.is_empty()) {
+            self.commit(&plan).await?;
+        }
+        Ok(plan.round)
+    }
+
+    async fn commit(&self, plan: &Plan) -> Result<(), String> {
+        let changes = propose_mirror_request::Acls {
+            mirror: self.planner.mirror.clone(),
+            copy: plan.copy.iter().map(Acl::proposed).collect(),
+            withdraw: plan.withdraw.iter().map(Acl::proposed).collect(),
+        };
+        let answer = self
+            .deps
+            .controller
+            .propose(ProposeMirrorRequest { acls: Some(changes), ..Default::default() })
+            .await?;
+        let result = answer
+            .results
+            .first()
+            .ok_or_else(|| format!("the controller answers with error {}", answer.error_code))?;
+        self.deps.metadata.wait_for(MetadataOffset(answer.metadata_offset), APPLY_TIMEOUT).await;
+        if result.error_code != 0 || !result.error_message.is_empty() {
+            return Err(format!("the controller says: {}", result.error_message));
+        }
+        let (copied, withdrawn) = (plan.copy.len(), plan.withdraw.len());
+        info!(mirror = %self.client.mirror, copied, withdrawn, "ACLs follow the source");
+        Ok(())
+    }
+}

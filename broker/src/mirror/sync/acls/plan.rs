@@ -1,0 +1,171 @@
+//! PURE: from a listing of the source's ACLs to the changes here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::config::mirror::acls::MirrorAcls;
+use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, wire};
+use protocol::ErrorCode;
+use protocol::messages::DescribeAclsResponse;
+use protocol::mirror::describe_mirrors::AclRound;
+
+/// So many announced deletions are named to the operator.
+const MOST_NAMED: usize = 20;
+/// A listing names each resource once, but each ACL here has its own copy of that name.
+const MOST_NAME_BYTES: usize = 64 << 20;
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub copy: Vec<Acl>,
+    pub withdraw: Vec<Acl>,
+    /// The ACLs that this listing is the first to lack.
+    pub newly_missing: usize,
+    /// Holds when the changes are committed.
+    pub round: AclRound,
+}
+
+/// The copies that the source no longer lists, each with the time of the first such listing.
+#[derive(Debug, Default)]
+pub struct Missing(BTreeMap<Acl, i64>);
+
+#[derive(Clone, Debug)]
+pub struct Planner {
+    pub mirror: String,
+    pub config: MirrorAcls,
+    pub policy: Policy,
+}
+
+impl Planner {
+    /// After an error nothing may change: the listing does not tell what the source has.
+    pub fn plan(
+        &self,
+        listing: &DescribeAclsResponse,
+        here: &Acls,
+        missing: &mut Missing,
+        now_ms: i64,
+    ) -> Result<Plan, String> {
+        let mut plan = Plan::default();
+        let mut wanted = self.wanted(listing, &mut plan.round)?;
+        let missed_before = std::mem::take(&mut missing.0);
+        let mut due = Vec::new();
+        for (acl, origin) in here.iter().filter(|(acl, _)| self.config.include.admits(acl, &self.policy)) {
+            if !origin.has_mirror(&self.mirror) {
+                plan.round.only_here += i32::from(!wanted.contains(acl));
+            } else if wanted.remove(acl) {
+                plan.round.copied += 1;
+            } else {
+                let since_ms = missed_before.get(acl).copied();
+                missing.0.insert(acl.clone(), since_ms.unwrap_or(now_ms));
+                let wait_ms = since_ms.unwrap_or(now_ms) + self.config.delete_delay_ms - now_ms;
+                if since_ms.is_some() && wait_ms <= 0 {
+                    due.push(acl.clone());
+                } else {
+                    plan.newly_missing += usize::from(since_ms.is_none());
+                    announce(&mut plan.round, acl, wait_ms);
+                }
+            }
+        }
+        let copies = wanted.into_iter().map(|acl| (acl, true));
+        let mut changes: Vec<(Acl, bool)> = copies.chain(due.into_iter().map(|acl| (acl, false))).collect();
+        // If the changes need several rounds, the changes that take rights away come first.
+        // Among these changes the deletions come first, because a deletion needs no room.
+        changes.sort_by_key(|(acl, is_copy)| ((acl.permission == Permission::Allow) == *is_copy, *is_copy));
+        let mut allowance = Allowance::default();
+        for (acl, is_copy) in changes {
+            if !allowance.take(&acl) {
+                plan.round.left_for_later += 1;
+            } else if is_copy {
+                plan.round.copied += 1;
+                plan.copy.push(acl);
+            } else {
+                plan.withdraw.push(acl);
+            }
+        }
+        Ok(plan)
+    }
+
+    fn wanted(&self, listing: &DescribeAclsResponse, round: &mut AclRound) -> Result<BTreeSet<Acl>, String> {
+        // The source chooses the text of its error, so only the code is shown.
+        match ErrorCode::from_code(listing.error_code) {
+            Some(ErrorCode::None) => {}
+            Some(ErrorCode::SecurityDisabled) => return Err("the source has no authorizer".to_owned()),
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                return Err("at the source, the mirror's user needs DESCRIBE on the cluster".to_owned());
+            }
+            _ => return Err(format!("the source answers DescribeAcls with error {}", listing.error_code)),
+        }
+        let name_bytes =
+            listing.resources.iter().map(|resource| resource.resource_name.len() * resource.acls.len());
+        if name_bytes.sum::<usize>() > MOST_NAME_BYTES {
+            return Err("the source's list of ACLs is too large".to_owned());
+        }
+        let mut wanted = BTreeSet::new();
+        for listed in wire::listed(listing) {
+            let listed =
+                listed.map_err(|error| format!("the source lists an ACL of an unknown kind: {error}"))?;
+            if listed.came_from_asker {
+                round.came_from_here += 1;
+            } else if self.config.include.admits(&listed.acl, &self.policy) {
+                wanted.insert(listed.acl);
+            } else if listed.acl.check().is_err() || self.config.include.matches(&listed.acl) {
+                round.skipped += 1;
+            }
+        }
+        Ok(wanted)
+    }
+}
+
+fn announce(round: &mut AclRound, acl: &Acl, wait_ms: i64) {
+    round.next_deletion_in_ms =
+        if round.to_delete == 0 { wait_ms } else { round.next_deletion_in_ms.min(wait_ms) };
+    round.to_delete += 1;
+    if round.named_to_delete.len() < MOST_NAMED {
+        round.named_to_delete.push(acl.to_string().into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::security::acl::{MOST_CHANGES, Operation, Origin, Resource};
+    use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+
+    use super::*;
+
+    /// The source allows so many users to read the topic t, and then denies that right to User:z.
+    fn plan(readers: usize, here: &Acls, missing: &mut Missing, now_ms: i64) -> Plan {
+        let entry = |user: String, permission: Permission| {
+            let entry = AclDescription::default().with_principal(user.into()).with_host("*".into());
+            entry.with_operation(Operation::Read.code()).with_permission_type(permission.code())
+        };
+        let allowed = (0..readers).map(|user| entry(format!("User:{user}"), Permission::Allow));
+        let entries = allowed.chain([entry("User:z".to_owned(), Permission::Deny)]).collect();
+        let topic = DescribeAclsResource::default().with_resource_type(2).with_resource_name("t".into());
+        let listing = DescribeAclsResponse::default().with_resources(vec![topic.with_acls(entries)]);
+        let config = MirrorAcls::of(&BTreeMap::new()).unwrap();
+        Planner { mirror: "m".to_owned(), config, policy: Policy::default() }
+            .plan(&listing, here, missing, now_ms)
+            .unwrap()
+    }
+
+    #[test]
+    fn the_delay_begins_anew_if_the_source_lists_the_acl_again() {
+        let (mut here, mut missing) = (Acls::default(), Missing::default());
+        here.set(
+            Acl::allow("User:0", Operation::Read, Resource::Topic("t")),
+            Origin { operator: false, mirrors: vec!["m".into()] },
+        );
+        for (readers, now_ms, withdrawn) in
+            [(0, 0, 0), (1, 1, 0), (0, 400_000, 0), (0, 699_999, 0), (0, 700_000, 1)]
+        {
+            assert_eq!(plan(readers, &here, &mut missing, now_ms).withdraw.len(), withdrawn, "at {now_ms}");
+        }
+    }
+
+    #[test]
+    fn a_round_has_a_limit_and_takes_rights_away_first() {
+        let plan = plan(MOST_CHANGES, &Acls::default(), &mut Missing::default(), 0);
+        assert_eq!(
+            (plan.copy.len(), plan.copy[0].permission, plan.round.left_for_later),
+            (MOST_CHANGES, Permission::Deny, 1)
+        );
+    }
+}

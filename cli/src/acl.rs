@@ -1,0 +1,298 @@
+//! `kagami acl`. Unlike Kafka's tool, this command knows the resource type MIRROR and the origin of each ACL.
+
+use std::sync::Arc;
+
+use clap::{ArgGroup, Args, Subcommand};
+use common::names::is_valid_topic_name;
+use common::security::acl::{
+    Acl, CLUSTER_NAME, Filter, Host, NameFilter, Operation, Pattern, Permission, ResourceType, WILDCARD, wire,
+};
+use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::output;
+use crate::session::Session;
+use crate::target::AnyTarget;
+
+/// So many ACLs of the greatest length fit into one request.
+const DELETIONS_AT_ONCE: usize = 1_000;
+
+#[derive(Subcommand)]
+pub enum AclCommand {
+    /// Allow or deny operations on a resource.
+    Add {
+        #[command(flatten)]
+        target: AnyTarget,
+        #[command(flatten)]
+        choice: Choice,
+    },
+    /// Show ACLs. An option that is left out means any value.
+    List {
+        #[command(flatten)]
+        target: AnyTarget,
+        #[command(flatten)]
+        choice: Choice,
+        /// Also show the ACLs that hold for the resource through a prefix or through *.
+        #[arg(long, requires = "resource", conflicts_with = "pattern")]
+        effective: bool,
+    },
+    /// Delete the ACLs that `list` shows for the same options.
+    Remove {
+        #[command(flatten)]
+        target: AnyTarget,
+        #[command(flatten)]
+        choice: Choice,
+        /// Delete all that matches, also DENY and prefixed ACLs. Needed without a resource and a principal.
+        #[arg(long)]
+        all: bool,
+        /// Only show what would be deleted.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(Args)]
+#[command(group = ArgGroup::new("resource"))]
+pub struct Choice {
+    /// A topic. The name * stands for all resources of a type.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    topic: Option<String>,
+    /// A group of consumers.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    group: Option<String>,
+    /// A transactional id.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    transactional_id: Option<String>,
+    /// A mirror.
+    #[arg(long, group = "resource", value_name = "NAME")]
+    mirror: Option<String>,
+    /// The cluster.
+    #[arg(long, group = "resource")]
+    cluster: bool,
+    /// literal or prefixed. The default of `add` is literal.
+    #[arg(long)]
+    pattern: Option<Pattern>,
+    /// User:NAME, or User:* for everybody.
+    #[arg(long)]
+    principal: Option<String>,
+    /// The client's address, or a network such as 10.0.0.0/8. The default of `add` is *.
+    #[arg(long)]
+    host: Option<String>,
+    /// For example read,write or describe-configs or all.
+    #[arg(long, value_delimiter = ',')]
+    operation: Vec<Operation>,
+    /// allow or deny. The default of `add` is allow.
+    #[arg(long)]
+    permission: Option<Permission>,
+}
+
+impl Choice {
+    fn resource(&self) -> Option<(ResourceType, Arc<str>)> {
+        let named = [
+            (ResourceType::Topic, self.topic.as_deref()),
+            (ResourceType::Group, self.group.as_deref()),
+            (ResourceType::TransactionalId, self.transactional_id.as_deref()),
+            (ResourceType::Mirror, self.mirror.as_deref()),
+            (ResourceType::Cluster, self.cluster.then_some(CLUSTER_NAME)),
+        ];
+        named.into_iter().find_map(|(kind, name)| Some((kind, name?.into())))
+    }
+
+    /// The cluster would accept more. This command also refuses ACLs that can never have an effect.
+    fn acls(&self) -> Result<Vec<Acl>, Failure> {
+        let (Some((resource_type, name)), Some(principal), [_, ..]) =
+            (self.resource(), &self.principal, &self.operation[..])
+        else {
+            return Err(Failure::usage(
+                "give --principal, --operation and a resource, such as --topic or --cluster",
+            ));
+        };
+        if !principal.starts_with("User:") || principal.contains(",User:") || principal.contains(";User:") {
+            return Err(Failure::usage("--principal: give one principal as User:NAME, with a capital U"));
+        }
+        let is_wildcard = &*name == WILDCARD && self.pattern != Some(Pattern::Prefixed);
+        if resource_type == ResourceType::Topic && !is_wildcard && !is_valid_topic_name(&name) {
+            return Err(Failure::usage(
+                "--topic: no topic can have this name. Give one name, or * alone, or a prefix with --pattern prefixed",
+            ));
+        }
+        let host = Host::new(self.host.as_deref().unwrap_or(WILDCARD));
+        if host.contains_nobody() {
+            return Err(Failure::usage(
+                "--host: give an address or a network; names of machines are not resolved",
+            ));
+        }
+        let acl = |&operation: &Operation| {
+            if operation != Operation::All && !resource_type.operations().contains(&operation) {
+                let known: Vec<&str> = resource_type.operations().iter().map(|known| known.name()).collect();
+                return Err(Failure::usage(format!(
+                    "--operation: a {} has only {}",
+                    resource_type.name(),
+                    known.join(", ")
+                )));
+            }
+            let acl = Acl {
+                resource_type,
+                name: name.clone(),
+                pattern: self.pattern.unwrap_or(Pattern::Literal),
+                principal: principal.as_str().into(),
+                host: host.clone(),
+                operation,
+                permission: self.permission.unwrap_or(Permission::Allow),
+            };
+            acl.check().map(|()| acl).map_err(|error| Failure::usage(error.to_string()))
+        };
+        self.operation.iter().map(acl).collect()
+    }
+
+    /// Whoever takes a user's rights away does not expect that the user gains a right, or that other topics change.
+    fn check_removal(&self, rows: &[Row]) -> Result<(), Failure> {
+        if self.permission.is_none() && rows.iter().any(|(acl, _)| acl.permission == Permission::Deny) {
+            return Err(Failure::usage(
+                "nothing was deleted: a DENY matches, and without the DENY a client may gain rights. \
+                 Add --permission allow or --permission deny",
+            ));
+        }
+        let has_prefix = rows.iter().any(|(acl, _)| acl.pattern == Pattern::Prefixed);
+        if has_prefix && self.pattern.is_none() && self.resource().is_some() {
+            return Err(Failure::usage(
+                "nothing was deleted: a prefixed ACL matches, which also holds for other names. \
+                 Add --pattern literal or --pattern prefixed",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn find(&self, session: &mut Session, names: NameFilter) -> Result<Vec<Row>, Failure> {
+        let (resource_type, name) = self.resource().unzip();
+        let filter = Filter {
+            resource_type,
+            name,
+            pattern: self.pattern.map_or(names, NameFilter::Exact),
+            principal: self.principal.as_deref().map(Arc::from),
+            host: self.host.as_deref().map(Arc::from),
+            operation: None,
+            permission: self.permission,
+        };
+        let response = session.call(wire::listing_with_origins(&filter)).await?;
+        Failure::check("ACLs", response.error_code, response.error_message.as_deref())?;
+        let mut rows = Vec::new();
+        for listed in wire::listed(&response) {
+            let listed = listed
+                .map_err(|error| Failure::refused(format!("the cluster has an unknown ACL: {error}")))?;
+            if self.operation.is_empty() || self.operation.contains(&listed.acl.operation) {
+                rows.push((listed.acl, listed.origin.map(str::to_owned)));
+            }
+        }
+        rows.sort();
+        Ok(rows)
+    }
+}
+
+/// An ACL, and its origin if the cluster has told the origin.
+type Row = (Acl, Option<String>);
+
+const COLUMNS: [&str; 8] =
+    ["type", "name", "pattern", "principal", "host", "operation", "permission", "origin"];
+
+fn cells((acl, origin): &Row) -> impl Iterator<Item = Option<&str>> {
+    let [name, principal, host] = acl.texts();
+    let known = [
+        acl.resource_type.name(),
+        name,
+        acl.pattern.name(),
+        principal,
+        host,
+        acl.operation.name(),
+        acl.permission.name(),
+    ];
+    known.map(Some).into_iter().chain([origin.as_deref()])
+}
+
+fn as_value(rows: &[Row]) -> Value {
+    rows.iter().map(|row| COLUMNS.into_iter().zip(cells(row)).collect::<Value>()).collect()
+}
+
+fn print_rows(rows: &[Row]) {
+    let shown = |cell: Option<&str>| cell.unwrap_or("-").replace(char::is_control, "?");
+    output::print_table(&COLUMNS, rows.iter().map(|row| cells(row).map(shown).collect()).collect());
+}
+
+pub async fn run(command: AclCommand) -> Result<(), Failure> {
+    match command {
+        AclCommand::Add { target, choice } => add(&target, choice.acls()?).await,
+        AclCommand::List { target, choice, effective } => {
+            let names = if effective { NameFilter::Match } else { NameFilter::Any };
+            let rows = choice.find(&mut target.session()?, names).await?;
+            if target.common.json {
+                return output::print_json(&as_value(&rows));
+            }
+            print_rows(&rows);
+            Ok(())
+        }
+        AclCommand::Remove { target, choice, all, dry_run } => {
+            if !all && choice.resource().is_none() && choice.principal.is_none() {
+                return Err(Failure::usage("give a resource or --principal, or say --all"));
+            }
+            remove(&target, &choice, all, dry_run).await
+        }
+    }
+}
+
+async fn add(target: &AnyTarget, acls: Vec<Acl>) -> Result<(), Failure> {
+    let request = CreateAclsRequest::default().with_creations(acls.iter().map(Acl::creation).collect());
+    let response = target.session()?.change("ACLs", request).await?.response;
+    for (index, acl) in acls.iter().enumerate() {
+        let result = response.results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
+        Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
+        if !target.common.json {
+            println!("Added: {acl}");
+        }
+    }
+    let rows: Vec<Row> = acls.into_iter().map(|acl| (acl, None)).collect();
+    if target.common.json { output::print_json(&json!({ "added": as_value(&rows) })) } else { Ok(()) }
+}
+
+/// Deletes exactly the ACLs that it shows: an ACL that somebody creates meanwhile stays.
+async fn remove(target: &AnyTarget, choice: &Choice, all: bool, dry_run: bool) -> Result<(), Failure> {
+    let mut session = target.session()?;
+    let rows = choice.find(&mut session, NameFilter::Any).await?;
+    if rows.is_empty() {
+        return Err(Failure::refused("no ACL matches: see `kagami acl list`"));
+    }
+    if !target.common.json {
+        print_rows(&rows);
+    }
+    if rows.iter().any(|(_, origin)| origin.as_ref().is_some_and(|origin| origin.contains("mirror "))) {
+        eprintln!("kagami: a running mirror copies its ACLs again: delete them at the source too");
+    }
+    if !all {
+        choice.check_removal(&rows)?;
+    }
+    if dry_run {
+        return output::done(
+            target.common.json,
+            "Dry run: nothing was deleted.",
+            json!({ "would_delete": as_value(&rows) }),
+        );
+    }
+    // If the command fails half way, no client has gained a right.
+    let mut acls: Vec<&Acl> = rows.iter().map(|(acl, _)| acl).collect();
+    acls.sort_by_key(|acl| acl.permission == Permission::Deny);
+    for some in acls.chunks(DELETIONS_AT_ONCE) {
+        let filters = some.iter().map(|acl| Filter::exactly(acl).deletion()).collect();
+        let response =
+            session.change("ACLs", DeleteAclsRequest::default().with_filters(filters)).await?.response;
+        for (index, acl) in some.iter().enumerate() {
+            let result =
+                response.filter_results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
+            Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
+        }
+    }
+    output::done(
+        target.common.json,
+        &format!("Deleted: {}.", rows.len()),
+        json!({ "deleted": as_value(&rows) }),
+    )
+}

@@ -1,0 +1,161 @@
+//! `kagami certificate`: a certificate authority (CA) in a directory, for people who have none.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand, value_parser};
+use common::process::storage::check_cluster_id;
+use common::security::authority::{Authority, AuthorityError, Holder};
+use common::security::node_name::NodeName;
+
+use crate::failure::Failure;
+
+const CA_CERTIFICATE: &str = "ca.pem";
+const CA_KEY: &str = "ca.key";
+const OWNER_ONLY: u32 = 0o600;
+const READABLE: u32 = 0o644;
+/// X.509 allows no longer common name.
+const MAX_NAME_BYTES: usize = 64;
+
+#[derive(Subcommand)]
+pub enum CertificateCommand {
+    /// Make a certificate authority: ca.pem is the truststore of nodes and clients, ca.key signs.
+    Ca {
+        /// Where the files are written.
+        #[arg(long, value_name = "DIRECTORY")]
+        dir: PathBuf,
+        /// How long the CA is valid.
+        #[arg(long, default_value_t = 3650, value_parser = value_parser!(u16).range(1..))]
+        days: u16,
+    },
+    /// Make the keystore of a node, for the quorum's channel and for the node's listeners.
+    Node {
+        /// broker-ID or controller-ID, with the node's node.id.
+        #[arg(value_parser = node_name)]
+        node: NodeName,
+        /// The id with which the node's directories are formatted.
+        #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+        cluster_id: String,
+        /// All host names and IP addresses under which others reach the node, with commas between.
+        #[arg(long, required = true, value_delimiter = ',')]
+        host: Vec<String>,
+        #[command(flatten)]
+        issuing: Issuing,
+    },
+    /// Make the keystore of a client. Its principal is User:CN=NAME.
+    Client {
+        /// Letters, digits and . _ - @
+        #[arg(value_parser = client_name)]
+        name: String,
+        #[command(flatten)]
+        issuing: Issuing,
+    },
+}
+
+#[derive(Args)]
+pub struct Issuing {
+    /// The directory of the CA. The keystore is written there too.
+    #[arg(long, value_name = "DIRECTORY")]
+    dir: PathBuf,
+    /// How long the certificate is valid.
+    #[arg(long, default_value_t = 365, value_parser = value_parser!(u16).range(1..))]
+    days: u16,
+}
+
+fn node_name(text: &str) -> Result<NodeName, &'static str> {
+    NodeName::parse(text).ok_or("write broker-ID or controller-ID, for example broker-7")
+}
+
+fn client_name(text: &str) -> Result<String, &'static str> {
+    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-@".contains(letter));
+    if !is_plain || !(1..=MAX_NAME_BYTES).contains(&text.len()) {
+        return Err("use 1 to 64 letters, digits and . _ - @");
+    }
+    if NodeName::parse(text).is_some() {
+        return Err("a client with this name would have the rights of a node; use `kagami certificate node`");
+    }
+    Ok(text.to_owned())
+}
+
+impl From<AuthorityError> for Failure {
+    fn from(error: AuthorityError) -> Failure {
+        match error {
+            AuthorityError::Host(_) => Failure::usage(error.to_string()),
+            _ => Failure::refused(error.to_string()),
+        }
+    }
+}
+
+pub fn run(command: CertificateCommand) -> Result<(), Failure> {
+    match command {
+        CertificateCommand::Ca { dir, days } => create(&dir, days),
+        CertificateCommand::Node { node, cluster_id, host, issuing } => {
+            check_cluster_id(&cluster_id).map_err(|error| Failure::usage(error.to_string()))?;
+            let hosts: Vec<&str> = host.iter().map(String::as_str).collect();
+            issue(&issuing, Holder::node(&cluster_id, node, &hosts), "quorum.")
+        }
+        CertificateCommand::Client { name, issuing } => issue(&issuing, Holder::client(&name), ""),
+    }
+}
+
+fn create(directory: &Path, days: u16) -> Result<(), Failure> {
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    made.map_err(|error| Failure::refused(format!("cannot make {}: {error}", directory.display())))?;
+    let (certificate, key) = (directory.join(CA_CERTIFICATE), directory.join(CA_KEY));
+    if certificate.exists() {
+        return Err(exists(&certificate));
+    }
+    // During a change of the CA, a truststore holds the old CA and the new CA. So each CA gets a name of its own.
+    let authority = Authority::create(&format!("Kagami CA {}", crate::storage::random_uuid()), days)?;
+    write(&key, &authority.key(), OWNER_ONLY)?;
+    write(&certificate, authority.certificate(), READABLE)?;
+    println!("{} is the truststore. Give this file to all nodes and clients.", certificate.display());
+    println!("{} signs certificates. Keep this file secret, and copy it to no node.", key.display());
+    Ok(())
+}
+
+/// The output has the form of a properties file, so that people can append it to their file.
+fn issue(issuing: &Issuing, holder: Holder, prefix: &str) -> Result<(), Failure> {
+    let directory =
+        std::path::absolute(&issuing.dir).map_err(|error| Failure::usage(format!("--dir: {error}")))?;
+    let truststore = directory.join(CA_CERTIFICATE);
+    let authority = Authority::open(&read(&truststore)?, &read(&directory.join(CA_KEY))?)?;
+    let holder = holder.valid_for_days(issuing.days);
+    let keystore = directory.join(format!("{}.pem", holder.common_name));
+    write(&keystore, &authority.issue(&holder)?.keystore(), OWNER_ONLY)?;
+    println!("# User:CN={}, valid for {} days", holder.common_name, issuing.days);
+    for (store, file) in [("keystore", keystore), ("truststore", truststore)] {
+        println!("{prefix}ssl.{store}.type=PEM");
+        println!("{prefix}ssl.{store}.location={}", file.display());
+    }
+    Ok(())
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    fs::read_to_string(file).map_err(|error| {
+        Failure::refused(format!(
+            "cannot read {}: {error}. `kagami certificate ca` makes a CA",
+            file.display()
+        ))
+    })
+}
+
+/// Never replaces a file: the file may hold the only copy of a key.
+fn write(file: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(file);
+    let written =
+        opened.and_then(|mut opened| opened.write_all(text.as_bytes()).and_then(|()| opened.sync_all()));
+    written.map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => exists(file),
+        _ => Failure::refused(format!("cannot write {}: {error}", file.display())),
+    })
+}
+
+fn exists(file: &Path) -> Failure {
+    Failure::refused(format!(
+        "{} exists already. To make a new key, move that file away first",
+        file.display()
+    ))
+}

@@ -1,0 +1,42 @@
+//! The part of `kagami quorum describe` that counts secrets by master key.
+
+use protocol::quorum::SealedValues;
+use serde_json::{Value, json};
+
+use crate::master_key::role;
+use crate::output;
+
+pub fn as_json(sealed: &SealedValues) -> Value {
+    let keys = sealed.keys.iter().map(
+        |key| json!({ "id": &*key.id, "seals": key.seals, "values": key.values, "missing_on": key.missing_on }),
+    );
+    json!({
+        "master_keys": keys.collect::<Vec<Value>>(),
+        "nodes_not_heard": sealed.nodes_not_heard,
+        "clear": sealed.clear,
+        "damaged": sealed.damaged,
+    })
+}
+
+pub fn print(sealed: &SealedValues) {
+    let list = |nodes: &[i32]| nodes.iter().map(i32::to_string).collect::<Vec<String>>().join(",");
+    let no_node = if sealed.nodes_not_heard.is_empty() { "none" } else { "unknown" };
+    println!();
+    if !sealed.keys.is_empty() {
+        let rows = sealed.keys.iter().map(|key| {
+            let missing_on =
+                if key.missing_on.is_empty() { no_node.to_owned() } else { list(&key.missing_on) };
+            vec![key.id.to_string(), role(key.seals).to_owned(), key.values.to_string(), missing_on]
+        });
+        output::print_table(&["master-key", "role", "values", "missing-on"], rows.collect());
+    }
+    if !sealed.nodes_not_heard.is_empty() {
+        println!("Nodes that have not told their master keys: {}.", list(&sealed.nodes_not_heard));
+    }
+    if sealed.clear > 0 {
+        println!("Secrets in clear: {}. They are sealed when all nodes have a master key.", sealed.clear);
+    }
+    if sealed.damaged > 0 {
+        println!("Damaged secrets: {}. Set these secrets again.", sealed.damaged);
+    }
+}

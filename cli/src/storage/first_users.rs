@@ -1,0 +1,75 @@
+//! `kagami storage format --add-scram`: the users who can log in before any request has added a user.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use common::config::broker::node_id_and_log_dirs;
+use common::metadata::scram::ScramUsers;
+use common::process::properties_file;
+use common::process::storage::{self, StorageError, first_users};
+use common::security::sealing;
+
+use crate::failure::Failure;
+
+#[derive(Args)]
+pub struct FirstUsers {
+    /// A user of the new cluster, as SCRAM-SHA-256=[name=NAME,password=PASSWORD]. Give all controllers the same users.
+    /// Other people on this machine can see arguments, so prefer --add-scram-file.
+    #[arg(long, short = 'S', value_name = "ENTRY")]
+    add_scram: Vec<String>,
+    /// A file with one entry of --add-scram in each line.
+    #[arg(long, value_name = "FILE")]
+    add_scram_file: Option<PathBuf>,
+}
+
+impl FirstUsers {
+    /// Returns a line for the operator, if there are any users.
+    pub fn store(&self, config: &Path, cluster_id: &str) -> Result<Option<String>, Failure> {
+        let entries = self.entries()?;
+        if entries.is_empty() {
+            return Ok(None);
+        }
+        storage::check_cluster_id(cluster_id).map_err(refused)?;
+        let properties = properties_file::load(config).map_err(refused)?;
+        if properties.get("quorum.listener").is_none() {
+            return Ok(Some(
+                "No SCRAM user was stored: a broker learns its users from the controllers.".to_owned(),
+            ));
+        }
+        let keys = sealing::load(&properties).map_err(refused)?;
+        let mut users = ScramUsers::default();
+        for (place, entry) in &entries {
+            first_users::add(&mut users, entry, cluster_id, &keys)
+                .map_err(|error| Failure::usage(format!("{place}: {error}")))?;
+        }
+        for dir in node_id_and_log_dirs(&properties).map_err(refused)?.1 {
+            if !matches!(storage::load(&dir), Err(StorageError::NotFormatted(_))) {
+                return Ok(Some("No SCRAM user was stored: only a new directory takes users.".to_owned()));
+            }
+            first_users::store(&dir, users.clone()).map_err(refused)?;
+        }
+        Ok(Some(format!("SCRAM credentials stored for the cluster's first start: {}.", users.count())))
+    }
+
+    /// Each entry with the words that name its place in an error.
+    fn entries(&self) -> Result<Vec<(String, String)>, Failure> {
+        let arguments = (1..).zip(self.add_scram.iter().cloned());
+        let mut entries: Vec<_> =
+            arguments.map(|(at, entry)| (format!("--add-scram number {at}"), entry)).collect();
+        let Some(file) = &self.add_scram_file else { return Ok(entries) };
+        let name = file.display();
+        let text = std::fs::read_to_string(file).map_err(|error| refused(format!("{name}: {error}")))?;
+        let lines =
+            (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'));
+        entries.extend(lines.map(|(at, line)| (format!("{name}, line {at}"), line.to_owned())));
+        if entries.len() == self.add_scram.len() {
+            return Err(Failure::usage(format!("{name} holds no entry")));
+        }
+        Ok(entries)
+    }
+}
+
+fn refused(error: impl Display) -> Failure {
+    Failure::refused(error.to_string())
+}

@@ -1,0 +1,78 @@
+//! Limits the addresses that a dialer connects to. The check sees the very addresses that the dialer then uses, so a
+//! name cannot change its address in between.
+
+use std::io;
+use std::net::SocketAddr;
+
+use tokio::net::lookup_host;
+
+use super::error::ClientError;
+use crate::security::reach::{AllowedHosts, Forbidden, is_local};
+
+#[derive(Clone, Debug)]
+pub struct Reach {
+    pub allowed: AllowedHosts,
+    /// The addresses that a person has given. All other addresses come from the cluster.
+    pub bootstrap: Vec<String>,
+}
+
+impl Reach {
+    async fn is_bootstrap_local(&self) -> bool {
+        for address in &self.bootstrap {
+            if look_up(address).await.is_ok_and(|found| found.iter().any(|one| is_local(one.ip()))) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Without port and brackets.
+pub(super) fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
+    Ok(lookup_host(address).await?.collect())
+}
+
+/// The addresses of a name that `reach` allows.
+pub(super) async fn resolve(address: &str, reach: Option<&Reach>) -> Result<Vec<SocketAddr>, ClientError> {
+    let forbidden = |reason| ClientError::Forbidden { address: address.to_owned(), reason };
+    let host = host_of(address);
+    let mut found = look_up(address).await.map_err(|source| match reach {
+        // The error must not tell which of the forbidden names exist.
+        Some(reach) if !reach.allowed.allows_name(host) => forbidden(Forbidden::NotListed),
+        _ => ClientError::Resolve { address: address.to_owned(), source },
+    })?;
+    let Some(reach) = reach else { return Ok(found) };
+    let source_is_local = found.iter().any(|one| is_local(one.ip())) && reach.is_bootstrap_local().await;
+    let check = |one: &SocketAddr| reach.allowed.check(host, one.ip(), source_is_local);
+    let refusal = found.iter().find_map(|one| check(one).err());
+    found.retain(|one| check(one).is_ok());
+    match refusal {
+        Some(reason) if found.is_empty() => Err(forbidden(reason)),
+        _ => Ok(found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn threat_a_distant_source_cannot_lead_to_this_machine() {
+        let from = |bootstrap: &str| Reach {
+            allowed: AllowedHosts::default(),
+            bootstrap: vec![bootstrap.to_owned()],
+        };
+        for advertised in ["127.0.0.1:9092", "localhost:9092", "[::1]:9092"] {
+            let found = resolve(advertised, Some(&from("192.0.2.1:9092"))).await;
+            assert!(
+                matches!(found, Err(ClientError::Forbidden { reason: Forbidden::Loopback, .. })),
+                "{found:?}"
+            );
+            assert!(resolve(advertised, Some(&from("localhost:1"))).await.is_ok());
+        }
+    }
+}

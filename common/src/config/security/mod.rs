@@ -1,0 +1,79 @@
+//! The security keys of a node. Brokers and controllers read these keys in the same way.
+
+mod acl;
+mod connections;
+mod java;
+pub mod outgoing;
+pub mod quorum;
+pub mod sasl;
+mod secrets;
+mod slips;
+pub mod tls;
+
+use std::collections::BTreeMap;
+
+use super::definition::{ConfigDef, concatenated, total_length};
+use super::error::{ConfigError, Warning};
+use super::listener::ListenerEndpoint;
+use super::properties::Properties;
+
+pub use acl::AclConfig;
+pub use connections::ConnectionLimits;
+pub use java::check_java_keys;
+
+const TABLES: &[&[ConfigDef]] = &[
+    quorum::KEYS,
+    secrets::KEYS,
+    acl::KEYS,
+    tls::KEYS,
+    connections::KEYS,
+    outgoing::KEYS,
+    sasl::KEYS,
+    java::KEYS,
+];
+
+/// Part of the keys of both daemons.
+pub(super) const KEYS: &[ConfigDef] = &concatenated::<{ total_length(TABLES) }>(TABLES);
+
+/// What the security keys of a node refer to.
+pub(super) struct NodeFile<'a> {
+    pub properties: &'a Properties,
+    pub listeners: &'a [ListenerEndpoint],
+    /// `None` on a controller.
+    pub inter_broker_listener: Option<&'a str>,
+}
+
+/// Holds values only. The daemon reads the files that these values name when it starts.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SecurityConfig {
+    pub acl: AclConfig,
+    pub outgoing: outgoing::OutgoingConfig,
+    pub quorum: quorum::QuorumSecurity,
+    /// The SASL_PLAINTEXT and SASL_SSL listeners, by name.
+    pub sasl: BTreeMap<String, sasl::SaslListener>,
+    /// Empty until the daemon starts and loads the keys.
+    pub master_keys: crate::security::MasterKeys,
+    /// The SSL and SASL_SSL listeners, by name.
+    pub tls: tls::ListenerSettings,
+    /// Of all listeners, by name.
+    pub connections: BTreeMap<String, ConnectionLimits>,
+}
+
+impl SecurityConfig {
+    pub(super) fn read(
+        node: &NodeFile<'_>,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<SecurityConfig, ConfigError> {
+        check_java_keys(node.properties, warnings)?;
+        slips::check(node, warnings)?;
+        Ok(SecurityConfig {
+            acl: acl::read(node.properties, warnings)?,
+            sasl: sasl::read(node, warnings)?,
+            master_keys: Default::default(),
+            connections: connections::read(node)?,
+            tls: tls::read(node, warnings)?,
+            quorum: quorum::read(node, warnings)?,
+            outgoing: outgoing::read(node)?,
+        })
+    }
+}

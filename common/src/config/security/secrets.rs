@@ -1,0 +1,11 @@
+//! The key that names the file of master keys.
+
+use crate::config::definition::{ConfigDef, ValueType};
+use crate::security::sealing::KEYS_FILE;
+
+pub(super) const KEYS: &[ConfigDef] = &[ConfigDef::new(
+    KEYS_FILE,
+    ValueType::String,
+    None,
+    "File of the master keys that seal secrets in the metadata log. The first key seals, and all keys open.",
+)];

@@ -1,0 +1,87 @@
+//! Security keys that nothing reads because of a slip. The operator believes that a door is shut, and the door is open.
+
+use super::{KEYS, NodeFile, acl, quorum, secrets};
+use crate::config::error::nearest_key;
+use crate::config::reader::find;
+use crate::config::{ConfigError, SecurityProtocol, Warning};
+use crate::security::{LISTENER_PREFIX, Settings};
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+/// The first words of security keys.
+const FAMILIES: &[&str] = &["ssl", "tls", "sasl", "authorizer", "secret"];
+/// Many files of Kafka's brokers hold these keys of clients, where the keys have no effect either.
+const OF_CLIENTS: &[&str] = &["sasl.mechanism", "security.protocol"];
+
+/// `warnings` already holds the unknown keys of the file.
+pub(super) fn check(node: &NodeFile<'_>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
+    for warning in warnings.iter() {
+        if let Warning::UnknownKey { key, nearest } = warning {
+            check_unknown(key, nearest.as_deref())?;
+        }
+    }
+    node.properties.iter().try_for_each(|(key, value)| check_prefix(node, key, value, warnings))
+}
+
+fn split_listener(key: &str) -> Option<(&str, &str)> {
+    key.strip_prefix(LISTENER_PREFIX)?.split_once('.')
+}
+
+/// The value may be a password.
+fn unread(key: &str, cure: &str) -> ConfigError {
+    ConfigError::invalid(key, "[hidden]", format!("nothing reads this security key; {cure}"))
+}
+
+fn check_unknown(key: &str, nearest: Option<&str>) -> Result<(), ConfigError> {
+    let lower = key.to_ascii_lowercase();
+    let words: Vec<&str> = lower.split(['.', '_', '-']).collect();
+    // Keys of other programs, such as `zookeeper.ssl.protocol`, guard nothing here.
+    let has_prefix = nearest_key(words[0], ["listener", "quorum"].into_iter()).is_some();
+    let is_of_a_family =
+        words.iter().take(if has_prefix { words.len() } else { 1 }).any(|word| FAMILIES.contains(word));
+    let is_near = nearest.is_some_and(|nearest| nearest == PROTOCOL_MAP || find(KEYS, nearest).is_some());
+    if OF_CLIENTS.contains(&key) || !(is_of_a_family || is_near) {
+        return Ok(());
+    }
+    Err(match nearest {
+        Some(nearest) => unread(key, &format!("write {nearest}, or remove the line")),
+        None if key.starts_with(LISTENER_PREFIX) => unread(
+            key,
+            "write listener.name.NAME.KEY, with the listener's name in lower case and a whole key",
+        ),
+        None => unread(key, "correct the spelling, or remove the line"),
+    })
+}
+
+fn check_prefix(
+    node: &NodeFile<'_>,
+    key: &str,
+    value: &str,
+    warnings: &mut Vec<Warning>,
+) -> Result<(), ConfigError> {
+    let Some((name, rest)) = split_listener(key) else { return Ok(()) };
+    if [acl::KEYS, quorum::KEYS, secrets::KEYS].into_iter().any(|keys| find(keys, rest).is_some()) {
+        return Err(unread(key, &format!("write {rest}, which holds for all listeners")));
+    }
+    let is_read = node.listeners.iter().any(|listener| {
+        listener.name.eq_ignore_ascii_case(name) && listener.security_protocol != SecurityProtocol::Plaintext
+    });
+    if is_read || !rest.split('.').any(|word| FAMILIES.contains(&word)) {
+        return Ok(());
+    }
+    // One file may serve several nodes. So the key is an error only if a listener here seems to miss the key.
+    let open = node.listeners.iter().find(|listener| {
+        listener.security_protocol == SecurityProtocol::Ssl
+            && Settings::of_listener(node.properties, &listener.name).text(CLIENT_AUTH).is_none()
+    });
+    let text = format!("this node has no listener {name} with TLS or SASL");
+    if let Some(open) =
+        open.filter(|_| rest.ends_with(CLIENT_AUTH) && value.trim().eq_ignore_ascii_case("required"))
+    {
+        let own = Settings::of_listener(node.properties, &open.name).full_key(CLIENT_AUTH);
+        return Err(unread(key, &format!("{text}. Set {own} to required or to none")));
+    }
+    let text = format!("the key has no effect, because {text}; check listeners and {PROTOCOL_MAP}");
+    warnings.push(Warning::About { key: key.to_owned(), text });
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! What stands between an accepted socket and its first request: the protocol of the listener.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+
+use super::Stream;
+use crate::config::security::ConnectionLimits;
+use crate::config::{ConfigError, ListenerEndpoint, SecurityConfig, SecurityProtocol};
+use crate::security::tls::{Certificate, HandshakeError, TlsContext};
+
+#[derive(Clone, Debug)]
+pub struct Entrance {
+    pub name: Arc<str>,
+    pub connections: ConnectionLimits,
+    pub(super) protocol: SecurityProtocol,
+    pub(super) tls: Option<TlsContext>,
+}
+
+impl Entrance {
+    pub fn plaintext(name: &str) -> Entrance {
+        Entrance {
+            name: name.into(),
+            connections: ConnectionLimits::default(),
+            protocol: SecurityProtocol::Plaintext,
+            tls: None,
+        }
+    }
+
+    /// Also returns the user that the client's certificate names.
+    pub(super) async fn enter(&self, socket: TcpStream) -> Result<(Stream, Option<String>), HandshakeError> {
+        let Some(tls) = &self.tls else { return Ok((Stream::Plain(socket), None)) };
+        let stream = tls.accept(socket).await?;
+        let user = match stream.peer_certificate() {
+            Some(der) if !self.protocol.uses_sasl() => {
+                Some(user_of(tls, der).map_err(HandshakeError::Refused)?)
+            }
+            _ => None,
+        };
+        Ok((stream, user))
+    }
+}
+
+fn user_of(tls: &TlsContext, certificate: &[u8]) -> Result<String, String> {
+    let subject =
+        Certificate::parse(certificate).ok_or("the names in the peer's certificate are damaged")?.subject;
+    tls.name_of(&subject).filter(|name| !name.is_empty()).ok_or_else(|| {
+        format!("no rule of ssl.principal.mapping.rules gives a name to the subject {subject:?}")
+    })
+}
+
+/// The entrances of a node. Clones share the certificates.
+#[derive(Clone, Debug, Default)]
+pub struct Entrances(BTreeMap<String, Entrance>);
+
+impl Entrances {
+    /// Reads the stores.
+    pub fn load(listeners: &[ListenerEndpoint], security: &SecurityConfig) -> Result<Entrances, ConfigError> {
+        let mut entrances = BTreeMap::new();
+        for listener in listeners {
+            let tls = security.tls.get(&listener.name).cloned().map(TlsContext::server).transpose()?;
+            let protocol = listener.security_protocol;
+            if tls.is_some() != protocol.uses_tls() {
+                return Err(ConfigError::inconsistent(
+                    "listeners",
+                    listener,
+                    "the ssl keys do not fit its protocol",
+                ));
+            }
+            let connections = security.connections.get(&listener.name).cloned().unwrap_or_default();
+            entrances.insert(
+                listener.name.clone(),
+                Entrance { name: listener.name.as_str().into(), connections, protocol, tls },
+            );
+        }
+        Ok(Entrances(entrances))
+    }
+
+    pub fn get(&self, listener: &str) -> Option<&Entrance> {
+        self.0.get(listener)
+    }
+
+    pub fn tls(&self, listener: &str) -> Option<&TlsContext> {
+        self.get(listener)?.tls.as_ref()
+    }
+}

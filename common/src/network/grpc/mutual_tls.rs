@@ -1,0 +1,137 @@
+//! Both sides of the handshake between two nodes.
+
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep_until};
+use tonic::codegen::Service;
+use tonic::transport::Uri;
+
+use super::transport::RareWarning;
+use super::{Link, Naming, Peer};
+use crate::security::node_name::NodeName;
+use crate::security::tls::{HandshakeError, TlsContext, refusal};
+
+/// After a change of its stores a node ends one connection in each such interval, so the quorum keeps its leader.
+const REDIAL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum DialError {
+    #[error("{0}")]
+    Unreachable(String),
+    /// A process listens at the address.
+    #[error("TLS of the quorum failed: {0}")]
+    Handshake(String),
+}
+
+impl From<io::Error> for DialError {
+    fn from(error: io::Error) -> DialError {
+        refusal(&error).map_or_else(|| DialError::Unreachable(error.to_string()), DialError::Handshake)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct MutualTls {
+    pub context: TlsContext,
+    naming: Naming,
+    last_redial: Mutex<Instant>,
+    failed_dials: RareWarning,
+}
+
+impl MutualTls {
+    pub fn new(context: TlsContext, naming: Naming) -> Arc<MutualTls> {
+        let last_redial = Mutex::new(Instant::now());
+        Arc::new(MutualTls { context, naming, last_redial, failed_dials: RareWarning::default() })
+    }
+
+    pub async fn accept(self: &Arc<Self>, socket: TcpStream) -> Result<(Link, Peer), HandshakeError> {
+        let redial = self.time_to_redial();
+        let stream = self.context.accept(socket).await?;
+        let peer = match self.naming.identify(stream.peer_certificate().unwrap_or_default()) {
+            Ok((name, key)) => Peer::Certified { name, key },
+            Err(error) => Peer::Refused(error.to_string().into()),
+        };
+        let mut link = Link::new(stream, None);
+        link.end_when(redial);
+        Ok((link, peer))
+    }
+
+    async fn dial(self: &Arc<Self>, uri: &Uri) -> Result<Link, DialError> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
+        socket.set_nodelay(true)?;
+        let redial = self.time_to_redial();
+        let stream = self.context.connect(host, socket).await.map_err(|error| match error {
+            HandshakeError::Refused(reason) => DialError::Handshake(reason),
+            HandshakeError::Io(error) => error.into(),
+        })?;
+        // The same CA signs for the brokers, and a broker may run on the host of a controller.
+        match self.naming.identify(stream.peer_certificate().unwrap_or_default()) {
+            Ok((NodeName::Controller(_), _)) => {}
+            Ok((name, _)) => {
+                return Err(DialError::Handshake(format!("{name} answers, which is no controller")));
+            }
+            Err(error) => return Err(DialError::Handshake(format!("at the other side, {error}"))),
+        }
+        let mut link = Link::new(stream, None);
+        // In TLS 1.3 only the first read tells that our certificate was refused, and tonic would hide that reason.
+        // An HTTP/2 server sends its settings without being asked.
+        link.await_first_byte().await?;
+        link.end_when(redial);
+        Ok(link)
+    }
+
+    /// Resolves when a store has changed since this call, and the connection's turn has come. A new keystore counts
+    /// too, because the controllers can bar only a key that they have seen.
+    fn time_to_redial(self: &Arc<Self>) -> BoxFuture<'static, ()> {
+        let (this, mut changes) = (self.clone(), self.context.store_changes());
+        changes.mark_unchanged();
+        Box::pin(async move {
+            // `this` keeps the sender alive.
+            let _ = changes.changed().await;
+            let turn = {
+                let mut last = this.last_redial.lock();
+                *last = Instant::now().max(*last + REDIAL_INTERVAL);
+                *last
+            };
+            sleep_until(turn).await;
+        })
+    }
+}
+
+/// Makes the connections of a tonic channel. tonic's own TLS cannot change its certificate.
+pub(super) struct Connector(pub Arc<MutualTls>);
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Link>;
+    type Error = DialError;
+    type Future = BoxFuture<'static, Result<TokioIo<Link>, DialError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), DialError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let tls = self.0.clone();
+        Box::pin(async move {
+            let dialled = tls.dial(&uri).await;
+            if let Err(DialError::Handshake(reason)) = &dialled
+                && tls.failed_dials.is_due()
+            {
+                let controller = uri.authority().map(|address| address.as_str());
+                tracing::warn!(
+                    controller,
+                    reason,
+                    "TLS with a controller failed; check the quorum.ssl keys of both"
+                );
+            }
+            dialled.map(TokioIo::new)
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! PURE: `mirror.acl.include`: which ACLs of its source a mirror copies.
+
+use std::str::FromStr;
+
+use super::{Acl, BadAcl, Operation, Permission, Policy, ResourceType, WILDCARD};
+use crate::expression::{Alternative, Expression};
+
+const MOST_RULES: usize = 64;
+const PROGRAM_BYTES: usize = 128 << 10;
+
+/// `None` means any value.
+#[derive(Clone, Debug)]
+struct Rule {
+    resource_type: Option<ResourceType>,
+    name: Option<Expression>,
+    operation: Option<Operation>,
+    permission: Option<Permission>,
+    principal: Option<Expression>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Include(Vec<Rule>);
+
+fn word<T: FromStr<Err = BadAcl>>(field: Option<&str>) -> Result<Option<T>, String> {
+    field.map(T::from_str).transpose().map_err(|error| error.to_string())
+}
+
+fn expression(field: Option<&str>) -> Result<Option<Expression>, String> {
+    let Some(text) = field else { return Ok(None) };
+    let compiled = Alternative::new(text).and_then(|only| Expression::any_of(&[only], PROGRAM_BYTES));
+    compiled.map(Some).map_err(|error| format!("{text:?} is no regular expression: {error}"))
+}
+
+impl Rule {
+    fn parse(text: &str) -> Result<Rule, String> {
+        let fields: Vec<&str> = text.splitn(6, ';').map(str::trim).collect();
+        if fields.len() > 5 || fields.contains(&"") {
+            return Err("a rule is TYPE;NAME;OPERATION;PERMISSION;PRINCIPAL, with * for any value".to_owned());
+        }
+        let field = |place: usize| fields.get(place).copied().filter(|field| *field != WILDCARD);
+        let resource_type = word(field(0))?;
+        if resource_type == Some(ResourceType::Mirror) {
+            return Err("ACLs of the type MIRROR are never copied: remove that rule".to_owned());
+        }
+        Ok(Rule {
+            resource_type,
+            name: expression(field(1))?,
+            operation: word(field(2))?,
+            permission: word(field(3))?,
+            principal: expression(field(4))?,
+        })
+    }
+
+    fn matches(&self, acl: &Acl) -> bool {
+        self.resource_type.is_none_or(|wanted| wanted == acl.resource_type)
+            && self.operation.is_none_or(|wanted| wanted == acl.operation)
+            && self.permission.is_none_or(|wanted| wanted == acl.permission)
+            && self.name.as_ref().is_none_or(|wanted| wanted.is_match(&acl.name))
+            && self.principal.as_ref().is_none_or(|wanted| wanted.is_match(&acl.principal))
+    }
+}
+
+impl Include {
+    /// Turns the copying off, as the empty text does. For `kagami mirror alter`, an empty value means the default.
+    pub const NONE: &str = "NONE";
+
+    /// Rules with commas between them.
+    pub fn parse(text: &str) -> Result<Include, String> {
+        let rules = text
+            .split(',')
+            .map(str::trim)
+            .filter(|rule| !rule.is_empty() && !rule.eq_ignore_ascii_case(Include::NONE));
+        if rules.clone().count() > MOST_RULES {
+            return Err(format!("at most {MOST_RULES} rules are allowed: join names with |"));
+        }
+        rules.map(Rule::parse).collect::<Result<_, _>>().map(Include)
+    }
+
+    pub fn is_off(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn matches(&self, acl: &Acl) -> bool {
+        self.0.iter().any(|rule| rule.matches(acl))
+    }
+
+    /// Whether the mirror may create and delete this ACL. The administrator of a source must not become an
+    /// administrator here.
+    pub fn admits(&self, acl: &Acl, policy: &Policy) -> bool {
+        use ResourceType::{Group, Topic, TransactionalId};
+        let about_data = matches!(acl.resource_type, Topic | Group | TransactionalId);
+        acl.check().is_ok()
+            && !acl.texts().iter().any(|text| text.contains(char::is_control))
+            && !policy.is_super_user(&acl.principal)
+            && self.0.iter().any(|rule| (about_data || rule.resource_type.is_some()) && rule.matches(acl))
+    }
+}

@@ -1,0 +1,116 @@
+//! Where master keys come from: a file that only its owner can read, or a variable of the environment.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use thiserror::Error;
+use zeroize::Zeroizing;
+
+use super::keys::{KeysError, MasterKeys, Salt, SealError};
+use crate::config::definition::split_list;
+use crate::config::{ConfigError, Properties};
+
+pub const KEYS_FILE: &str = "secret.keys.file";
+pub const KEYS_VARIABLE: &str = "KAGAMI_SECRET_KEYS";
+const MAX_FILE_BYTES: u64 = 16 << 10;
+
+#[derive(Debug, Error)]
+pub enum KeyFileError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("a key file is a regular file of at most {MAX_FILE_BYTES} bytes")]
+    NoKeyFile,
+    #[error("other users have access to the file (mode {0:o}). Run chmod 600 on the file")]
+    NotPrivate(u32),
+    #[error("{0}. `kagami master-key new` makes a key file")]
+    Keys(#[from] KeysError),
+    #[error(transparent)]
+    Random(#[from] SealError),
+}
+
+/// The master keys of the node that has these properties. A node may have no key.
+pub fn load(properties: &Properties) -> Result<MasterKeys, ConfigError> {
+    let variable =
+        std::env::var_os(KEYS_VARIABLE).map(|text| Zeroizing::new(text.to_string_lossy().into_owned()));
+    load_from(properties, variable.as_ref().map(|text| text.as_str()))
+}
+
+pub(super) fn load_from(properties: &Properties, variable: Option<&str>) -> Result<MasterKeys, ConfigError> {
+    let file = properties.get(KEYS_FILE).map(str::trim).filter(|file| !file.is_empty());
+    match (file, variable.filter(|text| !text.trim().is_empty())) {
+        (None, None) => Ok(MasterKeys::default()),
+        (None, Some(text)) => MasterKeys::parse(text)
+            .map_err(|error| ConfigError::invalid(KEYS_VARIABLE, "[hidden]", error.to_string())),
+        (Some(file), _) if MasterKeys::parse(file).is_ok() => Err(ConfigError::invalid(
+            KEYS_FILE,
+            "[hidden]",
+            "allowed is the path of a file, not the key itself",
+        )),
+        (Some(file), Some(_)) => Err(ConfigError::invalid(
+            KEYS_FILE,
+            file,
+            format!("{KEYS_VARIABLE} is set too. Use only one of the two"),
+        )),
+        (Some(file), None) => match data_directory_around(Path::new(file), properties) {
+            Some(key) => {
+                let reason =
+                    format!("the file lies in {key}, so each backup would hold the key. Move the file");
+                Err(ConfigError::invalid(KEYS_FILE, file, reason))
+            }
+            None => read_file(Path::new(file))
+                .map_err(|error| ConfigError::invalid(KEYS_FILE, file, error.to_string())),
+        },
+    }
+}
+
+/// The config key of a data directory that contains the file.
+fn data_directory_around(file: &Path, properties: &Properties) -> Option<&'static str> {
+    let file = fs::canonicalize(file).ok()?;
+    ["log.dirs", "log.dir", "metadata.log.dir"].into_iter().find(|key| {
+        let mut directories = split_list(properties.get(key).unwrap_or_default());
+        directories
+            .any(|directory| fs::canonicalize(directory).is_ok_and(|directory| file.starts_with(directory)))
+    })
+}
+
+pub fn read_file(path: &Path) -> Result<MasterKeys, KeyFileError> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
+        return Err(KeyFileError::NoKeyFile);
+    }
+    let mode = metadata.permissions().mode() & 0o777;
+    if mode & 0o077 != 0 {
+        return Err(KeyFileError::NotPrivate(mode));
+    }
+    Ok(MasterKeys::parse(&Zeroizing::new(fs::read_to_string(path)?))?)
+}
+
+/// Makes a key and writes it as the last line of the file. Creates a missing file. Gives all keys of the file.
+pub fn add_key(path: &Path) -> Result<MasterKeys, KeyFileError> {
+    let bytes = Zeroizing::new(new_salt()?);
+    let key = Zeroizing::new(BASE64.encode(bytes.as_slice()));
+    let exists = path.try_exists()?;
+    if exists {
+        read_file(path)?;
+    }
+    let line_end = if exists && !Zeroizing::new(fs::read(path)?).ends_with(b"\n") { "\n" } else { "" };
+    let mut file = OpenOptions::new().append(true).create_new(!exists).mode(0o600).open(path)?;
+    file.write_all(Zeroizing::new([line_end, key.as_str(), "\n"].concat()).as_bytes())?;
+    // A key that a power cut takes away would leave values that nobody can open.
+    file.sync_all()?;
+    if let Some(directory) = fs::canonicalize(path)?.parent() {
+        File::open(directory)?.sync_all()?;
+    }
+    read_file(path)
+}
+
+pub fn new_salt() -> Result<Salt, SealError> {
+    let mut salt = Salt::default();
+    SystemRandom::new().fill(&mut salt).map_err(|_| SealError::NoRandom)?;
+    Ok(salt)
+}

@@ -1,0 +1,117 @@
+//! The questions that handlers ask about the rights of a client. Each answer goes to the audit log.
+
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use tracing::{Level, debug, enabled, info, trace};
+
+use super::{Call, Caller};
+use crate::metadata::MetadataImage;
+use crate::security::acl::audit::{Kind, Line, Repeats};
+use crate::security::acl::{Asker, Operation, Policy, Resource, Rule, WILDCARD, wire};
+
+const LOGGER: &str = "kafka.authorizer.logger";
+
+/// A node that checks no rights has no authorizer.
+#[derive(Debug)]
+pub struct Authorizer {
+    pub policy: Policy,
+    began: Instant,
+    repeats: Mutex<Repeats>,
+}
+
+fn asker(caller: &Caller) -> Asker<'_> {
+    Asker { principal: caller.principal.as_str(), address: caller.address.ip() }
+}
+
+impl Authorizer {
+    pub fn new(policy: Policy) -> Authorizer {
+        Authorizer { policy, began: Instant::now(), repeats: Mutex::default() }
+    }
+
+    /// For work that outlives its request. Writes no audit line.
+    pub fn allows(
+        &self,
+        image: &MetadataImage,
+        caller: &Caller,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.policy.decide(&image.acls, asker(caller), operation, resource).allows()
+    }
+
+    fn check(&self, call: &Call, operation: Operation, resource: Resource<'_>, quiet: bool) -> bool {
+        let rule = self.policy.decide(&call.image.acls, asker(&call.session.caller), operation, resource);
+        self.audit(call, operation, resource, rule, quiet);
+        rule.allows()
+    }
+
+    fn audit(&self, call: &Call, operation: Operation, resource: Resource<'_>, rule: Rule<'_>, quiet: bool) {
+        let kind = match (quiet, rule.allows()) {
+            (true, _) if enabled!(target: LOGGER, Level::TRACE) => Kind::Quiet,
+            (false, true) if enabled!(target: LOGGER, Level::DEBUG) => Kind::Allowed,
+            (false, false) if enabled!(target: LOGGER, Level::INFO) => Kind::Denied,
+            _ => return,
+        };
+        let session = &call.session;
+        let line = Line::new(
+            kind,
+            asker(&session.caller),
+            session.sent_on_by,
+            call.spec.name,
+            operation,
+            resource,
+            rule,
+        );
+        let due = self.repeats.lock().pass(line, self.began.elapsed().as_millis());
+        for (line, count) in due {
+            let (text, sent_on_by_broker) = (line.text(count), line.broker.map(|broker| broker.0));
+            match line.kind {
+                Kind::Denied => info!(target: LOGGER, sent_on_by_broker, "{text}"),
+                Kind::Allowed => debug!(target: LOGGER, sent_on_by_broker, "{text}"),
+                Kind::Quiet => trace!(target: LOGGER, sent_on_by_broker, "{text}"),
+            }
+        }
+    }
+}
+
+impl Call {
+    /// `false`: every client may do everything.
+    #[inline]
+    pub fn checks_rights(&self) -> bool {
+        self.authorizer.is_some()
+    }
+
+    #[inline]
+    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorizer.as_ref().is_none_or(|authorizer| authorizer.check(self, operation, resource, false))
+    }
+
+    /// For a check whose "no" refuses nothing: the check filters a list, or another right is enough too.
+    #[inline]
+    pub fn may_quietly(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorizer.as_ref().is_none_or(|authorizer| authorizer.check(self, operation, resource, true))
+    }
+
+    pub fn may_write_any_topic(&self) -> bool {
+        self.authorizer.as_ref().is_none_or(|authorizer| {
+            let rule = authorizer.policy.decide_any_write(&self.image.acls, asker(&self.session.caller));
+            authorizer.audit(self, Operation::Write, Resource::Topic(WILDCARD), rule, false);
+            rule.allows()
+        })
+    }
+
+    /// Brokers and controllers give the same answer.
+    pub fn describe_acls(&self, request: &DescribeAclsRequest) -> DescribeAclsResponse {
+        let source_of = |mirror: &str| self.image.mirrors.get(mirror)?.source_cluster_id.as_deref();
+        wire::describe(self.checks_rights().then_some(&self.image.acls), source_of, request)
+    }
+
+    /// Bit n is set if the client may do the operation with code n (KIP-430).
+    pub fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
+        let operations = resource.parts().0.operations().iter();
+        let allowed = operations.filter(|operation| self.may_quietly(**operation, resource));
+        allowed.fold(0, |bits, operation| bits | (1 << operation.code()))
+    }
+}

@@ -1,0 +1,115 @@
+//! The rules for mirrors that the handlers of brokers and of controllers share.
+
+use protocol::ErrorCode;
+use protocol::messages::TopicName;
+use protocol::mirror::add_topics_to_mirror::TopicResult;
+use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::{
+    AddTopicsToMirrorRequest, AddTopicsToMirrorResponse, DescribeMirrorsRequest, DescribeMirrorsResponse,
+    RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse,
+};
+use protocol::rights::{Kind, Verb};
+use uuid::Uuid;
+
+use super::Denied;
+use crate::ids::TopicId;
+use crate::security::acl::Resource;
+use crate::service::Call;
+
+/// `None`: the client has its rights on all topics.
+pub fn denied_addition(call: &Call, request: &AddTopicsToMirrorRequest) -> Option<AddTopicsToMirrorResponse> {
+    let asked = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic_name));
+    let (TopicResult { topic_id, error_code, error_message, .. }, topics) =
+        denied_topics(call, asked, request.recopy || request.delete_local_records)?;
+    Some(AddTopicsToMirrorResponse { throttle_time_ms: 0, topic_id, error_code, error_message, topics })
+}
+
+/// `None`: the client has its rights on all topics.
+pub fn denied_removal(
+    call: &Call,
+    request: &RemoveTopicsFromMirrorRequest,
+) -> Option<RemoveTopicsFromMirrorResponse> {
+    let asked = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic_name));
+    let (TopicResult { topic_id, error_code, error_message, .. }, topics) =
+        denied_topics(call, asked, false)?;
+    Some(RemoveTopicsFromMirrorResponse { throttle_time_ms: 0, topic_id, error_code, error_message, topics })
+}
+
+/// The first denied topic, and the results of all topics.
+fn denied_topics<'a>(
+    call: &Call,
+    asked: impl Iterator<Item = (Uuid, &'a TopicName)>,
+    deletes: bool,
+) -> Option<(TopicResult, Vec<TopicResult>)> {
+    let check = |id: Uuid, name: &str| -> Result<(), Denied> {
+        call.require(Verb::AlterConfigs, Kind::Topic, name)?;
+        if deletes {
+            call.require(Verb::Delete, Kind::Topic, name)?;
+        }
+        require_owner_of_id(call, TopicId(id), name)
+    };
+    let results = asked.map(|(topic_id, name)| {
+        let (code, why) = match check(topic_id, name) {
+            Ok(()) => (ErrorCode::OperationNotAttempted, "another topic of the request was refused".into()),
+            Err(denied) => (denied.code(), denied.to_string().into()),
+        };
+        TopicResult { topic_id, topic_name: name.clone(), error_code: code.code(), error_message: Some(why) }
+    });
+    let results: Vec<TopicResult> = results.collect();
+    let first = results.iter().find(|topic| topic.error_code != ErrorCode::OperationNotAttempted.code())?;
+    Some((first.clone(), results))
+}
+
+/// If another topic has the id, the controller's refusal names that topic.
+pub fn require_owner_of_id(call: &Call, id: TopicId, name: &str) -> Result<(), Denied> {
+    let other = call.image.topic_by_id(id).filter(|topic| *topic.name != *name);
+    other.map_or(Ok(()), |topic| call.require(Verb::Describe, Kind::Topic, &topic.name))
+}
+
+/// Takes out what the client may not see, and adds the authorized operations.
+pub fn shown(
+    call: &Call,
+    request: &DescribeMirrorsRequest,
+    mut response: DescribeMirrorsResponse,
+) -> DescribeMirrorsResponse {
+    if request.mirror_names.as_ref().is_none_or(Vec::is_empty) {
+        response.mirrors.retain(|mirror| call.sees(Resource::Mirror(&mirror.mirror_name)));
+    }
+    for mirror in &mut response.mirrors {
+        if let Err(denied) = call.require(Verb::Describe, Kind::Mirror, &mirror.mirror_name) {
+            *mirror = DescribedMirror {
+                mirror_name: mirror.mirror_name.clone(),
+                error_code: denied.code().code(),
+                error_message: Some(denied.to_string().into()),
+                ..Default::default()
+            };
+        } else if mirror.error_code == ErrorCode::None.code() {
+            mirror.authorized_operations = call
+                .operations_if(request.include_authorized_operations, Resource::Mirror(&mirror.mirror_name));
+            if call.checks_rights() {
+                hide_parts(call, mirror);
+            }
+        }
+    }
+    response
+}
+
+fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {
+    let (image, name) = (&call.image, mirror.mirror_name.as_str());
+    let existing =
+        image.topics.by_id.values().filter_map(|topic| Some((&topic.name, &topic.mirror.as_ref()?.mirror)));
+    let of_mirror = existing.chain(image.pending_mirror_topics.iter()).filter(|(_, of)| ***of == *name);
+    let hidden = of_mirror.filter(|(topic, _)| !call.sees(Resource::Topic(topic))).count();
+    mirror.hidden_topics = i32::try_from(hidden).unwrap_or(i32::MAX);
+    mirror.topics.retain(|topic| call.sees(Resource::Topic(&topic.topic_name)));
+    let Some(offsets) = &mut mirror.group_offsets else { return };
+    // The texts about groups can name any topic of the mirror.
+    let groups =
+        offsets.left_alone.extract_if(.., |group| hidden > 0 || !call.sees(Resource::Group(&group.group_id)));
+    let groups = i32::try_from(groups.count()).unwrap_or(i32::MAX);
+    offsets.more_left_alone = offsets.more_left_alone.saturating_add(groups);
+    if hidden > 0 {
+        let texts = offsets.not_waited_for.iter_mut().chain(&mut offsets.obstacle);
+        texts.for_each(|text| *text = "(needs DESCRIBE on all topics of the mirror)".into());
+    }
+}

@@ -1,0 +1,187 @@
+//! The login on SASL listeners (ADR 28). `conversation` decides. This shell adds clocks, random numbers, the accounts,
+//! the delay after a failure, metrics and log lines.
+
+mod accounts;
+pub mod conversation;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use tracing::{debug, info};
+
+use self::accounts::{AccountsNow, Issuer};
+use self::conversation::{Conversation, Failure, Route, Step, Surroundings};
+use super::{Principal, Session};
+use crate::config::ConfigError;
+use crate::config::security::SecurityConfig;
+use crate::config::security::sasl::SaslListener;
+use crate::metadata::MetadataImage;
+use crate::network::{Chunk, Frame, Reply};
+use crate::process::clock::{Clock, SystemClock};
+use crate::process::telemetry::Metrics;
+use crate::security::MasterKeys;
+use crate::security::sasl::{Mechanism, fresh_nonce};
+
+type Counts = Family<[(&'static str, String); 3], Counter>;
+
+/// The SASL listeners of a node, by name.
+#[derive(Debug, Default)]
+pub struct Logins(BTreeMap<String, Arc<Listener>>);
+
+#[derive(Debug, Default)]
+struct Listener {
+    config: SaslListener,
+    issuer: Option<Issuer>,
+    master_keys: MasterKeys,
+    logins: Counts,
+    expired: Counter,
+}
+
+impl Logins {
+    pub fn load(security: &SecurityConfig, metrics: &Metrics) -> Result<Logins, ConfigError> {
+        let logins = Counts::default();
+        let expired = Family::<[(&'static str, String); 1], Counter>::default();
+        metrics.register(|registry| {
+            registry.register("logins", "SASL logins and their renewals, by result", logins.clone());
+            registry.register(
+                "logins_expired",
+                "Connections closed after the end of their login",
+                expired.clone(),
+            );
+        });
+        let mut listeners = BTreeMap::new();
+        for (name, config) in &security.sasl {
+            let listener = Listener {
+                config: config.clone(),
+                issuer: config.tokens.as_ref().map(Issuer::load).transpose()?,
+                master_keys: security.master_keys.clone(),
+                logins: logins.clone(),
+                expired: expired.get_or_create(&[("listener", name.clone())]).clone(),
+            };
+            listeners.insert(name.clone(), Arc::new(listener));
+        }
+        Ok(Logins(listeners))
+    }
+
+    /// A listener without settings lets no client in.
+    pub(super) fn begin(&self, stranger: Arc<Session>) -> Login {
+        Login {
+            listener: self.0.get(&*stranger.caller.listener).cloned().unwrap_or_default(),
+            stranger,
+            user: OnceLock::new(),
+            conversation: Mutex::default(),
+            began: Instant::now(),
+        }
+    }
+}
+
+/// The login of one connection. Only the connection's task takes the lock.
+pub(super) struct Login {
+    listener: Arc<Listener>,
+    stranger: Arc<Session>,
+    /// Set once, because a renewal cannot change the user.
+    user: OnceLock<Arc<Session>>,
+    conversation: Mutex<Conversation>,
+    began: Instant,
+}
+
+impl Login {
+    pub fn session(&self) -> &Arc<Session> {
+        self.user.get().unwrap_or(&self.stranger)
+    }
+
+    pub fn has_user(&self) -> bool {
+        self.user.get().is_some()
+    }
+
+    /// `None`: no login is under way.
+    pub fn frame_bytes(&self) -> Option<usize> {
+        (!self.conversation.lock().is_open()).then_some(self.listener.config.max_frame_bytes)
+    }
+
+    /// `false`: the frame is for `answer`, and no handler may see the frame.
+    pub fn lets_pass(&self, frame: &Frame) -> bool {
+        let route = self.conversation.lock().route(&frame.body, self.began.elapsed());
+        if route == Route::Expired {
+            self.listener.expired.inc();
+            let caller = &self.session().caller;
+            info!(client = %caller.address, principal = %caller.principal, "login not renewed, connection closed");
+        }
+        route == Route::Serve
+    }
+
+    pub fn answer(self: Arc<Self>, frame: Frame, image: Arc<MetadataImage>) -> BoxFuture<'static, Reply> {
+        Box::pin(async move {
+            // The delay counts from the arrival of the frame, and so hides how long the check took.
+            let delay_ends = tokio::time::Instant::now() + self.listener.config.failure_delay;
+            let mechanism = self.conversation.lock().awaits_token_of();
+            if let (Some(Mechanism::OAuthBearer), Some(issuer)) = (mechanism, &self.listener.issuer) {
+                issuer.refresh().await;
+            }
+            // Without metadata the node does not know its users. After a close, a client tries again.
+            if mechanism.and_then(Mechanism::scram_hash).is_some() && image.cluster_id.is_none() {
+                info!(client = %self.stranger.caller.address, "SCRAM users are not loaded yet, connection closed");
+                return Reply::Close;
+            }
+            let Some(Step { answer, verdict }) = self.step(frame, &image) else { return Reply::Close };
+            if let Some(verdict) = verdict {
+                self.record(mechanism, verdict);
+                if verdict.is_err() {
+                    tokio::time::sleep_until(delay_ends).await;
+                }
+            }
+            let Some(answer) = answer else { return Reply::Close };
+            let chunks = if answer.is_empty() { Vec::new() } else { vec![Chunk::Bytes(answer)] };
+            let is_closed = self.conversation.lock().is_closed();
+            if is_closed { Reply::SendAndClose(chunks) } else { Reply::Send(chunks) }
+        })
+    }
+
+    /// `None`: the operating system gives no random numbers.
+    fn step(&self, frame: Frame, image: &MetadataImage) -> Option<Step> {
+        let Listener { config, issuer, master_keys, .. } = &*self.listener;
+        let now_ms = SystemClock::new().now_ms();
+        let accounts = AccountsNow {
+            plain_users: &config.plain_users,
+            image,
+            master_keys,
+            issuer: issuer.as_ref(),
+            now_ms,
+        };
+        let around = Surroundings {
+            mechanisms: &config.mechanisms,
+            accounts: &accounts,
+            nonce: fresh_nonce()?,
+            age: self.began.elapsed(),
+            now_ms,
+        };
+        Some(self.conversation.lock().receive(frame.body.freeze(), around))
+    }
+
+    fn record(&self, mechanism: Option<Mechanism>, verdict: Result<(), Failure>) {
+        let result = match (self.has_user(), verdict) {
+            (false, Ok(())) => "accepted",
+            (false, Err(_)) => "refused",
+            (true, Ok(())) => "renewed",
+            (true, Err(_)) => "renewal_refused",
+        };
+        if let Some(user) = self.conversation.lock().user() {
+            self.user.get_or_init(|| Arc::new(self.stranger.logged_in(Principal::user(user))));
+        }
+        let caller = &self.session().caller;
+        let (listener, mechanism) = (&*caller.listener, mechanism.map_or("none", Mechanism::name));
+        let labels = [("listener", listener), ("mechanism", mechanism), ("result", result)];
+        self.listener.logins.get_or_create(&labels.map(|(label, value)| (label, value.to_owned()))).inc();
+        match verdict {
+            Ok(()) => {
+                debug!(client = %caller.address, principal = %caller.principal, mechanism, "login {result}")
+            }
+            Err(reason) => info!(client = %caller.address, listener, mechanism, %reason, "login refused"),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Well-formed requests whose content attacks the broker's memory or the readers of its log.
+
+use anyhow::{Context, Result, ensure};
+use bytes::{Bytes, BytesMut};
+use kagami_tests::client::text;
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::secured::{Protocol, Secured, SecuredSpec};
+use protocol::ErrorCode;
+use protocol::messages::FindCoordinatorRequest;
+use protocol::record_batch::{Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, set_crc};
+
+use crate::support::{LIMIT, Side, batch, compressed, slots};
+
+/// A valid batch with a single record, whose value is 1 GiB of zeroes.
+fn bomb() -> Result<Bytes> {
+    // In zigzag varints: the length 2^30 + 10, attributes, time, offset, no key, and the value's length 2^30.
+    let head = [0x94, 0x80, 0x80, 0x80, 0x08, 0, 0, 0, 1, 0x80, 0x80, 0x80, 0x80, 0x08];
+    let no_headers = [0];
+    let mut bomb = BytesMut::from(&compressed(&batch(&["x"]), Compression::Zstd)?[..HEADER_BYTES]);
+    bomb.extend(zstd::bulk::compress(&head, 1)?);
+    bomb.extend(zstd::bulk::compress(&vec![0; 1 << 20], 1)?.repeat(1024));
+    bomb.extend(zstd::bulk::compress(&no_headers, 1)?);
+    let length = (bomb.len() - LOG_OVERHEAD_BYTES) as i32;
+    bomb[LOG_OVERHEAD_BYTES - 4..LOG_OVERHEAD_BYTES].copy_from_slice(&length.to_be_bytes());
+    set_crc(&mut bomb);
+    Ok(bomb.freeze())
+}
+
+fn peak_memory_kib(side: &Side) -> Result<i64> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", side.cluster.pid(1)?))?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
+    Ok(peak.trim_end_matches("kB").trim().parse()?)
+}
+
+#[tokio::test]
+async fn threat_a_small_batch_that_unpacks_to_a_gigabyte_is_refused() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "20000")).await?;
+    side.client.create_topic("usual", 1, 1, &[]).await?;
+    side.write("usual", 0, batch(&["first"])).await?;
+    let before = peak_memory_kib(&side)?;
+    let refusal = side.client.produce("usual", 0, bomb()?).await?;
+    assert_eq!(refusal.error_code, ErrorCode::InvalidRecord.code());
+    let message = refusal.message.unwrap_or_default();
+    ensure!(message.contains("bytes uncompressed"), "{message}");
+    let growth = peak_memory_kib(&side)? - before;
+    ensure!(growth < 48 << 10, "the broker grew by {growth} KiB");
+
+    // The topic's limit holds for each record, and only in a compressed batch.
+    side.client.create_topic("strict", 1, 1, &[("max.decompressed.message.bytes", "1000")]).await?;
+    let (small, large) = ("x".repeat(900), "x".repeat(1000));
+    side.write("strict", 0, compressed(&batch(&[&small, &small]), Compression::Lz4)?).await?;
+    side.write("strict", 0, batch(&[&large])).await?;
+    let too_large = compressed(&batch(&[&small, &large]), Compression::Lz4)?;
+    assert_eq!(side.refusal("strict", 0, too_large).await?, ErrorCode::InvalidRecord);
+    Ok(())
+}
+
+#[tokio::test]
+async fn threat_a_line_end_in_a_name_forges_no_log_line() -> Result<()> {
+    let spec = SecuredSpec::new(1, 1).with_authorizer();
+    let _room = slots::take(&[&spec.cluster]).await?;
+    let secured = Secured::start(spec).await?;
+    // The audit line of a refusal holds the principal and the name of the resource.
+    let mut connection = secured.connect(Protocol::Ssl, "eve\r\nFORGED", 1).await?;
+    connection.call(FindCoordinatorRequest::default().with_key(text("group\r\nFORGED")).into(), 3).await?;
+    let logged =
+        || async { Ok(Some(secured.cluster.log(1)).filter(|log| log.contains("Group:LITERAL:group"))) };
+    let log = eventually("the audit line", LIMIT, logged).await?;
+    ensure!(log.lines().any(|line| line.matches("\\r\\nFORGED").count() == 2), "{log}");
+    ensure!(!log.contains('\r') && !log.contains("\nFORGED"), "{log}");
+    Ok(())
+}

@@ -1,0 +1,40 @@
+//! Secured clusters of real processes. docs/security-cases.md lists the cases and the threats.
+
+mod acl_sync;
+mod acls;
+mod canary;
+mod hostile_client;
+mod hostile_content;
+mod hostile_source;
+mod quorum;
+mod rights;
+mod rights_of_brokers;
+mod sasl;
+mod sealing;
+mod secured_source;
+mod slips;
+mod tls;
+
+use anyhow::{Result, bail};
+use kagami_tests::eventually::eventually;
+use kagami_tests::secured::{Secured, SecuredSpec};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::support::{LIMIT, slots};
+
+/// No node runs yet.
+async fn format(spec: SecuredSpec) -> Result<(OwnedSemaphorePermit, Secured)> {
+    Ok((slots::take(&[&spec.cluster]).await?, Secured::format(spec)?))
+}
+
+async fn start(spec: SecuredSpec) -> Result<(OwnedSemaphorePermit, Secured)> {
+    Ok((slots::take(&[&spec.cluster]).await?, Secured::start(spec).await?))
+}
+
+async fn await_line(secured: &Secured, node: i32, text: &str) -> Result<()> {
+    eventually(text, 2 * LIMIT, || async {
+        let log = secured.cluster.log(node);
+        if log.contains(text) { Ok(Some(())) } else { bail!("node {node} has logged {log}") }
+    })
+    .await
+}

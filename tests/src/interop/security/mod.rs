@@ -1,0 +1,10 @@
+//! Secured clusters with stock clients, and beside a secured Kafka. docs/security-cases.md lists the cases.
+
+pub mod acls;
+pub mod mirror;
+pub mod page;
+pub mod rights;
+pub mod roll;
+pub mod sasl;
+mod stock;
+pub mod tls;

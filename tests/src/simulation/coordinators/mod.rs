@@ -1,0 +1,62 @@
+//! The shards of coordinators with their clients, on a seeded network (docs/simulation.md#the-coordinators). The
+//! invariants have the numbers of docs/coordinators.md.
+//!
+//! - `world.rs`: tasks, time, the network and the metadata. `host.rs` and `log.rs`: the changing leaders of one shard.
+//! - One file for each `Workload`, with its clients and its checks.
+
+mod group_member;
+mod groups;
+mod host;
+mod log;
+mod mirrored;
+mod mutation;
+mod offsets;
+mod producer;
+mod share_members;
+mod share_records;
+mod transactions;
+mod world;
+
+use futures::FutureExt as _;
+
+pub use mutation::Mutation;
+
+use super::Outcome;
+use world::World;
+
+#[derive(Clone, Copy, Debug)]
+enum Workload {
+    Groups,
+    Offsets,
+    Transactions,
+    ShareMembers,
+    ShareRecords,
+    Mirrored,
+}
+
+/// Groups and transactions come twice, because they have several protocols.
+const TURNS: [Workload; 8] = [
+    Workload::Groups,
+    Workload::Transactions,
+    Workload::Offsets,
+    Workload::ShareMembers,
+    Workload::Groups,
+    Workload::Transactions,
+    Workload::ShareRecords,
+    Workload::Mirrored,
+];
+
+/// The seed chooses the workload. A mutation brings the workload that needs its rule.
+pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
+    let workload = mutation.map_or(TURNS[seed as usize % TURNS.len()], Mutation::workload);
+    let world = World::new(seed, mutation, trace);
+    world.note(format_args!("{workload:?}, late requests: {}", world.has_late_requests));
+    world.run(match workload {
+        Workload::Groups => groups::run(world.clone()).boxed_local(),
+        Workload::Offsets => offsets::run(world.clone()).boxed_local(),
+        Workload::Transactions => transactions::run(world.clone()).boxed_local(),
+        Workload::ShareMembers => share_members::run(world.clone()).boxed_local(),
+        Workload::ShareRecords => share_records::run(world.clone()).boxed_local(),
+        Workload::Mirrored => mirrored::run(world.clone()).boxed_local(),
+    })
+}
