@@ -86,6 +86,10 @@ pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
         "security-sasl-kafka", 300, security::sasl::beside_kafka, "Kafka 4.4 answers scripted logins as our tests expect of Kagami";
         "security-sasl-renewals", 300, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
+        "security-strict", 500, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
+        "security-lenient", 400, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
+        "security-key-updates", 400, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
+        "security-quorum", 300, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
         "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
         "suite-librdkafka", 6600, tools::librdkafka, "the tests of librdkafka, built from its sources";

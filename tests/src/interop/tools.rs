@@ -20,6 +20,8 @@ struct Suite {
     script: &'static str,
     /// Else one broker.
     three_brokers: bool,
+    /// Some tests expect that two new members get into the first generation together, as with Kafka's default.
+    delays_first_rebalance: bool,
     environment: &'static [(&'static str, &'static str)],
     /// A suite that skips what it ran before has failed too.
     passes_at_least: usize,
@@ -53,6 +55,7 @@ pub async fn librdkafka() -> Result<()> {
     let suite = Suite {
         script: "suites/librdkafka.sh",
         three_brokers: true,
+        delays_first_rebalance: true,
         environment: &[("RDK_FULL", "1"), ("SUITE_TIMEOUT", "5400")],
         passes_at_least: 107,
     };
@@ -68,7 +71,7 @@ impl Suite {
             .with("allow.everyone.if.no.acl.found", "true")
             .with("default.replication.factor", "1")
             .with("min.insync.replicas", "1")
-            .with("group.initial.rebalance.delay.ms", "0")
+            .with("group.initial.rebalance.delay.ms", if self.delays_first_rebalance { "3000" } else { "0" })
             .with("group.consumer.heartbeat.interval.ms", "1000")
             .with("group.consumer.min.heartbeat.interval.ms", "500")
             .with("group.share.min.record.lock.duration.ms", "1000")

@@ -110,7 +110,8 @@ pub async fn case_02_tls_1_1_gets_the_alert_protocol_version(access: &Access) ->
     Ok(())
 }
 
-pub async fn case_05_and_case_09_certificates_give_names(access: &Access) -> Result<()> {
+/// Each client's name, its certificate, and its error code for a request that needs a right on the cluster.
+pub fn named_clients(access: &Access) -> Result<[(&'static str, Option<Issued>, i16); 5]> {
     let employee = |name: &str, unit: &str| {
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = DistinguishedName::new();
@@ -119,13 +120,17 @@ pub async fn case_05_and_case_09_certificates_give_names(access: &Access) -> Res
         parameters.distinguished_name.push(DnType::CommonName, name);
         access.authority.sign(parameters).map(Some)
     };
-    for (name, issued, code) in [
+    Ok([
         ("ANONYMOUS", None, 0),
         ("alice", employee("Alice", "Eng")?, 0),
         ("bob", employee("Bob", "Eng")?, 31),
         ("CN=Bob,OU=Sales,O=A", employee("Bob", "Sales")?, 0),
         ("CN=Alice,OU=Sales,O=A", employee("Alice", "Sales")?, 31),
-    ] {
+    ])
+}
+
+pub async fn case_05_and_case_09_certificates_give_names(access: &Access) -> Result<()> {
+    for (name, issued, code) in named_clients(access)? {
         let mut connection =
             dialer_of(&showing(access, issued)?)?.connect(&access.address(Protocol::Ssl, 1)).await?;
         let answer = connection.ask(DescribeLogDirsRequest::default()).await?;

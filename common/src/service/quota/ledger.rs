@@ -92,9 +92,27 @@ mod tests {
         Limit { quota, per_second, shared_by }
     }
 
-    /// Connections that share one quota send as fast as they may. Threads reach the ledger with clocks that differ.
     #[test]
     fn c17_a_throttled_client_gets_its_quota_and_waits_no_longer_than_needed() {
+        throttle(Ledger::charge);
+    }
+
+    #[test]
+    #[should_panic(expected = "a second")]
+    fn c17_finds_a_ledger_that_does_not_count_all_bytes() {
+        throttle(|ledger, limit, bytes, now_ms| ledger.charge(limit, bytes * 0.8, now_ms));
+    }
+
+    #[test]
+    #[should_panic(expected = " ms")]
+    fn c17_finds_a_ledger_that_mutes_for_a_whole_window() {
+        throttle(|ledger, limit, bytes, now_ms| {
+            ledger.charge(limit, bytes, now_ms).next_multiple_of(BURST_MS)
+        });
+    }
+
+    /// Connections that share one quota send as fast as they may. Threads reach the ledger with clocks that differ.
+    fn throttle(charge: fn(&mut Ledger, Limit, f64, u64) -> u64) {
         for seed in 0..200_u64 {
             let mut state = seed;
             let mut below = |bound: u64| {
@@ -114,7 +132,8 @@ mod tests {
                     _ => assert!(*now < 100_000, "seed {seed}: never throttled"),
                 }
                 let bytes = below(largest);
-                let wait = ledger.charge(
+                let wait = charge(
+                    &mut ledger,
                     limit(Quota::ProducedBytes, "c", rate as f64),
                     bytes as f64,
                     *now - below(3),

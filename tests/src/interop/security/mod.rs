@@ -1,7 +1,11 @@
 //! Secured clusters with stock clients, and beside a secured Kafka. docs/security-cases.md lists the cases.
 
 pub mod acls;
+mod attempts;
+pub mod beside_kafka;
+pub mod measured;
 pub mod mirror;
+mod openssl;
 pub mod page;
 pub mod rights;
 pub mod roll;
