@@ -24,6 +24,7 @@ use protocol::messages::{
 use super::join::Join;
 use super::offsets::Commit;
 use super::pending::end_transaction;
+use super::rebalance::text;
 use super::shard::{AllMembers, GroupShard, Timer};
 use crate::coordinator::locator::{Locator, Place};
 use crate::coordinator::replica_log::ReplicaLogs;
@@ -92,7 +93,8 @@ impl GroupCoordinator {
 
     pub async fn join(&self, join: Join) -> Result<JoinGroupResponse, ErrorCode> {
         join.check(&self.config)?;
-        let group = join.request.group_id.clone();
+        // A copy, because a slice would keep the whole frame in memory while the member waits.
+        let group = GroupId(text(&join.request.group_id));
         let answer =
             self.run(&group, move |shard, soft, at, caller| shard.join(soft, at, &join, caller)).await?;
         if answer.error_code == ErrorCode::GroupMaxSizeReached.code() {
@@ -107,7 +109,7 @@ impl GroupCoordinator {
 
     pub async fn sync(&self, request: SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
         check_id(&request.group_id)?;
-        let group = request.group_id.clone();
+        let group = GroupId(text(&request.group_id));
         self.run(&group, move |shard, soft, at, caller| shard.sync(soft, at, &request, caller)).await
     }
 

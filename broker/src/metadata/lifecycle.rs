@@ -249,7 +249,11 @@ impl Lifecycle {
                     error => debug!(error = error.name(), "heartbeat refused"),
                 },
                 // A barred broker gets no metadata any more, so only this answer tells that it was unregistered.
-                Err(error @ ChannelError::Barred(_)) => return Err(error.into()),
+                Err(error @ ChannelError::Barred(_)) => {
+                    // Other brokers lead already. While this broker waited, it would acknowledge writes that are lost.
+                    self.controlled_shutdown.done.cancel();
+                    return Err(error.into());
+                }
                 Err(error) => warn!(%error, "heartbeat not answered"),
             }
             let pause = if want_shutdown || (fenced && is_caught_up) {

@@ -4,6 +4,8 @@
 //! Version 1 names sources and synonyms; 3 types and documentation. `mirror.name` shows only when it is
 //! asked for by name, and no secret ever does.
 
+use std::collections::HashSet;
+
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -26,6 +28,11 @@ use crate::names::is_valid_topic_name;
 
 /// Kafka's log levels as a resource: there is nothing in it here, but tools ask for it.
 const BROKER_LOGGER: i8 = 8;
+/// The cluster has only so many topics. But a client can invent groups and repeat questions without end, so the
+/// answers to such questions share this much memory.
+const MOST_OTHER_BYTES: usize = 16 << 20;
+/// About the memory of an entry without its value.
+const ENTRY_BYTES: usize = 256;
 
 /// Who answers. Only a node itself knows its file.
 #[derive(Clone, Copy, Debug)]
@@ -59,12 +66,25 @@ pub fn respond(
     describer: Describer<'_>,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    let (mut topics, mut other_bytes) = (HashSet::new(), 0);
     let results = request.resources.iter().map(|resource| {
+        let is_new_topic = resource.resource_type == ConfigResourceType::Topic.code()
+            && topics.insert(resource.resource_name.as_str());
+        let described = if is_new_topic {
+            describe(image, describer, resource)
+        } else if other_bytes < MOST_OTHER_BYTES {
+            describe(image, describer, resource).inspect(|entries| {
+                let values = entries.iter().filter_map(|entry| entry.value.as_ref());
+                other_bytes += entries.len() * ENTRY_BYTES + values.map(|value| value.len()).sum::<usize>();
+            })
+        } else {
+            refuse(ErrorCode::PolicyViolation, "the answer is too large: ask for fewer resources")
+        };
         let mut result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
             .with_error_message(None);
-        match describe(image, describer, resource) {
+        match described {
             Ok(entries) => {
                 let shown = |entry| shown(entry, request.include_synonyms, request.include_documentation);
                 result.configs = entries.into_iter().map(shown).collect();

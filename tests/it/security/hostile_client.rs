@@ -1,6 +1,9 @@
 //! A client that has a login, and almost no rights.
 
 use anyhow::Result;
+use common::config::Properties;
+use common::config::describe_response::{Describer, respond};
+use common::metadata::MetadataImage;
 use common::security::acl::Operation::DescribeConfigs;
 use kagami_tests::message;
 use kagami_tests::process::resident_kib;
@@ -46,7 +49,15 @@ async fn threat_a_small_request_repeats_a_large_question() -> Result<()> {
     let mut configs =
         message!(DescribeConfigsRequest { resources: [resource_type: 2, resource_name: name("open")] });
     configs.resources.extend_from_within(..);
-    assert_eq!(alice.ask(configs).await?.results.len(), 1);
+    assert_eq!(alice.ask(configs.clone()).await?.results.len(), 1);
+
+    let invented = |number: u32| {
+        configs.resources[0].clone().with_resource_type(32).with_resource_name(number.to_string().into())
+    };
+    let groups = DescribeConfigsRequest::default().with_resources((0..10_000).map(invented).collect());
+    let describer = Describer::Broker { id: 1, file: &Properties::new() };
+    let results = respond(&MetadataImage::default(), describer, &groups).results;
+    assert_eq!((results[999].error_code, results[9_999].error_code), (0, 44));
 
     let mirrors = DescribeMirrorsRequest { mirror_names: Some(vec![name("m"); 2]), ..Default::default() };
     assert_eq!(alice.ask(mirrors).await?.mirrors.len(), 1);

@@ -33,6 +33,10 @@ fn threat_a_mistyped_security_key_stops_the_start() {
         ("quorum.tls.mode=required", "write quorum.ssl.mode"),
         ("mirror.source.allowed.host=a", "write mirror.source.allowed.hosts"),
         ("ssl.key.pasword=canary", "write ssl.key.password"),
+        (
+            "listener.name.out.plain.sasl.jaas.config=M required user_a=\"${env:canary}\";",
+            "no config providers",
+        ),
         ("ssl.client.authentication=required", "spelling"),
         ("listeners.name.out.ssl.client.auth=required", "spelling"),
         ("listener.name.OUT.ssl.client.auth=required", "lower case"),
@@ -46,6 +50,7 @@ fn threat_a_mistyped_security_key_stops_the_start() {
     for (line, words) in [
         ("zookeeper.ssl.protocol=TLS", "ignored"),
         ("sasl.mechanism=PLAIN", "ignored"),
+        ("ssl.keystore.filename=broker.jks", "ignored"),
         ("listener.name.other.ssl.client.auth=required\nssl.client.auth=none", "no listener other"),
         ("super.users=user:admin", "capital U"),
     ] {

@@ -1,6 +1,7 @@
 //! JoinGroup. The answer may wait for other members, up to the rebalance timeout of the slowest one.
 
 use common::service::Call;
+use protocol::StrBytes;
 use protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use uuid::Uuid;
 
@@ -11,7 +12,8 @@ use crate::group::{Join, refused_join};
 const FIRST_VERSION_WITHOUT_PROTOCOL: i16 = 7;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: JoinGroupRequest) -> JoinGroupResponse {
-    let member_id = request.member_id.clone();
+    // A copy, because a slice would keep the whole frame in memory.
+    let member_id = StrBytes::from_string(request.member_id.to_string());
     let client = super::client(call);
     let join = Join { request, version: call.version(), client, fresh: Uuid::new_v4() };
     let answer = broker.groups.join(join).await.unwrap_or_else(|why| refused_join(why, &member_id));

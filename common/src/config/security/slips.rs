@@ -4,14 +4,22 @@ use super::{KEYS, NodeFile, acl, quorum, secrets};
 use crate::config::error::nearest_key;
 use crate::config::reader::find;
 use crate::config::{ConfigError, SecurityProtocol, Warning};
-use crate::security::{LISTENER_PREFIX, Settings};
+use crate::security::{LISTENER_PREFIX, Settings, is_secret_key};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 /// The first words of security keys.
 const FAMILIES: &[&str] = &["ssl", "tls", "sasl", "authorizer", "secret"];
-/// Many files of Kafka's brokers hold these keys of clients, where the keys have no effect either.
-const OF_CLIENTS: &[&str] = &["sasl.mechanism", "security.protocol"];
+/// Many files of Kafka's brokers hold these keys of clients and of container images. Kafka ignores them too.
+const OF_OTHERS: &[&str] = &[
+    "sasl.mechanism",
+    "security.protocol",
+    "ssl.key.credentials",
+    "ssl.keystore.credentials",
+    "ssl.keystore.filename",
+    "ssl.truststore.credentials",
+    "ssl.truststore.filename",
+];
 
 /// `warnings` already holds the unknown keys of the file.
 pub(super) fn check(node: &NodeFile<'_>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
@@ -20,7 +28,20 @@ pub(super) fn check(node: &NodeFile<'_>, warnings: &mut Vec<Warning>) -> Result<
             check_unknown(key, nearest.as_deref())?;
         }
     }
-    node.properties.iter().try_for_each(|(key, value)| check_prefix(node, key, value, warnings))
+    node.properties.iter().try_for_each(|(key, value)| {
+        check_variables(key, value)?;
+        check_prefix(node, key, value, warnings)
+    })
+}
+
+/// Kafka's config providers replace `${provider:name}`. Here that text itself would become the password.
+fn check_variables(key: &str, value: &str) -> Result<(), ConfigError> {
+    let mut variables = value.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
+    if is_secret_key(key) && variables.any(|(variable, _)| variable.contains(':')) {
+        let cure = "Kagami has no config providers, and does not replace ${...}; write the secret itself";
+        return Err(ConfigError::invalid(key, "[hidden]", cure));
+    }
+    Ok(())
 }
 
 fn split_listener(key: &str) -> Option<(&str, &str)> {
@@ -40,7 +61,7 @@ fn check_unknown(key: &str, nearest: Option<&str>) -> Result<(), ConfigError> {
     let is_of_a_family =
         words.iter().take(if has_prefix { words.len() } else { 1 }).any(|word| FAMILIES.contains(word));
     let is_near = nearest.is_some_and(|nearest| nearest == PROTOCOL_MAP || find(KEYS, nearest).is_some());
-    if OF_CLIENTS.contains(&key) || !(is_of_a_family || is_near) {
+    if OF_OTHERS.contains(&key) || !(is_of_a_family || is_near) {
         return Ok(());
     }
     Err(match nearest {

@@ -173,6 +173,7 @@ async fn case_50_an_unregistered_broker_is_cut_off_until_it_has_a_new_key() -> R
     unregister(&secured, 1)?;
     await_end(stream).await?;
     await_exit(&mut secured, 1, "unregistered").await?;
+    assert!(!secured.cluster.log(1).contains("shutdown not confirmed"), "the broker served while it waited");
     let cluster_id = secured.cluster.cluster_id().to_owned();
     let again = wire::RegisterBrokerRequest { cluster_id, broker_id: 1, ..Default::default() };
     refused("barred", async || ControllerClient::new(thief.clone()).register_broker(again.clone()).await)
