@@ -95,7 +95,7 @@ impl Service for BrokerContext {
         }
         match call.decode(body) {
             // A Fetch that waits for records gives its share of the memory budget back.
-            Ok(Request::Fetch(request)) => fetch::handle(call, self, request, share).await,
+            Ok(Request::Fetch(request)) => Box::pin(fetch::handle(call, self, request, share)).await,
             Ok(mut request) => {
                 // These wait for other members, whose requests need room in the budget.
                 let waits = matches!(
