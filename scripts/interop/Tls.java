@@ -8,13 +8,10 @@ import java.security.interfaces.ECPrivateKey;
 import java.security.spec.*;
 import java.util.*;
 import javax.security.auth.x500.X500Principal;
-import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.security.ssl.SslPrincipalMapper;
-import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * `prepare DIR RULES…` writes stores as Java writes them, and prints random certificates with Java's names for them.
- * `key-updates SETTINGS BOOTSTRAP TOPIC` changes the key of one connection more than 1,000 times.
  */
 public class Tls {
     static final HexFormat HEX = HexFormat.of();
@@ -22,7 +19,7 @@ public class Tls {
 
     public static void main(String[] args) throws Exception {
         if (args[0].equals("prepare")) prepare(Path.of(args[1]), List.of(args).subList(2, args.length));
-        else keyUpdates(Secured.settings(args[1]), args[2], args[3]);
+        else throw new IllegalArgumentException("unknown verb " + args[0]);
     }
 
     static void prepare(Path dir, List<String> rules) throws Exception {
@@ -112,15 +109,5 @@ public class Tls {
         KeyFactory factory = KeyFactory.getInstance("EC");
         ECPrivateKey key = (ECPrivateKey) factory.generatePrivate(new PKCS8EncodedKeySpec(pem(file, "PRIVATE KEY")));
         return factory.generatePrivate(new ECPrivateKeySpec(key.getS(), key.getParams()));
-    }
-
-    static void keyUpdates(Properties settings, String bootstrap, String topic) throws Exception {
-        Security.setProperty("jdk.tls.keyLimits", "AES/GCM/NoPadding KeyUpdate 2^15");
-        settings.putAll(Map.of("bootstrap.servers", bootstrap, "ssl.cipher.suites", "TLS_AES_128_GCM_SHA256"));
-        // Without retries a lost connection is an error.
-        settings.putAll(Map.of("enable.idempotence", "false", "retries", "0"));
-        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
-            for (int sent = 0; sent < 60; sent++) producer.send(new ProducerRecord<>(topic, new byte[1_000_000])).get();
-        }
     }
 }

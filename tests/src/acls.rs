@@ -6,10 +6,11 @@ use anyhow::{Result, ensure};
 use common::security::acl::{Acl, Filter, wire};
 use protocol::ApiRequest;
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsResponse};
+use protocol::messages::{DeleteAclsRequest, DescribeAclsResponse};
 use serde_json::Value;
 
 use crate::eventually::eventually;
+use crate::rights::requests::create_acls;
 use crate::secured::{Access, ClientSettings, Protocol, SecuredSpec};
 
 pub const SASL: Protocol = Protocol::SaslPlaintext;
@@ -68,8 +69,7 @@ pub async fn set(cluster: &Access, wanted: &[Acl]) -> Result<()> {
     let extra = list(cluster).await?.into_iter().filter(|acl| !wanted.contains(acl));
     let filters = extra.map(|acl| Filter::exactly(&acl).deletion()).collect();
     ask(cluster, "admin", DeleteAclsRequest::default().with_filters(filters)).await?;
-    let creations = wanted.iter().map(Acl::creation).collect();
-    ask(cluster, "admin", CreateAclsRequest::default().with_creations(creations)).await?;
+    ask(cluster, "admin", create_acls(wanted)).await?;
     await_exactly(cluster, wanted).await
 }
 

@@ -1,7 +1,7 @@
 //! The metadata log: records, their bytes, and the image that replaying them gives.
 //!
-//! `acls`, `brokers`, `configs`, `features`, `mirrors`, `producer_ids`, `quotas` and `topics`
-//! are the aspects of the image.
+//! `acls`, `broker_keys`, `brokers`, `configs`, `features`, `mirrors`, `producer_ids`, `quotas`, `scram` and
+//! `topics` are the aspects of the image.
 //! Each holds its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
 
 mod acls;

@@ -1,15 +1,15 @@
 //! Who may connect and what each client may do: TLS, SASL, ACLs, and secrets at rest.
 
+pub mod acl;
 pub mod authority;
 pub mod node_name;
+pub mod reach;
+pub mod sasl;
 pub mod sealing;
 mod secret;
+mod settings;
+pub mod tls;
 
 pub use sealing::MasterKeys;
 pub use secret::{Secret, is_secret_key};
-mod settings;
-pub mod tls;
 pub use settings::{LISTENER_PREFIX, Settings};
-pub mod acl;
-pub mod reach;
-pub mod sasl;

@@ -45,7 +45,7 @@ impl<'a> Settings<'a> {
         Settings::prefixed(self.properties, self.longest_prefix())
     }
 
-    /// The value as it was written. A password keeps its spaces.
+    /// The value as it was written, even an empty value.
     pub fn get(&self, key: &str) -> Option<&'a str> {
         self.spellings(key).find_map(|key| self.properties.get(&key))
     }

@@ -44,7 +44,7 @@ pub fn envelope(call: &Call, key: ApiKey, version: i16, body: Bytes) -> ForwardR
         client_address: address.to_string(),
         listener: listener.to_string(),
         policy: call.authorizer.as_ref().map(|authorizer| forward_request::Policy {
-            is_super_user: authorizer.policy.super_users.iter().any(|user| &**user == principal.as_str()),
+            is_super_user: authorizer.policy.is_super_user(principal.as_str()),
             allow_if_no_acl: authorizer.policy.allow_if_no_acl,
         }),
         body,

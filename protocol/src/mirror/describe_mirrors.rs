@@ -38,10 +38,10 @@ structure! {
         3 => group_offsets: Option<GroupOffsets>,
         /// What is unsafe about the connections to the source.
         4 => warning: Option<StrBytes>,
-        /// How many topics of the mirror the client may not see.
-        6 => hidden_topics: i32,
         /// Only the broker that copies the mirror's ACLs tells this.
         5 => acls: Option<AclReport>,
+        /// How many topics of the mirror the client may not see.
+        6 => hidden_topics: i32,
     }
 
     pub struct AclReport {

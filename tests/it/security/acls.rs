@@ -12,8 +12,8 @@ use protocol::messages::create_acls_request::AclCreation;
 use protocol::messages::describe_producers_request::TopicRequest;
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeProducersRequest};
 
-use super::{await_line, start};
-use crate::support::{LIMIT, slots};
+use super::{await_line, format, start};
+use crate::support::LIMIT;
 
 const ORDERS: Resource<'static> = Resource::Topic("orders");
 
@@ -127,9 +127,7 @@ async fn threat_a_flood_of_acls_meets_two_limits() -> Result<()> {
 
 #[tokio::test]
 async fn case_46_a_cluster_without_acls_starts_and_serves_super_users_first() -> Result<()> {
-    let spec = SecuredSpec::new(3, 3).with_authorizer();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let mut here = Secured::format(spec)?;
+    let (_slots, mut here) = format(SecuredSpec::new(3, 3).with_authorizer()).await?;
     async fn await_code(here: &Secured, controller: i32, user: &str, code: i16) -> Result<()> {
         eventually("the controller's answer", LIMIT, || async {
             let mut connection =

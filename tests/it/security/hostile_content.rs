@@ -5,12 +5,13 @@ use bytes::{Bytes, BytesMut};
 use kagami_tests::client::text;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
-use kagami_tests::secured::{Protocol, Secured, SecuredSpec};
+use kagami_tests::secured::{Protocol, SecuredSpec};
 use protocol::ErrorCode;
 use protocol::messages::FindCoordinatorRequest;
 use protocol::record_batch::{Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, set_crc};
 
-use crate::support::{LIMIT, Side, batch, compressed, slots};
+use super::start;
+use crate::support::{LIMIT, Side, batch, compressed};
 
 /// A valid batch with a single record, whose value is 1 GiB of zeroes.
 fn bomb() -> Result<Bytes> {
@@ -58,9 +59,7 @@ async fn threat_a_small_batch_that_unpacks_to_a_gigabyte_is_refused() -> Result<
 
 #[tokio::test]
 async fn threat_a_line_end_in_a_name_forges_no_log_line() -> Result<()> {
-    let spec = SecuredSpec::new(1, 1).with_authorizer();
-    let _room = slots::take(&[&spec.cluster]).await?;
-    let secured = Secured::start(spec).await?;
+    let (_room, secured) = start(SecuredSpec::new(1, 1).with_authorizer()).await?;
     // The audit line of a refusal holds the principal and the name of the resource.
     let mut connection = secured.connect(Protocol::Ssl, "eve\r\nFORGED", 1).await?;
     connection.call(FindCoordinatorRequest::default().with_key(text("group\r\nFORGED")).into(), 3).await?;

@@ -7,7 +7,7 @@ use common::security::acl::{Acl, Pattern, Resource};
 use kagami_tests::acls::{self, kagami, small_cluster};
 use kagami_tests::secured::Secured;
 
-use crate::support::slots;
+use super::{format, start};
 
 fn warnings_of(line: &str) -> Result<String, ConfigError> {
     let file = format!(
@@ -61,9 +61,7 @@ fn threat_a_mistyped_security_key_stops_the_start() {
 
 #[tokio::test]
 async fn threat_a_controller_without_an_authorizer_opens_no_broker() -> Result<()> {
-    let spec = small_cluster();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let mut here = Secured::format(spec)?;
+    let (_slots, mut here) = format(small_cluster()).await?;
     let controller = here.cluster.controllers()[0];
     here.cluster.set_properties(controller, &[("authorizer.class.name", "-"), ("super.users", "-")])?;
     here.launch().await?;
@@ -74,9 +72,7 @@ async fn threat_a_controller_without_an_authorizer_opens_no_broker() -> Result<(
 
 #[tokio::test]
 async fn commands_refuse_what_the_operator_cannot_mean() -> Result<()> {
-    let spec = small_cluster();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let here = Secured::start(spec).await?;
+    let (_slots, here) = start(small_cluster()).await?;
     let pay = Resource::Topic("pay");
     let all = [
         Acl { pattern: Pattern::Prefixed, ..Acl::allow("User:*", Read, pay) },

@@ -70,6 +70,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "dump-tool", 180, dump_tool::run, "Kafka's dump tool reads our files";
         "compare", 300, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/protocol.md";
         "security-tls", 400, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
+        "security-key-updates", 400, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
         "security-roll", 420, security::roll::case_47_six_nodes_are_secured_under_load, "six nodes go from plaintext to mutual TLS and to an authorizer while Java producers write";
         "security-mirror", 400, security::mirror::case_51_and_case_52_mirrors_of_a_secured_kafka, "mirrors of a secured Kafka 4.4: SCRAM, mutual TLS, rights, a restart, a changed password";
         "security-rights", 400, security::rights::run, "every API with no, wrong and exact rights at Kafka 4.4 and at Kagami: the denials are equal";
@@ -88,7 +89,6 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "security-sasl-renewals", 300, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
         "security-strict", 500, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
         "security-lenient", 400, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
-        "security-key-updates", 400, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
         "security-quorum", 300, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
         "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";

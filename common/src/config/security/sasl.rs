@@ -7,7 +7,7 @@ use std::time::Duration;
 use protocol::frame::MAX_UNAUTHENTICATED_REQUEST_BYTES;
 
 use super::NodeFile;
-use crate::config::definition::{ConfigDef, ValueType};
+use crate::config::definition::{ConfigDef, ValueType, types};
 use crate::config::error::{ConfigError, Warning};
 use crate::config::listener::ListenerEndpoint;
 use crate::security::Settings;
@@ -26,18 +26,16 @@ const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const CLOCK_SKEW: &str = "sasl.oauthbearer.clock.skew.seconds";
 const SUBJECT_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
 
-const COUNT: ValueType = ValueType::Int { min: 0, max: i32::MAX };
-
 pub(super) const KEYS: &[ConfigDef] = &[
     ConfigDef::new(
         FAILURE_DELAY,
-        COUNT,
+        types::NATURAL_INT,
         Some("100"),
         "A client hears of a refused login only after this time.",
     ),
     ConfigDef::new(
         MAX_SESSION,
-        ValueType::Long { min: 0, max: i64::MAX },
+        types::NATURAL_LONG,
         Some("0"),
         "A connection must log in again within this time. 0: never.",
     ),
@@ -55,12 +53,17 @@ pub(super) const KEYS: &[ConfigDef] = &[
         Some("false"),
         "Allows a start without an expected issuer.",
     ),
-    ConfigDef::new(CLOCK_SKEW, COUNT, Some("30"), "How far the clock of a token's issuer may differ."),
+    ConfigDef::new(
+        CLOCK_SKEW,
+        types::NATURAL_INT,
+        Some("30"),
+        "How far the clock of a token's issuer may differ.",
+    ),
     ConfigDef::new(AUDIENCE, ValueType::List, None, "A token must name one of these audiences."),
     ConfigDef::new(ISSUER, ValueType::String, None, "A token must name this issuer."),
     ConfigDef::new(KEY_SET, ValueType::String, None, "file:/PATH of the issuer's public keys."),
     ConfigDef::new(SUBJECT_CLAIM, ValueType::String, Some("sub"), "The claim that holds the user's name."),
-    ConfigDef::new(MAX_FRAME, COUNT, Some("65536"), "The largest request during a login."),
+    ConfigDef::new(MAX_FRAME, types::NATURAL_INT, Some("65536"), "The largest request during a login."),
 ];
 
 /// The default has no mechanism, and so lets no client in.

@@ -223,7 +223,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_text_is_a_panic(text in "(org.apache.kafka.common.security.plain.PlainLoginModule )?[a-z=\"; \\\\\u{e9}]{0,40}") {
+        fn no_text_is_a_panic(text in "(org.apache.kafka.common.security.plain.PlainLoginModule (required )?)?[a-z0-7=\"; \\\\\u{e9}]{0,40}") {
             let _ = Credentials::of_jaas(&text);
         }
     }

@@ -19,13 +19,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::support::slots;
+use crate::security::start;
 
 #[tokio::test]
 async fn case_48_threat_hostile_node_without_a_node_certificate_gets_nothing() -> Result<()> {
-    let spec = SecuredSpec::new(1, 1).with_quorum_tls();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let secured = &Secured::start(spec).await?;
+    let (_slots, secured) = &start(SecuredSpec::new(1, 1).with_quorum_tls()).await?;
     let address = secured.cluster.quorum_address(101);
 
     // These connections stay open, and must keep nobody out.
@@ -64,9 +62,7 @@ async fn case_48_threat_hostile_node_without_a_node_certificate_gets_nothing() -
 
 #[tokio::test]
 async fn case_48_threat_hostile_broker_or_controller_speaks_only_for_itself() -> Result<()> {
-    let spec = SecuredSpec::new(1, 1).with_quorum_tls();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let secured = &Secured::start(spec).await?;
+    let (_slots, secured) = &start(SecuredSpec::new(1, 1).with_quorum_tls()).await?;
     let cluster_id = || secured.cluster.cluster_id().to_owned();
     secured.issue("102.pem", &holder(secured, NodeName::Controller(102)))?;
     secured.issue("8.pem", &holder(secured, NodeName::Broker(8)))?;
@@ -118,9 +114,7 @@ async fn case_48_threat_hostile_broker_or_controller_speaks_only_for_itself() ->
 
 #[tokio::test]
 async fn case_49_threat_hostile_broker_forwards_only_forwardable_requests_and_is_named() -> Result<()> {
-    let spec = SecuredSpec::new(1, 1).with_quorum_tls().with_authorizer();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let secured = &Secured::start(spec).await?;
+    let (_slots, secured) = &start(SecuredSpec::new(1, 1).with_quorum_tls().with_authorizer()).await?;
     let request: Request = UnregisterBrokerRequest::default().with_broker_id(9.into()).into();
     let code = |response| match response {
         Response::UnregisterBroker(response) => ErrorCode::from_code(response.error_code),
@@ -164,9 +158,7 @@ async fn case_49_threat_hostile_broker_forwards_only_forwardable_requests_and_is
 
 #[tokio::test]
 async fn case_50_an_unregistered_broker_is_cut_off_until_it_has_a_new_key() -> Result<()> {
-    let spec = SecuredSpec::new(1, 1).with_quorum_tls();
-    let _slots = slots::take(&[&spec.cluster]).await?;
-    let mut secured = Secured::start(spec).await?;
+    let (_slots, mut secured) = start(SecuredSpec::new(1, 1).with_quorum_tls()).await?;
     let thief = channel(&secured, "quorum-1.pem")?;
     let stream = subscribe(&secured, &thief, 1).await?;
 

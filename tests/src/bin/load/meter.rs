@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
+use kagami_tests::process::resident_kib;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
@@ -21,8 +22,7 @@ pub fn cpu_seconds(pid: Option<u32>) -> Option<f64> {
 }
 
 pub fn resident_bytes(pid: Option<u32>) -> Option<f64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", pid?)).ok()?;
-    Some(status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse::<f64>().ok()? * 1024.0)
+    Some(resident_kib(pid?).ok()? as f64 * 1024.0)
 }
 
 /// How much a reading has grown for each of `count` things.

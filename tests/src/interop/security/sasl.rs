@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use common::security::sasl::Mechanism;
 use tokio::process::Command;
 
@@ -111,18 +111,24 @@ async fn case_23_renewals(trips: u32) -> Result<()> {
     let mut clients = Vec::new();
     for (client, mechanism) in RENEWING.into_iter().zip(MECHANISMS) {
         let jobs = [job(here, Protocol::SaslSsl, mechanism)?.with("job.trips", &trips.to_string())];
-        clients.push(async move { client.check(here, &jobs).await });
+        let renewed = format!(r#""{mechanism}",result="renewed""#);
+        clients.push(async move {
+            // On a loaded machine a client may miss its moment, and then connects again without a renewal.
+            for _ in 0..5 {
+                client.check(here, &jobs).await?;
+                let count = counted(&here.cluster, 1, &renewed).await?;
+                if count > 0 {
+                    return Ok(count);
+                }
+            }
+            Err(anyhow!("{client:?} never renewed its login"))
+        });
     }
-    futures::future::try_join_all(clients).await?;
-    let mut counts = Vec::new();
-    for mechanism in MECHANISMS {
-        counts.push(counted(&here.cluster, 1, &format!(r#""{mechanism}",result="renewed""#)).await?);
-    }
+    let counts = futures::future::try_join_all(clients).await?;
     let late = counted(&here.cluster, 1, "logins_expired_total").await?;
     let refused = counted(&here.cluster, 1, "renewal_refused").await?;
     note(&format!("{RENEWING:?} renewed {counts:?} logins; {late} requests came too late"));
-    // On a loaded machine a client may miss its moment. The client then connects again.
-    ensure!(refused == 0 && (late > 0 || !counts.contains(&0)), "{refused} renewals were refused");
+    ensure!(refused == 0, "{refused} renewals were refused");
     Ok(())
 }
 

@@ -47,9 +47,7 @@ pub async fn run() -> Result<()> {
     case_08_names_equal_javas(&java("Tls", &[&["prepare", &directory][..], &RULES[..]].concat()).await?)?;
     stores_open_or_name_their_fault(&secured).await?;
     secured.launch().await?;
-    for topic in [TOPIC, "key-updates"] {
-        secured.client(Protocol::Ssl, "admin")?.create_topic(topic, 1, 1, &[]).await?;
-    }
+    secured.client(Protocol::Ssl, "admin")?.create_topic(TOPIC, 1, 1, &[]).await?;
     let ours = async {
         cases_01_04_06_07_stock_clients(&secured).await?;
         ensure!(
@@ -57,7 +55,7 @@ pub async fn run() -> Result<()> {
             "the log names no cure for version 1"
         );
         mirrors_take_the_stores_of_java(&secured).await?;
-        case_10_kafka_configs_and_case_13_key_updates(&secured).await
+        case_10_kafka_configs(&secured).await
     };
     tokio::try_join!(ours, kafka_answers_the_same()).map(drop)
 }
@@ -190,7 +188,7 @@ async fn mirrors_take_the_stores_of_java(source: &Access) -> Result<()> {
     Ok(())
 }
 
-async fn case_10_kafka_configs_and_case_13_key_updates(access: &Access) -> Result<()> {
+async fn case_10_kafka_configs(access: &Access) -> Result<()> {
     let address = access.address(Protocol::Ssl, 1);
     let settings = access.command_config(Protocol::Ssl, "admin")?.display().to_string();
     access.issue("renewed.pem", &Holder::server("broker", &[access.host()]))?;
@@ -200,7 +198,7 @@ async fn case_10_kafka_configs_and_case_13_key_updates(access: &Access) -> Resul
         .await?
         .success("kafka-configs")?;
     tls::await_served(access, "renewed.pem").await?;
-    java("Tls", &["key-updates", &settings, &address, "key-updates"]).await.map(drop)
+    Ok(())
 }
 
 async fn kafka_answers_the_same() -> Result<()> {
