@@ -7,7 +7,7 @@
 # are all replicas' logs, the copy's bytes, and all nodes' metadata images. Ends with one line: faults by kind,
 # acknowledged, lost, duplicate, inconsistent. The seed in the first line gives the same plan again.
 #
-# A part of the load moves money in transactions, and the books have to balance (docs/transactions.md). With --money,
+# A part of the load moves money in transactions, and the books have to balance (docs/use/transactions.md). With --money,
 # every fault is kill -9 of one broker.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)

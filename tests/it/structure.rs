@@ -337,7 +337,7 @@ fn pure_files_have_no_clock_no_lock_and_no_io() {
 
 #[test]
 fn every_rule_that_is_cited_is_written() {
-    let rules = fs::read_to_string(root().join("docs/rules.md")).expect("docs/rules.md");
+    let rules = fs::read_to_string(root().join("docs/development/rules.md")).expect("docs/development/rules.md");
     let written: BTreeSet<&str> = rules.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     assert!(written.len() > 20, "the rules are headings of the third level");
     let mut wrong = Vec::new();

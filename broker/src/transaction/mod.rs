@@ -1,4 +1,4 @@
-//! Transactions (docs/transactions.md).
+//! Transactions (docs/use/transactions.md).
 //!
 //! The coordinator keeps each transactional id in a shard of `__transaction_state`. `steps` decides, `service` runs
 //! the steps for requests, and `finisher` does the work that no client asks for.

@@ -96,7 +96,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// As docs/run/rights.md shows the step.
+/// As docs/reference/rights.md shows the step.
 impl fmt::Display for Need {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! The interleavings of docs/counterexamples.md, by their numbers, with real
+//! The interleavings of docs/development/counterexamples.md, by their numbers, with real
 //! processes: a fault is placed exactly where it hurts (see `common::process::fault`). The pure machines have tests
 //! of the same numbers, and of those that need no process.
 

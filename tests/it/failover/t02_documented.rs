@@ -1,4 +1,4 @@
-//! docs/failover.md, as it is written: its commands in order, against two real clusters. Each must print what the
+//! docs/run/failover.md, as it is written: its commands in order, against two real clusters. Each must print what the
 //! page says that it prints. What happens between the commands stands in the page too, as comments
 //! `<!-- step: ... -->` that readers do not see.
 
@@ -11,7 +11,7 @@ use kagami_tests::group_offset::GroupOffset;
 
 use crate::support::{LIMIT, Side, batch, slots, values};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/failover.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover.md");
 const TOPIC: &str = "orders";
 /// Longer than `mirror.fetch.wait.max.ms`, after which a source answers a Fetch without records.
 const FETCH_WAITS: Duration = Duration::from_millis(900);

@@ -44,7 +44,7 @@ fn no_text_advises_what_deletes_the_only_copy() -> Result<()> {
             texts.push((printed(&fs::read_to_string(&path)?), path));
         }
     }
-    for page in ["README.md", "docs/operations.md", "docs/mirroring.md", "docs/failover.md"] {
+    for page in ["README.md", "docs/run/operations.md", "docs/run/mirroring.md", "docs/run/failover.md"] {
         let path = root.join(page);
         texts.push((fs::read_to_string(&path)?, path));
     }

@@ -61,8 +61,8 @@ fn the_page_of_rights_is_the_table_of_the_code() -> Result<()> {
         let needs = if needs.is_empty() { "nothing".to_owned() } else { needs.join("<br>") };
         table += &format!("| {} | {} | {needs} |\n", spec.key.code(), spec.name);
     }
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/rights.md"))?;
-    assert!(page.contains(&table), "docs/run/rights.md should hold:\n{table}");
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/rights.md"))?;
+    assert!(page.contains(&table), "docs/reference/rights.md should hold:\n{table}");
     Ok(())
 }
 

@@ -152,7 +152,7 @@ async fn cluster_action_is_enough_for_replication_and_for_a_mirror_with_offsets(
     })
     .await?;
 
-    // The rights that docs/run/rights.md names for a person who adds topics and does a failover.
+    // The rights that docs/reference/rights.md names for a person who adds topics and does a failover.
     client.create_topic("secret", 2, 1, &[]).await?;
     let rights = [(Alter, Mirror(BACKUP)), (Describe, OPEN), (Describe, SECRET), (AlterConfigs, SECRET)];
     grant(secured, &rights.map(|(operation, resource)| Acl::allow("User:alice", operation, resource)))

@@ -1,4 +1,4 @@
-//! CI runs many more seeds, and all mutations, with `simulate`; see docs/simulation.md.
+//! CI runs many more seeds, and all mutations, with `simulate`; see docs/development/simulation.md.
 
 use kagami_tests::simulation::coordinators::{Mutation, run};
 

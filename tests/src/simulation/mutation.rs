@@ -159,16 +159,16 @@ mod tests {
 
     #[test]
     fn the_list_of_rules_names_every_mutation_of_a_decision_and_no_other() {
-        let rules = include_str!("../../../docs/rules.md");
+        let rules = include_str!("../../../docs/development/rules.md");
         let quoted = |name: &str| rules.contains(&format!("`{name}`"));
         for mutation in Mutation::ALL {
             let of_a_decision = mutation.rule().contains("decision ");
-            assert!(!of_a_decision || quoted(mutation.name()), "{} is not in docs/rules.md", mutation.name());
+            assert!(!of_a_decision || quoted(mutation.name()), "{} is not in docs/development/rules.md", mutation.name());
         }
         let names = rules.split('`').skip(1).step_by(2);
         let names = names.filter(|name| name.chars().next().is_some_and(char::is_uppercase));
         for name in names.filter(|name| *name != "CamelCase") {
-            assert!(Mutation::named(name).is_some(), "docs/rules.md names {name}");
+            assert!(Mutation::named(name).is_some(), "docs/development/rules.md names {name}");
         }
     }
 }

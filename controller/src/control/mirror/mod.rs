@@ -1,4 +1,4 @@
-//! Mirrors: the desired state, and the facts that partition leaders have committed (docs/rules.md, "Mirrored data" and
+//! Mirrors: the desired state, and the facts that partition leaders have committed (docs/development/rules.md, "Mirrored data" and
 //! "State and safety").
 
 pub mod acls;

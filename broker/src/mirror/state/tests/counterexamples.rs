@@ -1,4 +1,4 @@
-//! docs/counterexamples.md, as far as one partition's machine decides them.
+//! docs/development/counterexamples.md, as far as one partition's machine decides them.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The main path as a transcript, and the numbered cases of docs/mirror-cases.md.
+//! The main path as a transcript, and the numbered cases of docs/development/mirror-cases.md.
 
 use super::*;
 

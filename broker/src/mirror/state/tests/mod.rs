@@ -1,4 +1,4 @@
-//! The machine alone: each interleaving of docs/counterexamples.md that concerns it has a test of its
+//! The machine alone: each interleaving of docs/development/counterexamples.md that concerns it has a test of its
 //! number. A property test covers what nobody thought of.
 
 mod counterexamples;

@@ -1,4 +1,4 @@
-//! Copies the offsets of the source's groups, in rounds (docs/group-offsets.md). A round reads the offsets of both
+//! Copies the offsets of the source's groups, in rounds (docs/run/group-offsets.md). A round reads the offsets of both
 //! clusters, waits until the records before the source's offsets are here, and writes what differs.
 
 mod barrier;
