@@ -38,7 +38,7 @@ impl GroupShard {
                 let is_read = is_subscribed(topic);
                 for (partition, committed) in partitions.iter() {
                     if is_read
-                        || !rule.has_expired(committed, now_ms, retention_ms)
+                        || !rule.has_expired(&committed, now_ms, retention_ms)
                         || outcome.records.len() >= MOST_RECORDS
                     {
                         is_empty = false;
@@ -74,7 +74,12 @@ impl GroupShard {
                 }
                 // A tombstone deletes all offsets of the partition, so none may belong to a newer topic.
                 let committed = offsets.and_then(|offsets| offsets.get(partition));
-                if group.pending.of(topic, partition).chain(committed).all(|offset| offset.is_of(id)) {
+                if group
+                    .pending
+                    .of(topic, partition)
+                    .chain(committed.as_deref())
+                    .all(|offset| offset.is_of(id))
+                {
                     outcome.records.extend(tombstone(group_id, topic, partition));
                 }
             }

@@ -164,7 +164,11 @@ impl GroupShard {
                     let offsets = group.and_then(|group| group.topics.get(topic.name.as_str()));
                     let partitions = topic.partition_indexes.iter().map(|index| {
                         let committed = offsets.and_then(|offsets| offsets.get(*index));
-                        tell(&topic.name, *index, committed.filter(|committed| committed.is_of(topic_id)))
+                        tell(
+                            &topic.name,
+                            *index,
+                            committed.as_deref().filter(|committed| committed.is_of(topic_id)),
+                        )
                     });
                     (topic.name.clone(), topic_id, partitions.collect())
                 })
@@ -175,7 +179,7 @@ impl GroupShard {
                 .map(|(name, offsets)| {
                     let topic_id = image.topic(name).map_or(TopicId::ZERO, |topic| topic.id);
                     let offsets = offsets.iter().filter(|(_, committed)| committed.is_of(topic_id));
-                    let partitions = offsets.map(|(index, committed)| tell(name, *index, Some(committed)));
+                    let partitions = offsets.map(|(index, committed)| tell(name, *index, Some(&committed)));
                     (TopicName(text(name)), topic_id, partitions.collect())
                 })
                 .filter(|(_, _, partitions): &(_, _, Vec<_>)| !partitions.is_empty())

@@ -58,11 +58,11 @@ pub struct Committed {
     /// Zero: an older version of Kafka wrote the record.
     pub topic_id: TopicId,
     /// Most offsets have neither metadata nor an end of their own, and need no memory for them.
-    rare: Option<Box<Rare>>,
+    pub(super) rare: Option<Box<Rare>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Rare {
+pub(super) struct Rare {
     metadata: Box<str>,
     expires_ms: Option<i64>,
 }

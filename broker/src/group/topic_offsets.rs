@@ -1,56 +1,98 @@
 //! PURE: the offsets that one group has for one topic. A sorted row needs half the memory of a tree.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
+
+use common::ids::TopicId;
 
 use super::shard::Committed;
 
-/// Offsets are deleted from the lowest partition on, and a `VecDeque` moves nothing for that.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TopicOffsets(VecDeque<(i32, Committed)>);
+#[derive(Clone, Debug)]
+pub struct TopicOffsets {
+    /// Of the first offset. Nearly always the other offsets have the same id.
+    topic_id: TopicId,
+    /// Offsets are deleted from the lowest partition on, and a `VecDeque` moves nothing for that.
+    row: VecDeque<Entry>,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    partition: i32,
+    leader_epoch: i32,
+    offset: i64,
+    committed_ms: i64,
+    /// Only for an offset that says more than the fields above and the row's topic id.
+    whole: Option<Box<Committed>>,
+}
+
+impl Default for TopicOffsets {
+    fn default() -> TopicOffsets {
+        TopicOffsets { topic_id: TopicId::ZERO, row: VecDeque::new() }
+    }
+}
+
+/// Which offset came first must not count: compaction changes that.
+impl PartialEq for TopicOffsets {
+    fn eq(&self, other: &TopicOffsets) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
 
 impl TopicOffsets {
     /// `Err`: where the partition belongs.
     fn place(&self, partition: i32) -> Result<usize, usize> {
         match usize::try_from(partition) {
             // Most groups have an offset for each partition.
-            Ok(place) if self.0.get(place).is_some_and(|(found, _)| *found == partition) => Ok(place),
-            _ => self.0.binary_search_by_key(&partition, |(found, _)| *found),
+            Ok(place) if self.row.get(place).is_some_and(|entry| entry.partition == partition) => Ok(place),
+            _ => self.row.binary_search_by_key(&partition, |entry| entry.partition),
         }
     }
 
-    pub fn get(&self, partition: i32) -> Option<&Committed> {
-        self.place(partition).ok().map(|place| &self.0[place].1)
+    fn unpack<'a>(&self, entry: &'a Entry) -> Cow<'a, Committed> {
+        let Entry { leader_epoch, offset, committed_ms, .. } = *entry;
+        let usual = Committed { offset, leader_epoch, committed_ms, topic_id: self.topic_id, rare: None };
+        entry.whole.as_deref().map_or(Cow::Owned(usual), Cow::Borrowed)
+    }
+
+    pub fn get(&self, partition: i32) -> Option<Cow<'_, Committed>> {
+        self.place(partition).ok().map(|place| self.unpack(&self.row[place]))
     }
 
     pub fn insert(&mut self, partition: i32, committed: Committed) {
+        let Committed { offset, leader_epoch, committed_ms, topic_id, .. } = committed;
+        if self.row.is_empty() {
+            self.topic_id = topic_id;
+        }
+        let whole = (committed.rare.is_some() || topic_id != self.topic_id).then(|| Box::new(committed));
+        let entry = Entry { partition, leader_epoch, offset, committed_ms, whole };
         match self.place(partition) {
-            Ok(place) => self.0[place].1 = committed,
+            Ok(place) => self.row[place] = entry,
             Err(place) => {
                 // Doubling could leave half of the memory unused.
-                if self.0.len() == self.0.capacity() {
-                    self.0.reserve_exact(self.0.len() / 8 + 1);
+                if self.row.len() == self.row.capacity() {
+                    self.row.reserve_exact(self.row.len() / 8 + 1);
                 }
-                self.0.insert(place, (partition, committed));
+                self.row.insert(place, entry);
             }
         }
     }
 
     pub fn remove(&mut self, partition: i32) {
         if let Ok(place) = self.place(partition) {
-            self.0.remove(place);
+            self.row.remove(place);
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.row.is_empty()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&i32, &Committed)> {
-        self.0.iter().map(|(partition, committed)| (partition, committed))
+    pub fn iter(&self) -> impl Iterator<Item = (&i32, Cow<'_, Committed>)> {
+        self.row.iter().map(|entry| (&entry.partition, self.unpack(entry)))
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = i32> {
-        self.0.iter().map(|(partition, _)| *partition)
+        self.row.iter().map(|entry| entry.partition)
     }
 }
 
@@ -69,15 +111,17 @@ mod tests {
             let (mut row, mut map) = (TopicOffsets::default(), BTreeMap::new());
             for (partition, offset) in steps {
                 if let Some(offset) = offset {
-                    let committed = Committed::from((OffsetValue { offset, ..OffsetValue::default() }, None));
+                    let topic_id = uuid::Uuid::from_u128(offset as u128 % 2);
+                    let value = OffsetValue { offset, topic_id, ..OffsetValue::default() };
+                    let committed = Committed::from((value, (offset % 3 == 0).then_some(1)));
                     row.insert(partition, committed.clone());
                     map.insert(partition, committed);
                 } else {
                     row.remove(partition);
                     map.remove(&partition);
                 }
-                prop_assert!(row.iter().eq(&map));
-                prop_assert!((-2..12).all(|partition| row.get(partition) == map.get(&partition)));
+                prop_assert!(row.iter().map(|(index, found)| (*index, found.into_owned())).eq(map.clone()));
+                prop_assert!((-2..12).all(|partition| row.get(partition).as_deref() == map.get(&partition)));
             }
         }
     }

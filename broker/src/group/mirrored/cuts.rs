@@ -160,7 +160,7 @@ impl GroupShard {
             let mut record = tombstone(id, topic, partition)?;
             if let Some(committed) = group.topics.get(topic).and_then(|offsets| offsets.get(partition)) {
                 let value = OffsetValue {
-                    offset: lowered(topic, partition, committed).unwrap_or(committed.offset),
+                    offset: lowered(topic, partition, &committed).unwrap_or(committed.offset),
                     leader_epoch: NO_EPOCH,
                     metadata: text(committed.metadata()),
                     committed_ms: committed.committed_ms,
