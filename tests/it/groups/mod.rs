@@ -1,6 +1,6 @@
 //! Groups and committed offsets.
 
-mod t01_coordinator_killed;
+pub mod t01_coordinator_killed;
 mod t02_consumer_protocol;
 mod t03_unknown_names;
 mod t05_share_coordinators_killed;

@@ -2,15 +2,17 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Bytes, BytesMut};
-use kagami_tests::client::text;
+use kagami_tests::client::{Client, text};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::message;
 use kagami_tests::secured::{Protocol, SecuredSpec};
 use protocol::ErrorCode;
-use protocol::messages::FindCoordinatorRequest;
+use protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, JoinGroupRequest};
 use protocol::record_batch::{Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, set_crc};
 
 use super::start;
+use crate::groups::t01_coordinator_killed::{ask, coordinator, group};
 use crate::support::{LIMIT, Side, batch, compressed};
 
 /// A valid batch with a single record, whose value is 1 GiB of zeroes.
@@ -54,6 +56,41 @@ async fn threat_a_small_batch_that_unpacks_to_a_gigabyte_is_refused() -> Result<
     side.write("strict", 0, batch(&[&large])).await?;
     let too_large = compressed(&batch(&[&small, &large]), Compression::Lz4)?;
     assert_eq!(side.refusal("strict", 0, too_large).await?, ErrorCode::InvalidRecord);
+    Ok(())
+}
+
+#[tokio::test]
+async fn threat_waiting_members_hold_large_requests() -> Result<()> {
+    let spec = ClusterSpec::new(1, 1)
+        .with("offsets.topic.replication.factor", "1")
+        .with("offsets.topic.num.partitions", "1")
+        .with("broker.session.timeout.ms", "20000")
+        .with("group.initial.rebalance.delay.ms", "300000");
+    let mut side = Side::start(spec).await?;
+    let describe = DescribeGroupsRequest::default().with_groups(vec![group()]);
+    ask(&mut side.client, describe.clone(), |answer| answer.groups[0].error_code).await?;
+    let (_, address) = coordinator(&mut side.client).await?;
+    let mut padded = message!(JoinGroupRequest { protocols: [name: text("range")] })
+        .with_group_id(group())
+        .with_protocol_type(text("test"))
+        .with_session_timeout_ms(300_000)
+        .with_rebalance_timeout_ms(300_000);
+    padded.unknown_tagged_fields.extend((100..104).map(|tag| (tag, vec![1_u8; 512 << 10].into())));
+    let before = peak_memory_kib(&side)?;
+    let mut waiting = tokio::task::JoinSet::new();
+    for members in 1..=150 {
+        let (join, address) =
+            (padded.clone().with_group_instance_id(Some(members.to_string().into())), address.clone());
+        waiting.spawn(async move { Client::new(&address).call_at(&address, join.into(), 7).await });
+        while ask(&mut side.client, describe.clone(), |_| 0).await?.groups[0].members.len() < members {
+            if let Some(Ok(Ok(answer))) = waiting.try_join_next() {
+                anyhow::bail!("a member did not wait: {answer:?}");
+            }
+            ensure!(!waiting.is_empty(), "the broker takes no member");
+        }
+    }
+    let grown_mib = (peak_memory_kib(&side)? - before) >> 10;
+    ensure!(grown_mib < 200, "the broker keeps {grown_mib} of 300 MiB");
     Ok(())
 }
 
