@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
+# chaos.sh --dance [--rounds N | --minutes N] [--seed S]
 #
 # Breaks a cluster of three controllers and three brokers under load: kill -9 of one process or of all brokers at once,
 # SIGSTOP, clean restarts, links that are cut, slow or half-open, full disks. A second cluster copies from it and is
@@ -9,12 +10,16 @@
 #
 # A part of the load moves money in transactions, and the books have to balance (docs/use/transactions.md). With --money,
 # every fault is kill -9 of one broker.
+#
+# With --dance, the command moves production between two such clusters under faults, for 200 rounds unless --rounds says
+# otherwise (docs/development/dance.md).
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,11s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,15s/^# \{0,1\}//p' "$0"; exit ;; esac
 cd "$here/.."
 cargo build --release --locked --quiet
 cargo build --release --locked --quiet -p kagami-tests --bin chaos
+case " $* " in *" --dance "*) exec target/release/chaos "$@" ;; esac
 history=$(mktemp)
 trap 'rm -f "$history"' EXIT
 target/release/chaos --history "$history" "$@"

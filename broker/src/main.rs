@@ -3,8 +3,11 @@
 use std::process::ExitCode;
 
 use broker::server::{BrokerServer, StartError};
-use common::config::{BrokerConfig, ConfigError, Properties, Warning};
+use common::config::{BrokerConfig, ConfigDef, ConfigError, Properties, Warning};
+use common::network::grpc::Transport;
 use common::process::daemon::Daemon;
+use common::process::storage;
+use common::security::node_name::NodeName;
 
 /// Many connections allocate and free from many threads: this keeps their memory flat.
 #[global_allocator]
@@ -22,8 +25,35 @@ impl Daemon for Broker {
         BrokerConfig::from_properties(properties)
     }
 
+    fn keys() -> &'static [ConfigDef] {
+        common::config::broker::BROKER_CONFIGS
+    }
+
+    fn check(config: &BrokerConfig) -> Result<(), StartError> {
+        common::service::check_key_files(&config.properties, &config.listeners, &config.security)?;
+        let directories = storage::load_all(&config.log_dirs, config.node_id.0)?;
+        let meta = directories.first().ok_or(StartError::NoDirectory)?;
+        Transport::open(&config.security.quorum, &meta.cluster_id, Some(NodeName::Broker(config.node_id.0)))?;
+        Ok(())
+    }
+
+    fn needs_operator(error: &StartError) -> bool {
+        match error {
+            StartError::Storage(error) => error.needs_operator(),
+            StartError::Config(_)
+            | StartError::Transport(_)
+            | StartError::Voters(_)
+            | StartError::NoDirectory => true,
+            _ => false,
+        }
+    }
+
     async fn start(config: BrokerConfig) -> Result<Broker, StartError> {
         BrokerServer::start(config).await.map(Broker)
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        self.0.readiness()
     }
 
     async fn failed(&self) -> String {

@@ -9,6 +9,7 @@ mod coordinator_metrics;
 mod directory_watch;
 mod endpoints;
 mod metrics;
+mod mirror_metrics;
 mod mirroring;
 mod opening;
 mod serving;
@@ -28,7 +29,7 @@ use common::network::grpc::{Transport, TransportError};
 use common::process::clock::SystemClock;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
-use common::process::telemetry::Metrics;
+use common::process::telemetry::{Metrics, Status};
 use common::security::node_name::NodeName;
 use common::security::sealing;
 use common::service::{Authorizer, Logins, Node, Quotas, Role};
@@ -44,7 +45,7 @@ use self::cleaning::Cleaning;
 use self::directory_watch::DirectoryWatch;
 use self::mirroring::MirrorRuntime;
 use self::opening::{Bound, Storage, open_logs};
-use self::serving::{serve_listeners, serve_metrics};
+use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
 use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
@@ -110,7 +111,7 @@ pub struct BrokerServer {
     controlled_shutdown_enable: bool,
     controlled_shutdown: Arc<ControlledShutdown>,
     channel: Arc<ControllerChannel>,
-    applied: Arc<MetadataCache>,
+    status: StatusPages,
     replicas: Arc<ReplicaManager>,
     cleaning: Cleaning,
     mirroring: Arc<Mirroring>,
@@ -146,6 +147,7 @@ impl BrokerServer {
         let me = NodeName::Broker(config.node_id.0);
         let transport = Transport::open(&config.security.quorum, &storage.cluster_id, Some(me))?;
         let entrances = Entrances::load(&config.listeners, &config.security)?;
+        entrances.register(transport.tls(), &metrics);
         let bound = Bound::bind(&config).await?;
         let logs = open_logs(&config, &storage).await?;
 
@@ -191,7 +193,6 @@ impl BrokerServer {
             replicas.clone(),
             Arc::new(SystemClock::new()),
         );
-        metrics::register(&metrics, config.node_id, &applied, &replicas, &mirroring);
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
         let cleaning = Cleaning::start(&logs.manager, &dynamic_config, &metrics);
 
@@ -282,13 +283,16 @@ impl BrokerServer {
             peers,
             producer_ids,
             auto_creation: Default::default(),
+            topic_bytes: config.metrics_topic_bytes.then(Default::default),
         });
-        coordinator_metrics::register(&metrics, &context);
+        metrics::register(&metrics, &config, &context);
         let listeners = TaskGroup::new();
         let addresses = bound.addresses();
         serve_listeners(&config, bound.listeners, context, &metrics, caught_up, &listeners);
         let http = TaskGroup::new();
-        let metrics_address = serve_metrics(&config, metrics, &applied, &channel, own_rights, &http).await?;
+        let status =
+            StatusPages { cache: applied, channel: channel.clone(), broker_id: config.node_id, own_rights };
+        let metrics_address = serve_metrics(&config, metrics, status.clone(), &http).await?;
 
         for (name, address) in &addresses {
             info!(broker = config.node_id.0, listener = %name, %address, "listening");
@@ -300,7 +304,7 @@ impl BrokerServer {
             controlled_shutdown_enable: config.controlled_shutdown_enable,
             controlled_shutdown,
             channel,
-            applied,
+            status,
             replicas,
             cleaning,
             mirroring,
@@ -331,12 +335,17 @@ impl BrokerServer {
     /// Resolves when the controller has unfenced this broker: clients are told of it from then on.
     pub fn ready(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let mut images = self.applied.watch();
+            let mut images = self.status.cache.watch();
             let ready =
                 images.wait_for(|image| is_unfenced(image, self.broker_id, self.channel.broker_epoch()));
             // The cache lives as long as the server.
             let _ = ready.await;
         })
+    }
+
+    /// What `/readyz` answers.
+    pub fn readiness(&self) -> Result<(), String> {
+        self.status.readiness()
     }
 
     /// Resolves with the reason when the broker cannot go on.

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
-use crate::target::AnyTarget;
+use crate::target::{AnyTarget, also_as_resource};
 
 /// So many ACLs of the greatest length fit into one request.
 const DELETIONS_AT_ONCE: usize = 1_000;
@@ -21,23 +21,37 @@ const DELETIONS_AT_ONCE: usize = 1_000;
 #[derive(Subcommand)]
 pub enum AclCommand {
     /// Allow or deny operations on a resource.
+    #[command(mut_arg("cluster", also_as_resource), after_help = examples!(
+        "kagami acl add --cluster berlin --principal User:shop --topic orders --operation read,write",
+        "kagami acl add --cluster berlin --principal User:mirror --cluster --operation describe",
+    ))]
     Add {
         #[command(flatten)]
         target: AnyTarget,
         #[command(flatten)]
         choice: Choice,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     /// Show ACLs. An option that is left out means any value.
+    #[command(mut_arg("cluster", also_as_resource), after_help = examples!(
+        "kagami acl list --cluster berlin",
+        "kagami acl list --cluster berlin --topic orders --effective",
+    ))]
     List {
         #[command(flatten)]
         target: AnyTarget,
         #[command(flatten)]
         choice: Choice,
         /// Also show the ACLs that hold for the resource through a prefix or through *.
-        #[arg(long, requires = "resource", conflicts_with = "pattern")]
+        #[arg(long, conflicts_with = "pattern")]
         effective: bool,
     },
     /// Delete the ACLs that `list` shows for the same options.
+    #[command(mut_arg("cluster", also_as_resource), after_help = examples!(
+        "kagami acl remove --cluster berlin --principal User:shop --dry-run",
+        "kagami acl remove --cluster berlin --principal User:shop --topic orders",
+    ))]
     Remove {
         #[command(flatten)]
         target: AnyTarget,
@@ -67,8 +81,7 @@ pub struct Choice {
     /// A mirror.
     #[arg(long, group = "resource", value_name = "NAME")]
     mirror: Option<String>,
-    /// The cluster.
-    #[arg(long, group = "resource")]
+    #[arg(skip)]
     cluster: bool,
     /// literal or prefixed. The default of `add` is literal.
     #[arg(long)]
@@ -88,6 +101,14 @@ pub struct Choice {
 }
 
 impl Choice {
+    fn at(self, target: &AnyTarget) -> Result<Choice, Failure> {
+        let cluster = target.common.has_cluster_as_resource();
+        if cluster && self.resource().is_some() {
+            return Err(Failure::usage("--cluster without a name cannot be used with another resource"));
+        }
+        Ok(Choice { cluster, ..self })
+    }
+
     fn resource(&self) -> Option<(ResourceType, Arc<str>)> {
         let named = [
             (ResourceType::Topic, self.topic.as_deref()),
@@ -221,17 +242,22 @@ fn print_rows(rows: &[Row]) {
 
 pub async fn run(command: AclCommand) -> Result<(), Failure> {
     match command {
-        AclCommand::Add { target, choice } => add(&target, choice.acls()?).await,
+        AclCommand::Add { target, choice, dry_run } => add(&target, &choice.at(&target)?, dry_run).await,
         AclCommand::List { target, choice, effective } => {
+            let choice = choice.at(&target)?;
+            if effective && choice.resource().is_none() {
+                return Err(Failure::usage("--effective needs a resource, such as --topic"));
+            }
             let names = if effective { NameFilter::Match } else { NameFilter::Any };
             let rows = choice.find(&mut target.session()?, names).await?;
-            if target.common.json {
+            if output::is_json() {
                 return output::print_json(&as_value(&rows));
             }
             print_rows(&rows);
             Ok(())
         }
         AclCommand::Remove { target, choice, all, dry_run } => {
+            let choice = choice.at(&target)?;
             if !all && choice.resource().is_none() && choice.principal.is_none() {
                 return Err(Failure::usage("give a resource or --principal, or say --all"));
             }
@@ -240,18 +266,26 @@ pub async fn run(command: AclCommand) -> Result<(), Failure> {
     }
 }
 
-async fn add(target: &AnyTarget, acls: Vec<Acl>) -> Result<(), Failure> {
+async fn add(target: &AnyTarget, choice: &Choice, dry_run: bool) -> Result<(), Failure> {
+    let acls = choice.acls()?;
+    let rows: Vec<Row> = acls.iter().map(|acl| (acl.clone(), None)).collect();
+    if dry_run {
+        let mut session = target.session()?;
+        crate::dry_run::require_alter(&mut session, false).await?;
+        // A cluster that checks no rights refuses this question, as it would refuse the ACLs.
+        choice.find(&mut session, NameFilter::Any).await?;
+        print_rows(&rows);
+        return crate::dry_run::done("These ACLs would be added.", json!({ "would_add": as_value(&rows) }));
+    }
     let request = CreateAclsRequest::default().with_creations(acls.iter().map(Acl::creation).collect());
     let response = target.session()?.change("ACLs", request).await?.response;
     for (index, acl) in acls.iter().enumerate() {
         let result = response.results.get(index).ok_or_else(|| Failure::not_told(&acl.to_string()))?;
         Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
-        if !target.common.json {
-            println!("Added: {acl}");
-        }
+        println!("Added: {acl}");
     }
-    let rows: Vec<Row> = acls.into_iter().map(|acl| (acl, None)).collect();
-    if target.common.json { output::print_json(&json!({ "added": as_value(&rows) })) } else { Ok(()) }
+    output::fields(json!({ "added": as_value(&rows) }));
+    Ok(())
 }
 
 /// Deletes exactly the ACLs that it shows: an ACL that somebody creates meanwhile stays.
@@ -261,9 +295,7 @@ async fn remove(target: &AnyTarget, choice: &Choice, all: bool, dry_run: bool) -
     if rows.is_empty() {
         return Err(Failure::refused("no ACL matches: see `kagami acl list`"));
     }
-    if !target.common.json {
-        print_rows(&rows);
-    }
+    print_rows(&rows);
     if rows.iter().any(|(_, origin)| origin.as_ref().is_some_and(|origin| origin.contains("mirror "))) {
         eprintln!("kagami: a running mirror copies its ACLs again: delete them at the source too");
     }
@@ -271,11 +303,8 @@ async fn remove(target: &AnyTarget, choice: &Choice, all: bool, dry_run: bool) -
         choice.check_removal(&rows)?;
     }
     if dry_run {
-        return output::done(
-            target.common.json,
-            "Dry run: nothing was deleted.",
-            json!({ "would_delete": as_value(&rows) }),
-        );
+        crate::dry_run::require_alter(&mut session, false).await?;
+        return output::done("Dry run: nothing was deleted.", json!({ "would_delete": as_value(&rows) }));
     }
     // If the command fails half way, no client has gained a right.
     let mut acls: Vec<&Acl> = rows.iter().map(|(acl, _)| acl).collect();
@@ -290,9 +319,5 @@ async fn remove(target: &AnyTarget, choice: &Choice, all: bool, dry_run: bool) -
             Failure::check(&acl.to_string(), result.error_code, result.error_message.as_deref())?;
         }
     }
-    output::done(
-        target.common.json,
-        &format!("Deleted: {}.", rows.len()),
-        json!({ "deleted": as_value(&rows) }),
-    )
+    output::done(&format!("Deleted: {}.", rows.len()), json!({ "deleted": as_value(&rows) }))
 }

@@ -9,8 +9,10 @@ use clap::{Args, Subcommand, value_parser};
 use common::process::storage::check_cluster_id;
 use common::security::authority::{Authority, AuthorityError, Holder};
 use common::security::node_name::NodeName;
+use serde_json::{Value, json};
 
 use crate::failure::Failure;
+use crate::{output, words};
 
 const CA_CERTIFICATE: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
@@ -22,6 +24,10 @@ const MAX_NAME_BYTES: usize = 64;
 #[derive(Subcommand)]
 pub enum CertificateCommand {
     /// Make a certificate authority: ca.pem is the truststore of nodes and clients, ca.key signs.
+    #[command(after_help = examples!(
+        "kagami certificate ca --dir ca",
+        "kagami certificate ca --dir ca --days 730 --dry-run",
+    ))]
     Ca {
         /// Where the files are written.
         #[arg(long, value_name = "DIRECTORY")]
@@ -29,8 +35,14 @@ pub enum CertificateCommand {
         /// How long the CA is valid.
         #[arg(long, default_value_t = 3650, value_parser = value_parser!(u16).range(1..))]
         days: u16,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     /// Make the keystore of a node, for the quorum's channel and for the node's listeners.
+    #[command(after_help = examples!(
+        "kagami certificate node broker-1 --dir ca --cluster-id q1Sh-9_ISia_zwGINzRvyQ --host berlin-1",
+        "kagami certificate node controller-101 --dir ca --cluster-id q1Sh-9_ISia_zwGINzRvyQ --host c1,10.0.3.1",
+    ))]
     Node {
         /// broker-ID or controller-ID, with the node's node.id.
         #[arg(value_parser = node_name)]
@@ -45,6 +57,10 @@ pub enum CertificateCommand {
         issuing: Issuing,
     },
     /// Make the keystore of a client. Its principal is User:CN=NAME.
+    #[command(after_help = examples!(
+        "kagami certificate client anna --dir ca",
+        "kagami certificate client mirror --dir ca --days 90",
+    ))]
     Client {
         /// Letters, digits and . _ - @
         #[arg(value_parser = client_name)]
@@ -62,6 +78,8 @@ pub struct Issuing {
     /// How long the certificate is valid.
     #[arg(long, default_value_t = 365, value_parser = value_parser!(u16).range(1..))]
     days: u16,
+    #[arg(long, help = crate::dry_run::HELP)]
+    dry_run: bool,
 }
 
 fn node_name(text: &str) -> Result<NodeName, &'static str> {
@@ -90,7 +108,10 @@ impl From<AuthorityError> for Failure {
 
 pub fn run(command: CertificateCommand) -> Result<(), Failure> {
     match command {
-        CertificateCommand::Ca { dir, days } => create(&dir, days),
+        CertificateCommand::Ca { dir, dry_run: true, .. } => {
+            would_write(&[&dir.join(CA_CERTIFICATE), &dir.join(CA_KEY)])
+        }
+        CertificateCommand::Ca { dir, days, .. } => create(&dir, days),
         CertificateCommand::Node { node, cluster_id, host, issuing } => {
             check_cluster_id(&cluster_id).map_err(|error| Failure::usage(error.to_string()))?;
             let hosts: Vec<&str> = host.iter().map(String::as_str).collect();
@@ -111,6 +132,7 @@ fn create(directory: &Path, days: u16) -> Result<(), Failure> {
     let authority = Authority::create(&format!("Kagami CA {}", crate::storage::random_uuid()), days)?;
     write(&key, &authority.key(), OWNER_ONLY)?;
     write(&certificate, authority.certificate(), READABLE)?;
+    output::fields(as_fields(&[&certificate, &key]));
     println!("{} is the truststore. Give this file to all nodes and clients.", certificate.display());
     println!("{} signs certificates. Keep this file secret, and copy it to no node.", key.display());
     Ok(())
@@ -124,13 +146,31 @@ fn issue(issuing: &Issuing, holder: Holder, prefix: &str) -> Result<(), Failure>
     let authority = Authority::open(&read(&truststore)?, &read(&directory.join(CA_KEY))?)?;
     let holder = holder.valid_for_days(issuing.days);
     let keystore = directory.join(format!("{}.pem", holder.common_name));
-    write(&keystore, &authority.issue(&holder)?.keystore(), OWNER_ONLY)?;
+    let issued = authority.issue(&holder)?;
+    output::fields(json!({ "principal": format!("User:CN={}", holder.common_name) }));
+    if issuing.dry_run {
+        return would_write(&[&keystore]);
+    }
+    write(&keystore, &issued.keystore(), OWNER_ONLY)?;
+    output::fields(as_fields(&[&keystore]));
     println!("# User:CN={}, valid for {} days", holder.common_name, issuing.days);
     for (store, file) in [("keystore", keystore), ("truststore", truststore)] {
         println!("{prefix}ssl.{store}.type=PEM");
         println!("{prefix}ssl.{store}.location={}", file.display());
     }
     Ok(())
+}
+
+fn would_write(files: &[&Path]) -> Result<(), Failure> {
+    if let Some(file) = files.iter().find(|file| file.exists()) {
+        return Err(exists(file));
+    }
+    let names = words::some_of(files.iter().map(|file| file.display()));
+    crate::dry_run::done(&format!("The command would write {names}."), as_fields(files))
+}
+
+fn as_fields(files: &[&Path]) -> Value {
+    json!({ "files": Vec::from_iter(files.iter().map(|file| file.to_string_lossy())) })
 }
 
 fn read(file: &Path) -> Result<String, Failure> {

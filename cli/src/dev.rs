@@ -7,8 +7,10 @@ use clap::Args;
 use crate::embedded::{Embedded, Ports};
 use crate::failure::Failure;
 use crate::topic::key_values;
+use crate::{interrupt, output};
 
 #[derive(Args)]
+#[command(after_help = examples!("kagami dev", "kagami dev --port 19092 --directory data"))]
 pub struct DevCommand {
     /// Where to keep the data; removed afterwards when absent.
     #[arg(long, value_name = "DIRECTORY")]
@@ -38,6 +40,12 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
     println!("cluster id  {}", cluster.cluster_id);
     println!("data        {}", directory.display());
     println!("Ctrl-C ends it.");
+    if output::is_json() {
+        output::print_json(&serde_json::json!({
+            "broker": cluster.bootstrap, "controller": cluster.bootstrap_controller,
+            "cluster_id": cluster.cluster_id, "directory": directory.to_string_lossy(),
+        }))?;
+    }
     wait_for_signal().await?;
     cluster.shutdown().await;
     Ok(())
@@ -47,8 +55,9 @@ async fn wait_for_signal() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())
         .map_err(|error| Failure::refused(format!("cannot listen for signals: {error}")))?;
+    let mut interrupts = interrupt::take_over();
     tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
+        () = interrupts.pressed() => {}
         _ = terminate.recv() => {}
     }
     Ok(())

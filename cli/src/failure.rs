@@ -4,7 +4,7 @@ use std::fmt;
 
 use protocol::error_code::ErrorCode;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Failure {
     /// The cluster refused, or a check failed.
     Refused(String),
@@ -12,6 +12,10 @@ pub enum Failure {
     Usage(String),
     /// Not done in time; it may still be going on.
     TimedOut(String),
+    /// The cluster is not as the file of `mirror apply` says.
+    Differs(String),
+    /// Ctrl-C.
+    Interrupted(String),
 }
 
 impl Failure {
@@ -62,6 +66,19 @@ impl Failure {
             Failure::Refused(_) => 1,
             Failure::Usage(_) => 2,
             Failure::TimedOut(_) => 3,
+            Failure::Differs(_) => 4,
+            Failure::Interrupted(_) => 130,
+        }
+    }
+
+    /// The field `result` of the JSON output.
+    pub fn result(&self) -> &'static str {
+        match self {
+            Failure::Refused(_) => "refused",
+            Failure::Usage(_) => "wrong_usage",
+            Failure::TimedOut(_) => "timed_out",
+            Failure::Differs(_) => "differs",
+            Failure::Interrupted(_) => "interrupted",
         }
     }
 }
@@ -69,7 +86,10 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Refused(message) | Failure::Usage(message) => f.write_str(message),
+            Failure::Refused(message)
+            | Failure::Usage(message)
+            | Failure::Differs(message)
+            | Failure::Interrupted(message) => f.write_str(message),
             Failure::TimedOut(message) => write!(f, "timed out: {message}"),
         }
     }

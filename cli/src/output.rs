@@ -1,21 +1,65 @@
 //! Tables for people, JSON for programs, and what becomes of output that nobody reads.
+//!
+//! A verb prints its text and tells its fields, and does not ask which of the two is wanted. With `-o json` the text
+//! stays away from standard output, and `finish` prints the fields as one object, however the verb ends.
 
 use std::fmt::Arguments;
 use std::io::{ErrorKind, Write};
-use std::sync::OnceLock;
+use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use comfy_table::{Table, presets};
+use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
 
 /// Why standard output takes no more.
 static ENDED: OnceLock<ErrorKind> = OnceLock::new();
+static MODE: OnceLock<Mode> = OnceLock::new();
+static ACTION: LazyLock<Mutex<Action>> = LazyLock::new(Mutex::default);
+
+/// What the command line says about the output.
+pub struct Mode {
+    /// The verb, such as `mirror create`.
+    pub command: String,
+    pub is_json: bool,
+    pub dry_run: bool,
+}
+
+#[derive(Default)]
+struct Action {
+    fields: Map<String, Value>,
+    next: Vec<String>,
+    is_printed: bool,
+}
+
+fn action() -> MutexGuard<'static, Action> {
+    ACTION.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub fn begin(mode: Mode) {
+    MODE.get_or_init(|| mode);
+}
+
+pub fn is_json() -> bool {
+    MODE.get().is_some_and(|mode| mode.is_json)
+}
+
+/// Writes text for people to standard output, unless a program reads there. Then a person at the terminal gets the text
+/// on standard error, because nobody should answer a question without its preview.
+pub fn write_text(text: Arguments<'_>) {
+    if !is_json() {
+        write(text);
+    } else if crate::terminal::is_attended() {
+        write_error(text);
+    }
+}
 
 /// Writes to standard output. A reader that has read enough (`| head`) ends the output and not the command: a
 /// failover goes on, and `verify` still ends with its own exit code.
 pub fn write(text: Arguments<'_>) {
+    crate::terminal::clear_progress();
     if ENDED.get().is_none()
-        && let Err(error) = std::io::stdout().write_fmt(text)
+        && let Err(error) = std::io::stdout().write_all(printable(text).as_bytes())
     {
         // Only the first reason counts.
         let _ = ENDED.set(error.kind());
@@ -24,7 +68,30 @@ pub fn write(text: Arguments<'_>) {
 
 /// Writes to standard error. Where that is closed too, nobody is left to tell.
 pub fn write_error(text: Arguments<'_>) {
-    let _ = std::io::stderr().write_fmt(text);
+    crate::terminal::clear_progress();
+    let _ = std::io::stderr().write_all(printable(text).as_bytes());
+}
+
+/// Clients and sources choose names, values and error texts, and a terminal obeys the control characters in them.
+/// The replacement is JSON's own, so a program reads the same value.
+fn printable(text: Arguments<'_>) -> String {
+    let mut shown = String::new();
+    for letter in text.to_string().chars() {
+        match letter.is_control() && !matches!(letter, '\n' | '\t') {
+            true => shown.push_str(&format!("\\u{:04x}", u32::from(letter))),
+            false => shown.push(letter),
+        }
+    }
+    shown
+}
+
+/// As `write_text`, for the command's own control sequences.
+pub fn steer(sequence: &'static str) {
+    if !is_json() {
+        let _ = std::io::stdout().write_all(sequence.as_bytes());
+    } else if crate::terminal::is_attended() {
+        let _ = std::io::stderr().write_all(sequence.as_bytes());
+    }
 }
 
 /// Whether standard output takes no more: a command that only prints may end.
@@ -33,7 +100,7 @@ pub fn has_ended() -> bool {
 }
 
 /// Output that was lost for another reason than a reader who had enough, such as a full disk.
-pub fn check() -> Result<(), Failure> {
+fn check() -> Result<(), Failure> {
     match ENDED.get() {
         None | Some(ErrorKind::BrokenPipe) => Ok(()),
         Some(kind) => Err(Failure::refused(format!("standard output cannot be written: {kind}"))),
@@ -42,31 +109,71 @@ pub fn check() -> Result<(), Failure> {
 
 /// A table as Kafka's tools print them: headings in capitals, columns apart, no lines.
 pub fn print_table(headings: &[&str], rows: Vec<Vec<String>>) {
+    println!("{}", table(headings, rows));
+}
+
+pub fn table(headings: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
     table.set_header(headings.iter().map(|heading| heading.to_uppercase()));
     for row in rows {
         table.add_row(row);
     }
-    for line in table.to_string().lines() {
-        println!("{}", line.trim_end().strip_prefix(' ').unwrap_or(line.trim_end()));
+    let text = table.to_string();
+    text.lines().map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end()).collect::<Vec<_>>().join("\n")
+}
+
+/// No object of an action follows what the command prints.
+pub fn prints_own_json() {
+    action().is_printed = true;
+}
+
+/// The result of a command that lists or describes. No object of an action follows it.
+pub fn print_json(value: &Value) -> Result<(), Failure> {
+    prints_own_json();
+    write(format_args!("{value:#}\n"));
+    Ok(())
+}
+
+/// Adds the fields of `object` to the JSON output of the action. A refusal that follows has them too.
+pub fn fields(object: Value) {
+    if let Value::Object(fields) = object {
+        action().fields.extend(fields);
     }
 }
 
-pub fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
-    let text = serde_json::to_string_pretty(value)
-        .map_err(|error| Failure::refused(format!("cannot print JSON: {error}")))?;
-    println!("{text}");
-    Ok(())
+/// Adds a command to the field `next`, and gives the command back for the text.
+pub fn next(command: String) -> String {
+    action().next.push(command.clone());
+    command
 }
 
 /// The last line of a command that has changed something; `value` is the same for programs.
-pub fn done(as_json: bool, line: &str, value: serde_json::Value) -> Result<(), Failure> {
-    if as_json {
-        return print_json(&value);
-    }
+pub fn done(line: &str, value: Value) -> Result<(), Failure> {
+    fields(value);
     println!("{line}");
     Ok(())
+}
+
+/// Tells how the command has ended, and gives its exit code.
+pub fn finish(result: Result<(), Failure>) -> u8 {
+    let action = std::mem::replace(&mut *action(), Action { is_printed: true, ..Action::default() });
+    if let Some(mode) = MODE.get().filter(|mode| mode.is_json && !action.is_printed) {
+        write(format_args!("{:#}\n", envelope(mode, action, result.as_ref().err())));
+    }
+    let Err(failure) = result.and_then(|()| check()) else { return 0 };
+    eprintln!("kagami: {failure}");
+    failure.exit_code()
+}
+
+fn envelope(mode: &Mode, action: Action, failure: Option<&Failure>) -> Value {
+    let mut object = Value::Object(action.fields);
+    object["command"] = json!(mode.command);
+    object["dry_run"] = json!(mode.dry_run);
+    object["result"] = json!(failure.map_or("done", Failure::result));
+    object["error"] = json!(failure.map(Failure::to_string));
+    object["next"] = json!(action.next);
+    object
 }
 
 /// An offset, or `-` where it is not known.

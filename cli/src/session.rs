@@ -8,30 +8,39 @@ use common::client::{CallError, Changed, Cluster, Dialer, NodeKind};
 use protocol::{ApiRequest, ErrorCode};
 use tokio::time::Instant;
 
-use crate::command_config;
 use crate::failure::Failure;
-use crate::target::{Addresses, CommonArgs};
+use crate::site::Site;
 
-const CLIENT_ID: &str = "kagami";
 /// After this time the command says what it waits for.
 const SILENCE: Duration = Duration::from_secs(3);
 
 pub struct Session {
+    site: Site,
+    timeout: Duration,
     cluster: Cluster,
     patience: Arc<Patience>,
 }
 
 impl Session {
-    pub fn new(addresses: Addresses, common: &CommonArgs) -> Result<Session, Failure> {
-        let security = command_config::security(common.command_config.as_deref())?;
+    pub fn new(site: &Site, timeout: Duration, client_id: &str) -> Result<Session, Failure> {
+        let (security, addresses) = (site.security()?, site.addresses().clone());
         let patience = Arc::new(Patience { begin: Instant::now(), has_told: AtomicBool::new(false) });
-        let deadline = patience.begin + common.timeout();
+        let deadline = patience.begin + timeout;
         let kind = if addresses.are_controllers { NodeKind::Controller } else { NodeKind::Broker };
         let mut cluster =
-            Cluster::new(Dialer { security, ..Dialer::new(CLIENT_ID) }, kind, addresses.addresses, deadline);
+            Cluster::new(Dialer { security, ..Dialer::new(client_id) }, kind, addresses.addresses, deadline);
         let heard = patience.clone();
         cluster.on_trouble(move |reason, left| heard.tell(reason, left));
-        Ok(Session { cluster, patience })
+        Ok(Session { site: site.clone(), timeout, cluster, patience })
+    }
+
+    pub fn site(&self) -> &Site {
+        &self.site
+    }
+
+    /// The time limit begins again. The time that a person takes for an answer must not count.
+    pub fn renew(&mut self) {
+        self.go_on_until(Instant::now() + self.timeout);
     }
 
     pub fn deadline(&self) -> Instant {

@@ -1,54 +1,137 @@
-//! Which cluster a command speaks to.
+//! The flags that say which cluster a command speaks to.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, ArgAction, Args};
 
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::site::Site;
 
-/// Addresses of brokers.
+const DEFAULT_TIMEOUT_SECONDS: u64 = 60;
+const DEFAULT_CLUSTER: &str = "KAGAMI_CLUSTER";
+const HEADING: &str = "Cluster";
+/// The value of `--cluster` without a name. No file can have this name.
+const NO_NAME: &str = "/";
+
+// For a command that needs brokers.
 #[derive(Args, Clone, Debug)]
 pub struct ServerTarget {
-    /// Brokers to begin with, HOST:PORT[,HOST:PORT].
-    #[arg(long, value_name = "HOST:PORT")]
-    pub bootstrap_server: String,
     #[command(flatten)]
     pub common: CommonArgs,
 }
 
-/// Addresses of brokers or of controllers.
+// For a command that controllers can answer too.
 #[derive(Args, Clone, Debug)]
 pub struct AnyTarget {
-    /// Brokers to begin with, HOST:PORT[,HOST:PORT].
-    #[arg(long, value_name = "HOST:PORT", required_unless_present = "bootstrap_controller")]
-    pub bootstrap_server: Option<String>,
-    /// Controllers to begin with, HOST:PORT[,HOST:PORT]: works with only the quorum reachable.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "bootstrap_server")]
-    pub bootstrap_controller: Option<String>,
     #[command(flatten)]
     pub common: CommonArgs,
+    /// Controllers to begin with, HOST:PORT[,HOST:PORT]: works with only the quorum reachable.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "bootstrap_server", help_heading = HEADING)]
+    pub bootstrap_controller: Option<String>,
 }
 
 #[derive(Args, Clone, Debug)]
 pub struct CommonArgs {
+    /// Read NAME.properties from $KAGAMI_CLUSTERS, ~/.config/kagami or /etc/kagami/clusters [default:
+    /// $KAGAMI_CLUSTER].
+    #[arg(long, value_name = "NAME", action = ArgAction::Set, help_heading = HEADING)]
+    cluster: Vec<String>,
+    /// Brokers to begin with, HOST:PORT[,HOST:PORT].
+    #[arg(long, value_name = "HOST:PORT", help_heading = HEADING)]
+    pub bootstrap_server: Option<String>,
     /// Client properties with Kafka's names.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
     pub command_config: Option<PathBuf>,
-    /// Print JSON.
-    #[arg(long)]
-    pub json: bool,
     /// Seconds until the command gives up [default: 60].
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: Option<u64>,
 }
 
-const DEFAULT_TIMEOUT_SECONDS: u64 = 60;
+/// For `kagami acl`. As in Kafka's tool, `--cluster` without a name is a resource there.
+pub fn also_as_resource(cluster: Arg) -> Arg {
+    cluster
+        .action(ArgAction::Append)
+        .num_args(0..=1)
+        .default_missing_value(NO_NAME)
+        .help_heading(None::<&str>)
+        .help("With NAME: the cluster to ask. Without NAME: the cluster as the resource. Both may be given")
+}
 
 impl CommonArgs {
+    pub fn has_cluster_as_resource(&self) -> bool {
+        self.cluster.iter().any(|name| name == NO_NAME)
+    }
+
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout.unwrap_or(DEFAULT_TIMEOUT_SECONDS))
+    }
+
+    fn site(&self, controllers: Option<&str>) -> Result<Site, Failure> {
+        let given = match (&self.bootstrap_server, controllers) {
+            (Some(servers), _) => Some(parse(servers, "--bootstrap-server", false)?),
+            (None, Some(controllers)) => Some(parse(controllers, "--bootstrap-controller", true)?),
+            (None, None) => None,
+        };
+        let mut names = self.cluster.iter().filter(|name| *name != NO_NAME);
+        let (name, None) = (names.next(), names.next()) else {
+            return Err(Failure::usage("--cluster: give only one name"));
+        };
+        let site = match (name, given) {
+            (Some(name), None) => Site::named(name)?,
+            (Some(name), Some(addresses)) => Site::named(name)?.through(addresses),
+            // Not with the default cluster's file: its password must not go to another cluster.
+            (None, Some(addresses)) => Site::at(addresses),
+            (None, None) => match std::env::var(DEFAULT_CLUSTER) {
+                Ok(name) if !name.is_empty() => Site::named(&name)?,
+                _ => {
+                    return Err(Failure::usage(format!(
+                        "name a cluster: give --cluster NAME or --bootstrap-server HOST:PORT, or set \
+                         {DEFAULT_CLUSTER}"
+                    )));
+                }
+            },
+        };
+        Ok(site.with_client_file(self.command_config.as_deref()))
+    }
+}
+
+impl ServerTarget {
+    pub fn site(&self) -> Result<Site, Failure> {
+        self.common.site(None)
+    }
+
+    pub fn session(&self) -> Result<Session, Failure> {
+        self.site()?.session(self.common.timeout())
+    }
+}
+
+impl AnyTarget {
+    pub fn site(&self) -> Result<Site, Failure> {
+        self.common.site(self.bootstrap_controller.as_deref())
+    }
+
+    pub fn session(&self) -> Result<Session, Failure> {
+        self.site()?.session(self.common.timeout())
+    }
+}
+
+// The second cluster of a command that changes sides.
+#[derive(Args, Clone, Debug)]
+pub struct FromTarget {
+    /// The other cluster: a name as for --cluster, or its brokers as HOST:PORT[,HOST:PORT].
+    #[arg(long, value_name = "NAME|HOST:PORT")]
+    pub from: String,
+    /// Client properties for the other cluster.
+    #[arg(long, value_name = "FILE")]
+    pub from_config: Option<PathBuf>,
+}
+
+impl FromTarget {
+    pub fn site(&self) -> Result<Site, Failure> {
+        Ok(Site::parse(&self.from, "--from")?.with_client_file(self.from_config.as_deref()))
     }
 }
 
@@ -59,24 +142,7 @@ pub struct Addresses {
     pub are_controllers: bool,
 }
 
-impl ServerTarget {
-    pub fn session(&self) -> Result<Session, Failure> {
-        Session::new(parse(&self.bootstrap_server, "--bootstrap-server", false)?, &self.common)
-    }
-}
-
-impl AnyTarget {
-    pub fn session(&self) -> Result<Session, Failure> {
-        let addresses = match (&self.bootstrap_server, &self.bootstrap_controller) {
-            (Some(servers), _) => parse(servers, "--bootstrap-server", false)?,
-            (None, Some(controllers)) => parse(controllers, "--bootstrap-controller", true)?,
-            (None, None) => return Err(Failure::usage("give --bootstrap-server or --bootstrap-controller")),
-        };
-        Session::new(addresses, &self.common)
-    }
-}
-
-fn parse(list: &str, flag: &str, are_controllers: bool) -> Result<Addresses, Failure> {
+pub fn parse(list: &str, flag: &str, are_controllers: bool) -> Result<Addresses, Failure> {
     let addresses: Vec<String> =
         list.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect();
     if addresses.is_empty() {

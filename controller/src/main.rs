@@ -2,8 +2,11 @@
 
 use std::process::ExitCode;
 
-use common::config::{ConfigError, ControllerConfig, Properties, Warning};
+use common::config::{ConfigDef, ConfigError, ControllerConfig, Properties, Warning};
+use common::network::grpc::Transport;
 use common::process::daemon::Daemon;
+use common::process::storage;
+use common::security::node_name::NodeName;
 use controller::server::{ControllerServer, StartError};
 
 /// Many connections allocate and free from many threads: this keeps their memory flat.
@@ -22,8 +25,36 @@ impl Daemon for Controller {
         ControllerConfig::from_properties(properties)
     }
 
+    fn keys() -> &'static [ConfigDef] {
+        common::config::controller::CONTROLLER_CONFIGS
+    }
+
+    fn check(config: &ControllerConfig) -> Result<(), StartError> {
+        common::service::check_key_files(&config.properties, &config.listeners, &config.security)?;
+        let meta = storage::load(&config.log_dir)?;
+        meta.check(&config.log_dir, &meta.cluster_id, config.node_id.0)?;
+        Transport::open(
+            &config.security.quorum,
+            &meta.cluster_id,
+            Some(NodeName::Controller(config.node_id.0)),
+        )?;
+        Ok(())
+    }
+
+    fn needs_operator(error: &StartError) -> bool {
+        match error {
+            StartError::Storage(error) => error.needs_operator(),
+            StartError::Config(_) | StartError::Transport(_) | StartError::NodeId { .. } => true,
+            _ => false,
+        }
+    }
+
     async fn start(config: ControllerConfig) -> Result<Controller, StartError> {
         ControllerServer::start(config).await.map(Controller)
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        self.0.readiness()
     }
 
     async fn failed(&self) -> String {

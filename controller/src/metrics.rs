@@ -3,95 +3,103 @@
 use std::sync::Arc;
 
 use common::ids::Term;
-use common::process::telemetry::Metrics;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::gauge::ConstGauge;
+use common::metadata::MetadataImage;
+use common::metadata::record::LeaderRecoveryState;
+use common::process::telemetry::{Metrics, Page};
 
 use crate::api::ApiContext;
 
-/// Counts over the image; walking it is cheap next to a scrape's interval.
-struct ClusterCollector {
-    context: Arc<ApiContext>,
-}
-
-impl std::fmt::Debug for ClusterCollector {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ClusterCollector")
-    }
-}
-
 pub fn register(metrics: &Metrics, context: &Arc<ApiContext>) {
-    let collector = ClusterCollector { context: context.clone() };
-    metrics.register(|registry| registry.register_collector(Box::new(collector)));
+    metrics.name_node(&context.node.cluster_id, context.node.id, "controller");
+    let context = context.clone();
+    metrics.on_scrape(move |page| {
+        let image = context.image();
+        quorum(page, &context);
+        cluster(page, &image);
+        page.gauge("acls_limit", "The most ACLs that the cluster may have (max.acls)")
+            .set(context.settings.acl.max_acls as f64);
+        mirrors(page, &image);
+    });
 }
 
-#[derive(Default)]
-struct Counts {
-    topics: i64,
-    partitions: i64,
-    offline: i64,
-    under_replicated: i64,
-    recovering: i64,
-    mirror_topics: i64,
-}
-
-impl Collector for ClusterCollector {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let image = self.context.image();
-        let status = *self.context.controller.status().borrow();
-        let quorum = self.context.raft.status();
-        let mut counts = Counts { topics: image.topics.by_id.len() as i64, ..Counts::default() };
-        for topic in image.topics.by_id.values() {
-            counts.mirror_topics += i64::from(topic.mirror.is_some());
-            for partition in &topic.partitions {
-                let registration = &partition.registration;
-                counts.partitions += 1;
-                counts.offline += i64::from(registration.leader.is_none());
-                counts.under_replicated += i64::from(registration.isr.len() < registration.replicas.len());
-                counts.recovering += i64::from(
-                    registration.leader_recovery_state
-                        == common::metadata::record::LeaderRecoveryState::Recovering,
-                );
-            }
-        }
-        let fenced = image.brokers.values().filter(|broker| broker.fenced).count() as i64;
-        let index = |index: u64| i64::try_from(index).unwrap_or(i64::MAX);
-        let gauges: &[(&str, &str, i64)] = &[
-            ("controller_active", "1 on the active controller", i64::from(status.active)),
-            ("quorum_term", "Term of the quorum", i64::from(Term(status.term).leader_epoch())),
-            ("quorum_leader", "Node id of the quorum's leader, -1 none", status.leader.map_or(-1, index)),
-            ("quorum_voters", "Voters of the quorum", quorum.voters.len() as i64),
-            ("quorum_log_end", "End of the quorum's log here", index(quorum.log_end_index)),
-            ("quorum_committed", "End of what is committed", index(quorum.committed_end_index)),
-            ("metadata_offset", "Last metadata batch replayed", image.offset.0),
-            ("brokers_active", "Unfenced brokers", image.brokers.len() as i64 - fenced),
-            ("brokers_fenced", "Fenced brokers", fenced),
-            ("topics", "Topics", counts.topics),
-            ("partitions", "Partitions", counts.partitions),
-            ("partitions_offline", "Partitions without a leader", counts.offline),
-            ("partitions_under_replicated", "Partitions whose ISR misses replicas", counts.under_replicated),
-            ("partitions_recovering", "Partitions after an unclean election", counts.recovering),
-            ("scram_credentials", "Passwords of SCRAM users", image.scram.count() as i64),
-            ("acls", "ACLs", image.acls.count() as i64),
-            ("acls_limit", "The value of max.acls", self.context.settings.acl.max_acls as i64),
-            ("mirrors", "Mirrors", image.mirrors.len() as i64),
-            ("mirror_topics", "Topics that belong to a mirror", counts.mirror_topics),
-            (
-                "mirror_topics_pending",
-                "Topics that wait to be created",
-                image.pending_mirror_topics.len() as i64,
-            ),
-        ];
-        for (name, help, value) in gauges {
-            let gauge = ConstGauge::new(*value);
-            gauge.encode(encoder.encode_descriptor(
-                name,
-                help,
-                None,
-                prometheus_client::metrics::MetricType::Gauge,
-            )?)?;
-        }
-        Ok(())
+fn quorum(page: &mut Page<'_>, context: &ApiContext) {
+    let status = *context.controller.status().borrow();
+    let quorum = context.raft.status();
+    for (name, help, value) in [
+        ("controller_active", "1 on the active controller, else 0", f64::from(status.active)),
+        (
+            "quorum_has_leader",
+            "1 while this controller knows a leader, else 0",
+            status.leader.is_some().into(),
+        ),
+        ("quorum_term", "The quorum's term at this controller", Term(status.term).leader_epoch().into()),
+        ("quorum_voters", "Voters of the quorum", quorum.voters.len() as f64),
+        ("quorum_log_end_offset", "End of the quorum's log at this controller", quorum.log_end_index as f64),
+        (
+            "quorum_committed_offset",
+            "End of the committed part of the quorum's log",
+            quorum.committed_end_index as f64,
+        ),
+    ] {
+        page.gauge(name, help).set(value);
     }
+}
+
+fn cluster(page: &mut Page<'_>, image: &MetadataImage) {
+    let (mut partitions, mut leaderless, mut under_replicated, mut recovering) = (0, 0, 0, 0);
+    for partition in image.topics.by_id.values().flat_map(|topic| topic.partitions.iter()) {
+        let registration = &partition.registration;
+        partitions += 1;
+        leaderless += usize::from(registration.leader.is_none());
+        under_replicated += usize::from(registration.isr.len() < registration.replicas.len());
+        recovering += usize::from(registration.leader_recovery_state == LeaderRecoveryState::Recovering);
+    }
+    let mirrored = image.topics.by_id.values().filter(|topic| topic.mirror.is_some()).count();
+    for (name, help, count) in [
+        ("cluster_topics", "Topics of the cluster", image.topics.by_id.len()),
+        ("cluster_partitions", "Partitions of the cluster", partitions),
+        ("cluster_partitions_without_leader", "Partitions of the cluster that no broker leads", leaderless),
+        (
+            "cluster_under_replicated_partitions",
+            "Partitions of the cluster with a small ISR",
+            under_replicated,
+        ),
+        ("cluster_recovering_partitions", "Partitions that recover from an unclean election", recovering),
+        ("scram_credentials", "SCRAM passwords that the cluster stores", image.scram.count()),
+        ("acls", "ACLs of the cluster", image.acls.count()),
+        ("mirrors", "Mirrors of the cluster", image.mirrors.len()),
+        ("mirror_topics", "Topics of the cluster that belong to a mirror", mirrored),
+        (
+            "mirror_topics_pending",
+            "Topics that mirrors still have to create",
+            image.pending_mirror_topics.len(),
+        ),
+    ] {
+        page.gauge(name, help).set(count as f64);
+    }
+    page.gauge("metadata_offset", "The last metadata batch that this node has applied")
+        .set(image.offset.0 as f64);
+    let mut brokers = page.gauge("cluster_brokers", "Registered brokers of the cluster, active or fenced");
+    for (state, fenced) in [("active", false), ("fenced", true)] {
+        let count = image.brokers.values().filter(|broker| broker.fenced == fenced).count();
+        brokers.add(&[("state", state)], count as f64);
+    }
+}
+
+fn mirrors(page: &mut Page<'_>, image: &MetadataImage) {
+    let mut gauge = |name: &str, help: &str, value: &dyn Fn(&str) -> Option<f64>| {
+        let mut samples = page.gauge(name, help);
+        image.mirrors.keys().for_each(|mirror| samples.add(&[("mirror", &**mirror)], value(mirror)));
+    };
+    gauge("mirror_paused", "1 while a mirror is paused, else 0", &|mirror| {
+        Some(image.is_paused(mirror).into())
+    });
+    gauge("mirror_drill_active", "1 while a drill keeps topics of a mirror writable, else 0", &|mirror| {
+        Some(image.mirrors.get(mirror)?.mode.drill.is_some().into())
+    });
+    gauge(
+        "mirror_last_failover_duration_seconds",
+        "Seconds that the last failover of a mirror took. Absent if the history has no failover",
+        &|mirror| Some(image.commands.last_failover_ms(mirror)? as f64 / 1_000.0),
+    );
 }

@@ -1,5 +1,7 @@
 //! The store of a controller that is stopped: what `kagami quorum recover` works on.
 
+mod restore;
+
 use std::path::{Path, PathBuf};
 
 use common::config::{ConfigError, ControllerConfig};
@@ -11,6 +13,8 @@ use raft_log::recovery;
 pub use raft_log::recovery::{Plan, Position, RecoveryError, StoppedVoter};
 use thiserror::Error;
 
+pub use self::restore::{RestoreError, restore};
+pub use crate::control::restore::{Newest, Refusal, Remains};
 use crate::server::{announced_address, configured_voters, voter_id};
 
 #[derive(Debug, Error)]

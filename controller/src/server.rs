@@ -179,6 +179,7 @@ impl ControllerServer {
         });
         metrics::register(&all_metrics, &context);
         transport.register(&all_metrics);
+        entrances.register(transport.tls(), &all_metrics);
         tasks.spawn("quorum certificates", transport.watch_files(shutdown.clone()));
 
         tasks.spawn_critical("metadata writer", writer);
@@ -222,6 +223,11 @@ impl ControllerServer {
     /// Leadership as this controller sees it.
     pub fn status(&self) -> tokio::sync::watch::Receiver<ControllerStatus> {
         self.context.controller.status()
+    }
+
+    /// What `/readyz` answers.
+    pub fn readiness(&self) -> Result<(), String> {
+        StatusPages { context: self.context.clone() }.readiness()
     }
 
     /// The committed image.

@@ -278,6 +278,17 @@ apis! {
     PlanMirror = 12804, flexible 0, 0..=0, broker answered;
     // Ours: KIP-1279 has no way to take a mirror away.
     DeleteMirror = 12805, flexible 0, 0..=0, both forwarded;
+    // Ours: a broker tries a source before a mirror depends on it.
+    CheckMirrorSource = 12806, flexible 0, 0..=0, broker answered;
+    // Ours: the steps of a switchover.
+    AlterFence = 12809, flexible 0, 0..=0, both forwarded;
+    // Ours: pause, resume, and the record of commands.
+    ControlMirror = 12810, flexible 0, 0..=0, both forwarded;
+    DescribeMirrorHistory = 12811, flexible 0, 0..=0, both forwarded;
+    // Ours: a snapshot of the metadata, for `kagami quorum backup`.
+    BackUpMetadata = 12812, flexible 0, 0..=0, both forwarded;
+    // Ours: the log ends behind a fence.
+    DescribeDrain = 12813, flexible 0, 0..=0, broker answered;
 }
 
 #[cfg(test)]
@@ -336,7 +347,7 @@ mod tests {
             assert!(!spec.forwarded || spec.controller, "{} is forwarded to nobody", spec.name);
         }
         // Kafka 4.4 has no gap from 0 to 94.
-        assert_eq!(ApiKey::ALL.len(), 95 + 14);
+        assert_eq!(ApiKey::ALL.len(), 95 + 20);
         assert_eq!(spec(95), None);
         assert_eq!(spec(12798), None);
     }

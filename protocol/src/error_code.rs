@@ -328,7 +328,7 @@ error_codes! {
     // KIP-1279 leaves the numbers open, and its prototype's collide with released Kafka: ours lie far
     // above upstream's.
     ReadOnlyTopic = 12790, "READ_ONLY_TOPIC", false,
-        "The partition is read-only because it belongs to a mirror topic.";
+        "The topic is a read-only copy. Write to the source cluster.";
     MirrorAlreadyExists = 12791, "MIRROR_ALREADY_EXISTS", false,
         "A mirror with this name already exists.";
     UnknownMirror = 12792, "UNKNOWN_MIRROR", false,

@@ -282,6 +282,9 @@ messages! {
     ShareAcknowledge: ShareAcknowledgeRequest by Own, ShareAcknowledgeResponse by Own;
     CreateMirror: CreateMirrorRequest by Own, CreateMirrorResponse by Own;
     DeleteMirror: DeleteMirrorRequest by Own, DeleteMirrorResponse by Own;
+    CheckMirrorSource: CheckMirrorSourceRequest by Own, CheckMirrorSourceResponse by Own;
+    ControlMirror: ControlMirrorRequest by Own, ControlMirrorResponse by Own;
+    DescribeMirrorHistory: DescribeMirrorHistoryRequest by Own, DescribeMirrorHistoryResponse by Own;
     AddTopicsToMirror: AddTopicsToMirrorRequest by Own, AddTopicsToMirrorResponse by Own;
     RemoveTopicsFromMirror: RemoveTopicsFromMirrorRequest by Own, RemoveTopicsFromMirrorResponse by Own;
     LastMirroredOffsets: LastMirroredOffsetsRequest by Own, LastMirroredOffsetsResponse by Own;
@@ -291,6 +294,8 @@ messages! {
     WriteMirrorStates: WriteMirrorStatesRequest by Own, WriteMirrorStatesResponse by Own;
     ListSourceTopics: ListSourceTopicsRequest by Own, ListSourceTopicsResponse by Own;
     VerifyMirror: VerifyMirrorRequest by Own, VerifyMirrorResponse by Own;
+    AlterFence: AlterFenceRequest by Own, AlterFenceResponse by Own;
+    DescribeDrain: DescribeDrainRequest by Own, DescribeDrainResponse by Own;
     PlanMirror: PlanMirrorRequest by Own, PlanMirrorResponse by Own;
     DescribeBatches: DescribeBatchesRequest by Own, DescribeBatchesResponse by Own;
     UpdateFeatures: UpdateFeaturesRequest by Kafka, UpdateFeaturesResponse by Kafka;
@@ -300,6 +305,7 @@ messages! {
     RemoveRaftVoter: RemoveRaftVoterRequest by Kafka, RemoveRaftVoterResponse by Kafka;
     UpdateRaftVoter: UpdateRaftVoterRequest by Kafka, UpdateRaftVoterResponse by Kafka;
     TransferQuorumLeader: TransferQuorumLeaderRequest by Own, TransferQuorumLeaderResponse by Own;
+    BackUpMetadata: BackUpMetadataRequest by Own, BackUpMetadataResponse by Own;
 }
 
 fn whole<T>((message, left): (T, usize)) -> Result<T, DecodeError> {

@@ -56,12 +56,16 @@ top_level_errors! {
     with_message:
         DescribeUserScramCredentials SaslAuthenticate
         DescribeClientQuotas DescribeAcls
+        AlterFence DescribeDrain
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat
         AddRaftVoter AddTopicsToMirror AlterPartitionReassignments CreateMirror DeleteMirror DescribeCluster
+        ControlMirror DescribeMirrorHistory
         DescribeQuorum FindCoordinator LastMirroredOffsets ListMirrors ListPartitionReassignments ListSourceTopics
-        PlanMirror RemoveRaftVoter RemoveTopicsFromMirror TransferQuorumLeader UnregisterBroker UpdateFeatures
+        CheckMirrorSource
+        PlanMirror RemoveRaftVoter RemoveTopicsFromMirror TransferQuorumLeader
+        BackUpMetadata UnregisterBroker UpdateFeatures
         VerifyMirror;
     code_alone:
         CreateDelegationToken DescribeDelegationToken ExpireDelegationToken RenewDelegationToken SaslHandshake

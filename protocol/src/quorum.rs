@@ -1,5 +1,5 @@
 //! TransferQuorumLeader (ours): the leadership of the controller quorum is handed to a voter, as before
-//! maintenance of the machine that has it. Also our tagged field in the answer to DescribeQuorum.
+//! maintenance of the machine that has it. Also BackUpMetadata (ours), and our tagged field in the answer to DescribeQuorum.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,19 @@ structure! {
         throttle_time_ms: i32,
         error_code: i16,
         error_message: Option<StrBytes>,
+    }
+
+    pub struct BackUpMetadataRequest {
+        /// How long the controller may wait until the quorum confirms its leadership.
+        timeout_ms: i32,
+    }
+
+    pub struct BackUpMetadataResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// The committed metadata, in the format of a broker's `metadata.snapshot`. Secrets stay sealed.
+        snapshot: Bytes,
     }
 
     /// How many secrets the metadata holds under each master key.

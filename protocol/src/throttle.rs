@@ -30,16 +30,19 @@ with_throttle_time! {
     CreateAcls DeleteAcls DescribeAcls
     AddOffsetsToTxn AddPartitionsToTxn AddRaftVoter AddTopicsToMirror AlterClientQuotas AlterConfigs
     AlterPartitionReassignments AlterReplicaLogDirs AlterShareGroupOffsets ApiVersions ConsumerGroupDescribe
+    AlterFence DescribeDrain
     ConsumerGroupHeartbeat CreateMirror CreatePartitions CreateTopics DeleteGroups DeleteMirror DeleteRecords
     DeleteShareGroupOffsets DeleteTopics DescribeBatches DescribeClientQuotas DescribeCluster DescribeConfigs
+    ControlMirror DescribeMirrorHistory
     DescribeGroups DescribeLogDirs DescribeMirrors DescribeProducers DescribeShareGroupOffsets
     DescribeTopicPartitions DescribeTransactions ElectLeaders EndTxn Fetch FindCoordinator Heartbeat
     IncrementalAlterConfigs InitProducerId JoinGroup LastMirroredOffsets LeaveGroup ListConfigResources ListGroups
     ListMirrors ListOffsets ListPartitionReassignments ListSourceTopics ListTransactions Metadata OffsetCommit
+    CheckMirrorSource
     OffsetDelete OffsetFetch OffsetForLeaderEpoch PlanMirror Produce ReadMirrorStates RemoveRaftVoter
     RemoveTopicsFromMirror ShareAcknowledge ShareFetch ShareGroupDescribe ShareGroupHeartbeat SyncGroup
     TransferQuorumLeader TxnOffsetCommit UnregisterBroker UpdateFeatures UpdateRaftVoter VerifyMirror
-    WriteMirrorStates
+    WriteMirrorStates BackUpMetadata
 }
 
 #[cfg(test)]

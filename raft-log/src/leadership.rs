@@ -31,12 +31,19 @@ pub(crate) async fn follow<C: Types>(
     set_members: impl Fn(BTreeMap<VoterId, String>, BTreeSet<VoterId>),
 ) {
     let mut server = raft.server_metrics();
+    let mut known_voters = BTreeSet::new();
     loop {
         let now = {
             let metrics = server.borrow_and_update();
             let membership = metrics.membership_config.membership();
             let members = membership.nodes().map(|(id, node)| (*id, node.addr.clone()));
-            set_members(members.collect(), membership.voter_ids().collect());
+            let voters: BTreeSet<VoterId> = membership.voter_ids().collect();
+            if voters != known_voters {
+                let ids: Vec<_> = voters.iter().map(|voter| voter.node_id).collect();
+                tracing::info!(event = "quorum.voters", voters = ?ids, "the quorum has these voters");
+                known_voters.clone_from(&voters);
+            }
+            set_members(members.collect(), voters);
             let term = metrics.vote.leader_id.term().0;
             let is_leader =
                 metrics.state == ServerState::Leader && metrics.current_leader == Some(metrics.id);
@@ -47,6 +54,7 @@ pub(crate) async fn follow<C: Types>(
         };
         if publish(&leadership, now) {
             tracing::info!(
+                event = "quorum.leader",
                 term = now.term,
                 leader = now.leader.map(|leader| leader.node_id),
                 ready = now.ready,

@@ -7,6 +7,7 @@
 //! their logs as well, are refused by that number (`lineage`), and come back formatted anew.
 
 mod plan;
+mod restore;
 mod separation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use openraft::{EntryPayload, LogIdOptionExt as _, Membership};
 use uuid::Uuid;
 
 pub use plan::{Plan, Position, RecoveryError, StoppedVoter, TERMS_SKIPPED, check};
+pub use restore::{Beginning, check_all_lost, restore};
 pub use separation::{check_address, separate};
 
 use crate::config::{Identity, VoterId, quorum_directory};

@@ -6,5 +6,6 @@ for version in "" 3.6.2 2.8.2; do KAFKA_VERSION=$version "$here/../kafka/fetch.s
 "$here/java.sh" Produce --help >/dev/null
 "$here/python.sh" kafka_python.py --help >/dev/null
 "$here/node.sh" kafkajs.js --help >/dev/null
+"$here/browser.sh"
 "$here/streams.sh"
 "$here/go.sh" secured.go

@@ -6,6 +6,7 @@
 
 #[cfg(debug_assertions)]
 mod counterexamples;
+mod documents;
 mod durability;
 mod failover;
 mod fuzzing;
@@ -15,6 +16,7 @@ mod metadata;
 mod mirror;
 mod operation;
 mod quorum;
+mod recovery;
 mod replication;
 mod security;
 mod share_delivery;

@@ -14,13 +14,13 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
         "common",
         "common",
         &[
-            &["client", "service"],
+            &["client", "service", "switchover"],
             &["network"],
             &["process"],
             &["config"],
             &["metadata"],
             &["security", "topic_patterns"],
-            &["mirror_state", "names", "ids", "rate", "expression"],
+            &["mirror_state", "mirror_summary", "names", "ids", "rate", "expression"],
         ],
     ),
     (
@@ -67,8 +67,13 @@ const CRATES: &[(&str, &[&str])] = &[
 ];
 
 /// The command's files that may use the daemons' code: they run it.
-const EMBEDDED: &[&str] =
-    &["cli/src/embedded.rs", "cli/src/quorum/recover.rs", "cli/src/storage/separate.rs"];
+const EMBEDDED: &[&str] = &[
+    "cli/src/embedded.rs",
+    "cli/src/quorum/recover.rs",
+    "cli/src/storage/restore.rs",
+    "cli/src/storage/separate.rs",
+    "cli/src/topic/dump.rs",
+];
 
 /// Folders in which every file is pure. Beside them each file is whose head says PURE.
 const PURE: &[&str] = &[
@@ -99,21 +104,21 @@ const IMPURE: &[(&str, &str)] = &[
     ("TcpListener", "a socket"),
 ];
 
-struct Source {
+pub struct Source {
     /// From the repository's root.
     path: String,
     /// `["mirror", "state"]` for broker/src/mirror/state.rs and for broker/src/mirror/state/mod.rs.
     module: Vec<String>,
-    text: String,
+    pub text: String,
     /// Without comments, literals and tests.
     code: String,
 }
 
-fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests lie in the workspace").to_path_buf()
 }
 
-fn sources(folder: &str) -> Vec<Source> {
+pub fn sources(folder: &str) -> Vec<Source> {
     let mut found = Vec::new();
     let mut folders = vec![root().join(folder).join("src")];
     while let Some(next) = folders.pop() {
@@ -337,7 +342,8 @@ fn pure_files_have_no_clock_no_lock_and_no_io() {
 
 #[test]
 fn every_rule_that_is_cited_is_written() {
-    let rules = fs::read_to_string(root().join("docs/development/rules.md")).expect("docs/development/rules.md");
+    let rules =
+        fs::read_to_string(root().join("docs/development/rules.md")).expect("docs/development/rules.md");
     let written: BTreeSet<&str> = rules.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     assert!(written.len() > 20, "the rules are headings of the third level");
     let mut wrong = Vec::new();

@@ -85,7 +85,7 @@ pub async fn mirror(
     let file = here.write_settings("mirror.properties", &settings)?.display().to_string();
     here.kagami(
         user,
-        &["mirror", "create", "--mirror", MIRROR, "--source", &source, "--mirror-config", &file],
+        &["mirror", "create", "--force", "--mirror", MIRROR, "--source", &source, "--mirror-config", &file],
     )
     .await?
     .success("create")?;

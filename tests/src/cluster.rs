@@ -44,6 +44,8 @@ pub struct ClusterSpec {
     pub environment: BTreeMap<String, String>,
     /// More arguments of the controllers' `storage format`.
     pub format_arguments: Vec<String>,
+    /// The folder of other programs than those of this build.
+    pub programs: Option<PathBuf>,
 }
 
 /// What goes over a link.
@@ -79,7 +81,12 @@ impl ClusterSpec {
             host: None,
             environment: BTreeMap::new(),
             format_arguments: Vec::new(),
+            programs: None,
         }
+    }
+
+    fn program(&self, name: &str) -> Result<PathBuf> {
+        self.programs.as_ref().map_or_else(|| binary(name), |folder| Ok(folder.join(name)))
     }
 
     pub fn with_broker_directories(mut self, count: usize) -> ClusterSpec {
@@ -131,7 +138,8 @@ fn copy_directory(from: &Path, to: &Path) -> Result<()> {
         let target = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             copy_directory(&entry.path(), &target)?;
-        } else {
+        } else if target.extension().is_none_or(|extension| extension != "tmp") {
+            // A running broker renames its temporary files at any time.
             fs::copy(entry.path(), target)?;
         }
     }
@@ -274,7 +282,7 @@ impl Cluster {
     }
 
     fn format_storage(&self, properties: &Path, kind: NodeKind) -> Result<()> {
-        let output = Command::new(binary("kagami")?)
+        let output = Command::new(self.spec.program("kagami")?)
             .args(["storage", "format", "--config"])
             .arg(properties)
             .args(["--cluster-id", &self.cluster_id])
@@ -307,6 +315,11 @@ impl Cluster {
         (0..self.spec.controllers).map(voter).collect::<Vec<_>>().join(",")
     }
 
+    /// For the next starts of nodes. `None`: the programs of this build.
+    pub fn set_programs(&mut self, folder: Option<&Path>) {
+        self.spec.programs = folder.map(Path::to_owned);
+    }
+
     /// Starts a node that does not run.
     pub fn start_node(&mut self, id: i32) -> Result<()> {
         let node = self.nodes.get_mut(&id).with_context(|| format!("no node {id}"))?;
@@ -316,7 +329,7 @@ impl Cluster {
             NodeKind::Broker => "kagami-broker",
         };
         let log = File::options().create(true).append(true).open(&node.log)?;
-        let mut command = Command::new(binary(program)?);
+        let mut command = Command::new(self.spec.program(program)?);
         // What a test's own output shows is another matter than what daemons log.
         match std::env::var("KAGAMI_TEST_LOG") {
             Ok(filter) => command.env("RUST_LOG", filter),
@@ -561,7 +574,7 @@ fn has_running_thread(pid: u32) -> bool {
     stats.any(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'S', 'D'])))
 }
 
-fn signal(pid: u32, name: &str) -> Result<()> {
+pub(crate) fn signal(pid: u32, name: &str) -> Result<()> {
     let status = Command::new("kill").args([&format!("-{name}"), &pid.to_string()]).status()?;
     ensure!(status.success(), "kill -{name} {pid}: {status}");
     Ok(())

@@ -28,6 +28,10 @@ impl Faults {
 
     /// From now on whoever comes to this place waits there.
     pub fn hold(&self, place: &str) -> Result<()> {
+        // A process that left the place during the last release may have marked the place once more.
+        if !self.file(place, "hold").exists() {
+            let _ = fs::remove_file(self.file(place, "reached"));
+        }
         self.put(place, "hold")
     }
 

@@ -37,7 +37,7 @@ pub fn last_lines(text: &str) -> String {
 }
 
 /// Kills what is left of a program's group.
-struct Group(Option<u32>);
+pub(crate) struct Group(pub(crate) Option<u32>);
 
 impl Drop for Group {
     fn drop(&mut self) {

@@ -135,6 +135,8 @@ async fn connect(client: TcpStream, target: String, link: watch::Receiver<Link>)
         return;
     }
     let Ok(server) = TcpStream::connect(&target).await else { return reset(client) };
+    // A link must not hold small writes back: both ends send them at once.
+    let _ = (client.set_nodelay(true), server.set_nodelay(true));
     let (client_read, client_write) = client.into_split();
     let (server_read, server_write) = server.into_split();
     let requests = pump(client_read, server_write, Direction::Request, link.clone());

@@ -115,6 +115,11 @@ impl Producer {
     }
 
     pub async fn send(&mut self, topic: &'static str, partition: i32, values: &[String]) -> Result<()> {
+        self.append(topic, partition, values).await.map(drop)
+    }
+
+    /// Sends one batch, and returns its first offset.
+    pub async fn append(&mut self, topic: &'static str, partition: i32, values: &[String]) -> Result<i64> {
         if self.version == Version::One {
             self.ask(Target::TransactionCoordinator, self.add_request(&[(topic, partition)])).await?;
         }
@@ -131,7 +136,9 @@ impl Producer {
             .with_acks(-1)
             .with_timeout_ms(8_000)
             .with_topic_data(vec![data]);
-        self.ask(leader, request).await.map(drop)
+        let answers = self.ask(leader, request).await?.responses;
+        let answer = answers.first().and_then(|topic| topic.partition_responses.first());
+        Ok(answer.context("an empty answer")?.base_offset)
     }
 
     /// The offset counts if the transaction commits.

@@ -92,7 +92,8 @@ fn topic((name, mut partitions): (Arc<str>, Vec<DescribeLogDirsPartition>)) -> D
         .with_partitions(partitions)
 }
 
-fn volume(path: &Path) -> (i64, i64) {
+/// The size of the disk and its free bytes. Both are negative if they are not known.
+pub fn volume(path: &Path) -> (i64, i64) {
     match rustix::fs::statvfs(path) {
         Ok(volume) => {
             let bytes =

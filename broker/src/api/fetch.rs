@@ -25,6 +25,7 @@ use protocol::messages::{
 
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
+use super::topic_bytes::{TopicBytes, Traffic};
 use crate::log::LogSlice;
 use crate::replica::error::ReadFailure;
 use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
@@ -100,6 +101,7 @@ fn respond(call: &Call, broker: &BrokerContext, answer: FetchAnswer, is_follower
         image: &image,
         listener_name: call.listener(),
         is_follower,
+        topic_bytes: broker.topic_bytes.as_ref().filter(|_| !is_follower),
         leaders: CurrentLeaders::default(),
         topics: Vec::new(),
         slices: Vec::new(),
@@ -188,6 +190,7 @@ struct Encoder<'a> {
     image: &'a MetadataImage,
     listener_name: &'a str,
     is_follower: bool,
+    topic_bytes: Option<&'a TopicBytes>,
     leaders: CurrentLeaders,
     topics: Vec<FetchableTopicResponse>,
     slices: Vec<Option<LogSlice>>,
@@ -201,6 +204,11 @@ impl Encoder<'_> {
             Ok(read) => found(key.partition, read),
             Err(failure) => (self.refused(&key, &failure), None),
         };
+        if let (Some(counted), Some(slice)) = (self.topic_bytes, &slice) {
+            let named = key.topic.as_ref().and_then(|name| self.image.topic(&name.0));
+            let id = named.map_or(key.topic_id, |topic| topic.id);
+            counted.count(self.image, id, Traffic { received: 0, sent: slice.length });
+        }
         self.slices.push(slice);
         let name = key.topic.clone().unwrap_or_default();
         let is_same =
@@ -331,6 +339,7 @@ mod tests {
                 topics: Vec::new(),
                 slices: Vec::new(),
                 first_error: None,
+                topic_bytes: None,
             };
             let data = encoder.refused(&key, &failure);
             assert_eq!(data.error_code, ErrorCode::OffsetOutOfRange.code());

@@ -28,6 +28,7 @@ pub mod mirror;
 pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod share;
+pub mod topic_bytes;
 pub mod topic_names;
 pub mod transaction;
 
@@ -70,6 +71,8 @@ pub struct BrokerContext {
     pub peers: Arc<Peers>,
     pub producer_ids: Arc<ProducerIds>,
     pub auto_creation: InFlight,
+    /// `None`: this broker does not count bytes by topic.
+    pub topic_bytes: Option<topic_bytes::TopicBytes>,
 }
 
 impl Service for BrokerContext {
@@ -172,10 +175,14 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
         R::WriteMirrorStates(request) => {
             mirror::write_mirror_states::handle(call, broker, request).await.into()
         }
+        R::CheckMirrorSource(request) => {
+            mirror::check_mirror_source::handle(call, broker, request).await.into()
+        }
         R::ListSourceTopics(request) => {
             mirror::list_source_topics::handle(call, broker, request).await.into()
         }
         R::VerifyMirror(request) => mirror::verify_mirror::handle(call, broker, request).await.into(),
+        R::DescribeDrain(request) => mirror::describe_drain::handle(call, broker, request).await.into(),
         R::PlanMirror(request) => mirror::plan_mirror::handle(call, broker, request).await.into(),
         // Boxed: every request allocates the size of the largest handler.
         other => return Box::pin(group::answer(call, broker, other)).await,

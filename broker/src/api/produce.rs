@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::metadata::fences::FenceStage;
 use common::network::Frame;
 use common::process::fault;
 use common::security::acl::{Operation, Resource};
@@ -27,6 +28,7 @@ use tracing::debug;
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
 use super::error::ApiError;
+use super::topic_bytes::{TopicBytes, Traffic};
 use super::transaction::writes::{Verified, verify};
 use crate::log::{AppendError, AppendOrigin, RecordError};
 use crate::replica::permits::TransactionStep;
@@ -73,6 +75,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     for (place, topic) in request.topics.iter().enumerate() {
         responses.push(produce.topic(topic, place, request.acks, refused, &mut body));
     }
+    if let Some(counted) = &broker.topic_bytes {
+        count_bytes(counted, &image, &request.topics, &responses);
+    }
     // What was written is on its way; the frame is not needed while followers fetch it.
     drop((turn, body, share));
     if request.acks == 0 {
@@ -91,6 +96,24 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
         });
     }
     Answer::Response(response.into())
+}
+
+fn count_bytes(
+    counted: &TopicBytes,
+    image: &MetadataImage,
+    topics: &[ProduceTopic],
+    answers: &[TopicProduceResponse],
+) {
+    for (topic, answer) in topics.iter().zip(answers) {
+        let taken =
+            topic.partitions.iter().zip(&answer.partition_responses).filter(|(_, it)| it.error_code == 0);
+        let received = taken.map(|(partition, _)| partition.records.len()).sum();
+        if received > 0 {
+            let named = topic.name.as_ref().and_then(|name| image.topic(name));
+            let id = named.map_or(TopicId(topic.topic_id), |known| known.id);
+            counted.count(image, id, Traffic { received, sent: 0 });
+        }
+    }
 }
 
 fn may_transact(call: &Call, id: &str, topics: &[ProduceTopic], body: &[u8]) -> bool {
@@ -243,7 +266,9 @@ impl Produce<'_> {
     }
 
     fn append_failed(&mut self, id: TopicIdPartition, failure: AppendFailure) -> PartitionProduceResponse {
-        let mut answer = self.refused(id, ApiError::new(failure.code(), failure.to_string()));
+        let advice = matches!(failure, AppendFailure::ReadOnlyTopic).then(|| read_only(self.replicas, id));
+        let message = advice.flatten().unwrap_or_else(|| failure.to_string());
+        let mut answer = self.refused(id, ApiError::new(failure.code(), message));
         if let AppendFailure::Log(
             AppendError::InvalidRecord { records, .. } | AppendError::InvalidTimestamp { records, .. },
         ) = failure
@@ -257,7 +282,9 @@ impl Produce<'_> {
         let (client, ApiError { code, message }) = (self.call.session.caller.address, error);
         debug!(%client, partition = %id, error = code.name(), reason = message.as_deref(), "append refused");
         let mut answer = failed(id.partition, code, message);
-        if self.call.version() >= FIRST_VERSION_WITH_LEADER && leads_elsewhere(code) {
+        // A client that moves to another cluster must not take a newer leader epoch of this cluster along.
+        let stays = || self.replicas.image().fence_stage(id.topic_id) != Some(FenceStage::Moved);
+        if self.call.version() >= FIRST_VERSION_WITH_LEADER && leads_elsewhere(code) && stays() {
             let listener = self.call.listener();
             if let Some((leader, epoch)) = self.leaders.of(&self.replicas.image(), id, listener) {
                 answer.current_leader =
@@ -287,6 +314,18 @@ async fn wait(
             *answer = failed(answer.index, failure.code(), Some(failure.to_string()));
         }
     }
+}
+
+/// The developer of an application reads this text. So the text must not advise a failover.
+fn read_only(replicas: &ReplicaManager, id: TopicIdPartition) -> Option<String> {
+    let image = replicas.image();
+    let topic = image.topic_by_id(id.topic_id)?;
+    Some(format!(
+        "{} is a read-only copy (mirror {}). Write to the source cluster. Only the operator can make this copy \
+         writable.",
+        topic.name,
+        topic.mirror.as_ref()?.mirror
+    ))
 }
 
 fn failed(index: i32, code: ErrorCode, message: Option<String>) -> PartitionProduceResponse {

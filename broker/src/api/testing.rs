@@ -32,6 +32,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
     let controller = Arc::new(controller);
     let metadata = Arc::new(MetadataCache::new(Arc::default()));
     let mirrors = MirrorManagerConfig {
+        salvage: Default::default(),
         own_rights: None,
         broker: id,
         cluster_id: cluster_id.to_owned(),
@@ -110,6 +111,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         mirroring,
         groups,
         auto_creation: Default::default(),
+        topic_bytes: None,
     }
 }
 

@@ -39,11 +39,7 @@ pub(crate) fn decompressor<'a>(compression: Compression, body: &'a [u8]) -> io::
 }
 
 /// All uncompressed bytes of `body`; an error if they are more than `most_bytes`.
-pub(crate) fn unpacked(
-    compression: Compression,
-    body: &[u8],
-    most_bytes: usize,
-) -> io::Result<Cow<'_, [u8]>> {
+pub fn unpacked(compression: Compression, body: &[u8], most_bytes: usize) -> io::Result<Cow<'_, [u8]>> {
     if compression == Compression::None {
         return Ok(Cow::Borrowed(body));
     }

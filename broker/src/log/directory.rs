@@ -83,7 +83,8 @@ impl LogDirectory {
 
     fn fail(&self, error: &LogError) {
         if self.online.swap(false, Ordering::AcqRel) {
-            tracing::error!(directory = %self.path.display(), %error, "log directory failed and is offline");
+            tracing::error!(event = "storage.offline",
+                directory = %self.path.display(), %error, "log directory failed and is offline");
             (self.on_failure)(self, error);
         }
     }

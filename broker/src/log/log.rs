@@ -52,6 +52,10 @@ pub struct Log {
     pub(super) newly_made: bool,
     /// Counts truncations, so that a flush that ran beside one does not raise the recovery point.
     pub(super) truncations: u64,
+    /// That count when this process last made the log durable for a cut.
+    pub(super) durable_truncations: Option<u64>,
+    /// A cut has not waited for the disk, so the next checkpoint flushes the log.
+    pub(super) owes_flush: bool,
     /// The lowest offset that was cut to since a move of the log looked last (`future`).
     pub(super) cut_since: Option<i64>,
     /// Where the last cleaning ended; None: never cleaned.

@@ -43,10 +43,12 @@ mod record_walk;
 mod recovery;
 mod replaced_files;
 mod retention;
+mod salvage;
 mod scanner;
 mod segment;
 mod shared_log;
 mod startup;
+mod tail;
 mod take_back;
 mod take_over;
 mod time_index;
@@ -59,11 +61,10 @@ mod validator;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use compression::unpacked;
-
 pub use agreement::{Agreement, AgreementSearch, LogRange, MARKS_AT_ONCE, SearchStep};
 pub use append::{AppendInfo, AppendOrigin, LeaderAppend};
 pub use cleaner::{CleanerMetrics, CleanerSettings, LogCleaner};
+pub use compression::unpacked;
 pub use config::{LogConfig, TimestampType};
 pub use cut_point::stopping_cut;
 pub use directory::{LogDirectory, LogDirectoryFailure};
@@ -79,5 +80,6 @@ pub use producer_state::{
 pub use read::LogSlice;
 pub use recovery::{CorruptSegment, RecoveryReport};
 pub use shared_log::SharedLog;
+pub use tail::{Tail, TailError};
 pub use timestamps::TimestampedOffset;
 pub use transaction_index::AbortedTransaction;

@@ -109,6 +109,8 @@ impl Log {
             directory_changed: false,
             newly_made: !has_files || (!state.clean_shutdown && state.recovery_point.0 <= first),
             truncations: 0,
+            durable_truncations: None,
+            owes_flush: false,
             cut_since: None,
             cleaned_to: None,
             compacted_end,
@@ -153,7 +155,7 @@ impl Log {
                 truncated_bytes = report.truncated_bytes, segments = report.segments, "log recovered");
         }
         for corrupt in &report.corrupt {
-            tracing::error!(segment = %corrupt.path.display(), position = corrupt.position,
+            tracing::error!(event = "storage.damaged", segment = %corrupt.path.display(), position = corrupt.position,
                 reason = corrupt.reason, deleted_segments = corrupt.deleted_segments, "corrupt segment");
         }
         self.recovery = Some(Box::new(report));

@@ -244,7 +244,8 @@ fn open_directory(
             }
             Some(Err(error)) if error.is_fatal_to_directory() => return Err(error),
             Some(Err(error)) => {
-                tracing::error!(log = %candidate.path.display(), %error, "log is damaged and stays offline");
+                tracing::error!(event = "storage.damaged",
+                    log = %candidate.path.display(), %error, "log is damaged and stays offline");
                 opened.refused.insert(
                     id,
                     RefusedLog { error, directory: directory.clone(), path: candidate.path.clone() },
@@ -407,7 +408,7 @@ impl Checkpoints {
     fn read(directory: &Path) -> Result<Checkpoints, LogError> {
         let read = |name: &str| match read_offsets(&directory.join(name)) {
             Err(error @ LogError::Corrupt { .. }) => {
-                tracing::warn!(%error, "checkpoint is damaged and not used");
+                tracing::warn!(event = "storage.damaged", %error, "checkpoint is damaged and not used");
                 Ok(HashMap::new())
             }
             other => other.map(|offsets| offsets.into_iter().collect()),

@@ -24,6 +24,45 @@ use super::startup::write_clean_shutdown;
 /// Above so many logs one sync of the file system is cheaper than one of each file.
 const FILE_SYNCS: usize = 16;
 
+fn flush_whole(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), LogError> {
+    if logs.len() <= FILE_SYNCS {
+        for log in logs {
+            // One lock, because a follower may truncate its log at any time.
+            let mut guard = log.write();
+            let log_end = guard.log_end_offset();
+            let job = guard.begin_flush(log_end.0, true)?;
+            drop(guard);
+            let result = job.run();
+            log.write().finish_flush(&job, result)?;
+        }
+    } else {
+        let mut jobs = Vec::with_capacity(logs.len());
+        for log in logs {
+            let mut guard = log.write();
+            let log_end = guard.log_end_offset();
+            jobs.push((log, guard.begin_flush_of_all(log_end.0, true)?));
+        }
+        disk::sync_file_system(directory.path())?;
+        for (log, job) in jobs {
+            log.write().finish_flush(&job, Ok(()))?;
+        }
+    }
+    Ok(())
+}
+
+fn flush_owed(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), LogError> {
+    let flushed = flush_whole(directory, logs);
+    for log in logs {
+        if flushed.is_ok() {
+            log.maintain().owes_flush = false;
+        } else {
+            log.keep_written();
+        }
+    }
+    // A log that was deleted meanwhile is left out in the next pass.
+    if matches!(flushed, Err(LogError::Offline { .. })) { Ok(()) } else { flushed }
+}
+
 impl LogManager {
     /// In a fixed order, so that checkpoints can be compared; with the copies that are to be logs here.
     fn logs_in(&self, directory: &LogDirectory) -> Vec<Arc<SharedLog>> {
@@ -52,12 +91,16 @@ impl LogManager {
 
     fn checkpoint_directory(&self, directory: &LogDirectory, now_ms: i64) -> Result<(), LogError> {
         if directory.written.swap(false, Ordering::Relaxed) {
+            let mut owing = Vec::new();
             for log in self.logs_in(directory) {
                 if !log.take_written() {
                     continue;
                 }
                 let due = {
                     let mut guard = log.maintain();
+                    if guard.owes_flush && guard.check_online().is_ok() {
+                        owing.push(log.clone());
+                    }
                     let due = guard.flush_due(now_ms);
                     let waits_for_time = guard.config().flush_ms != i64::MAX
                         && guard.recovery_point() < guard.log_end_offset();
@@ -76,6 +119,7 @@ impl LogManager {
                     }
                 }
             }
+            flush_owed(directory, &owing)?;
             // On a full disk the next pass tries again.
             let again = |_: &LogError| directory.written.store(true, Ordering::Relaxed);
             self.write_recovery_points(directory).inspect_err(again)?;
@@ -219,27 +263,26 @@ impl LogManager {
         directory: &LogDirectory,
         cuts: impl ExactSizeIterator<Item = (&'a Arc<SharedLog>, Option<CutId>)> + Clone,
     ) -> Result<(), LogError> {
-        // Even a log that lies below its cut is synced: it may have been cut before a crash, and a power
-        // cut could still bring the tail back.
-        if cuts.len() <= FILE_SYNCS {
-            for (log, _) in cuts.clone() {
-                let log_end = log.read().log_end_offset();
-                log.flush_up_to(log_end.0, true)?;
-            }
-        } else {
-            let mut jobs = Vec::with_capacity(cuts.len());
-            for (log, _) in cuts.clone() {
-                let mut guard = log.write();
-                let log_end = guard.log_end_offset();
-                jobs.push((log, guard.begin_flush_of_all(log_end.0, true)?));
-            }
-            disk::sync_file_system(directory.path())?;
-            for (log, job) in jobs {
-                log.write().finish_flush(&job, Ok(()))?;
-            }
+        // Even a log that lies below its cut is synced once: it may have been cut before a crash, and a power
+        // cut could still bring the tail back. A failover that removes nothing does not wait for the disk again.
+        let unsynced = |(shared, _): (&'a Arc<SharedLog>, _)| {
+            let log = shared.read();
+            (log.durable_truncations != Some(log.truncations)).then_some((shared, log.truncations))
+        };
+        let logs: Vec<_> = cuts.clone().filter_map(unsynced).collect();
+        flush_whole(directory, &logs.iter().map(|(log, _)| Arc::clone(log)).collect::<Vec<_>>())?;
+        // After a failover this log may be the only copy of records that the source has acknowledged.
+        for (shared, _) in cuts.clone() {
+            let mut log = shared.write();
+            log.owes_flush = log.recovery_point() < log.log_end_offset();
         }
-        self.write_recovery_points(directory)?;
-        self.write_high_watermarks(directory)?;
+        if !logs.is_empty() {
+            self.write_recovery_points(directory)?;
+            self.write_high_watermarks(directory)?;
+        }
+        for (log, truncations) in logs {
+            log.write().durable_truncations = Some(truncations);
+        }
         for (log, _) in cuts.clone() {
             fault::point_blocking("log.cut.note", log.id());
         }

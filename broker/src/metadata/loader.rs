@@ -19,7 +19,7 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use super::controller_channel::ControllerChannel;
 use super::controllers::Controller;
@@ -36,16 +36,14 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long controllers may all say that this broker is ahead of them. Each controller has asked its quorum, but right
 /// after an election it may not have replayed its newest entries.
 pub const AHEAD_PATIENCE: Duration = Duration::from_secs(2);
-/// The snapshot is written when this much came since the last one, or that long ago.
-const SAVE_EVERY_BATCHES: i64 = 10_000;
-const SAVE_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Error)]
 pub enum LoaderError {
     #[error(
         "this broker has metadata up to offset {offset} that is not in the controllers' log ({refusal}). Either \
          controller.quorum.voters leads to other controllers than before, or the controllers were restored from an \
-         older copy. Start the right controllers if there are any. Else move {path} away and start this broker: it \
+         older copy. Start the right controllers if there are any. After `kagami storage format --restore`, restore \
+         again with this broker's snapshot. Else move {path} away and start this broker: it \
          takes over the controllers' metadata, and keeps the records of topics that the controllers do not know in \
          folders that end in -stray"
     )]
@@ -95,8 +93,7 @@ struct Progress {
     /// The controller of the newest subscription knows what this broker has.
     accepted: bool,
     snapshot: BytesMut,
-    saved_offset: MetadataOffset,
-    saved_at: Instant,
+    to_store: watch::Sender<Arc<MetadataImage>>,
 }
 
 impl MetadataLoader {
@@ -104,16 +101,15 @@ impl MetadataLoader {
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), LoaderError> {
         let store = self.store.clone();
         let image = Arc::new(spawn_blocking(move || store.load()).await?);
-        let mut progress = Progress {
-            saved_offset: image.offset,
-            image,
-            published: None,
-            accepted: false,
-            snapshot: BytesMut::new(),
-            saved_at: Instant::now(),
+        let (to_store, images) = watch::channel(image.clone());
+        let keeping = self.store.clone().keep(image.offset, images);
+        let following = async move {
+            let mut progress =
+                Progress { image, published: None, accepted: false, snapshot: BytesMut::new(), to_store };
+            self.follow(&mut progress, &shutdown).await
         };
-        let outcome = self.follow(&mut progress, &shutdown).await;
-        self.save(&mut progress).await?;
+        let (outcome, kept) = tokio::join!(following, keeping);
+        kept?;
         outcome
     }
 
@@ -247,15 +243,10 @@ impl MetadataLoader {
             let image = replay(&progress.image, &response.batches, &mut delta)?;
             progress.image = Arc::new(image);
         }
+        progress.to_store.send_replace(progress.image.clone());
         if !delta.is_empty() || progress.published.as_ref().is_some_and(|p| p.offset != progress.image.offset)
         {
             self.publish(progress, delta).await.map_err(Ended::Fatal)?;
-        }
-        let batches_since = progress.image.offset.0 - progress.saved_offset.0;
-        if batches_since >= SAVE_EVERY_BATCHES
-            || (batches_since > 0 && progress.saved_at.elapsed() >= SAVE_EVERY)
-        {
-            self.save(progress).await.map_err(Ended::Fatal)?;
         }
         Ok(())
     }
@@ -329,21 +320,6 @@ impl MetadataLoader {
             info!(offset, "caught up with the metadata log to this broker's registration");
             self.caught_up.send_replace(true);
         }
-        Ok(())
-    }
-
-    async fn save(&self, progress: &mut Progress) -> Result<(), LoaderError> {
-        if progress.image.offset == progress.saved_offset {
-            return Ok(());
-        }
-        let store = self.store.clone();
-        let image = progress.image.clone();
-        match spawn_blocking(move || store.save(&image)).await? {
-            Ok(()) => progress.saved_offset = progress.image.offset,
-            // The quorum has it all: the next start only takes longer.
-            Err(error) => warn!(%error, "metadata snapshot not saved"),
-        }
-        progress.saved_at = Instant::now();
         Ok(())
     }
 }

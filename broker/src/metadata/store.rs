@@ -4,12 +4,24 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
+use common::ids::MetadataOffset;
 use common::metadata::{MetadataImage, snapshot};
 use thiserror::Error;
+use tokio::sync::watch;
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 const FILE_NAME: &str = "metadata.snapshot";
+/// From a change until it is written. A restore of the quorum relies on the file (ADR 41). But the write must not slow
+/// down the election or the failover that the change belongs to.
+const DELAY: Duration = Duration::from_secs(1);
+/// If the image is large or the disk is slow, the delay is so many times as long as the last write.
+const DELAY_FOR_EACH_WRITE: u32 = 20;
+const LONGEST_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Error)]
 #[error("cannot write {path}: {source}")]
@@ -66,6 +78,38 @@ impl MetadataStore {
         }
     }
 
+    /// Writes new images soon after they come. When the sender is gone, writes the last image and ends.
+    pub async fn keep(
+        self,
+        mut saved: MetadataOffset,
+        mut images: watch::Receiver<Arc<MetadataImage>>,
+    ) -> Result<(), JoinError> {
+        let mut delay = DELAY;
+        while images.changed().await.is_ok() {
+            let is_last = timeout(delay, async { while images.changed().await.is_ok() {} }).await.is_ok();
+            let image = images.borrow_and_update().clone();
+            let (store, offset, began) = (self.clone(), image.offset, Instant::now());
+            if offset == saved {
+                continue;
+            }
+            match spawn_blocking(move || store.save(&image)).await? {
+                Ok(()) => {
+                    saved = offset;
+                    delay = (began.elapsed() * DELAY_FOR_EACH_WRITE).clamp(DELAY, LONGEST_DELAY);
+                }
+                Err(error) => {
+                    warn!(%error, "metadata snapshot not saved");
+                    delay = LONGEST_DELAY;
+                    images.mark_changed();
+                }
+            }
+            if is_last {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Blocking. The old file stays whole until the new one is.
     pub fn save(&self, image: &MetadataImage) -> Result<(), StoreError> {
         let failed = |source| StoreError { path: self.path.clone(), source };
@@ -84,7 +128,7 @@ impl MetadataStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::ids::{MetadataOffset, Term};
+    use common::ids::Term;
 
     #[test]
     fn what_was_learned_survives_and_damage_does_not_matter() {

@@ -1,6 +1,8 @@
 //! A partition here and a connection to the source, as mirroring needs them. The real ones are in `local`; tests
 //! have others, which do what they are told.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -123,6 +125,10 @@ pub trait SourceConnection: Send + Sync {
     fn version_of(&self, key: ApiKey) -> Option<i16>;
     /// From a request to the first byte of its answer, at best.
     fn round_trip(&self) -> Duration;
+    /// Grows while an answer arrives. Where answers come in one piece, it need not count.
+    fn received_bytes(&self) -> Arc<AtomicUsize> {
+        Arc::default()
+    }
     fn call<'a>(
         &'a mut self,
         request: Request,

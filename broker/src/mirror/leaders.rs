@@ -1,9 +1,10 @@
 //! Watches where the source's leaders are, for the partitions copied here. Errors of fetches tell of
 //! most changes at once; this finds a deposed leader that goes on answering.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use futures::stream::{FuturesUnordered, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -14,15 +15,24 @@ use super::source::SourceClient;
 pub async fn watch_leaders(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, stop: CancellationToken) {
     let mut interval = tokio::time::interval(mirrors.refresh_interval());
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    // Each source is asked by itself: a source that hangs must not delay the look at another source.
+    let (mut looks, mut asked) = (FuturesUnordered::new(), HashSet::<Arc<str>>::new());
+    let fetchers = &*fetchers;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = interval.tick() => {}
-        }
-        for client in mirrors.clients() {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = look(&client, &fetchers) => {}
+            Some(mirror) = looks.next() => {
+                asked.remove::<Arc<str>>(&mirror);
+            }
+            _ = interval.tick() => {
+                for client in mirrors.clients() {
+                    if asked.insert(client.mirror.clone()) {
+                        looks.push(async move {
+                            look(&client, fetchers).await;
+                            client.mirror.clone()
+                        });
+                    }
+                }
             }
         }
     }

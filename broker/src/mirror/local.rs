@@ -1,6 +1,7 @@
 //! The broker's own parts, in the form in which mirroring needs them: partitions, controller, connections.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -193,6 +194,10 @@ fn connect_failure(address: &str, error: &ClientError) -> ConnectFailure {
 impl SourceConnection for Connection {
     fn version_of(&self, key: ApiKey) -> Option<i16> {
         Connection::version_of(self, key)
+    }
+
+    fn received_bytes(&self) -> Arc<AtomicUsize> {
+        Connection::received_bytes(self)
     }
 
     fn round_trip(&self) -> Duration {

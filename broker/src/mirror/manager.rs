@@ -6,10 +6,12 @@
 
 pub mod conditions;
 mod effects;
+mod hearing;
 mod mirrors;
 mod planning;
 mod proposals;
 mod reports;
+mod salvaging;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -33,13 +35,15 @@ use tracing::{info, warn};
 
 use super::coordinator::MirrorStateService;
 use super::deps::{LocalPartition, SourceConnector};
+use super::fetcher::throttle::ThrottledTopics;
 use super::fetcher::{FetchBudget, FetcherManager};
 use super::lag::Lag;
 use super::leaders::watch_leaders;
 use super::local::{MirrorController, random};
 use super::metrics::MirrorMetrics;
+use super::salvage::{Salvage, SalvageConfig};
 use super::source::SourceClient;
-use super::state::{MirrorEffect, MirrorEvent, MirrorFacts, MirrorPartition, Moment, RetryPolicy, step};
+use super::state::{MirrorEffect, MirrorEvent, MirrorFacts, MirrorPartition, Moment, RetryPolicy};
 use super::view::{MirrorView, Now};
 use crate::coordinator::{Peers, Timers};
 use crate::metadata::MetadataCache;
@@ -58,6 +62,7 @@ pub struct MirrorDeps {
     pub controller: MirrorController,
     pub states: Arc<MirrorStateService>,
     pub peers: Arc<Peers>,
+    pub salvage: Arc<Salvage>,
     pub connector: Arc<dyn SourceConnector>,
 }
 
@@ -86,6 +91,7 @@ pub struct MirrorManagerConfig {
     pub source_hosts: AllowedHosts,
     pub between_brokers: Security,
     pub retry: RetryPolicy,
+    pub salvage: SalvageConfig,
 }
 
 /// What reaches the manager's task besides metadata. Each effect under way brings one message, so the
@@ -156,8 +162,7 @@ impl MirrorManager {
             events,
             config.fetchers_per_source,
         ));
-        let metrics =
-            Arc::new(MirrorMetrics::new(deps.clock.clone(), view.clone(), fetchers.metrics().clone()));
+        let metrics = fetchers.metrics().clone();
         let mirrors = Arc::new(Mirrors::new(
             config.clone(),
             deps.clone(),
@@ -385,6 +390,10 @@ impl ManagerTask {
             for mirror in changed {
                 self.settings_changed(&mirror);
             }
+            let rate = self.deps.replicas.rates(&image).mirror;
+            for id in self.fetchers.set_throttle(rate, ThrottledTopics::of(&image, rate)) {
+                self.event(id, MirrorEvent::SettingsChanged);
+            }
         }
         for id in &noted.lost {
             self.drop_machine(*id);
@@ -425,6 +434,9 @@ impl ManagerTask {
             }
             self.view.remove(id);
         }
+        if self.image.partition(id).is_none() {
+            self.deps.salvage.forget(id);
+        }
     }
 
     fn event(&mut self, id: TopicIdPartition, event: MirrorEvent) {
@@ -434,7 +446,7 @@ impl ManagerTask {
         let facts_changed = matches!(event, MirrorEvent::FactsChanged(_));
         let before = machine.shown().state;
         let association = machine.facts().association;
-        let (machine, effects) = step(machine, event, moment);
+        let (machine, effects) = hearing::step(machine, event, moment, &entry.lag);
         let after = machine.shown().clone();
         if machine.facts().association != association {
             // The topic was removed and added again: what the source told for the earlier copy is out of date, and
@@ -451,6 +463,7 @@ impl ManagerTask {
             }
             let facts = machine.facts();
             info!(
+                event = "mirror.state",
                 mirror = %facts.mirror, topic = %facts.topic, partition = id.partition,
                 association = facts.association.0, epoch = facts.leader_epoch.0,
                 reason = after.reason, "mirror partition {before} -> {}", after.state

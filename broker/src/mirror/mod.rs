@@ -12,6 +12,7 @@ pub mod leaders;
 pub mod local;
 pub mod manager;
 pub mod metrics;
+pub mod salvage;
 pub mod source;
 pub mod state;
 pub mod subsystem;

@@ -12,6 +12,7 @@
 //! 5. Writable is what the image calls released, nothing else.
 
 mod changes;
+mod cutting;
 mod effect;
 mod event;
 mod facts;
@@ -25,11 +26,11 @@ mod stopping;
 mod tests;
 
 use common::ids::*;
-use common::metadata::record::CutKind;
 use common::mirror_state::MirrorState;
 
 use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
 
+use cutting::PlannedCut;
 pub use effect::{MirrorEffect, MirrorReport};
 pub use event::*;
 pub use facts::{CutFact, MirrorFacts};
@@ -84,6 +85,8 @@ enum Phase {
         source: SourceLeader,
         fetched: bool,
     },
+    /// MIRRORING, but an operator has paused the mirror: the source is not asked.
+    Held,
     /// `None`: until an operator removes the topic.
     Failed {
         until_ms: Option<i64>,
@@ -96,26 +99,14 @@ enum Action {
     Read,
     Save(PendingSave),
     Quiesce,
-    AskSource {
-        local_end: Offset,
-        highest_batch_epoch: LeaderEpoch,
-    },
-    ProposeCut {
-        kind: CutKind,
-        offset: Offset,
-        highest_batch_epoch: LeaderEpoch,
-        source_cut_id: Option<CutId>,
-    },
+    AskSource { local_end: Offset, highest_batch_epoch: LeaderEpoch },
+    Salvage(PlannedCut),
+    ProposeCut(PlannedCut),
     AwaitHighWatermark,
     AwaitReplicas(CutFact),
     CheckSource,
-    Raise {
-        minimum: LeaderEpoch,
-        source: SourceLeader,
-    },
-    RestartLog {
-        offset: Offset,
-    },
+    Raise { minimum: LeaderEpoch, source: SourceLeader },
+    RestartLog { offset: Offset },
     Release,
 }
 
@@ -147,7 +138,7 @@ type Effects = Vec<MirrorEffect>;
 
 /// Controllers that were recovered, or restored to an older copy, may have lost the removal.
 const REMOVAL_UNKNOWN: &str = "the controllers do not know that this topic was removed from its mirror; if this stays, \
-                               run `kagami mirror remove` again: it keeps all records";
+                               run `kagami mirror failover` again: it keeps all records";
 const LEADERSHIP_MOVES: &str = "the local partition is changing its leader";
 
 /// The step function: a state and an event give the next state and what to do.
@@ -238,6 +229,7 @@ impl MirrorPartition {
         match (event, self.phase.clone()) {
             (MirrorEvent::FactsChanged(facts), _) => self.facts_changed(facts, at, out),
             (MirrorEvent::SettingsChanged, phase) => self.settings_changed(phase, at, out),
+            (MirrorEvent::FellSilent(heard), _) if self.can_record_heard() => self.record_heard(heard, out),
             (MirrorEvent::Tick, phase) => self.tick(phase, at, out),
             (MirrorEvent::StateRead { result, .. }, Phase::Doing(Action::Read)) => {
                 self.state_read(result, at, out);
@@ -258,14 +250,9 @@ impl MirrorPartition {
             (
                 MirrorEvent::HighWatermarkAtEnd { cut_point, highest_batch_epoch, .. },
                 Phase::Doing(Action::AwaitHighWatermark),
-            ) => {
-                let (kind, offset, source_cut_id) = (CutKind::Stopping, cut_point, None);
-                // Where the metadata was taken back, the record is of a later epoch than the image, and only a
-                // leader of a still later one may replace it.
-                let recorded =
-                    self.record.as_ref().map_or(LeaderEpoch::UNKNOWN, |record| record.leader_epoch);
-                let highest_batch_epoch = highest_batch_epoch.max(recorded);
-                self.begin(Action::ProposeCut { kind, offset, highest_batch_epoch, source_cut_id }, out);
+            ) => self.stop_at(cut_point, highest_batch_epoch, out),
+            (MirrorEvent::Salvaged { result, .. }, Phase::Doing(Action::Salvage(cut))) => {
+                self.salvaged(cut, result, at, out);
             }
             (MirrorEvent::ReplicasAligned { log_end, .. }, Phase::Doing(Action::AwaitReplicas(_))) => {
                 self.replicas_aligned(log_end, at, out);
@@ -370,7 +357,7 @@ impl MirrorPartition {
         out: &mut Effects,
     ) {
         let awaited = match &action {
-            Action::ProposeCut { .. } => Awaited::Cut,
+            Action::ProposeCut(_) => Awaited::Cut,
             Action::Raise { source, .. } => Awaited::Raise { source: source.clone() },
             Action::Release => Awaited::Release,
             _ => {
@@ -392,6 +379,9 @@ impl MirrorPartition {
     }
 
     fn begin(&mut self, action: Action, out: &mut Effects) {
+        if self.facts.paused && matches!(action, Action::CheckSource | Action::RestartLog { .. }) {
+            return self.hold(out);
+        }
         self.step = self.step.wrapping_add(1);
         let token = self.token();
         let leader_epoch = self.facts.leader_epoch;
@@ -404,17 +394,8 @@ impl MirrorPartition {
             }
             Action::Quiesce => MirrorEffect::Quiesce { token },
             Action::AskSource { .. } => MirrorEffect::AskLastMirroredOffset { token },
-            Action::ProposeCut { kind, offset, highest_batch_epoch, source_cut_id } => {
-                MirrorEffect::ProposeCut {
-                    token,
-                    kind: *kind,
-                    association,
-                    offset: *offset,
-                    leader_epoch,
-                    highest_batch_epoch: *highest_batch_epoch,
-                    source_cut_id: *source_cut_id,
-                }
-            }
+            Action::Salvage(cut) => self.salvage_effect(*cut),
+            Action::ProposeCut(cut) => self.proposal_effect(*cut),
             Action::AwaitHighWatermark => MirrorEffect::AwaitHighWatermark { token },
             Action::AwaitReplicas(cut) => MirrorEffect::AwaitReplicas {
                 token,

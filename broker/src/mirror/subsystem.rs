@@ -18,6 +18,7 @@ use crate::replica::ReplicaManager;
 use super::coordinator::{MirrorShard, MirrorStateService};
 use super::local::{MirrorController, NetworkConnector};
 use super::manager::{MirrorDeps, MirrorManager, MirrorManagerConfig};
+use super::salvage::Salvage;
 
 /// How long a state record waits for its replicas (KIP-1279's `mirror.coordinator.write.timeout.ms`).
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,6 +31,7 @@ pub struct Mirroring {
     pub coordinator: Arc<CoordinatorRuntime<MirrorShard>>,
     pub states: Arc<MirrorStateService>,
     pub peers: Arc<Peers>,
+    pub salvage: Arc<Salvage>,
     /// For work that talks to sources.
     pub runtime: Handle,
     pub clock: Arc<dyn Clock>,
@@ -59,7 +61,9 @@ impl Mirroring {
             Arc::new(Peers::new(cache.clone(), broker, channel.cluster_id(), config.between_brokers.clone()));
         let states =
             Arc::new(MirrorStateService::new(broker, cache.clone(), coordinator.clone(), peers.clone()));
+        let salvage = Arc::new(Salvage::new(config.salvage.clone()));
         let deps = MirrorDeps {
+            salvage: salvage.clone(),
             clock: clock.clone(),
             metadata: cache.clone(),
             replicas: replicas.clone(),
@@ -70,7 +74,18 @@ impl Mirroring {
         };
         let manager = MirrorManager::start(runtime, config, deps);
         let runtime = runtime.clone();
-        Arc::new(Mirroring { broker, cache, replicas, manager, coordinator, states, peers, runtime, clock })
+        Arc::new(Mirroring {
+            broker,
+            cache,
+            replicas,
+            manager,
+            coordinator,
+            states,
+            peers,
+            salvage,
+            runtime,
+            clock,
+        })
     }
 
     /// Fetchers first, so that nothing is appended any more when the logs are flushed.

@@ -9,7 +9,7 @@ use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, utc};
 use parking_lot::RwLock;
 
-use super::lag::{Lag, LagReading, Silence};
+use super::lag::{Brake, Lag, LagReading, Silence};
 use super::state::{MirrorFacts, MirrorReport};
 
 /// Both clocks at one moment: ages are measured by the steady one, and shown by the other.
@@ -34,6 +34,7 @@ pub struct ViewEntry {
     pub report: MirrorReport,
     /// The release is in this broker's image, and its replicas know of it.
     pub released: bool,
+    pub paused: bool,
     pub lag: Arc<Lag>,
 }
 
@@ -57,8 +58,9 @@ impl ViewEntry {
     pub fn seen(&self, now: Now) -> Seen {
         let reading = self.lag.reading(now.steady_ms);
         let ago = |at_ms: i64| (now.steady_ms - at_ms).max(0);
-        let copies = self.report.state == MirrorState::Mirroring;
+        let copies = self.report.state == MirrorState::Mirroring && !self.paused;
         let reasons = [
+            self.paused.then(|| "the mirror is paused".to_owned()),
             copies.then(|| hindrance(&reading, now)).flatten(),
             Some(self.report.reason.clone()).filter(|reason| !reason.is_empty()),
         ];
@@ -79,6 +81,9 @@ fn hindrance(reading: &LagReading, now: Now) -> Option<String> {
     let since = || utc(now.wall_ms - (now.steady_ms - reading.quiet_since_ms));
     match reading.silence {
         Some(Silence::Source) => Some(format!("the source has not answered since {}", since())),
+        Some(Silence::Line) => {
+            Some(format!("the line is slow: one answer has been arriving since {}", since()))
+        }
         Some(Silence::Here) => Some(format!(
             "this broker has not asked the source since {}: its disks or mirror.fetch.memory.bytes hold it up",
             since()
@@ -86,9 +91,18 @@ fn hindrance(reading: &LagReading, now: Now) -> Option<String> {
         Some(Silence::Throttled) => {
             Some(format!("a client quota at the source holds the copy up since {}", since()))
         }
-        None => reading.held_back_at().map(|offset| {
-            format!("an open transaction at the source holds the copy back at offset {offset} until it ends")
-        }),
+        None => match (reading.held_back_at(), reading.brake) {
+            (Some(offset), _) => Some(format!(
+                "an open transaction at the source holds the copy back at offset {offset} until it ends"
+            )),
+            (None, Some(Brake::Throttle)) => {
+                Some("mirror.replication.throttled.rate slows the copy".to_owned())
+            }
+            (None, Some(Brake::SourceQuota)) => {
+                Some("a client quota at the source slows the copy".to_owned())
+            }
+            (None, None) => None,
+        },
     }
 }
 
@@ -99,9 +113,11 @@ pub struct MirrorLag {
     pub largest: Option<i64>,
     pub unknown_partitions: usize,
     pub silent_partitions: usize,
+    /// Partitions whose lag is known.
+    pub heard_partitions: usize,
     /// The oldest of the last answers, as wall-clock time; `None`: a partition has had none.
     pub answered_ms: Option<i64>,
-    /// The copy has everything that the source had then; `None`: a partition never was complete.
+    /// The copy has everything that the source had then; partitions in their first copy do not count.
     pub complete_ms: Option<i64>,
 }
 
@@ -111,6 +127,7 @@ impl MirrorLag {
             largest: seen.lag,
             unknown_partitions: usize::from(seen.lag.is_none()),
             silent_partitions: usize::from(seen.silence == Some(Silence::Source)),
+            heard_partitions: usize::from(seen.lag.is_some()),
             answered_ms: seen.answered_ms_ago.map(|ago| now.wall_ms - ago),
             complete_ms: seen.complete_ms_ago.map(|ago| now.wall_ms - ago),
         }
@@ -122,8 +139,9 @@ impl MirrorLag {
             largest: both(self.largest, other.largest, i64::max),
             unknown_partitions: self.unknown_partitions + other.unknown_partitions,
             silent_partitions: self.silent_partitions + other.silent_partitions,
+            heard_partitions: self.heard_partitions + other.heard_partitions,
             answered_ms: both(self.answered_ms, other.answered_ms, i64::min),
-            complete_ms: both(self.complete_ms, other.complete_ms, i64::min),
+            complete_ms: self.complete_ms.into_iter().chain(other.complete_ms).min(),
         }
     }
 }
@@ -142,6 +160,7 @@ impl MirrorView {
             leader_epoch: facts.leader_epoch,
             report: report.clone(),
             released: facts.released,
+            paused: facts.paused,
             lag: lag.clone(),
         };
         self.partitions.write().insert(id, entry);
@@ -153,6 +172,10 @@ impl MirrorView {
 
     pub fn get(&self, id: TopicIdPartition) -> Option<ViewEntry> {
         self.partitions.read().get(&id).cloned()
+    }
+
+    pub fn for_each(&self, mut visit: impl FnMut(TopicIdPartition, &ViewEntry)) {
+        self.partitions.read().iter().for_each(|(id, entry)| visit(*id, entry));
     }
 
     pub fn all(&self) -> Vec<(TopicIdPartition, ViewEntry)> {
@@ -213,6 +236,7 @@ mod tests {
             leader_epoch: LeaderEpoch(1),
             report,
             released: false,
+            paused: false,
             lag,
         };
         (entry, contact)
@@ -258,10 +282,12 @@ mod tests {
     fn one_partition_of_unknown_lag_makes_that_of_the_mirror_unknown() {
         let ((fine, contact), (stopped, _)) =
             (entry(MirrorState::Mirroring, ""), entry(MirrorState::Stopped, ""));
+        contact.asked(60_000, 500);
         contact.answered(60_000);
         let together = view(vec![fine.clone(), stopped.clone()]).lags(after(60_000));
         let expected = MirrorLag {
             largest: Some(0),
+            heard_partitions: 1,
             answered_ms: Some(after(60_000).wall_ms),
             complete_ms: Some(after(60_000).wall_ms),
             ..MirrorLag::default()
@@ -273,6 +299,7 @@ mod tests {
             largest: None,
             unknown_partitions: 1,
             silent_partitions: 1,
+            heard_partitions: 1,
             answered_ms: Some(START.wall_ms),
             complete_ms: Some(START.wall_ms),
         };

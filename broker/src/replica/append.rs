@@ -43,6 +43,7 @@ impl Partition {
         append: Append,
     ) -> Result<(AppendInfo, LeaderEpoch), AppendFailure> {
         Partition::check_leader(inner, append.expected_leader_epoch)?;
+        super::fence::admit(inner.fence, append.origin)?;
         if append.origin.is_client() && !inner.writable {
             return Err(AppendFailure::ReadOnlyTopic);
         }

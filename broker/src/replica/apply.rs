@@ -31,6 +31,11 @@ const NUDGES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(
 type SettingsByTopic = HashMap<TopicId, TopicSettings>;
 
 impl ReplicaManager {
+    /// The rates of this broker's throttles.
+    pub fn rates(&self, image: &MetadataImage) -> super::manager::ReplicationRates {
+        (self.context.config.replication_rates)(image)
+    }
+
     /// Called by the metadata publisher, in order, on a thread of the runtime. Blocks on the disk. The first
     /// image has to hold this process's own registration: an older one would not know every log here.
     pub fn apply_metadata(&self, before: &MetadataImage, delta: &MetadataDelta, after: &Arc<MetadataImage>) {
@@ -211,7 +216,7 @@ impl ReplicaManager {
             let Some(partition) = self.partition(id) else { continue };
             let Some(topic) = image.topic_by_id(id.topic_id) else { continue };
             let writable = topic.is_writable(id.partition);
-            partition.set_writable(writable);
+            partition.set_writable(writable, image.fence_stage(topic.id));
             partition.set_mirroring(!writable);
         }
     }
@@ -366,7 +371,7 @@ impl ReplicaManager {
         let brokers_changed = delta.everything
             || delta.configs.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker);
         if brokers_changed {
-            let rates = (self.context.config.replication_rates)(image);
+            let rates = self.rates(image);
             let now_ms = self.context.clock.monotonic_ms();
             self.context.leader_throttle.lock().set_rate(rates.leader, now_ms);
             self.context.follower_throttle.lock().set_rate(rates.follower, now_ms);

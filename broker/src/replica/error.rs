@@ -44,8 +44,12 @@ pub enum AppendFailure {
     #[error(transparent)]
     Partition(#[from] PartitionError),
     /// A mirror topic that has not been released (rules.md#release).
-    #[error("the topic is a read-only mirror; remove it from its mirror first")]
+    #[error("the topic is a read-only copy; write to the source cluster")]
     ReadOnlyTopic,
+    #[error("a switchover moves the topic to another cluster. Writes wait until the switchover ends")]
+    Fenced,
+    #[error("a switchover has moved the topic to another cluster")]
+    Moved,
     #[error("{in_sync} replicas are in sync, {needed} are needed")]
     NotEnoughReplicas { in_sync: usize, needed: usize },
     #[error(
@@ -65,7 +69,8 @@ impl AppendFailure {
             AppendFailure::ReadOnlyTopic => ErrorCode::ReadOnlyTopic,
             AppendFailure::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             // Every client repeats its request after this error.
-            AppendFailure::PermitEnded => ErrorCode::NotEnoughReplicas,
+            AppendFailure::PermitEnded | AppendFailure::Fenced => ErrorCode::NotEnoughReplicas,
+            AppendFailure::Moved => ErrorCode::NotLeaderOrFollower,
             AppendFailure::LateMarker => ErrorCode::InvalidProducerEpoch,
             AppendFailure::Log(error) => append_code(error),
         }

@@ -142,18 +142,25 @@ impl ReplicaManager {
         let watch = context.watch();
         let nudged = watch.take_nudge();
         let mut queue = watch.take();
-        let may_skip = context.is_incremental();
+        // A consumer takes a partition that the answer leaves out as unchanged, and counts its lag by that.
+        let may_skip = context.is_incremental() && params.reader.is_follower();
         let tells_news = params.reader.is_follower() && matches!(context, FetchContext::Session { .. });
         context.with(|set| {
-            let mut is_ready = nudged;
+            let (mut is_ready, mut is_full) = (nudged, false);
             while let Some(slot) = queue.pop_front() {
                 let others = gathered.bytes - gathered.bytes_of(slot);
                 if others >= params.max_bytes && may_skip {
                     gathered.skipped.push(slot);
                     continue;
                 }
-                let room = params.max_bytes.saturating_sub(others);
+                let room = if is_full { 0 } else { params.max_bytes.saturating_sub(others) };
                 let Some(fetched) = set.visit(slot, self, params, room, others == 0) else { continue };
+                if fetched.result.as_ref().is_ok_and(|read| read.lacks_room) {
+                    // No write may come that queues the partition again. It comes first in the next answer.
+                    gathered.skipped.push(slot);
+                    is_full =
+                        context.is_incremental() && others >= params.min_bytes.max(params.max_bytes / 2);
+                }
                 if let Some(wait_ms) = fetched.throttled_ms() {
                     gathered.throttle(slot, wait_ms);
                 }

@@ -46,11 +46,13 @@ pub struct ReplicationRates {
     pub follower: i64,
     /// Between this broker's log directories.
     pub moves: i64,
+    /// From the sources of mirrors.
+    pub mirror: i64,
 }
 
 impl Default for ReplicationRates {
     fn default() -> Self {
-        ReplicationRates { leader: UNLIMITED, follower: UNLIMITED, moves: UNLIMITED }
+        ReplicationRates { leader: UNLIMITED, follower: UNLIMITED, moves: UNLIMITED, mirror: UNLIMITED }
     }
 }
 

@@ -5,12 +5,13 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use protocol::mirror::describe_drain::PartitionEnd;
 use protocol::record_batch;
 
 use super::error::{MirrorAppendError, PartitionError};
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
-use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange};
+use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, SharedLog};
 
 impl Partition {
     /// The configuration of its log, and whether that was ever compacted.
@@ -18,6 +19,11 @@ impl Partition {
         let inner = self.lock();
         let log = inner.log.read();
         (log.config().clone(), log.was_compacted())
+    }
+
+    /// For long reads that must not hold the partition's lock.
+    pub fn shared_log(&self) -> Arc<SharedLog> {
+        self.lock().log.clone()
     }
 
     pub fn log_range(&self) -> LogRange {
@@ -28,6 +34,24 @@ impl Partition {
             log_end: log.log_end_offset(),
             compacted_end: log.compacted_end(),
         }
+    }
+
+    /// For the drain of a switchover. `None`: this replica cannot speak for the partition.
+    pub fn end_as_leader(&self) -> Option<PartitionEnd> {
+        let inner = self.lock();
+        if !inner.state.leads_with_its_isr() {
+            return None;
+        }
+        let (log, high_watermark) = (inner.log.read(), inner.state.high_watermark());
+        let last = Some(Offset(log.log_end_offset().0 - 1)).filter(|last| *last >= log.log_start_offset());
+        Some(PartitionEnd {
+            leader_epoch: inner.state.leader_epoch().0,
+            log_end_offset: log.log_end_offset().0,
+            high_watermark: high_watermark.0,
+            last_stable_offset: log.last_stable_offset(high_watermark).0,
+            last_batch_epoch: last.and_then(|last| log.epoch_at(last)).map_or(-1, |epoch| epoch.0),
+            ..PartitionEnd::default()
+        })
     }
 
     /// Headers of its batches, for a comparison with another log (`Log::marks_from`).

@@ -12,6 +12,7 @@ pub mod delete_records;
 pub mod deps;
 pub mod directories;
 pub mod error;
+pub mod fence;
 pub mod fetch;
 pub mod fetch_session;
 pub mod fetcher;

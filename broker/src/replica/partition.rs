@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::fences::FenceStage;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -70,6 +71,9 @@ pub(super) struct Inner {
     pub(super) mirroring: bool,
     /// Clients may write (rules.md#release).
     pub(super) writable: bool,
+    /// The image had no cut at the last look. A cut comes with a new assignment, so the clock need not look again.
+    pub(super) was_never_cut: bool,
+    pub(super) fence: Option<FenceStage>,
     /// An operator throttles this replica: as the leader, and as a follower.
     pub(super) leader_throttled: bool,
     pub(super) follower_throttled: bool,
@@ -109,6 +113,8 @@ impl Partition {
             offline: false,
             mirroring: false,
             writable: true,
+            was_never_cut: false,
+            fence: None,
             leader_throttled: false,
             follower_throttled: false,
             watchers: Watchers::default(),
@@ -209,7 +215,7 @@ impl Partition {
                 }
                 ReplicaEffect::ProposeIsr(proposal) => self.propose_isr(inner, proposal),
                 ReplicaEffect::IsrChanged { isr, partition_epoch } => {
-                    info!(partition = %self, ?isr, %partition_epoch, "ISR is now");
+                    info!(event = "partition.isr", partition = %self, ?isr, %partition_epoch, "ISR is now");
                     self.changed.notify_waiters();
                 }
                 ReplicaEffect::ProposeLossCut { leader_epoch, offset } => {
@@ -222,7 +228,7 @@ impl Partition {
 
     fn lead(&self, inner: &mut Inner, leader_epoch: LeaderEpoch, anew: bool) {
         let log_end_offset = inner.state.log_end_offset();
-        info!(partition = %self, %leader_epoch, %log_end_offset,
+        info!(event = "partition.leader", partition = %self, %leader_epoch, %log_end_offset,
             high_watermark = %inner.state.high_watermark(), anew, "leads");
         if anew {
             inner.tenure = leader_epoch;
@@ -378,8 +384,9 @@ impl Partition {
     }
 
     /// Whether clients may write; those who wait on a partition that becomes read-only are told.
-    pub(super) fn set_writable(&self, writable: bool) {
+    pub(super) fn set_writable(&self, writable: bool, fence: Option<FenceStage>) {
         let mut inner = self.inner.lock();
+        inner.fence = fence;
         if std::mem::replace(&mut inner.writable, writable) && !writable {
             inner.waiters.fail_all(WaitFailure::ReadOnlyTopic);
         }

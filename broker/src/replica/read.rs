@@ -63,6 +63,8 @@ pub struct ReadResult {
     pub preferred_read_replica: Option<BrokerId>,
     /// Nothing was read because of a throttle: worth another look after so many milliseconds.
     pub throttled_ms: Option<u64>,
+    /// Records wait, but the answer has no room for their first batch.
+    pub(super) lacks_room: bool,
     /// Of the partition at this read: tells a watch whether anything came between.
     pub(super) version: u64,
 }
@@ -111,7 +113,7 @@ impl Partition {
     /// damaged batch costs those who read it an error, and nobody else anything.
     pub(super) fn read_failed(&self, inner: &Inner, failure: &ReadFailure) {
         if let ReadFailure::Storage(error) = failure {
-            warn!(partition = %self, %error, "cannot be read");
+            warn!(event = "storage.damaged", partition = %self, %error, "cannot be read");
             inner.log.directory().report(error);
         }
     }
@@ -139,7 +141,11 @@ impl Partition {
             Reader::Follower { .. } => inner.state.log_end_offset(),
         };
         let log = inner.log.read();
-        result.records = log.read(request.fetch_offset, request.max_bytes, upper, request.min_one_batch)?;
+        // A full answer only checks the offset, and touches no file.
+        let until =
+            if request.max_bytes == 0 && !request.min_one_batch { request.fetch_offset } else { upper };
+        result.records = log.read(request.fetch_offset, request.max_bytes, until, request.min_one_batch)?;
+        result.lacks_room = result.is_empty() && !request.min_one_batch && request.fetch_offset < upper;
         if let Reader::Consumer(Isolation::ReadCommitted) = request.reader {
             result.aborted = Some(match &result.records {
                 Some(records) => log.aborted_transactions(request.fetch_offset, records.end_offset)?,
@@ -342,6 +348,7 @@ fn position(inner: &Inner) -> ReadResult {
         aborted: None,
         preferred_read_replica: None,
         throttled_ms: None,
+        lacks_room: false,
         version: inner.version,
     }
 }

@@ -146,6 +146,11 @@ impl ReplicaState {
             && self.isr.iter().all(|member| *member == self.local || leader.has_fetched_under(*member, epoch))
     }
 
+    /// Every possible successor has compared its log with this log, and so has no record beyond this log's end.
+    pub fn leads_with_its_isr(&self) -> bool {
+        self.is_serving() && self.fetched_under_epoch(self.leader_epoch)
+    }
+
     pub fn apply(&mut self, event: ReplicaEvent) -> Vec<ReplicaEffect> {
         match event {
             ReplicaEvent::Assigned { assignment, now_ms } => self.assigned(assignment, now_ms),

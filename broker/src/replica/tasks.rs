@@ -96,7 +96,9 @@ impl ReplicaManager {
                     absent.filter_map(|broker| self.context.active_broker(partition.id, broker)).collect();
                 partition.apply(&mut inner, ReplicaEvent::LagCheck { now_ms, active });
             }
-            partition.abort_copied_transactions(&mut inner);
+            if !inner.was_never_cut {
+                partition.abort_copied_transactions(&mut inner);
+            }
         }
         if !leaderless.is_empty() {
             self.context.deps.report_log_ends(leaderless);

@@ -53,11 +53,14 @@ impl Partition {
 
     /// rules.md#copied-transactions-end. Log and image tell what is owed, so any leader may call this at any time.
     pub(super) fn abort_copied_transactions(&self, inner: &mut Inner) {
+        inner.was_never_cut = false;
         if !inner.writable || !inner.state.is_serving() || !inner.state.has_enough_in_sync() {
             return;
         }
         let image = self.context.image.load();
         let Some(partition) = image.partition(self.id).filter(|it| !it.mirror.cuts.is_empty()) else {
+            let epoch = image.partition(self.id).map(|known| known.registration.leader_epoch);
+            inner.was_never_cut = epoch == Some(inner.state.leader_epoch());
             return;
         };
         let owed = {

@@ -25,7 +25,8 @@ impl Cleaning {
     pub fn start(logs: &Arc<LogManager>, config: &Arc<DynamicBrokerConfig>, metrics: &Metrics) -> Cleaning {
         let now = config.current();
         let cleaner = Arc::new(LogCleaner::new(logs.clone(), settings(&now)));
-        metrics.register(|registry| cleaner.metrics().register(registry));
+        let counted = cleaner.metrics().clone();
+        metrics.on_scrape(move |page| counted.write(page));
         let tasks = TaskGroup::new();
         if now.log_cleaner_enable {
             for number in 0..now.log_cleaner_threads.max(0) {

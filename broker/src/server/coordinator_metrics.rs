@@ -1,13 +1,7 @@
 //! Gauges of transactions and share groups. A scrape counts them in the committed state, so requests pay nothing.
 
-use std::fmt;
-use std::sync::{Arc, Weak};
-
 use common::process::clock::{Clock, SystemClock};
-use common::process::telemetry::Metrics;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::gauge::ConstGauge;
+use common::process::telemetry::Page;
 
 use crate::api::BrokerContext;
 use crate::transaction::Status;
@@ -15,22 +9,9 @@ use crate::transaction::Status;
 /// Name, help and value. `None`: a shard is being loaded, and the count of the other shards would mislead.
 type Reading = (&'static str, &'static str, Option<f64>);
 
-pub fn register(metrics: &Metrics, broker: &Arc<BrokerContext>) {
-    let collector = CoordinatorMetrics(Arc::downgrade(broker));
-    metrics.register(|registry| registry.register_collector(Box::new(collector)));
-}
-
-#[derive(Debug)]
-struct CoordinatorMetrics(Weak<BrokerContext>);
-
-impl Collector for CoordinatorMetrics {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let Some(broker) = self.0.upgrade() else { return Ok(()) };
-        for (name, help, value) in transactions(&broker).into_iter().chain(share_groups(&broker)) {
-            let gauge = ConstGauge::new(value.unwrap_or(f64::NAN));
-            gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
-        }
-        Ok(())
+pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext) {
+    for (name, help, value) in transactions(broker).into_iter().chain(share_groups(broker)) {
+        page.gauge(name, help).set(value.unwrap_or(f64::NAN));
     }
 }
 
@@ -52,7 +33,7 @@ fn transactions(broker: &BrokerContext) -> [Reading; 4] {
         ("transactional_ids", "Transactional ids that this broker coordinates", ids),
         ("transactions_open", "Transactions that have begun and are not decided", open),
         ("transactions_ending", "Decided transactions that wait for their markers", ending),
-        ("transaction_oldest_age_seconds", "Age of the oldest transaction that is open or ending", age),
+        ("transaction_oldest_age_seconds", "Seconds since the oldest open or ending transaction began", age),
     ]
     .map(|(name, help, value)| (name, help, shards.is_some().then_some(value)))
 }

@@ -2,6 +2,7 @@
 //! (rules.md#mirror-runtime).
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::metadata::{ControllerChannel, MetadataCache};
 use crate::mirror::manager::MirrorManagerConfig;
+use crate::mirror::salvage::SalvageConfig;
 use crate::mirror::state::RetryPolicy;
 use crate::mirror::subsystem::Mirroring;
 use crate::own_rights::OwnRights;
@@ -43,6 +45,14 @@ impl Drop for MirrorRuntime {
     }
 }
 
+/// Directly in a log directory, the files would lie among the segments, and the next start would refuse that log.
+fn salvage_directory(config: &BrokerConfig) -> PathBuf {
+    let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
+    let given = &config.mirror_salvage_dir;
+    let holds_logs = config.log_dirs.iter().any(|directory| real(directory) == real(given));
+    if holds_logs { given.join("salvage") } else { given.clone() }
+}
+
 pub fn start(
     runtime: &MirrorRuntime,
     config: &BrokerConfig,
@@ -66,6 +76,10 @@ pub fn start(
         source_hosts: config.security.outgoing.source_hosts.clone(),
         between_brokers,
         own_rights,
+        salvage: SalvageConfig {
+            directory: salvage_directory(config),
+            timeout: Duration::from_millis(config.mirror_salvage_timeout_ms),
+        },
         retry: RetryPolicy {
             initial_ms: config.mirror_failed_retry_initial_backoff_ms,
             maximum_ms: config.mirror_failed_retry_max_backoff_ms,

@@ -36,7 +36,8 @@ impl Storage {
         let Directories { usable, failed } = load_usable(&config.log_dirs, config.node_id.0)?;
         let mut unusable: Vec<PathBuf> = Vec::new();
         for (path, error) in failed {
-            error!(directory = %path.display(), %error, "log directory cannot be read and stays offline");
+            error!(event = "storage.offline",
+                directory = %path.display(), %error, "log directory cannot be read and stays offline");
             unusable.push(path);
         }
         let (mut directories, mut locks) = (Vec::new(), Vec::new());
@@ -48,7 +49,8 @@ impl Storage {
                     directories.push((path, meta));
                 }
                 Err(error @ StorageError::Io { .. }) if unusable.len() + 1 < of_all => {
-                    error!(directory = %path.display(), %error, "log directory cannot be written and stays offline");
+                    error!(event = "storage.offline",
+                        directory = %path.display(), %error, "log directory cannot be written and stays offline");
                     unusable.push(path);
                 }
                 Err(error) => return Err(error.into()),

@@ -54,26 +54,23 @@ pub(super) fn serve_listeners(
 pub(super) async fn serve_metrics(
     config: &BrokerConfig,
     metrics: Metrics,
-    cache: &Arc<MetadataCache>,
-    channel: &Arc<ControllerChannel>,
-    own_rights: Option<Arc<OwnRights>>,
+    status: StatusPages,
     group: &TaskGroup,
 ) -> Result<Option<SocketAddr>, StartError> {
     let Some(address) = &config.metrics_listener else { return Ok(None) };
     let failed = |source| StartError::Listen { address: address.to_string(), source };
     let listener = network::bind(&address.host, address.port).await.map_err(failed)?;
     let local = listener.local_addr().map_err(failed)?;
-    let status =
-        StatusPages { cache: cache.clone(), channel: channel.clone(), broker_id: config.node_id, own_rights };
     group.spawn("metrics-http", serve_http(listener, metrics, status, group.shutdown_token()));
     Ok(Some(local))
 }
 
-struct StatusPages {
-    cache: Arc<MetadataCache>,
-    channel: Arc<ControllerChannel>,
-    broker_id: BrokerId,
-    own_rights: Option<Arc<OwnRights>>,
+#[derive(Clone)]
+pub(super) struct StatusPages {
+    pub cache: Arc<MetadataCache>,
+    pub channel: Arc<ControllerChannel>,
+    pub broker_id: BrokerId,
+    pub own_rights: Option<Arc<OwnRights>>,
 }
 
 impl Status for StatusPages {

@@ -19,6 +19,8 @@ pub enum TransactionError {
     StillEnding,
     #[error("the coordinator has begun to abort the open transaction")]
     AbortBegun,
+    #[error("a switchover lets no new transaction write to the topic")]
+    SwitchingOver,
     #[error("there is no transaction that can end in this way")]
     InvalidState,
     #[error("the partitions of the transaction do not fit into one record")]
@@ -37,6 +39,8 @@ impl TransactionError {
             TransactionError::UnknownProducer => ErrorCode::InvalidProducerIdMapping,
             TransactionError::Fenced => ErrorCode::ProducerFenced,
             TransactionError::StillEnding | TransactionError::AbortBegun => ErrorCode::ConcurrentTransactions,
+            // Producers wait and try again.
+            TransactionError::SwitchingOver => ErrorCode::ConcurrentTransactions,
             TransactionError::InvalidState => ErrorCode::InvalidTxnState,
             // On this error, clients ask the same broker again.
             TransactionError::NeedsProducerId => ErrorCode::CoordinatorLoadInProgress,

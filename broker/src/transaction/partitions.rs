@@ -41,6 +41,11 @@ fn obstacle(image: &MetadataImage, name: &str, index: i32) -> Option<ErrorCode> 
     }
 }
 
+pub fn any_is_fenced(image: &MetadataImage, partitions: &Partitions) -> bool {
+    let is_fenced = |name: &str| image.topic(name).is_some_and(|topic| image.fences.contains_key(&topic.id));
+    !image.fences.is_empty() && partitions.iter().any(|(name, _)| is_fenced(name))
+}
+
 /// Where the markers have to go. The key `None` has the partitions without a leader.
 ///
 /// A partition that the image lacks was deleted, and needs no marker. The image cannot be too old to know the

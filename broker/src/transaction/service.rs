@@ -1,6 +1,6 @@
 //! Runs the steps of transactions, if this broker is their coordinator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use super::error::TransactionError;
 use super::finisher::Finisher;
 use super::marker_sender::MarkerSender;
 use super::shard::TransactionShard;
-use super::state::{Ending, Partitions, Producer, Transaction, of_topic};
+use super::state::{Ending, Partitions, Producer, Status, Transaction, of_topic};
 use super::steps::{self, Given, Step, VERSION_2};
 use super::{admin, partitions};
 use crate::coordinator::elections::{Leadership, led_by, may_have_moved};
@@ -153,7 +153,29 @@ impl TransactionCoordinator {
         partitions: Partitions,
         version: i16,
     ) -> Result<(), TransactionError> {
-        self.run(id, move |known, given| steps::add(known, producer, &partitions, version, given)).await
+        let image = self.metadata.image();
+        self.run(id, move |known, given| {
+            let added = steps::add(known, producer, &partitions, version, given)?;
+            // A transaction that has begun before a fence must be able to end, or the drain would wait in vain.
+            let has_begun = |known: &Transaction| {
+                known.status == Status::Ongoing && partitions::any_is_fenced(&image, &known.partitions)
+            };
+            if partitions::any_is_fenced(&image, &partitions) && !known.is_some_and(has_begun) {
+                return Err(TransactionError::SwitchingOver);
+            }
+            Ok(added)
+        })
+        .await
+    }
+
+    /// Whether a transaction may still write records or markers to one of the topics.
+    pub fn may_write_to(&self, topics: &BTreeSet<&str>) -> bool {
+        let writes = |known: &Transaction| {
+            (known.status == Status::Ongoing || known.status.is_prepared())
+                && known.partitions.iter().any(|(topic, _)| topics.contains(topic.as_str()))
+        };
+        let Some(shards) = self.shards() else { return true };
+        shards.iter().flat_map(TransactionShard::entries).any(|entry| writes(&entry.transaction))
     }
 
     /// Returns when the decision is committed. The markers follow.

@@ -5,7 +5,7 @@ use protocol::api::{self, ApiKey};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::*;
 use protocol::mirror::*;
-use protocol::quorum::TransferQuorumLeaderRequest;
+use protocol::quorum::{BackUpMetadataRequest, TransferQuorumLeaderRequest};
 use protocol::{Request, Response};
 
 use crate::cluster::{Cluster, create_topic, text, topic_name};
@@ -180,6 +180,7 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::AddRaftVoter => AddRaftVoterRequest::default().with_cluster_id(None).into(),
         ApiKey::RemoveRaftVoter => RemoveRaftVoterRequest::default().with_cluster_id(None).into(),
         ApiKey::TransferQuorumLeader => TransferQuorumLeaderRequest::default().into(),
+        ApiKey::BackUpMetadata => BackUpMetadataRequest { timeout_ms: 30_000 }.into(),
         ApiKey::ListConfigResources => ListConfigResourcesRequest::default().into(),
         ApiKey::DescribeTopicPartitions => DescribeTopicPartitionsRequest::default()
             .with_cursor(None)
@@ -216,6 +217,8 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::AlterShareGroupOffsets => AlterShareGroupOffsetsRequest::default().into(),
         ApiKey::DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest::default().into(),
         ApiKey::CreateMirror => CreateMirrorRequest::default().into(),
+        ApiKey::ControlMirror => ControlMirrorRequest::default().into(),
+        ApiKey::DescribeMirrorHistory => DescribeMirrorHistoryRequest::default().into(),
         ApiKey::DeleteMirror => DeleteMirrorRequest::default().into(),
         ApiKey::AddTopicsToMirror => AddTopicsToMirrorRequest::default().into(),
         ApiKey::RemoveTopicsFromMirror => RemoveTopicsFromMirrorRequest::default().into(),
@@ -226,7 +229,10 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::WriteMirrorStates => WriteMirrorStatesRequest::default().into(),
         ApiKey::ListSourceTopics => ListSourceTopicsRequest::default().into(),
         ApiKey::VerifyMirror => VerifyMirrorRequest::default().into(),
+        ApiKey::AlterFence => protocol::mirror::AlterFenceRequest::default().into(),
+        ApiKey::DescribeDrain => protocol::mirror::DescribeDrainRequest::default().into(),
         ApiKey::PlanMirror => PlanMirrorRequest::default().into(),
+        ApiKey::CheckMirrorSource => CheckMirrorSourceRequest::default().into(),
         ApiKey::DescribeBatches => protocol::replica::DescribeBatchesRequest::default().into(),
         _ => return None,
     })

@@ -181,7 +181,11 @@ impl DemoClient {
 
     pub async fn remove_topic(&mut self, mirror: &str, topic: &str) -> Result<(), Failure> {
         let state = remove_topics_from_mirror::TopicState { topic_id: Uuid::nil(), topic_name: name(topic) };
-        let request = RemoveTopicsFromMirrorRequest { mirror_name: text(mirror), topics: vec![state] };
+        let request = RemoveTopicsFromMirrorRequest {
+            mirror_name: text(mirror),
+            topics: vec![state],
+            ..Default::default()
+        };
         let response = self.call(request).await?;
         Failure::check("mirror", response.error_code, response.error_message.as_deref())
     }

@@ -31,6 +31,7 @@ const LIVE: Duration = Duration::from_secs(3);
 const LIVE_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
+#[command(after_help = examples!("kagami demo", "kagami demo --records 5000"))]
 pub struct DemoCommand {
     /// Records to mirror before the failover.
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1_000..=2_000_000))]

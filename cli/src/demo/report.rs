@@ -4,6 +4,8 @@
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use serde_json::json;
+
 use crate::failure::Failure;
 use crate::output;
 
@@ -24,7 +26,8 @@ impl Report {
     /// A line that the next one replaces on a terminal; elsewhere one now and then.
     pub fn progress(&mut self, what: &str, line: &str) {
         if self.is_terminal {
-            print!("\r\x1b[2K  {what:<24} {line}");
+            output::steer("\r\x1b[2K");
+            print!("  {what:<24} {line}");
             let _ = std::io::stdout().flush();
         } else if self.last_plain.is_none_or(|last| last.elapsed() >= PLAIN_INTERVAL) {
             self.last_plain = Some(Instant::now());
@@ -49,12 +52,16 @@ impl Report {
     fn end_progress(&mut self) {
         self.last_plain = None;
         if self.is_terminal {
-            print!("\r\x1b[2K");
+            output::steer("\r\x1b[2K");
         }
     }
 
     /// The table, and the demo's verdict.
     pub fn summary(self, end_offsets: Vec<i64>, took: Duration) -> Result<(), Failure> {
+        let step = |row: &Vec<String>| json!({ "step": row[0], "detail": row[1], "held": row[3] == "ok" });
+        output::fields(
+            json!({ "steps": Vec::from_iter(self.rows.iter().map(step)), "took_ms": took.as_millis() }),
+        );
         println!();
         output::print_table(&["step", "result", "took", "held"], self.rows);
         println!();

@@ -12,19 +12,29 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::change::{check_topics, plural, text};
+use super::check::{Checks, check_source};
+use super::choice::MirrorChoice;
 use super::gather::describe_all;
+use super::history::{Command, Ended};
 use super::plan;
 use super::selection::Selection;
 use super::wait::{Wanted, wait_until};
 use crate::failure::Failure;
-use crate::output;
 use crate::session::Session;
 use crate::target::AnyTarget;
+use crate::terminal::Consent;
+use crate::{interrupt, output};
 
 #[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror add --cluster berlin --topic 'orders-.*' --dry-run",
+    "kagami mirror add --cluster berlin --mirror dr --topic payments --wait",
+))]
 pub struct AddArguments {
-    #[arg(long)]
-    pub mirror: String,
+    #[command(flatten)]
+    target: AnyTarget,
+    #[command(flatten)]
+    mirror: MirrorChoice,
     /// A topic at the source, or a regular expression over whole names there; may be repeated. A name that exists
     /// means exactly that topic.
     #[arg(long, value_name = "REGEX", required = true, num_args = 1..)]
@@ -32,56 +42,106 @@ pub struct AddArguments {
     /// Wait until everything that the source has now is here.
     #[arg(long)]
     pub wait: bool,
-    /// Delete the records of partitions that share nothing recorded with the source, and copy them anew.
+    /// Delete the records of partitions that wait, and copy them from the source again.
     #[arg(long)]
     pub recopy: bool,
     /// Delete records that were written here and that the source does not have. Look with --dry-run first.
     #[arg(long)]
     pub delete_local_records: bool,
-    /// Show how many records would be deleted here, and change nothing.
+    /// Delete records even if the brokers cannot save them first.
     #[arg(long)]
-    pub dry_run: bool,
+    no_salvage: bool,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// A topic to be added.
-pub(super) struct Chosen {
+pub struct Chosen {
     pub name: String,
     /// Zero: not known.
     pub topic_id: Uuid,
     /// At the source; -1: not known.
-    partitions: i32,
+    pub partitions: i32,
 }
 
-pub async fn add(target: AnyTarget, arguments: AddArguments) -> Result<(), Failure> {
-    let mirror = &*arguments.mirror;
-    let mut session = target.session()?;
+pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
+    let AddArguments { recopy, delete_local_records, no_salvage, consent, .. } = arguments;
+    // Wrong usage is told before anybody is asked.
+    Selection::new(&arguments.topic)?;
+    let mut session = arguments.target.session()?;
+    let mirror = &arguments.mirror.name(&mut session).await?;
+    if consent.dry_run {
+        return dry_run(&mut session, mirror, &arguments).await;
+    }
     let chosen = choose(&mut session, mirror, &arguments.topic).await?;
-    if arguments.dry_run {
-        return plan::show(&mut session, &arguments, &chosen, target.common.json).await;
+    if (recopy || delete_local_records || no_salvage)
+        && consent.will_ask()
+        && plan::warn(&mut session, mirror, &arguments, &chosen).await?
+    {
+        consent.ask("the mirror's name", mirror).await?;
+        session.renew();
     }
     let copied = copied_already(&mut session, mirror).await?;
+    let flags = AddTopicsToMirrorRequest { recopy, delete_local_records, no_salvage, ..Default::default() };
+    let (command, began) = (Command::new("add"), tokio::time::Instant::now());
+    add_topics(&mut session, mirror, &chosen, AddTopicsToMirrorRequest { command: command.note(), ..flags })
+        .await?;
+    interrupt::last_line(format!("The copying goes on. Look: kagami status {}", session.site().flags()));
+    let partitions = chosen.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect();
+    let names: Vec<String> = chosen.into_iter().map(|topic| topic.name).collect();
+    if arguments.wait {
+        let waited =
+            wait_until(&mut session, mirror, &names, Wanted::caught_up(partitions), output::is_json()).await;
+        command.ended(&mut session, mirror, Ended::of(&waited), began.elapsed(), "").await;
+        waited?;
+    }
+    let (old, new): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| copied.contains(name));
+    let value = json!({ "mirror": mirror, "added": new, "there_already": old });
+    output::done(&told(mirror, new.len(), old.len()), value)
+}
+
+async fn dry_run(session: &mut Session, mirror: &str, arguments: &AddArguments) -> Result<(), Failure> {
+    if session.are_controllers() {
+        return Err(Failure::usage("--dry-run: only brokers can compare both logs; give --bootstrap-server"));
+    }
+    let checks = check_source(session, mirror, None, &arguments.topic).await?;
+    checks.print();
+    output::fields(json!({ "checks": checks.as_value() }));
+    checks.verdict()?;
+    println!();
+    let chosen = choose(session, mirror, &arguments.topic).await?;
+    plan::show(session, mirror, arguments, &chosen).await
+}
+
+/// `flags` is the request without its topics. Topics that the mirror copies already count as done.
+async fn add_topics(
+    session: &mut Session,
+    mirror: &str,
+    chosen: &[Chosen],
+    flags: AddTopicsToMirrorRequest,
+) -> Result<(), Failure> {
     let topics = chosen.iter().map(|topic| TopicState {
         topic_id: topic.topic_id,
         topic_name: TopicName(text(&topic.name)),
         mirror_name: Some(text(mirror)),
     });
-    let request = AddTopicsToMirrorRequest {
-        topics: topics.collect(),
-        recopy: arguments.recopy,
-        delete_local_records: arguments.delete_local_records,
-        skip_mirrored: true,
-    };
+    let request = AddTopicsToMirrorRequest { topics: topics.collect(), skip_mirrored: true, ..flags };
     let what = format!("mirror {mirror}");
     let response = session.change(&what, request).await?.response;
-    check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)?;
-    let partitions = chosen.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect();
-    let names: Vec<String> = chosen.into_iter().map(|topic| topic.name).collect();
-    if arguments.wait {
-        wait_until(&mut session, mirror, &names, Wanted::caught_up(partitions), target.common.json).await?;
+    check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+}
+
+/// Adds the topics that the checks have found at the source and not here.
+pub async fn add_new_topics(session: &mut Session, mirror: &str, checks: &Checks) -> Result<(), Failure> {
+    let chosen = checks.new_topics().into_iter().map(|topic| Chosen {
+        name: topic.name.to_string(),
+        topic_id: Uuid::nil(),
+        partitions: topic.partitions,
+    });
+    match &chosen.collect::<Vec<_>>()[..] {
+        [] => Ok(()),
+        chosen => add_topics(session, mirror, chosen, AddTopicsToMirrorRequest::default()).await,
     }
-    let (old, new): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| copied.contains(name));
-    let value = json!({ "mirror": mirror, "added": new, "there_already": old });
-    output::done(target.common.json, &told(mirror, new.len(), old.len()), value)
 }
 
 fn told(mirror: &str, new: usize, old: usize) -> String {
@@ -100,8 +160,6 @@ async fn copied_already(session: &mut Session, mirror: &str) -> Result<BTreeSet<
 }
 
 async fn choose(session: &mut Session, mirror: &str, patterns: &[String]) -> Result<Vec<Chosen>, Failure> {
-    // Wrong usage is told before anybody is asked.
-    Selection::new(patterns)?;
     if session.are_controllers() {
         // Only brokers speak to sources.
         if let Some(pattern) = patterns.iter().find(|pattern| !is_valid_topic_name(pattern)) {

@@ -1,29 +1,30 @@
-//! create, alter and delete, and what every command that changes something shares.
+//! alter and delete, and what every command that changes something shares.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use common::process::properties_file;
-use common::security::tls::inline_stores;
+use clap::Args;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest};
+use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::mirror::DeleteMirrorRequest;
 use protocol::mirror::add_topics_to_mirror::TopicResult;
-use protocol::mirror::create_mirror::{CreateMirrorRequest, MirrorConfig};
+use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
-use crate::command_config::require_protocol;
+use super::choice::MirrorChoice;
+use super::pause::check_delete;
+use super::wish::Stored;
 use crate::failure::Failure;
-use crate::output;
 use crate::session::Session;
 use crate::target::AnyTarget;
 use crate::topic::key_values;
+use crate::{command_config, dry_run, output, words};
 
 const MIRROR_RESOURCE: i8 = 64;
-const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+/// The source of a config that nobody has set.
+const DEFAULT_CONFIG: i8 = 5;
 /// Topics named in a message.
 const NAMED: usize = 10;
 const SET: i8 = 0;
@@ -33,92 +34,99 @@ pub(super) fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
 }
 
-pub async fn create(
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror alter --cluster berlin --mirror dr --mirror-config new-password.properties",
+    "kagami mirror alter --cluster berlin --config 'mirror.groups.exclude=test-.*' --dry-run",
+))]
+pub struct AlterArguments {
+    #[command(flatten)]
     target: AnyTarget,
-    mirror: String,
-    source: String,
+    #[command(flatten)]
+    mirror: MirrorChoice,
+    /// Client properties to set; files they name are sent inline as PEM.
+    #[arg(long, value_name = "FILE")]
     mirror_config: Option<PathBuf>,
+    /// A mirror config, empty value: back to its default; may be repeated.
+    #[arg(long = "config", value_name = "KEY=VALUE", required_unless_present = "mirror_config")]
     configs: Vec<String>,
-) -> Result<(), Failure> {
-    let mut settings = read_mirror_config(mirror_config.as_deref())?;
-    for (key, value) in key_values(&configs)? {
-        if key == BOOTSTRAP_SERVERS && value != source {
-            return Err(Failure::usage(format!(
-                "--config {key}={value}: --source names another address, {source}"
-            )));
-        }
-        settings.insert(key, value);
-    }
-    if mirror_config.is_some() {
-        require_protocol(settings.keys().map(String::as_str))
-            .map_err(|error| Failure::usage(format!("--mirror-config: {error}")))?;
-    }
-    settings.insert(BOOTSTRAP_SERVERS.to_owned(), source);
-    let mut session = target.session()?;
-    let config =
-        settings.iter().map(|(name, value)| MirrorConfig { name: text(name), value: Some(text(value)) });
-    let request = CreateMirrorRequest { mirror_name: Some(text(&mirror)), config: config.collect() };
-    let what = format!("mirror {mirror}");
-    let response = session.change(&what, request).await?.response;
-    // An earlier try may have created it, and its answer was lost.
-    let is_there = response.error_code == ErrorCode::MirrorAlreadyExists.code()
-        && has_configs(&mut session, &mirror, &settings).await?;
-    if is_there {
-        let line = format!("Mirror {mirror} exists already, with these configs.");
-        return output::done(target.common.json, &line, json!({ "mirror": mirror, "created": false }));
-    }
-    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-    output::done(
-        target.common.json,
-        &format!("Created mirror {mirror}."),
-        json!({ "mirror": mirror, "created": true }),
-    )
+    #[arg(long, help = dry_run::HELP)]
+    dry_run: bool,
 }
 
-/// Whether the mirror has these configs. A value that is not shown, such as a password, may be another one.
-async fn has_configs(
-    session: &mut Session,
-    mirror: &str,
-    settings: &BTreeMap<String, String>,
-) -> Result<bool, Failure> {
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror delete --cluster berlin --mirror dr --dry-run",
+    "kagami mirror delete --cluster berlin --mirror dr",
+))]
+pub struct DeleteArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    #[command(flatten)]
+    mirror: MirrorChoice,
+    #[arg(long, help = dry_run::HELP)]
+    dry_run: bool,
+}
+
+pub(super) fn wire_configs(configs: &BTreeMap<String, String>) -> Vec<MirrorConfig> {
+    configs.iter().map(|(name, value)| MirrorConfig { name: text(name), value: Some(text(value)) }).collect()
+}
+
+/// `None`: there is no such mirror.
+pub async fn configs_of(session: &mut Session, mirror: &str) -> Result<Option<Stored>, Failure> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(MIRROR_RESOURCE)
         .with_resource_name(text(mirror))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    Ok(are_configs(&session.call(request).await?, settings))
+    let what = format!("mirror {mirror}");
+    let result = session.call(request).await?.results.pop().ok_or_else(|| Failure::not_told(&what))?;
+    if result.error_code == ErrorCode::UnknownMirror.code() {
+        return Ok(None);
+    }
+    Failure::check(&what, result.error_code, result.error_message.as_deref())?;
+    let set = result.configs.iter().filter(|config| config.config_source != DEFAULT_CONFIG);
+    Ok(Some(
+        set.map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned))).collect(),
+    ))
 }
 
-fn are_configs(response: &DescribeConfigsResponse, settings: &BTreeMap<String, String>) -> bool {
-    let configs = response.results.iter().flat_map(|result| &result.configs);
-    let found: BTreeMap<&str, &str> =
-        configs.filter_map(|config| Some((&*config.name, config.value.as_deref()?))).collect();
-    settings.iter().all(|(key, value)| found.get(key.as_str()) == Some(&value.as_str()))
+/// A user may have the right to create a mirror, and lack the right to read its configs.
+pub(super) async fn visible_configs(session: &mut Session, mirror: &str) -> Result<Option<Stored>, Failure> {
+    match configs_of(session, mirror).await {
+        Err(Failure::Refused(_)) => Ok(None),
+        other => other,
+    }
 }
 
-/// The properties of the file; a file that one of them names is read here and sent inline, since no path
-/// of this machine means anything to a broker.
-fn read_mirror_config(path: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {
-    let Some(path) = path else { return Ok(BTreeMap::new()) };
-    let usage = |error: &dyn Display| Failure::usage(format!("--mirror-config: {error}"));
-    let properties = properties_file::load(path).map_err(|error| usage(&error))?;
-    let properties = inline_stores(properties).map_err(|error| usage(&error))?;
-    Ok(properties.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+pub(super) fn read_mirror_config(path: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {
+    path.map_or_else(|| Ok(BTreeMap::new()), |path| command_config::inlined(path, "--mirror-config"))
 }
 
-pub async fn alter(
-    target: AnyTarget,
-    mirror: String,
-    mirror_config: Option<PathBuf>,
-    configs: Vec<String>,
-) -> Result<(), Failure> {
-    let mut session = target.session()?;
+pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
+    let mut session = arguments.target.session()?;
     // An empty value in the file is a value. An empty value in an argument deletes the key.
-    let of_file = read_mirror_config(mirror_config.as_deref())?;
+    let of_file = read_mirror_config(arguments.mirror_config.as_deref())?;
     let mut changes: BTreeMap<_, _> = of_file.into_iter().map(|(key, value)| (key, Some(value))).collect();
-    changes.extend(
-        key_values(&configs)?.into_iter().map(|(key, value)| (key, (!value.is_empty()).then_some(value))),
-    );
+    let given = key_values(&arguments.configs)?.into_iter();
+    changes.extend(given.map(|(key, value)| (key, (!value.is_empty()).then_some(value))));
+    let mirror = arguments.mirror.name(&mut session).await?;
+    alter_mirror(&mut session, &mirror, &changes, arguments.dry_run).await?;
+    let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });
+    if arguments.dry_run {
+        let keys = words::some_of(changes.keys());
+        return dry_run::done(&format!("Mirror {mirror} would be altered: {keys}."), value);
+    }
+    output::done(&format!("Altered mirror {mirror}."), value)
+}
+
+/// A key without a value goes back to its default.
+pub async fn alter_mirror(
+    session: &mut Session,
+    mirror: &str,
+    changes: &BTreeMap<String, Option<String>>,
+    dry_run: bool,
+) -> Result<(), Failure> {
     let configs = changes.iter().map(|(key, value)| {
         AlterableConfig::default()
             .with_name(text(key))
@@ -127,22 +135,24 @@ pub async fn alter(
     });
     let resource = AlterConfigsResource::default()
         .with_resource_type(MIRROR_RESOURCE)
-        .with_resource_name(text(&mirror))
+        .with_resource_name(text(mirror))
         .with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let request =
+        IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(dry_run);
     let what = format!("mirror {mirror}");
     let response = session.change(&what, request).await?.response;
     let result = response.responses.first().ok_or_else(|| Failure::not_told(&what))?;
-    Failure::check(&what, result.error_code, result.error_message.as_deref())?;
-    output::done(
-        target.common.json,
-        &format!("Altered mirror {mirror}."),
-        json!({ "mirror": mirror, "altered": true }),
-    )
+    Failure::check(&what, result.error_code, result.error_message.as_deref())
 }
 
-pub async fn delete(target: AnyTarget, mirror: String) -> Result<(), Failure> {
-    let mut session = target.session()?;
+pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
+    let mut session = arguments.target.session()?;
+    let mirror = arguments.mirror.name(&mut session).await?;
+    if arguments.dry_run {
+        check_delete(&mut session, &mirror).await?;
+        let line = format!("Mirror {mirror} would be deleted. Its topics would stay.");
+        return dry_run::done(&line, json!({ "deleted": false }));
+    }
     let what = format!("mirror {mirror}");
     let answer = session.change(&what, DeleteMirrorRequest { mirror_name: text(&mirror) }).await?;
     let response = answer.response;
@@ -152,7 +162,7 @@ pub async fn delete(target: AnyTarget, mirror: String) -> Result<(), Failure> {
         Failure::check(&what, response.error_code, response.error_message.as_deref())?;
     }
     let line = format!("Deleted mirror {mirror}. Its topics stay, and take writes.");
-    output::done(target.common.json, &line, json!({ "mirror": mirror, "deleted": true }))
+    output::done(&line, json!({ "mirror": mirror, "deleted": true }))
 }
 
 pub(super) fn plural(count: usize) -> &'static str {
@@ -192,29 +202,10 @@ pub(super) fn check_topics(
 mod tests {
     use super::*;
     use protocol::messages::TopicName;
-    use protocol::messages::describe_configs_response::{
-        DescribeConfigsResourceResult, DescribeConfigsResult,
-    };
 
     fn result(name: &str, code: ErrorCode) -> TopicResult {
         let topic_name = TopicName(text(name));
         TopicResult { topic_name, error_code: code.code(), ..Default::default() }
-    }
-
-    #[test]
-    fn a_mirror_that_is_there_already_is_the_same_only_with_the_same_configs() {
-        let shown = |name: &str, value: Option<&str>| {
-            DescribeConfigsResourceResult::default().with_name(text(name)).with_value(value.map(text))
-        };
-        let result = DescribeConfigsResult::default()
-            .with_configs(vec![shown(BOOTSTRAP_SERVERS, Some("a:1")), shown("secret", None)]);
-        let found = DescribeConfigsResponse::default().with_results(vec![result]);
-        let is_same = |settings: &[(&str, &str)]| {
-            are_configs(&found, &settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
-        };
-        assert!(is_same(&[(BOOTSTRAP_SERVERS, "a:1")]));
-        assert!(!is_same(&[(BOOTSTRAP_SERVERS, "b:1")]));
-        assert!(!is_same(&[(BOOTSTRAP_SERVERS, "a:1"), ("secret", "x")]), "nobody shows it");
     }
 
     #[test]

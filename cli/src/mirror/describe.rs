@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::process::clock::utc;
 use protocol::StrBytes;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use super::{acls, group_offsets};
 use crate::failure::Failure;
 use crate::output;
 use crate::target::AnyTarget;
+use crate::words::rfc3339;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -30,7 +32,7 @@ pub async fn describe(
         let (mut partitions, reports) = describe_with_reports(&mut session, mirror.as_deref()).await?;
         let topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
         partitions.retain(|partition| topics.contains(&partition.topic));
-        if target.common.json {
+        if output::is_json() {
             output::print_json(&as_value(&partitions, &reports))?;
         } else {
             print_partitions(&partitions);
@@ -59,7 +61,8 @@ fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
             "source_offset": row.source_offset, "destination_offset": row.destination_offset,
             "lag": row.lag, "state": row.state, "reason": row.reason, "writable": row.writable,
             "source_silent": row.source_silent, "source_answered_ms_ago": row.source_answered_ms_ago,
-            "complete_ms_ago": row.complete_ms_ago,
+            "complete_ms_ago": row.complete_ms_ago, "since": row.since_ms.map(rfc3339), "attempt": row.attempt,
+            "next_retry": row.next_retry_ms.map(rfc3339),
         });
         if index == 0 {
             value["warning"] = json!(row.warning);
@@ -90,8 +93,9 @@ fn print_partitions(partitions: &[DescribedPartition]) {
     let with_reasons = partitions.iter().any(|row| row.reason.is_some());
     let mut headings =
         vec!["mirror", "topic", "partition", "source-offset", "destination-offset", "lag", "state"];
+    // Scripts count the columns of a healthy mirror, so the further columns come only with a reason.
     if with_reasons {
-        headings.push("reason");
+        headings.extend(["since", "attempt", "next-retry", "reason"]);
     }
     let rows = partitions.iter().map(|row| {
         let mut cells = vec![
@@ -104,7 +108,13 @@ fn print_partitions(partitions: &[DescribedPartition]) {
             row.state.clone(),
         ];
         if with_reasons {
-            cells.push(row.reason.clone().unwrap_or_else(|| "-".to_owned()));
+            let further = [
+                row.since_ms.map(utc),
+                (row.attempt > 0).then(|| row.attempt.to_string()),
+                row.next_retry_ms.map(utc),
+                row.reason.clone(),
+            ];
+            cells.extend(further.map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
         }
         cells
     });
@@ -116,7 +126,7 @@ pub async fn list(target: AnyTarget) -> Result<(), Failure> {
     let response = session.call(ListMirrorsRequest {}).await?;
     Failure::check("mirrors", response.error_code, response.error_message.as_deref())?;
     let source_id = |id: &Option<StrBytes>| id.as_ref().map(|id| id.to_string());
-    if target.common.json {
+    if output::is_json() {
         let rows = response.mirrors.iter().map(|mirror| {
             json!({
                 "mirror": mirror.mirror_name.to_string(), "topics": mirror.topic_count,

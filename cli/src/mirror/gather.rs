@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 
 use common::client::QUICK;
 use common::mirror_state::MirrorState;
+use common::process::clock::{Clock, SystemClock};
 use futures::future::join_all;
 use protocol::messages::BrokerId;
+use protocol::mirror::cut_detail::{CutDetail, NO_CUTS};
 use protocol::mirror::describe_mirrors::{
-    AclReport, DescribeMirrorsRequest, DescribeMirrorsResponse, GroupOffsets, PartitionDetail,
+    AclReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribedMirror, GroupOffsets,
+    PartitionDetail,
 };
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
@@ -31,6 +34,11 @@ pub struct DescribedPartition {
     pub state: String,
     pub reason: Option<String>,
     pub writable: bool,
+    /// When the state began, by the leader's clock.
+    pub since_ms: Option<i64>,
+    /// Failures in a row.
+    pub attempt: i32,
+    pub next_retry_ms: Option<i64>,
     /// How long ago the source last told where it ends. `None`: not known.
     pub source_answered_ms_ago: Option<i64>,
     /// How long ago the copy had everything that the source had. `None`: not known.
@@ -39,6 +47,9 @@ pub struct DescribedPartition {
     pub source_silent: bool,
     /// What is unsafe about the mirror's connections.
     pub warning: Option<String>,
+    pub leader: Option<i32>,
+    /// `None`: not asked for, or not known.
+    pub cut: Option<CutDetail>,
 }
 
 impl DescribedPartition {
@@ -54,12 +65,38 @@ pub async fn describe_all(
     session: &mut Session,
     mirror: Option<&str>,
 ) -> Result<Vec<DescribedPartition>, Failure> {
-    let gathered = gather_answers(session, mirror).await?;
-    // Else a failover or a wait would report success for a part of the mirror.
-    match gathered.hidden.values().next() {
-        Some(why) => Err(Failure::refused(why.clone())),
-        None => gathered.partitions(),
+    gather_answers(session, mirror, NO_CUTS).await?.all_partitions()
+}
+
+/// One mirror at one moment.
+pub struct MirrorLook {
+    /// Without its topics.
+    pub head: DescribedMirror,
+    pub partitions: Vec<DescribedPartition>,
+    /// When the command asked, by its own clock. The ages of the partitions count from then.
+    pub at_ms: i64,
+}
+
+impl MirrorLook {
+    /// The groups that did not get the source's offsets in the newest round, because a client has used them here.
+    pub fn groups_in_use(&self) -> Vec<&str> {
+        let left_alone = self.head.group_offsets.iter().flat_map(|told| &told.left_alone);
+        left_alone
+            .filter(|group| group.cause.as_str() == "in_use")
+            .map(|group| group.group_id.as_str())
+            .collect()
     }
+}
+
+/// `cuts` is a constant of `cut_detail`.
+pub async fn look_at(session: &mut Session, mirror: &str, cuts: i8) -> Result<MirrorLook, Failure> {
+    let at_ms = SystemClock::new().now_ms();
+    let mut gathered = Box::pin(gather_answers(session, Some(mirror), cuts)).await?;
+    let head = gathered.head.take().ok_or_else(|| Failure::not_told(&format!("mirror {mirror}")));
+    // Only one broker tells of the group offsets.
+    let group_offsets = gathered.reports.group_offsets.remove(mirror);
+    let head = head.map(|head| DescribedMirror { group_offsets, ..head });
+    Ok(MirrorLook { partitions: gathered.all_partitions()?, head: head?, at_ms })
 }
 
 /// What the coordinators have told of their sync jobs, by mirror.
@@ -74,17 +111,22 @@ pub async fn describe_with_reports(
     session: &mut Session,
     mirror: Option<&str>,
 ) -> Result<(Vec<DescribedPartition>, Reports), Failure> {
-    let mut gathered = gather_answers(session, mirror).await?;
+    let mut gathered = gather_answers(session, mirror, NO_CUTS).await?;
     gathered.hidden.values().for_each(|why| eprintln!("warning: {why}"));
     let reports = std::mem::take(&mut gathered.reports);
     Ok((gathered.partitions()?, reports))
 }
 
-async fn gather_answers(session: &mut Session, mirror: Option<&str>) -> Result<Gathered, Failure> {
+async fn gather_answers(
+    session: &mut Session,
+    mirror: Option<&str>,
+    include_cuts: i8,
+) -> Result<Gathered, Failure> {
     let request = DescribeMirrorsRequest {
         mirror_names: mirror.map(|name| vec![StrBytes::from_string(name.to_owned())]),
-        include_authorized_operations: false,
         include_led_elsewhere: true,
+        include_cuts,
+        ..Default::default()
     };
     let mut gathered = Gathered::default();
     if session.are_controllers() {
@@ -96,10 +138,10 @@ async fn gather_answers(session: &mut Session, mirror: Option<&str>) -> Result<G
         brokers.iter().map(|broker| (broker.node_id, format!("{}:{}", &*broker.host, broker.port))).collect();
     let session = &*session;
     // At once, and not for long: a broker that hangs must not hold up a failover of the others.
-    let answers =
-        join_all(addresses.iter().map(async |(broker, address)| {
-            (*broker, session.call_at(address, request.clone(), QUICK).await)
-        }));
+    let request = &request;
+    let answers = join_all(addresses.into_iter().map(|(broker, address)| async move {
+        (broker, session.call_at(&address, request.clone(), QUICK).await)
+    }));
     let mut failures = Vec::new();
     let mut answered = false;
     for (broker, answer) in answers.await {
@@ -152,12 +194,13 @@ struct Gathered {
     hidden: BTreeMap<String, String>,
     /// Some answer knew the mirror: that of a broker that lags behind counts for nothing then.
     known: bool,
+    head: Option<DescribedMirror>,
     refusal: Option<Failure>,
 }
 
 impl Gathered {
     fn take(&mut self, answerer: Answerer, response: DescribeMirrorsResponse) {
-        for mirror in response.mirrors {
+        for mut mirror in response.mirrors {
             let name = mirror.mirror_name.to_string();
             if mirror.error_code != ErrorCode::None.code() {
                 let message = mirror.error_message.as_deref();
@@ -165,6 +208,8 @@ impl Gathered {
                 continue;
             }
             self.known = true;
+            let topics = std::mem::take(&mut mirror.topics);
+            self.head.get_or_insert_with(|| mirror.clone());
             if let count @ 1.. = mirror.hidden_topics {
                 let why = format!(
                     "you may not see {count} of the topics of mirror {name}: you need DESCRIBE on them"
@@ -173,7 +218,7 @@ impl Gathered {
             }
             self.reports.acls.extend(mirror.acls.map(|told| (name.clone(), told)));
             self.reports.group_offsets.extend(mirror.group_offsets.map(|told| (name.clone(), told)));
-            for topic in mirror.topics {
+            for topic in topics {
                 for detail in topic.partitions {
                     let key = (name.clone(), topic.topic_name.to_string(), detail.partition_index);
                     let worth = worth(answerer, &detail);
@@ -187,6 +232,14 @@ impl Gathered {
                     }
                 }
             }
+        }
+    }
+
+    /// With hidden topics a failover or a wait would report success for a part of the mirror.
+    fn all_partitions(self) -> Result<Vec<DescribedPartition>, Failure> {
+        match self.hidden.values().next() {
+            Some(why) => Err(Failure::refused(why.clone())),
+            None => self.partitions(),
         }
     }
 
@@ -227,10 +280,15 @@ fn described(
         state: detail.state.to_string(),
         reason,
         writable: detail.writable,
+        since_ms: not_negative(detail.since_ms),
+        attempt: detail.attempt,
+        next_retry_ms: not_negative(detail.next_retry_ms),
         source_answered_ms_ago: not_negative(detail.source_answered_ms_ago),
         complete_ms_ago: not_negative(detail.complete_ms_ago),
         source_silent: detail.source_silent,
         warning: None,
+        leader: Some(detail.leader_id.0).filter(|leader| *leader >= 0),
+        cut: detail.cut,
     }
 }
 
@@ -238,7 +296,7 @@ fn described(
 mod tests {
     use super::*;
     use protocol::messages::TopicName;
-    use protocol::mirror::describe_mirrors::{DescribedMirror, TopicPartitions};
+    use protocol::mirror::describe_mirrors::TopicPartitions;
 
     fn detail(partition_index: i32, leader: i32, state: &'static str, destination: i64) -> PartitionDetail {
         PartitionDetail {

@@ -1,11 +1,10 @@
 //! What a failover leaves behind at the source: the last known lag of each partition, and how old that knowledge
 //! is. What the source took after its last answer is known to nobody here, and is never shown as 0.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 
 use super::gather::DescribedPartition;
+use crate::words;
 
 /// Partitions shown to people; JSON has all.
 const SHOWN: usize = 20;
@@ -20,27 +19,89 @@ struct Behind {
     records: Option<i64>,
     /// Since the source's last answer. `None`: not known.
     age_ms: Option<i64>,
+    /// How far the copy was behind at that answer.
+    behind_ms: Option<i64>,
+    source_answers: bool,
 }
 
 pub struct Missing {
     partitions: Vec<Behind>,
+    at_ms: i64,
 }
 
 impl Missing {
     /// From what was described before the failover. Partitions that were writable already are left out: their
     /// failover was another one.
-    pub fn of(partitions: &[DescribedPartition], chosen: &BTreeSet<String>) -> Missing {
-        let copies = partitions
-            .iter()
-            .filter(|partition| !partition.writable && partition.partition >= 0)
-            .filter(|partition| chosen.contains(&partition.topic));
+    pub fn of(partitions: &[DescribedPartition], at_ms: i64) -> Missing {
+        let copies = partitions.iter().filter(|partition| !partition.writable && partition.partition >= 0);
         let behind = copies.map(|partition| Behind {
             topic: partition.topic.clone(),
             partition: partition.partition,
             records: partition.last_known_lag(),
             age_ms: partition.source_answered_ms_ago,
+            behind_ms: partition
+                .complete_ms_ago
+                .zip(partition.source_answered_ms_ago)
+                .map(|(old, new)| old - new),
+            source_answers: partition.lag >= 0
+                && partition.source_answered_ms_ago.is_some_and(|age| age <= FRESH_MS),
         });
-        Missing { partitions: behind.collect() }
+        Missing { partitions: behind.collect(), at_ms }
+    }
+
+    /// Of the records that the source has told of. `None`: not known for some partition.
+    pub fn records_at_most(&self) -> Option<i64> {
+        self.partitions.first()?;
+        self.partitions.iter().map(|behind| behind.records).sum()
+    }
+
+    /// The time of the oldest among the source's last answers.
+    pub fn unknown_since_ms(&self) -> Option<i64> {
+        self.partitions.iter().map(|behind| Some(self.at_ms - behind.age_ms?)).min()?
+    }
+
+    pub fn source_answers(&self) -> bool {
+        !self.partitions.is_empty() && self.partitions.iter().all(|behind| behind.source_answers)
+    }
+
+    fn told_of(&self, source: &str) -> String {
+        let known: i64 = self.partitions.iter().filter_map(|behind| behind.records).sum();
+        let amount = match known {
+            0 => format!("nothing of what {source} had reported"),
+            _ => format!("at most {} that {source} had reported", words::count(known, "record")),
+        };
+        match self.partitions.iter().filter(|behind| behind.records.is_none()).count() {
+            unknown if unknown == self.partitions.len() => "an unknown number of records".to_owned(),
+            0 => amount,
+            unknown => {
+                format!("an unknown number in {}; elsewhere {amount}", words::count(unknown, "partition"))
+            }
+        }
+    }
+
+    fn untold(&self, source: &str) -> String {
+        let when = self.unknown_since_ms().map(|since| format!(" at {}", words::clock(since, self.at_ms)));
+        format!("what {source} took after its last answer{}", when.unwrap_or_default())
+    }
+
+    /// For the history.
+    pub fn sentence(&self, source: &str) -> String {
+        format!("{}; not known: {}", self.told_of(source), self.untold(source))
+    }
+
+    /// Rows of a page: a label and its text.
+    pub fn rows(&self, source: &str) -> Vec<(&'static str, String)> {
+        if self.partitions.is_empty() {
+            return Vec::new();
+        }
+        let lacking = self.partitions.iter().filter(|behind| behind.records != Some(0));
+        let span =
+            lacking.map(|behind| behind.behind_ms).max_by_key(|span| span.unwrap_or(i64::MAX)).flatten();
+        let span = span.map(|span| format!(" ({} of data)", words::duration_ms(span))).unwrap_or_default();
+        vec![
+            ("missing here", self.told_of(source) + &span),
+            ("not known", format!("{}. A later `failback` saves what is missing", self.untold(source))),
+        ]
     }
 
     pub fn as_value(&self) -> Value {
@@ -114,7 +175,7 @@ mod tests {
     }
 
     fn lines(partitions: &[DescribedPartition]) -> String {
-        Missing::of(partitions, &BTreeSet::from(["t".to_owned()])).lines().join("\n")
+        Missing::of(partitions, 0).lines().join("\n")
     }
 
     #[test]
@@ -136,7 +197,7 @@ mod tests {
         let nothing = lines(&[partition(1, -1, None)]);
         assert!(nothing.starts_with("How many records are missing here is not known."), "{nothing}");
         assert!(!nothing.contains(" 0 records"), "{nothing}");
-        let value = Missing::of(&[partition(1, -1, None)], &BTreeSet::from(["t".to_owned()])).as_value();
+        let value = Missing::of(&[partition(1, -1, None)], 0).as_value();
         assert_eq!(value, json!([{ "topic": "t", "partition": 1, "records": null, "known_ms_ago": null }]));
     }
 }

@@ -2,19 +2,30 @@
 
 mod acls;
 mod add;
+mod apply;
 mod change;
+mod check;
+pub mod choice;
+mod create;
+pub mod cuts;
 mod describe;
-mod gather;
+mod drill;
+pub mod failover;
+pub mod gather;
 mod group_offsets;
-mod missing;
+pub mod history;
+pub mod missing;
+pub mod pause;
 mod plan;
+pub mod rejoin;
 mod remove;
+mod reverse;
 mod selection;
-mod wait;
+pub mod switchover;
+pub mod wait;
+mod wish;
 
-use std::path::PathBuf;
-
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 use crate::failure::Failure;
 use crate::target::AnyTarget;
@@ -24,65 +35,47 @@ pub use selection::Selection;
 
 #[derive(Subcommand)]
 pub enum MirrorCommand {
-    /// Create a mirror: a named pull relation from a source cluster.
-    Create {
-        #[command(flatten)]
-        target: AnyTarget,
-        #[arg(long)]
-        mirror: String,
-        /// The source's brokers, HOST:PORT[,HOST:PORT].
-        #[arg(long, value_name = "HOST:PORT")]
-        source: String,
-        /// Client properties for the source; files they name are sent inline as PEM.
-        #[arg(long, value_name = "FILE")]
-        mirror_config: Option<PathBuf>,
-        /// A mirror config; may be repeated.
-        #[arg(long = "config", value_name = "KEY=VALUE")]
-        configs: Vec<String>,
-    },
+    /// Check a source cluster, and create a mirror that copies from it.
+    Create(create::CreateArguments),
     /// Change a mirror's configs: rotate a password, correct an address.
-    Alter {
-        #[command(flatten)]
-        target: AnyTarget,
-        #[arg(long)]
-        mirror: String,
-        /// Client properties to set; files they name are sent inline as PEM.
-        #[arg(long, value_name = "FILE")]
-        mirror_config: Option<PathBuf>,
-        /// A mirror config, empty value: back to its default; may be repeated.
-        #[arg(long = "config", value_name = "KEY=VALUE", required_unless_present = "mirror_config")]
-        configs: Vec<String>,
-    },
+    Alter(change::AlterArguments),
     /// Mirror topics of the source.
-    Add {
-        #[command(flatten)]
-        target: AnyTarget,
-        #[command(flatten)]
-        arguments: add::AddArguments,
-    },
-    /// Fail over: stop mirroring topics and make them writable here.
-    Remove {
-        #[command(flatten)]
-        target: AnyTarget,
-        #[command(flatten)]
-        selection: RemoveSelection,
-        /// Wait until every partition is writable.
-        #[arg(long)]
-        wait: bool,
-    },
+    Add(add::AddArguments),
+    /// Create and alter the mirrors that a file names. What the file does not name is left alone.
+    Apply(apply::ApplyArguments),
+    /// Stop copying and make the topics writable here; or take that back with --undo.
+    Failover(failover::verb::FailoverArguments),
+    /// At the old source: become a copy of the cluster that took over. Records that only this cluster has are saved
+    /// and cut.
+    Failback(rejoin::failback::FailbackArguments),
+    /// The older name of `failover`. It asks no question, and waits only with --wait.
+    #[command(hide = true)]
+    Remove(remove::RemoveArguments),
+    Drill(drill::DrillArguments),
+    Pause(pause::PauseArguments),
+    Resume(pause::ResumeArguments),
+    History(history::HistoryArguments),
     /// Delete a mirror whose topics are all released. The topics stay, with their records.
-    Delete {
-        #[command(flatten)]
-        target: AnyTarget,
-        #[arg(long)]
-        mirror: String,
-    },
+    Delete(change::DeleteArguments),
+    /// Planned change of sides: this copy becomes the source, and no acknowledged record is lost.
+    Switchover(switchover::SwitchoverArguments),
+    /// Make a source writable again whose copy was lost in the middle of a switchover.
+    Unfence(switchover::UnfenceArguments),
+    Verify(crate::verify::VerifyCommand),
     /// List the mirrors.
+    #[command(after_help = examples!(
+        "kagami mirror list --cluster berlin",
+        "kagami mirror list --bootstrap-server berlin-1:9092 -o json",
+    ))]
     List {
         #[command(flatten)]
         target: AnyTarget,
     },
     /// State, offsets and lag of every partition.
+    #[command(after_help = examples!(
+        "kagami mirror describe --cluster berlin",
+        "kagami mirror describe --cluster berlin --mirror dr --topic 'orders-.*' --watch",
+    ))]
     Describe {
         #[command(flatten)]
         target: AnyTarget,
@@ -98,30 +91,23 @@ pub enum MirrorCommand {
     },
 }
 
-#[derive(Args)]
-pub struct RemoveSelection {
-    #[arg(long)]
-    pub mirror: String,
-    /// A topic of the mirror, or a regular expression over whole names; may be repeated. A name that exists means
-    /// exactly that topic.
-    #[arg(long, value_name = "REGEX", num_args = 1.., required_unless_present = "all")]
-    pub topic: Vec<String>,
-    /// All topics of the mirror.
-    #[arg(long, conflicts_with = "topic")]
-    pub all: bool,
-}
-
 pub async fn run(command: MirrorCommand) -> Result<(), Failure> {
     match command {
-        MirrorCommand::Create { target, mirror, source, mirror_config, configs } => {
-            change::create(target, mirror, source, mirror_config, configs).await
-        }
-        MirrorCommand::Alter { target, mirror, mirror_config, configs } => {
-            change::alter(target, mirror, mirror_config, configs).await
-        }
-        MirrorCommand::Add { target, arguments } => add::add(target, arguments).await,
-        MirrorCommand::Delete { target, mirror } => change::delete(target, mirror).await,
-        MirrorCommand::Remove { target, selection, wait } => remove::remove(target, selection, wait).await,
+        MirrorCommand::Drill(arguments) => Box::pin(drill::run(arguments)).await,
+        MirrorCommand::Pause(arguments) => pause::run_pause(arguments).await,
+        MirrorCommand::Resume(arguments) => pause::run_resume(arguments).await,
+        MirrorCommand::History(arguments) => history::run(arguments).await,
+        MirrorCommand::Create(arguments) => create::run(arguments).await,
+        MirrorCommand::Alter(arguments) => change::alter(arguments).await,
+        MirrorCommand::Add(arguments) => add::run(arguments).await,
+        MirrorCommand::Apply(arguments) => apply::run(arguments).await,
+        MirrorCommand::Verify(command) => crate::verify::run(command).await,
+        MirrorCommand::Delete(arguments) => change::delete(arguments).await,
+        MirrorCommand::Failover(arguments) => Box::pin(failover::verb::run(arguments)).await,
+        MirrorCommand::Failback(arguments) => Box::pin(rejoin::failback::run(arguments)).await,
+        MirrorCommand::Remove(arguments) => Box::pin(remove::remove(arguments)).await,
+        MirrorCommand::Switchover(arguments) => Box::pin(switchover::switchover(arguments)).await,
+        MirrorCommand::Unfence(arguments) => Box::pin(switchover::unfence(arguments)).await,
         MirrorCommand::List { target } => describe::list(target).await,
         MirrorCommand::Describe { target, mirror, topic, watch } => {
             describe::describe(target, mirror, topic, watch).await

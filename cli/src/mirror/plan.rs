@@ -104,32 +104,59 @@ fn verdict(rows: &[Row], may_delete: bool) -> Result<String, String> {
     }
 }
 
-pub async fn show(
+async fn ask(
     session: &mut Session,
-    arguments: &AddArguments,
+    mirror: &str,
+    recopy: bool,
     chosen: &[Chosen],
-    as_json: bool,
-) -> Result<(), Failure> {
-    if session.are_controllers() {
-        return Err(Failure::usage(
-            "--dry-run: only brokers can compare both logs; give --bootstrap-server".to_owned(),
-        ));
-    }
+) -> Result<Vec<Row>, Failure> {
     let topics = chosen
         .iter()
         .map(|topic| TopicToPlan { topic_id: topic.topic_id, name: TopicName(text(&topic.name)) });
     let request = PlanMirrorRequest {
-        mirror_name: text(&arguments.mirror),
+        mirror_name: text(mirror),
         topics: topics.collect(),
-        recopy: arguments.recopy,
-        only_led_here: false,
+        recopy,
+        ..Default::default()
     };
     let response = session.call(request).await?;
-    let what = format!("mirror {}", arguments.mirror);
-    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-    let rows = rows(response.topics);
+    Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
+    Ok(rows(response.topics))
+}
+
+/// Tells a person what Add is about to delete. `false`: Add deletes nothing.
+pub async fn warn(
+    session: &mut Session,
+    mirror: &str,
+    arguments: &AddArguments,
+    chosen: &[Chosen],
+) -> Result<bool, Failure> {
+    if session.are_controllers() {
+        println!("The number of records that this deletes is not known, because only brokers can count.");
+        return Ok(true);
+    }
+    let mut rows = ask(session, mirror, arguments.recopy, chosen).await?;
+    rows.retain(|row| row.to_delete != Some(0));
+    if !rows.is_empty() {
+        print(&rows);
+        let known = crate::words::count(rows.iter().filter_map(|row| row.to_delete).sum::<i64>(), "record");
+        match rows.iter().all(|row| row.to_delete.is_some()) {
+            true => println!("This deletes {known} here."),
+            false => println!("The number of records that this deletes here is not known."),
+        }
+    }
+    Ok(!rows.is_empty())
+}
+
+pub async fn show(
+    session: &mut Session,
+    mirror: &str,
+    arguments: &AddArguments,
+    chosen: &[Chosen],
+) -> Result<(), Failure> {
+    let rows = ask(session, mirror, arguments.recopy, chosen).await?;
     let verdict = verdict(&rows, arguments.delete_local_records);
-    if as_json {
+    if output::is_json() {
         output::print_json(&rows.iter().map(as_value).collect())?;
     } else {
         print(&rows);

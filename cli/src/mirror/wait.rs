@@ -1,21 +1,58 @@
 //! `--wait`: until every partition of some topics is where it should be, with what is left in the time-out's
 //! message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::mirror_state::MirrorState;
+use protocol::mirror::cut_detail::NO_CUTS;
 use tokio::time::{Instant, sleep};
 
-use super::gather::{DescribedPartition, describe_all};
+use super::gather::{DescribedPartition, look_at};
+use super::history::Ended;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::terminal::Progress;
+use crate::words;
 
-const INTERVAL: Duration = Duration::from_millis(50);
-/// Between two lines of progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Partitions named in a message.
-const NAMED: usize = 5;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
+/// How far a command has come.
+#[derive(Clone, Debug, Default)]
+pub struct Standing {
+    pub partitions: usize,
+    pub done: usize,
+    /// Each with its state and reason.
+    pub left: Vec<String>,
+}
+
+pub type OnProgress<'a> = &'a mut (dyn FnMut(&Standing) + Send);
+
+impl Standing {
+    /// For the standing at the end of a wait.
+    pub fn check(&self) -> Result<(), Failure> {
+        if self.left.is_empty() { Ok(()) } else { Err(Failure::timed_out(words::some_of(&self.left))) }
+    }
+
+    pub fn ended(&self) -> Ended {
+        Ended::of(&self.check())
+    }
+
+    /// `87 of 120 partitions`.
+    pub fn share(&self) -> String {
+        format!("{} of {}", words::number(self.done), words::count(self.partitions, "partition"))
+    }
+
+    pub fn line(&self, wanted: &str) -> String {
+        format!(
+            "{} of {} {wanted}; {}",
+            self.done,
+            self.partitions,
+            self.left.first().map_or("", String::as_str)
+        )
+    }
+}
 
 /// Partitions by topic and number.
 type ByPartition<T> = BTreeMap<(String, i32), T>;
@@ -25,9 +62,16 @@ pub enum Wanted {
     /// moves on while clients write there, and a lag of 0 may never come. What the source told before the command
     /// began does not count, since clients may have written there after it.
     /// `partitions` has the topics' number of partitions at the source, where that is known.
-    CaughtUp { partitions: BTreeMap<String, i32>, source_ends: ByPartition<i64>, begun: Instant },
+    CaughtUp {
+        partitions: BTreeMap<String, i32>,
+        source_ends: ByPartition<i64>,
+        begun: Instant,
+    },
     /// `remove --wait`.
     Writable,
+    /// The same for each topic that the mirror has by then, because a pattern can bring a topic at the last moment.
+    AllWritable,
+    Mirroring,
 }
 
 impl Wanted {
@@ -37,10 +81,10 @@ impl Wanted {
 
     /// What a topic lacks, whatever its partitions here have.
     fn topic_lacks(&self, topic: &str, here: usize) -> Option<String> {
-        let Wanted::CaughtUp { partitions, .. } = self else { return None };
-        if here == 0 {
+        if here == 0 && !matches!(self, Wanted::Writable | Wanted::AllWritable) {
             return Some("not here yet".to_owned());
         }
+        let Wanted::CaughtUp { partitions, .. } = self else { return None };
         let there = partitions.get(topic).and_then(|count| usize::try_from(*count).ok()).unwrap_or(0);
         (here < there).then(|| format!("has {here} of the source's {there} partitions"))
     }
@@ -50,7 +94,8 @@ impl Wanted {
         let reason = partition.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         let state = format!("{}{reason}", partition.state);
         match self {
-            Wanted::Writable => (!partition.writable).then_some(state),
+            Wanted::Writable | Wanted::AllWritable => (!partition.writable).then_some(state),
+            Wanted::Mirroring => (partition.state != MirrorState::Mirroring.name()).then_some(state),
             // Without a lag nobody knows where the source ends now, whatever it told before.
             Wanted::CaughtUp { .. }
                 if partition.state != MirrorState::Mirroring.name() || partition.lag < 0 =>
@@ -77,37 +122,59 @@ pub async fn wait_until(
     session: &mut Session,
     mirror: &str,
     topics: &[String],
-    mut wanted: Wanted,
+    wanted: Wanted,
     quiet: bool,
 ) -> Result<(), Failure> {
-    let mut next_progress = Instant::now() + PROGRESS_INTERVAL;
-    let mut left: Vec<String> = Vec::new();
+    let mut progress = Progress::begin();
+    let mut show = |standing: &Standing| {
+        if !quiet {
+            progress.show(&format!("waiting for {}", words::some_of(&standing.left)));
+        }
+    };
+    watch(session, mirror, topics, wanted, NO_CUTS, &mut show).await?.0.check()
+}
+
+/// Ends when nothing is left, or at the session's deadline. Also returns the partitions as they were last seen.
+pub async fn watch(
+    session: &mut Session,
+    mirror: &str,
+    topics: &[String],
+    mut wanted: Wanted,
+    cuts: i8,
+    progress: OnProgress<'_>,
+) -> Result<(Standing, Vec<DescribedPartition>), Failure> {
+    let (chosen, began): (BTreeSet<&String>, _) = (topics.iter().collect(), Instant::now());
+    let (mut standing, mut partitions) = (Standing::default(), Vec::new());
     loop {
-        match describe_all(session, Some(mirror)).await {
-            Ok(partitions) => {
-                left = missing(&partitions, topics, &mut wanted);
-                if left.is_empty() {
-                    return Ok(());
-                }
+        let asked = Instant::now();
+        match look_at(session, mirror, cuts).await {
+            Ok(look) => {
+                partitions = look.partitions;
+                let left = if matches!(wanted, Wanted::AllWritable) {
+                    missing(&partitions, &topics_of(&partitions), &mut wanted)
+                } else {
+                    partitions.retain(|partition| chosen.contains(&partition.topic));
+                    missing(&partitions, topics, &mut wanted)
+                };
+                let done = partitions.iter().filter(|partition| wanted.lacks(partition).is_none()).count();
+                standing = Standing { partitions: partitions.len(), done, left };
             }
             Err(Failure::Usage(message)) => return Err(Failure::Usage(message)),
             // What is missing says more than that there was no time left to ask once more.
-            Err(Failure::TimedOut(_)) if !left.is_empty() => {}
-            Err(failure) => left = vec![failure.to_string()],
+            Err(_) if session.time_left().is_zero() && !standing.left.is_empty() => {}
+            Err(failure) => standing.left = vec![failure.to_string()],
         }
-        let shown = left.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-        let more = left.len().saturating_sub(NAMED);
-        let message = if more > 0 { format!("{shown} and {more} more") } else { shown };
-        let now = Instant::now();
-        if now >= session.deadline() {
-            return Err(Failure::timed_out(message));
+        if standing.left.is_empty() || session.time_left().is_zero() {
+            return Ok((standing, partitions));
         }
-        if now >= next_progress && !quiet {
-            eprintln!("waiting for {message}");
-            next_progress = now + PROGRESS_INTERVAL;
-        }
-        sleep(INTERVAL).await;
+        progress(&standing);
+        // The questions must leave the brokers time for the work itself.
+        sleep((asked.elapsed() * 2).max(began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
     }
+}
+
+pub fn topics_of(partitions: &[DescribedPartition]) -> Vec<String> {
+    BTreeSet::from_iter(partitions.iter().map(|partition| &partition.topic)).into_iter().cloned().collect()
 }
 
 /// What is not there yet, each with its state. A topic without a partition is not there either, unless a

@@ -13,6 +13,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::preview::{self, Change};
 use super::{Controller, describe};
 use crate::failure::Failure;
 use crate::output;
@@ -32,12 +33,15 @@ impl Controller {
     }
 }
 
-pub async fn add(controller: Controller, target: AnyTarget) -> Result<(), Failure> {
+pub async fn add(controller: Controller, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
     let mut session = target.session()?;
     let directory_id = match controller.directory_id()? {
         Some(id) => id,
         None => observer(&mut session, controller.node_id).await?,
     };
+    if dry_run {
+        return preview::voters(&mut session, controller.node_id, Change::Add(directory_id)).await;
+    }
     let what = format!("controller {} added", controller.node_id);
     let mut waited = false;
     loop {
@@ -58,9 +62,9 @@ pub async fn add(controller: Controller, target: AnyTarget) -> Result<(), Failur
             }
             // The request before this one was carried out after all.
             (code, _) if waited && code == ErrorCode::DuplicateVoter.code() => {
-                return tell_done(&target, &what);
+                return tell_done(&what);
             }
-            (code, message) => return conclude(&target, "AddRaftVoter", (code, message), &what),
+            (code, message) => return conclude("AddRaftVoter", (code, message), &what),
         }
     }
 }
@@ -94,7 +98,7 @@ async fn observer(session: &mut Session, node_id: i32) -> Result<Uuid, Failure> 
     }
 }
 
-pub async fn remove(controller: Controller, target: AnyTarget) -> Result<(), Failure> {
+pub async fn remove(controller: Controller, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
     let mut session = target.session()?;
     let directory_id = match controller.directory_id()? {
         Some(id) => id,
@@ -107,53 +111,52 @@ pub async fn remove(controller: Controller, target: AnyTarget) -> Result<(), Fai
             voter.replica_directory_id
         }
     };
+    if dry_run {
+        return preview::voters(&mut session, controller.node_id, Change::Remove(directory_id)).await;
+    }
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(None)
         .with_voter_id(controller.node_id)
         .with_voter_directory_id(directory_id);
     let what = format!("controller {} removed", controller.node_id);
-    change(&mut session, &target, request, what).await
+    change(&mut session, request, what).await
 }
 
-pub async fn transfer(node_id: i32, target: AnyTarget) -> Result<(), Failure> {
+pub async fn transfer(node_id: i32, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
     let mut session = target.session()?;
+    if dry_run {
+        return preview::voters(&mut session, node_id, Change::Lead).await;
+    }
     let timeout_ms = left_ms(&session);
     let request = TransferQuorumLeaderRequest { node_id, timeout_ms };
-    change(&mut session, &target, request, format!("controller {node_id} leads")).await
+    change(&mut session, request, format!("controller {node_id} leads")).await
 }
 
-pub async fn unregister(node_id: i32, target: AnyTarget) -> Result<(), Failure> {
+pub async fn unregister(node_id: i32, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
     let mut session = target.session()?;
+    if dry_run {
+        return preview::unregister(&mut session, node_id).await;
+    }
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node_id));
-    change(&mut session, &target, request, format!("broker {node_id} unregistered")).await
+    change(&mut session, request, format!("broker {node_id} unregistered")).await
 }
 
-async fn change<R: ApiRequest>(
-    session: &mut Session,
-    target: &AnyTarget,
-    request: R,
-    done: String,
-) -> Result<(), Failure> {
+async fn change<R: ApiRequest>(session: &mut Session, request: R, done: String) -> Result<(), Failure> {
     let response: Response = session.call(request).await?.into();
     let error = first_error(&response).unwrap_or((ErrorCode::None.code(), None));
-    conclude(target, R::KEY.name(), error, &done)
+    conclude(R::KEY.name(), error, &done)
 }
 
-fn conclude(
-    target: &AnyTarget,
-    name: &str,
-    (code, message): (i16, Option<StrBytes>),
-    done: &str,
-) -> Result<(), Failure> {
+fn conclude(name: &str, (code, message): (i16, Option<StrBytes>), done: &str) -> Result<(), Failure> {
     if code == ErrorCode::RequestTimedOut.code() {
         return Err(Failure::timed_out(message.map_or_else(|| name.to_owned(), |why| why.to_string())));
     }
     Failure::check(name, code, message.as_deref())?;
-    tell_done(target, done)
+    tell_done(done)
 }
 
-fn tell_done(target: &AnyTarget, done: &str) -> Result<(), Failure> {
-    output::done(target.common.json, done, json!({ "done": done }))
+fn tell_done(done: &str) -> Result<(), Failure> {
+    output::done(done, json!({ "done": done }))
 }
 
 fn left_ms(session: &Session) -> i32 {

@@ -15,13 +15,16 @@ use crate::target::AnyTarget;
 /// Kafka's name of the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The quorum as its leader has it.
-pub async fn ask(session: &mut Session) -> Result<describe_quorum_response::PartitionData, Failure> {
+pub fn request() -> DescribeQuorumRequest {
     let topic = TopicData::default()
         .with_topic_name(TopicName(StrBytes::from_static_str(METADATA_TOPIC)))
         .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let response = session.call(request).await?;
+    DescribeQuorumRequest::default().with_topics(vec![topic])
+}
+
+/// The quorum as its leader has it.
+pub async fn ask(session: &mut Session) -> Result<describe_quorum_response::PartitionData, Failure> {
+    let response = session.call(request()).await?;
     Failure::check("quorum", response.error_code, response.error_message.as_deref())?;
     let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let partition = partition.ok_or_else(|| Failure::not_told("quorum"))?;
@@ -49,7 +52,7 @@ pub async fn run(target: AnyTarget) -> Result<(), Failure> {
             })
         })
         .collect();
-    if target.common.json {
+    if output::is_json() {
         return output::print_json(&json!({
             "leader": leader,
             "leader_epoch": partition.leader_epoch,

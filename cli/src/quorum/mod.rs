@@ -1,10 +1,13 @@
 //! `kagami quorum`: the controllers: who leads, who belongs to them, and what becomes of brokers for good.
 
+mod backup;
 mod change;
-mod describe;
+pub mod describe;
+mod preview;
 #[cfg(feature = "embedded")]
 mod recover;
 mod sealed;
+mod upgrade;
 
 use clap::{Args, Subcommand};
 
@@ -14,31 +17,53 @@ use crate::target::AnyTarget;
 #[derive(Subcommand)]
 pub enum QuorumCommand {
     /// Leader, epoch, voters and observers.
+    #[command(after_help = examples!(
+        "kagami quorum describe --cluster berlin",
+        "kagami quorum describe --bootstrap-controller berlin-c1:9093",
+    ))]
     Describe {
         #[command(flatten)]
         target: AnyTarget,
     },
     /// Make a controller that runs, and observes the quorum, a voter.
+    #[command(after_help = examples!(
+        "kagami quorum add --cluster berlin --node-id 104 --dry-run",
+        "kagami quorum add --bootstrap-controller berlin-c1:9093 --node-id 104",
+    ))]
     Add {
         #[command(flatten)]
         controller: Controller,
         #[command(flatten)]
         target: AnyTarget,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     /// Take a voter out of the quorum.
+    #[command(after_help = examples!(
+        "kagami quorum remove --cluster berlin --node-id 103 --dry-run",
+        "kagami quorum remove --bootstrap-controller berlin-c1:9093 --node-id 103",
+    ))]
     Remove {
         #[command(flatten)]
         controller: Controller,
         #[command(flatten)]
         target: AnyTarget,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     /// Hand the leadership to a voter.
+    #[command(after_help = examples!(
+        "kagami quorum transfer-leader --cluster berlin --node-id 102 --dry-run",
+        "kagami quorum transfer-leader --bootstrap-controller berlin-c1:9093 --node-id 102",
+    ))]
     TransferLeader {
         /// The voter that is to lead.
         #[arg(long, value_name = "ID")]
         node_id: i32,
         #[command(flatten)]
         target: AnyTarget,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     #[cfg(feature = "embedded")]
     /// After a majority of the voters is lost for good: make the survivor with the most the only voter.
@@ -46,18 +71,30 @@ pub enum QuorumCommand {
     /// Run it where that controller was stopped. Without --confirm nothing is written: it shows what the
     /// controller has, and what would be given up.
     Recover(recover::RecoverArgs),
+    /// Raise the feature levels when all nodes run the new program. Afterwards no node can go back.
+    Upgrade(upgrade::UpgradeArgs),
+    /// Write the cluster's metadata to a file. Secrets stay sealed.
+    Backup(backup::BackupArgs),
     /// Take a broker out of the cluster for good, and bar its keys. A broker without a certificate must be stopped.
+    #[command(after_help = examples!(
+        "kagami quorum unregister-broker --cluster berlin --node-id 3 --dry-run",
+        "kagami quorum unregister-broker --bootstrap-controller berlin-c1:9093 --node-id 3",
+    ))]
     UnregisterBroker {
+        /// The broker's node.id.
         #[arg(long, value_name = "ID")]
         node_id: i32,
         #[command(flatten)]
         target: AnyTarget,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
 }
 
 /// Which one of the controllers.
 #[derive(Args, Clone, Debug)]
 pub struct Controller {
+    /// The controller's node.id.
     #[arg(long, value_name = "ID")]
     node_id: i32,
     /// The id of its formatted directory, where the node id alone does not tell.
@@ -68,11 +105,19 @@ pub struct Controller {
 pub async fn run(command: QuorumCommand) -> Result<(), Failure> {
     match command {
         QuorumCommand::Describe { target } => describe::run(target).await,
-        QuorumCommand::Add { controller, target } => change::add(controller, target).await,
-        QuorumCommand::Remove { controller, target } => change::remove(controller, target).await,
-        QuorumCommand::TransferLeader { node_id, target } => change::transfer(node_id, target).await,
+        QuorumCommand::Add { controller, target, dry_run } => change::add(controller, target, dry_run).await,
+        QuorumCommand::Remove { controller, target, dry_run } => {
+            change::remove(controller, target, dry_run).await
+        }
+        QuorumCommand::TransferLeader { node_id, target, dry_run } => {
+            change::transfer(node_id, target, dry_run).await
+        }
         #[cfg(feature = "embedded")]
         QuorumCommand::Recover(arguments) => recover::run(arguments).await,
-        QuorumCommand::UnregisterBroker { node_id, target } => change::unregister(node_id, target).await,
+        QuorumCommand::Upgrade(arguments) => upgrade::run(arguments).await,
+        QuorumCommand::Backup(arguments) => backup::run(arguments).await,
+        QuorumCommand::UnregisterBroker { node_id, target, dry_run } => {
+            change::unregister(node_id, target, dry_run).await
+        }
     }
 }

@@ -13,6 +13,10 @@ use crate::failure::Failure;
 use crate::output;
 
 #[derive(Args)]
+#[command(after_help = examples!(
+    "kagami quorum recover --config controller.properties --keep 101 --lost 102,103 --dry-run",
+    "kagami quorum recover --config controller.properties --keep 101 --lost 102,103 --confirm",
+))]
 pub struct RecoverArgs {
     /// The properties file of the controller whose log directory it works on.
     #[arg(long, value_name = "FILE")]
@@ -30,9 +34,9 @@ pub struct RecoverArgs {
     /// Do it. It cannot be undone.
     #[arg(long, requires = "keep")]
     confirm: bool,
-    /// Print JSON.
+    /// Write nothing, also with --confirm.
     #[arg(long)]
-    json: bool,
+    dry_run: bool,
 }
 
 pub async fn run(arguments: RecoverArgs) -> Result<(), Failure> {
@@ -47,7 +51,7 @@ pub async fn run(arguments: RecoverArgs) -> Result<(), Failure> {
     }
     let plan = Plan { keep, lost: arguments.lost.iter().copied().collect(), survivors };
     let missing = controller.check(&plan).await.map_err(refused)?;
-    if !arguments.confirm {
+    if !arguments.confirm || arguments.dry_run {
         for address in missing {
             eprintln!("Not found: {address}");
         }
@@ -91,34 +95,32 @@ fn show(arguments: &RecoverArgs, cluster_id: &str, found: &StoppedVoter, done: &
         None => "-",
     };
     let StoppedVoter { voter, position, .. } = found;
-    if arguments.json {
-        let voters: Vec<_> = found
-            .voters
-            .iter()
-            .map(|(id, address)| {
-                json!({
-                    "node": id.node_id,
-                    "directory_id": DirectoryId(id.directory_id).to_string(),
-                    "address": address,
-                    "fate": fate(id.node_id),
-                })
+    let voters: Vec<_> = found
+        .voters
+        .iter()
+        .map(|(id, address)| {
+            json!({
+                "node": id.node_id,
+                "directory_id": DirectoryId(id.directory_id).to_string(),
+                "address": address,
+                "fate": fate(id.node_id),
             })
-            .collect();
-        return output::print_json(&json!({
-            "cluster_id": cluster_id,
-            "node": voter.node_id,
-            "directory_id": DirectoryId(voter.directory_id).to_string(),
-            "position": position.to_string(),
-            "last_term": position.last_term,
-            "log_end_offset": position.end_index,
-            "committed_end_offset": found.committed_end_index,
-            "term": found.term,
-            "recovery": found.recovery,
-            "given_up": found.given_up,
-            "voters": voters,
-            "done": done,
-        }));
-    }
+        })
+        .collect();
+    output::fields(json!({
+        "cluster_id": cluster_id,
+        "node": voter.node_id,
+        "directory_id": DirectoryId(voter.directory_id).to_string(),
+        "position": position.to_string(),
+        "last_term": position.last_term,
+        "log_end_offset": position.end_index,
+        "committed_end_offset": found.committed_end_index,
+        "term": found.term,
+        "recovery": found.recovery,
+        "given_up": found.given_up,
+        "voters": voters,
+        "done": done,
+    }));
     println!(
         "Controller {} of cluster {cluster_id}, directory {}",
         voter.node_id,

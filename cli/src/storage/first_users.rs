@@ -25,7 +25,7 @@ pub struct FirstUsers {
 
 impl FirstUsers {
     /// Returns a line for the operator, if there are any users.
-    pub fn store(&self, config: &Path, cluster_id: &str) -> Result<Option<String>, Failure> {
+    pub fn store(&self, config: &Path, cluster_id: &str, dry_run: bool) -> Result<Option<String>, Failure> {
         let entries = self.entries()?;
         if entries.is_empty() {
             return Ok(None);
@@ -47,9 +47,12 @@ impl FirstUsers {
             if !matches!(storage::load(&dir), Err(StorageError::NotFormatted(_))) {
                 return Ok(Some("No SCRAM user was stored: only a new directory takes users.".to_owned()));
             }
-            first_users::store(&dir, users.clone()).map_err(refused)?;
+            if !dry_run {
+                first_users::store(&dir, users.clone()).map_err(refused)?;
+            }
         }
-        Ok(Some(format!("SCRAM credentials stored for the cluster's first start: {}.", users.count())))
+        let stored = if dry_run { "to store" } else { "stored" };
+        Ok(Some(format!("SCRAM credentials {stored} for the cluster's first start: {}.", users.count())))
     }
 
     /// Each entry with the words that name its place in an error.

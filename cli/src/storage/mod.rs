@@ -3,36 +3,58 @@
 
 mod first_users;
 #[cfg(feature = "embedded")]
+mod restore;
+#[cfg(feature = "embedded")]
 mod separate;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use common::config::broker::node_id_and_log_dirs;
+use common::process::properties_file;
+use common::process::storage::{self, FormatError, Formatted};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::failure::Failure;
+use crate::output;
 
 #[derive(Subcommand)]
 pub enum StorageCommand {
     /// Print a new cluster id.
+    #[command(after_help = examples!("kagami storage random-uuid", "kagami storage random-uuid -o json"))]
     RandomUuid,
     /// Write meta.properties into each of a node's log directories.
+    #[command(after_help = examples!(
+        "kagami storage format --config broker.properties --cluster-id q1Sh-9_ISia_zwGINzRvyQ --dry-run",
+        "kagami storage format --config controller.properties --cluster-id q1Sh-9_ISia_zwGINzRvyQ",
+    ))]
+    #[command(group = clap::ArgGroup::new("identity").required(true))]
     Format {
         /// The node's properties file.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         /// The cluster id, the same for all nodes; make one with `kagami storage random-uuid`.
-        #[arg(long, value_name = "ID", allow_hyphen_values = true)]
-        cluster_id: String,
+        #[arg(long, value_name = "ID", allow_hyphen_values = true, group = "identity")]
+        cluster_id: Option<String>,
+        #[cfg(feature = "embedded")]
+        #[command(flatten)]
+        restore: restore::Restore,
         /// Leave directories alone that are formatted already.
         #[arg(long)]
         ignore_formatted: bool,
         #[command(flatten)]
         users: first_users::FirstUsers,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     #[cfg(feature = "embedded")]
     /// Make a copy of a cluster a cluster of its own, one stopped node at a time: one controller, then the brokers.
     /// Without --confirm it shows what would change.
+    #[command(after_help = examples!(
+        "kagami storage separate --config copy.properties --cluster-id q1Sh-9_ISia_zwGINzRvyQ --dry-run",
+        "kagami storage separate --config copy.properties --cluster-id q1Sh-9_ISia_zwGINzRvyQ --confirm",
+    ))]
     Separate {
         /// The properties file of the copy, with log directories and addresses of its own.
         #[arg(long, value_name = "FILE")]
@@ -43,29 +65,52 @@ pub enum StorageCommand {
         /// Do it.
         #[arg(long)]
         confirm: bool,
+        /// Write nothing, also with --confirm.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
 pub async fn run(command: StorageCommand) -> Result<(), Failure> {
     match command {
         StorageCommand::RandomUuid => {
-            println!("{}", random_uuid());
-            Ok(())
-        }
-        StorageCommand::Format { config, cluster_id, ignore_formatted, users } => {
-            let stored = users.store(&config, &cluster_id)?;
-            let formatted = common::process::storage::format_node(&config, &cluster_id, ignore_formatted)
-                .map_err(|error| Failure::refused(error.to_string()))?;
-            for line in formatted.into_iter().chain(stored) {
-                println!("{line}");
-            }
-            Ok(())
+            let id = random_uuid();
+            output::done(&id, json!({ "cluster_id": id }))
         }
         #[cfg(feature = "embedded")]
-        StorageCommand::Separate { config, cluster_id, confirm } => {
-            separate::run(&config, &cluster_id, confirm).await
+        StorageCommand::Format { config, cluster_id: None, restore, dry_run, .. } => {
+            restore.run(&config, dry_run).await
+        }
+        StorageCommand::Format { config, cluster_id, ignore_formatted, users, dry_run, .. } => {
+            let cluster_id = cluster_id.ok_or_else(|| Failure::usage("give --cluster-id"))?;
+            let stored = users.store(&config, &cluster_id, dry_run)?;
+            let format = if dry_run { would_format } else { storage::format_node };
+            let mut lines = format(&config, &cluster_id, ignore_formatted)
+                .map_err(|error| Failure::refused(error.to_string()))?;
+            lines.extend(stored);
+            let tell = if dry_run { crate::dry_run::done } else { output::done };
+            tell(&lines.join("\n"), json!({ "cluster_id": cluster_id, "steps": lines }))
+        }
+        #[cfg(feature = "embedded")]
+        StorageCommand::Separate { config, cluster_id, confirm, dry_run } => {
+            output::fields(json!({ "cluster_id": cluster_id }));
+            separate::run(&config, &cluster_id, confirm && !dry_run).await
         }
     }
+}
+
+fn would_format(config: &Path, cluster_id: &str, ignore_formatted: bool) -> Result<Vec<String>, FormatError> {
+    let (node_id, directories) = node_id_and_log_dirs(&properties_file::load(config)?)?;
+    let line = |planned| match planned {
+        Formatted::New(directory, _) => {
+            format!("{} would be formatted for node {node_id}.", directory.display())
+        }
+        Formatted::Before(directory, _) => format!("{} is already formatted.", directory.display()),
+    };
+    Ok(storage::plan_format(&directories, cluster_id, node_id, ignore_formatted)?
+        .into_iter()
+        .map(line)
+        .collect())
 }
 
 /// A random id that never begins with `-`, which tools would take for a flag.

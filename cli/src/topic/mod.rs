@@ -1,5 +1,8 @@
 //! `kagami topic`: create, list, describe, delete.
 
+mod contents;
+#[cfg(feature = "embedded")]
+mod dump;
 mod earlier_try;
 
 use clap::Subcommand;
@@ -20,15 +23,21 @@ use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
 use crate::target::{AnyTarget, ServerTarget};
+use crate::terminal::Consent;
 
 const TOPIC_RESOURCE: i8 = 2;
 
 #[derive(Subcommand)]
 pub enum TopicCommand {
     /// Create a topic.
+    #[command(after_help = examples!(
+        "kagami topic create --cluster berlin --topic orders --partitions 12 --replication-factor 3",
+        "kagami topic create --cluster berlin --topic prices --config cleanup.policy=compact --dry-run",
+    ))]
     Create {
         #[command(flatten)]
         target: AnyTarget,
+        /// The name of the topic.
         #[arg(long)]
         topic: String,
         /// -1: num.partitions of the active controller.
@@ -40,13 +49,23 @@ pub enum TopicCommand {
         /// A topic config; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
+        #[arg(long, help = crate::dry_run::HELP)]
+        dry_run: bool,
     },
     /// List the topics.
+    #[command(after_help = examples!(
+        "kagami topic list --cluster berlin",
+        "kagami topic list --bootstrap-server berlin-1:9092 -o json",
+    ))]
     List {
         #[command(flatten)]
         target: ServerTarget,
     },
     /// Partitions, replicas and mirror of topics.
+    #[command(after_help = examples!(
+        "kagami topic describe --cluster berlin",
+        "kagami topic describe --cluster berlin --topic orders",
+    ))]
     Describe {
         #[command(flatten)]
         target: ServerTarget,
@@ -54,23 +73,35 @@ pub enum TopicCommand {
         #[arg(long)]
         topic: Option<String>,
     },
-    /// Delete a topic.
+    /// Print the records of segment files or salvage files as JSON lines.
+    #[cfg(feature = "embedded")]
+    Dump(dump::DumpArguments),
+    /// Delete a topic with its records. On a terminal the command counts them, and asks first.
+    #[command(after_help = examples!(
+        "kagami topic delete --cluster berlin --topic orders --dry-run",
+        "kagami topic delete --cluster berlin --topic orders",
+    ))]
     Delete {
         #[command(flatten)]
         target: AnyTarget,
+        /// The name of the topic.
         #[arg(long)]
         topic: String,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
 pub async fn run(command: TopicCommand) -> Result<(), Failure> {
     match command {
-        TopicCommand::Create { target, topic, partitions, replication_factor, configs } => {
-            create(target, topic, partitions, replication_factor, configs).await
+        TopicCommand::Create { target, topic, partitions, replication_factor, configs, dry_run } => {
+            create(target, topic, partitions, replication_factor, configs, dry_run).await
         }
         TopicCommand::List { target } => list(target).await,
         TopicCommand::Describe { target, topic } => describe(target, topic).await,
-        TopicCommand::Delete { target, topic } => delete(target, topic).await,
+        #[cfg(feature = "embedded")]
+        TopicCommand::Dump(arguments) => dump::run(&arguments),
+        TopicCommand::Delete { target, topic, consent } => delete(target, topic, consent).await,
     }
 }
 
@@ -97,6 +128,7 @@ async fn create(
     partitions: i32,
     replication_factor: i16,
     configs: Vec<String>,
+    dry_run: bool,
 ) -> Result<(), Failure> {
     let mut session = target.session()?;
     let configs = key_values(&configs)?.into_iter().map(|(key, value)| {
@@ -111,6 +143,7 @@ async fn create(
         .with_configs(configs.collect());
     let request = CreateTopicsRequest::default()
         .with_topics(vec![creatable])
+        .with_validate_only(dry_run)
         .with_timeout_ms(target.common.timeout().as_millis().min(i32::MAX as u128) as i32);
     let what = format!("topic {topic}");
     let was_there = exists(&mut session, &topic).await?;
@@ -124,13 +157,27 @@ async fn create(
         result = lost;
     }
     Failure::check(&what, result.error_code, result.error_message.as_deref())?;
+    if dry_run {
+        let partitions = crate::words::count(result.num_partitions, "partition");
+        let value = json!({ "topic": topic, "partitions": result.num_partitions });
+        return crate::dry_run::done(&format!("Topic {topic} would be created, with {partitions}."), value);
+    }
     let id = common::ids::TopicId(result.topic_id).to_string();
     let value = json!({ "topic": topic, "topic_id": id, "partitions": result.num_partitions });
-    output::done(target.common.json, &format!("Created topic {topic}."), value)
+    output::done(&format!("Created topic {topic}."), value)
 }
 
-async fn delete(target: AnyTarget, topic: String) -> Result<(), Failure> {
+async fn delete(target: AnyTarget, topic: String, consent: Consent) -> Result<(), Failure> {
     let mut session = target.session()?;
+    if consent.dry_run || consent.will_ask() {
+        contents::show(&mut session, &topic, consent.dry_run).await?;
+    }
+    if consent.dry_run {
+        let value = json!({ "topic": topic, "deleted": false });
+        return crate::dry_run::done(&format!("Topic {topic} would be deleted."), value);
+    }
+    consent.ask("the topic's name", &topic).await?;
+    session.renew();
     // Both the newer and the older field, as the version in use may be either.
     let request = DeleteTopicsRequest::default()
         .with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(&topic)))])
@@ -147,7 +194,7 @@ async fn delete(target: AnyTarget, topic: String) -> Result<(), Failure> {
         Failure::check(&what, result.error_code, result.error_message.as_deref())?;
     }
     let value = json!({ "topic": topic, "deleted": true });
-    output::done(target.common.json, &format!("Deleted topic {topic}."), value)
+    output::done(&format!("Deleted topic {topic}."), value)
 }
 
 /// Whether the topic exists before the command changes anything. If an answer is lost, only this tells what an earlier
@@ -182,7 +229,7 @@ async fn list(target: ServerTarget) -> Result<(), Failure> {
     let mut names: Vec<String> =
         response.topics.iter().filter_map(|topic| topic.name.as_ref().map(|name| name.to_string())).collect();
     names.sort();
-    if target.common.json {
+    if output::is_json() {
         return output::print_json(&json!(names));
     }
     for name in names {
@@ -222,7 +269,7 @@ async fn describe(target: ServerTarget, topic: Option<String>) -> Result<(), Fai
         printed
             .push(json!({ "topic": name, "topic_id": topic_id, "mirror_name": mirror, "partitions": rows }));
     }
-    if target.common.json {
+    if output::is_json() {
         return output::print_json(&json!(printed));
     }
     for topic in &printed {

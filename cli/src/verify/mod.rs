@@ -1,6 +1,7 @@
-//! `kagami verify`: the bytes of source and mirror compared, by the leaders of the partitions.
+//! `kagami mirror verify`: the bytes of source and mirror compared, by the leaders of the partitions.
 
 mod comparison;
+pub mod totals;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use self::comparison::{Compared, Comparison, Id};
 use crate::failure::Failure;
+use crate::mirror::choice::MirrorChoice;
 use crate::mirror::{Selection, describe_all};
 use crate::output;
 use crate::session::Session;
@@ -28,11 +30,15 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Compare the bytes of a mirror with its source. Without --timeout it takes the time that it needs.
 #[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror verify --cluster berlin",
+    "kagami mirror verify --cluster berlin --mirror dr --topic payments -o json",
+))]
 pub struct VerifyCommand {
     #[command(flatten)]
     target: ServerTarget,
-    #[arg(long)]
-    mirror: String,
+    #[command(flatten)]
+    mirror: MirrorChoice,
     /// A topic, or a regular expression over whole topic names.
     #[arg(long, value_name = "REGEX")]
     topic: Option<String>,
@@ -47,7 +53,8 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
     let begin = Instant::now();
     let deadline = common.timeout.map(|_| begin + common.timeout());
     let mut session = command.target.session()?;
-    let partitions = describe_all(&mut session, Some(&command.mirror)).await?;
+    let mirror = command.mirror.name(&mut session).await?;
+    let partitions = describe_all(&mut session, Some(&mirror)).await?;
     let topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
     let chosen = partitions.iter().filter(|partition| topics.contains(&partition.topic));
     // A topic that waits to be created has no partition yet.
@@ -56,11 +63,11 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
     if comparison.is_done() {
         let why =
             if topics.is_empty() { "no topic matches" } else { "what matches waits to be created here" };
-        return Err(Failure::refused(format!("mirror {}: {why}", command.mirror)));
+        return Err(Failure::refused(format!("mirror {mirror}: {why}")));
     }
     while !comparison.is_done() {
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            end_progress();
+            crate::terminal::clear_progress();
             return Err(Failure::timed_out(format!(
                 "{} after {} s. Give more time with --timeout (without it there is no end), or fewer topics with \
                  --topic",
@@ -70,11 +77,11 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
         }
         // Without a deadline there is time as long as the brokers answer. With one, the last answer comes at its end.
         session.go_on_until(deadline.unwrap_or_else(|| Instant::now() + common.timeout()) + QUICK);
-        round(&mut session, &command.mirror, &mut comparison, begin, deadline).await?;
+        round(&mut session, &mirror, &mut comparison, begin, deadline).await?;
         show_progress(&comparison);
     }
-    end_progress();
-    print(comparison.into_results(), common.json)
+    crate::terminal::clear_progress();
+    print(comparison.into_results(), output::is_json())
 }
 
 /// Has every leader compare for a while.
@@ -185,13 +192,7 @@ fn take(
 
 fn show_progress(comparison: &Comparison) {
     if std::io::stderr().is_terminal() {
-        eprint!("\r\x1b[2K{}", comparison.progress());
-    }
-}
-
-fn end_progress() {
-    if std::io::stderr().is_terminal() {
-        eprint!("\r\x1b[2K");
+        crate::terminal::draw_progress(&comparison.progress());
     }
 }
 

@@ -3,6 +3,7 @@
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
 
+mod files;
 #[cfg(feature = "embedded")]
 mod lost_answers;
 

@@ -211,7 +211,10 @@ impl Cluster {
             };
             reasons.0.insert(address, reason);
             (self.on_trouble)(&reasons.to_string(), self.time_left());
-            sleep(RETRY).await;
+            // One dead node must not delay a failover, so the pause comes only before a node is asked again.
+            if reasons.0.contains_key(&self.address()) {
+                sleep(RETRY).await;
+            }
         }
         Err(CallError::NoAnswer(reasons))
     }

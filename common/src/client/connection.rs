@@ -8,6 +8,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -23,6 +24,7 @@ use super::login::Renewal;
 use super::negotiation::PeerVersions;
 use crate::network::Stream;
 use crate::security::tls;
+use crate::security::tls::Certificate;
 
 /// First growth step of a response buffer.
 const READ_STEP_BYTES: usize = 64 * 1024;
@@ -46,6 +48,7 @@ pub struct Connection {
     buffer: BytesMut,
     /// The shortest time from a request to the first byte of its answer.
     round_trip: Duration,
+    received_bytes: Arc<AtomicUsize>,
 }
 
 impl Connection {
@@ -66,6 +69,7 @@ impl Connection {
             renewal: None,
             buffer: BytesMut::new(),
             round_trip: Duration::MAX,
+            received_bytes: Arc::default(),
         }
     }
 
@@ -76,6 +80,11 @@ impl Connection {
 
     pub fn peer(&self) -> SocketAddr {
         self.peer
+    }
+
+    /// `None` without TLS.
+    pub fn peer_certificate(&self) -> Option<Certificate> {
+        Certificate::parse(self.stream.peer_certificate()?)
     }
 
     /// False after a failure or a dropped call, and when the node has closed the connection: connect again.
@@ -89,6 +98,11 @@ impl Connection {
     /// has none as soon as it was quicker with another.
     pub fn round_trip(&self) -> Duration {
         self.round_trip
+    }
+
+    /// Grows while an answer arrives. A caller can tell a slow line from a silent node by it.
+    pub fn received_bytes(&self) -> Arc<AtomicUsize> {
+        self.received_bytes.clone()
     }
 
     /// The node at the other side said that it is the node that the connection is meant for.
@@ -251,7 +265,7 @@ impl Connection {
             let read = (&mut self.stream).take(room as u64).read_buf(&mut body).await;
             match read {
                 Ok(0) => return Err(ClientError::Closed { address: self.address.clone(), api }),
-                Ok(_) => {}
+                Ok(bytes) => _ = self.received_bytes.fetch_add(bytes, Ordering::Relaxed),
                 Err(source) => return Err(self.failed(api, source)),
             }
         }

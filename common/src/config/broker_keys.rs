@@ -594,6 +594,12 @@ const KEYS: &[ConfigDef] = &[
     shared_keys::UNCLEAN_LEADER_ELECTION_ENABLE,
     shared_keys::METRICS_LISTENER,
     ConfigDef::new(
+        "metrics.topic.bytes.enable",
+        ValueType::Boolean,
+        Some("false"),
+        "Whether /metrics shows for each topic the bytes that clients write and read.",
+    ),
+    ConfigDef::new(
         "produce.validation",
         ValueType::OneOf(&["full", "relaxed"]),
         Some("full"),
@@ -607,11 +613,31 @@ const KEYS: &[ConfigDef] = &[
         "Connections to each broker of a source cluster that a mirror uses.",
     ),
     ConfigDef::new(
+        "mirror.salvage.dir",
+        ValueType::String,
+        None,
+        "Where a leader saves the records that a mirror cuts. By default `salvage` in the first log directory.",
+    ),
+    ConfigDef::new(
+        "mirror.salvage.timeout.ms",
+        types::long_from(1),
+        Some("5000"),
+        "How long a failover, or a command with --no-salvage, waits for a salvage file.",
+    ),
+    ConfigDef::new(
         "mirror.metadata.refresh.interval.ms",
         types::int_from(100),
         Some("5000"),
         "Time between two looks at a source's topics and their leaders.",
     ),
+    ConfigDef::new(
+        "mirror.replication.throttled.rate",
+        types::NATURAL_LONG,
+        Some("9223372036854775807"),
+        "Bytes a second that this broker copies from all sources for the partitions that \
+         mirror.replication.throttled.replicas names.",
+    )
+    .cluster_wide(),
     ConfigDef::new(
         "mirror.fetch.memory.bytes",
         types::long_from(1 << 20),

@@ -9,7 +9,7 @@ use super::mirror::MIRROR_CONFIGS;
 use super::properties::Properties;
 use super::reader::find;
 use super::resolve::{BrokerLevels, ConfigSource, Synonym};
-use super::topic::{MIRROR_NAME, TOPIC_CONFIGS, TopicConfigSources};
+use super::topic::{MIRROR_NAME, MIRROR_THROTTLED_REPLICAS, TOPIC_CONFIGS, TopicConfigSources};
 
 /// One key of an answer. The values of sensitive keys are absent, also in the synonyms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +53,10 @@ pub fn describe_topic(sources: &TopicConfigSources<'_>, requested: Requested<'_>
         .filter(|def| is_requested(requested, def.name))
         // Kafka's internal keys show where they are set.
         .filter(|def| !def.name.starts_with("internal.") || is_set(sources.topic, def.name))
+        // Tools copy all keys of a topic to Apache Kafka, which refuses this key.
+        .filter(|def| {
+            def.name != MIRROR_THROTTLED_REPLICAS || requested.is_some() || is_set(sources.topic, def.name)
+        })
         .map(|def| {
             let resolved = sources.resolve(def);
             entry(def, resolved.value, resolved.source, resolved.synonyms, false)

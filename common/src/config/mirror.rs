@@ -16,6 +16,8 @@ mod secrets;
 pub use secrets::{check_redirection, check_secrets, client_properties, security_warning};
 
 pub mod acls;
+pub mod login;
+pub mod topics;
 
 /// The longest value; certificates are the longest there are.
 pub const MAX_VALUE_BYTES: usize = 64 << 10;
@@ -109,6 +111,8 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         ),
         "Topic keys that are not copied: regular expressions that must match a whole key.",
     ),
+    topics::EXCLUDE_KEY,
+    topics::INCLUDE_KEY,
     ConfigDef::new(
         "request.timeout.ms",
         types::int_from(1),
@@ -201,9 +205,9 @@ pub struct MirrorConfig {
 pub struct TopicPropertiesExclude(Patterns);
 
 impl TopicPropertiesExclude {
-    /// `mirror.name` is excluded whatever the list says.
+    /// `mirror.name` is excluded whatever the list says. So is the throttle, which names brokers of this cluster.
     pub fn is_excluded(&self, key: &str) -> bool {
-        key == MIRROR_NAME || self.0.is_match(key)
+        key == MIRROR_NAME || key == super::topic::MIRROR_THROTTLED_REPLICAS || self.0.is_match(key)
     }
 }
 
@@ -319,6 +323,7 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
         BOOTSTRAP_SERVERS => bootstrap_servers(plain).map(drop),
         acls::INCLUDE => acls::include(plain).map(drop),
         TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE => Patterns::parse(key, plain).map(drop),
+        topics::INCLUDE | topics::EXCLUDE => Patterns::parse(key, plain).map(drop),
         "sasl.jaas.config" => match crate::security::sasl::Credentials::of_jaas(value) {
             Ok(_) => Ok(()),
             Err(allowed) => refused(allowed),

@@ -14,6 +14,7 @@ pub mod describe;
 pub mod describe_response;
 pub mod error;
 pub mod groups;
+mod in_force;
 mod known_keys;
 pub mod listener;
 pub mod mirror;
@@ -34,6 +35,7 @@ pub use groups::{
     ConsumerConfig, ConsumerSettings, DeadLetter, GroupConfig, MigrationPolicy, OffsetReset, ShareConfig,
     ShareCoordinatorConfig, ShareSettings,
 };
+pub use in_force::in_force;
 pub use listener::{HostPort, ListenerEndpoint, QuorumVoter, SecurityProtocol};
 pub use mirror::MirrorConfig;
 pub use properties::{Properties, PropertiesError};

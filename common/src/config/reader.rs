@@ -89,7 +89,7 @@ pub(super) fn find(defs: &'static [ConfigDef], key: &str) -> Option<&'static Con
 }
 
 /// The key itself, and what is left of the key behind the prefix of the quorum, of a listener, or of a mechanism.
-fn without_prefixes(key: &str) -> impl Iterator<Item = &str> {
+pub(super) fn without_prefixes(key: &str) -> impl Iterator<Item = &str> {
     let of_quorum = key.strip_prefix("quorum.").filter(|rest| rest.starts_with("ssl."));
     let of_listener =
         key.strip_prefix(crate::security::LISTENER_PREFIX).and_then(|rest| rest.split_once('.'));

@@ -12,7 +12,7 @@ use super::properties::Properties;
 use super::reader::find;
 use super::resolve::{BrokerLevels, ConfigSource, Resolved, Synonym};
 
-pub use super::topic_keys::TOPIC_CONFIGS;
+pub use super::topic_keys::{MIRROR_THROTTLED_REPLICAS, TOPIC_CONFIGS};
 
 /// The key that binds a topic to its mirror. Clients cannot set it (rules.md#mirror-name).
 pub const MIRROR_NAME: &str = "mirror.name";

@@ -2,6 +2,9 @@
 
 use super::definition::{ConfigDef, ValueType, types};
 
+/// The only key of this table that Kafka lacks.
+pub const MIRROR_THROTTLED_REPLICAS: &str = "mirror.replication.throttled.replicas";
+
 /// In the order of their names.
 pub static TOPIC_CONFIGS: &[ConfigDef] = &[
     ConfigDef::new(
@@ -157,6 +160,13 @@ pub static TOPIC_CONFIGS: &[ConfigDef] = &[
         types::POSITIVE_INT,
         Some("1"),
         "In-sync replicas that a write with acks=all needs.",
+    ),
+    ConfigDef::new(
+        MIRROR_THROTTLED_REPLICAS,
+        ValueType::ThrottledReplicas,
+        Some(""),
+        "Leaders that copy from a mirror's source within mirror.replication.throttled.rate, as \
+         partition:broker pairs or *.",
     ),
     ConfigDef::new(
         "preallocate",

@@ -14,8 +14,10 @@ use crate::mirror_state::SourceGone;
 use crate::security::acl::{Acl, Operation, Origin, Resource};
 use crate::security::sasl::ScramHash;
 
+use super::commands::CommandResult;
 use super::features::{KnownLevels, METADATA_LEVEL};
 use super::fields::{NeedsLevel, Reader, Writer};
+use super::mirror_mode::{Drill, Pause};
 use super::quotas::{Entity, Name, Quota};
 use super::record::*;
 use super::scram::ScramCredential;
@@ -144,6 +146,8 @@ fn samples() -> Vec<MetadataRecord> {
         },
         R::MirrorRecopy { topic_id, association },
         R::MirrorDeleteLocal { topic_id, association },
+        R::MirrorUndo { topic_id, association },
+        R::MirrorNoSalvage { topic_id, association },
         R::MirrorSourceGone { topic_id, association, gone: SourceGone::MadeAnew },
         R::ProducerIds { broker_id, broker_epoch, next_producer_id: ProducerId(5000) },
         R::Cluster { cluster_id: "cluster".into() },
@@ -161,6 +165,19 @@ fn samples() -> Vec<MetadataRecord> {
             origin: Origin { operator: true, mirrors: vec!["m".into()] },
         },
         R::RemoveAcl { acl: Acl::deny("User:u", Operation::Alter, Resource::Mirror("m")) },
+        R::Fence {
+            topic_id,
+            fence: Some(super::fences::Fence {
+                stage: super::fences::FenceStage::Permanent,
+                version: MetadataOffset(5),
+                ticket: Some(6),
+                mirror: "m".into(),
+                peer_cluster_id: "id".into(),
+                peer_name: "b".into(),
+                since_ms: 7,
+                until_ms: Some(8),
+            }),
+        },
         R::BrokerKey { broker_id, key: Fingerprint(Uuid::from_bytes([0x44; 16])), barred: true },
         R::ScramUser {
             user: "u".into(),
@@ -168,6 +185,38 @@ fn samples() -> Vec<MetadataRecord> {
             credential: Some(ScramCredential { salt: vec![1, 200], iterations: 4096, keys: "keys".into() }),
         },
         R::ScramDecoyKey { key: Uuid::from_bytes([0x44; 16]) },
+        R::MirrorCommand {
+            command: MirrorCommand {
+                number: 7,
+                id: Uuid::from_bytes([0x55; 16]),
+                at_ms: 1_700_000_000_000,
+                principal: "User:anna".into(),
+                address: "10.0.3.7".into(),
+                from_console: true,
+                mirror: "m1".into(),
+                verb: "drill".into(),
+                detail: "1 topic".into(),
+                topics: vec!["t".into()],
+                result: CommandResult::Done,
+                took_ms: Some(310),
+                missing: "missing".into(),
+                report: "report".into(),
+            },
+        },
+        R::MirrorMode {
+            name: mirror.clone(),
+            mode: MirrorMode {
+                pause: Some(Pause { since_ms: 1, until_ms: Some(2) }),
+                drill: Some(Drill {
+                    id: Uuid::from_bytes([0x55; 16]),
+                    since_ms: 3,
+                    until_ms: 4,
+                    topics: vec![TOPIC],
+                }),
+                patterns_stopped: true,
+            },
+        },
+        R::DeletedTopic { topic_id },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {
@@ -183,7 +232,7 @@ fn samples() -> Vec<MetadataRecord> {
             },
         },
         R::MirrorSnapshot {
-            mirror: MirrorImage {
+            mirror: CreatedMirror {
                 name: mirror.clone(),
                 created_at: MetadataOffset(399),
                 source_cluster_id: Some("source".into()),
@@ -198,6 +247,8 @@ fn samples() -> Vec<MetadataRecord> {
                 association,
                 recopy: true,
                 delete_local: true,
+                undo: true,
+                no_salvage: true,
                 source_gone: Some(SourceGone::Deleted),
             },
         },
@@ -304,6 +355,12 @@ fn a_batch_and_a_snapshot_keep_their_bytes() {
             )
     };
     let mut records: Vec<MetadataRecord> = samples().into_iter().filter(restated).collect();
+    // Both files are of level 1, which lacks these fields.
+    for record in &mut records {
+        if let MetadataRecord::TopicMirror { mirror, .. } = record {
+            (mirror.undo, mirror.no_salvage) = (false, false);
+        }
+    }
     let partition = MetadataRecord::Partition { topic_id: TOPIC, partition: 0, registration: registration() };
     let topic = records.iter().position(|record| matches!(record, MetadataRecord::TopicSnapshot { .. }));
     records.insert(topic.unwrap() + 1, partition);
@@ -314,7 +371,7 @@ fn a_batch_and_a_snapshot_keep_their_bytes() {
         timestamp_ms: 1_700_000_000_000,
         records,
     };
-    let bytes = codec::encode(&batch, METADATA_LEVEL).unwrap();
+    let bytes = codec::encode(&batch, 1).unwrap();
     check("batch.hex", &bytes);
     assert_eq!(codec::decode(&bytes).unwrap(), std::slice::from_ref(&batch));
 

@@ -8,10 +8,13 @@ use crate::security::acl::Acls;
 
 use super::broker_keys::BrokerKeys;
 use super::brokers::Brokers;
+use super::commands::Commands;
 pub use super::configs::ConfigMap;
 use super::configs::Configs;
 use super::features::FeatureLevels;
+use super::fences::Fences;
 use super::lineage::Lineage;
+use super::mirror_mode::DeletedTopics;
 pub use super::mirrors::MirrorImage;
 use super::mirrors::{Mirrors, PendingMirrorTopics};
 use super::quotas::QuotaLimits;
@@ -39,6 +42,9 @@ pub struct MetadataImage {
     pub scram: ScramUsers,
     pub mirrors: Mirrors,
     pub pending_mirror_topics: PendingMirrorTopics,
+    pub fences: Fences,
+    pub commands: Commands,
+    pub deleted_topics: DeletedTopics,
     /// `None` until the first block was handed out.
     pub next_producer_id: Option<ProducerId>,
 }

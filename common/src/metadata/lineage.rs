@@ -59,6 +59,14 @@ impl Field for Lineage {
 }
 
 impl MetadataImage {
+    /// Leaves out offsets, as if a leader of this term had written empty batches. A node that has replayed one of
+    /// these offsets has another history.
+    pub fn skip_offsets(&mut self, count: i64, term: Term) {
+        self.lineage.written(self.offset.next(), term);
+        self.offset = MetadataOffset(self.offset.0.saturating_add(count));
+        self.term = term;
+    }
+
     /// Whether the batch (`offset`, `term`) is part of the log that gave this image.
     pub fn history(&self, offset: MetadataOffset, term: Term) -> History {
         if offset <= MetadataOffset::ZERO {

@@ -9,6 +9,7 @@ use super::configs::ConfigResourceType;
 use super::delta::MetadataDelta;
 use super::fields::{codes, fields};
 use super::image::MetadataImage;
+use super::mirror_mode::MirrorMode;
 use super::record::MetadataRecord;
 use super::topics::{LeaderRecoveryState, PartitionImage, TopicImage, TopicsImage};
 
@@ -19,9 +20,18 @@ pub struct MirrorImage {
     pub created_at: MetadataOffset,
     /// Known after first contact.
     pub source_cluster_id: Option<String>,
+    pub mode: MirrorMode,
 }
 
-fields!(MirrorImage { name, created_at, source_cluster_id });
+/// A mirror in a snapshot. Its mode follows in another record.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreatedMirror {
+    pub name: Arc<str>,
+    pub created_at: MetadataOffset,
+    pub source_cluster_id: Option<String>,
+}
+
+fields!(CreatedMirror { name, created_at, source_cluster_id });
 
 /// `mirror.name` as the image keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +46,13 @@ pub struct TopicMirror {
     pub delete_local: bool,
     /// The association ended because the source no longer has the topic.
     pub source_gone: Option<SourceGone>,
+    /// This association undoes a failover.
+    pub undo: bool,
+    /// `--no-salvage` was accepted for this association.
+    pub no_salvage: bool,
 }
 
-fields!(TopicMirror { mirror, removed, association, recopy, delete_local, source_gone });
+fields!(TopicMirror { mirror, removed, association, recopy, delete_local, source_gone, @2 undo, @2 no_salvage });
 codes!(SourceGone { 0 Deleted, 1 MadeAnew });
 
 /// Why a partition was cut.
@@ -213,6 +227,8 @@ impl TopicImage {
             association: Association(offset.0),
             recopy: false,
             delete_local: false,
+            undo: false,
+            no_salvage: false,
             source_gone: None,
         }));
         // In one atomic step with the new association.
@@ -243,11 +259,13 @@ impl MetadataImage {
         if self.mirrors.contains_key(name) {
             return Err(format!("mirror {name} exists"));
         }
-        self.restore_mirror(MirrorImage { name: name.clone(), created_at, source_cluster_id: None }, delta);
+        self.restore_mirror(CreatedMirror { name: name.clone(), created_at, source_cluster_id: None }, delta);
         Ok(())
     }
 
-    pub(super) fn restore_mirror(&mut self, mirror: MirrorImage, delta: &mut MetadataDelta) {
+    pub(super) fn restore_mirror(&mut self, mirror: CreatedMirror, delta: &mut MetadataDelta) {
+        let CreatedMirror { name, created_at, source_cluster_id } = mirror;
+        let mirror = MirrorImage { name, created_at, source_cluster_id, mode: MirrorMode::default() };
         delta.mirrors.insert(mirror.name.clone());
         self.mirrors.insert(mirror.name.clone(), Arc::new(mirror));
     }
@@ -300,6 +318,7 @@ impl MetadataImage {
             delta.partitions.extend(partitions.map(|partition| TopicIdPartition::new(id, partition)));
             Ok(())
         })?;
+        self.end_fence(id);
         delta.topics_mirror.insert(id);
         Ok(())
     }
@@ -401,7 +420,12 @@ pub(super) fn restate(
     topics: &TopicsImage,
     out: &mut Vec<MetadataRecord>,
 ) {
-    out.extend(mirrors.values().map(|mirror| MetadataRecord::MirrorSnapshot { mirror: (**mirror).clone() }));
+    for mirror in mirrors.values() {
+        let MirrorImage { name, created_at, source_cluster_id, mode } = (**mirror).clone();
+        let mirror = CreatedMirror { name: name.clone(), created_at, source_cluster_id };
+        out.push(MetadataRecord::MirrorSnapshot { mirror });
+        out.extend((mode != MirrorMode::default()).then_some(MetadataRecord::MirrorMode { name, mode }));
+    }
     out.extend(pending.iter().map(|(topic, mirror)| MetadataRecord::PendingMirrorTopic {
         topic: topic.clone(),
         mirror: Some(mirror.clone()),

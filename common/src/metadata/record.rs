@@ -13,10 +13,13 @@ use crate::security::acl::{Acl, Origin};
 use crate::security::sasl::ScramHash;
 
 pub use super::brokers::{BrokerRegistration, Endpoint};
+pub use super::commands::MirrorCommand;
 pub use super::configs::{ConfigMap, ConfigResource, ConfigResourceType};
 use super::features::KnownLevels;
+use super::fences::Fence;
 use super::fields::{FieldError, Reader, Writer, put_field, take_field};
-pub use super::mirrors::{Cut, CutKind, MirrorImage, PartitionMirror, Release, TopicMirror};
+pub use super::mirror_mode::MirrorMode;
+pub use super::mirrors::{CreatedMirror, Cut, CutKind, MirrorImage, PartitionMirror, Release, TopicMirror};
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
@@ -216,13 +219,31 @@ records! {
     /// A broker has shown a new key on the quorum's channel, or that key was barred.
     28 @1 BrokerKey { broker_id: BrokerId, key: Fingerprint, barred: bool },
 
+    /// `failover --undo`: the PREPARING cut may delete what was written here after the newest release.
+    29 @2 MirrorUndo { topic_id: TopicId, association: Association },
+
+    /// `--no-salvage`: the PREPARING cut goes on if its records cannot be saved.
+    30 @2 MirrorNoSalvage { topic_id: TopicId, association: Association },
+
+    /// A switchover has set or changed the fence of a topic. `None`: the fence was lifted.
+    31 @2 Fence { topic_id: TopicId, fence: Option<Fence> },
+
+    /// An entry of the history was made, or got its result.
+    33 @2 MirrorCommand { command: MirrorCommand },
+
+    /// A pause or a drill began or ended, or the patterns stopped or went on.
+    34 @2 MirrorMode { name: Arc<str>, mode: MirrorMode },
+
+    /// A topic with this id was deleted here. Only snapshots need this record: `RemoveTopic` says the same.
+    35 @2 DeletedTopic { topic_id: TopicId },
+
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 
     /// A broker's registration with its epoch.
     1001 @1 BrokerSnapshot { broker_id: BrokerId, registration: BrokerRegistration },
 
     /// A mirror with the offset of its creation.
-    1002 @1 MirrorSnapshot { mirror: MirrorImage },
+    1002 @1 MirrorSnapshot { mirror: CreatedMirror },
 
     /// A topic with the offset of its creation. Its partitions follow as `Partition` records.
     1003 @1 TopicSnapshot { topic_id: TopicId, name: Arc<str>, created_at: MetadataOffset },

@@ -105,7 +105,11 @@ impl MetadataImage {
             }
 
             R::Topic { topic_id, name } => self.create_topic(at, *topic_id, name, delta)?,
-            R::RemoveTopic { topic_id } => self.remove_topic(*topic_id, delta)?,
+            R::RemoveTopic { topic_id } => {
+                self.remove_topic(*topic_id, delta)?;
+                self.note_deleted_topic(*topic_id, delta)?;
+            }
+            R::DeletedTopic { topic_id } => self.deleted_topics.add(*topic_id),
             R::Partition { topic_id, partition, registration } => {
                 self.add_partition(at, id(*topic_id, *partition), registration, delta)?;
             }
@@ -177,6 +181,12 @@ impl MetadataImage {
             R::MirrorRecopy { topic_id, association } => {
                 self.mark_association(*topic_id, *association, |mirror| mirror.recopy = true, delta)?;
             }
+            R::MirrorUndo { topic_id, association } => {
+                self.mark_association(*topic_id, *association, |mirror| mirror.undo = true, delta)?;
+            }
+            R::MirrorNoSalvage { topic_id, association } => {
+                self.mark_association(*topic_id, *association, |mirror| mirror.no_salvage = true, delta)?;
+            }
             R::MirrorDeleteLocal { topic_id, association } => {
                 self.mark_association(*topic_id, *association, |mirror| mirror.delete_local = true, delta)?;
             }
@@ -184,6 +194,9 @@ impl MetadataImage {
                 let mark = |mirror: &mut TopicMirror| mirror.source_gone = Some(*gone);
                 self.mark_association(*topic_id, *association, mark, delta)?;
             }
+            R::MirrorCommand { command } => self.commands.set(command),
+            R::MirrorMode { name, mode } => self.set_mirror_mode(name, mode, delta)?,
+            R::Fence { topic_id, fence } => self.set_fence(*topic_id, fence.as_ref(), delta)?,
             R::MirrorSnapshot { mirror } => self.restore_mirror(mirror.clone(), delta),
             R::TopicMirror { topic_id, mirror } => self.restore_topic_mirror(*topic_id, mirror, delta)?,
             R::PartitionMirror { topic_id, partition, mirror } => {

@@ -10,7 +10,7 @@ use super::fields::{Reader, Writer, fields};
 use super::image::MetadataImage;
 use super::lineage::Lineage;
 use super::record::MetadataRecord;
-use super::{acls, brokers, configs, features, mirrors, producer_ids, quotas, scram, topics};
+use super::{acls, brokers, configs, features, fences, mirrors, producer_ids, quotas, scram, topics};
 
 /// Records a frame holds, so that no frame grows with the cluster.
 const RECORDS_PER_FRAME: usize = 512;
@@ -41,6 +41,13 @@ pub fn write(image: &MetadataImage) -> Vec<u8> {
     }
     // What the image holds was allowed when it was committed.
     out.into_bytes()
+}
+
+/// Whether a program that knows only this level of `kagami.metadata.version` can read the image.
+pub fn fits_level(image: &MetadataImage, level: i16) -> bool {
+    let mut out = Writer::new(level);
+    restate(image).iter().for_each(|record| record.put(&mut out));
+    out.allowed().is_ok()
 }
 
 /// The inverse of [`write`]. A snapshot that is cut off or damaged is an error.
@@ -112,6 +119,9 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
         acls,
         mirrors,
         pending_mirror_topics,
+        fences,
+        commands,
+        deleted_topics,
         next_producer_id,
     } = image;
     let mut out = Vec::new();
@@ -125,6 +135,9 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
     acls::restate(acls, &mut out);
     scram::restate(scram, &mut out);
     mirrors::restate(mirrors, pending_mirror_topics, topics, &mut out);
+    commands.restate(&mut out);
+    deleted_topics.restate(&mut out);
+    fences::restate(fences, &mut out);
     producer_ids::restate(*next_producer_id, &mut out);
     out
 }

@@ -195,6 +195,7 @@ impl MetadataImage {
     pub(super) fn remove_topic(&mut self, id: TopicId, delta: &mut MetadataDelta) -> Result<(), String> {
         let topic = self.topics.by_id.remove(&id).ok_or_else(|| format!("no topic {id}"))?;
         self.topics.by_name.remove(&topic.name);
+        self.fences.remove(&id);
         self.remove_configs(ConfigResourceType::Topic, &topic.name, delta);
         let before = self.topics.deleted_epochs;
         let (mut leader, mut partition) = before.unwrap_or((LeaderEpoch(-1), PartitionEpoch(-1)));

@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use super::Stream;
 use crate::config::security::ConnectionLimits;
 use crate::config::{ConfigError, ListenerEndpoint, SecurityConfig, SecurityProtocol};
+use crate::process::telemetry::Metrics;
 use crate::security::tls::{Certificate, HandshakeError, TlsContext};
 
 #[derive(Clone, Debug)]
@@ -75,6 +76,24 @@ impl Entrances {
             );
         }
         Ok(Entrances(entrances))
+    }
+
+    /// Adds the metric that tells when the certificates of the listeners and of the quorum's channel expire.
+    pub fn register(&self, quorum: Option<&TlsContext>, metrics: &Metrics) {
+        let listeners =
+            self.0.iter().filter_map(|(name, entrance)| Some((name.clone(), entrance.tls.clone()?)));
+        let contexts: Vec<_> =
+            listeners.chain(quorum.map(|tls| ("quorum".to_owned(), tls.clone()))).collect();
+        metrics.on_scrape(move |page| {
+            let help = "When the certificate that a listener uses now expires, in Unix time";
+            let mut samples = page.gauge("certificate_expiry_timestamp_seconds", help);
+            for (listener, tls) in &contexts {
+                samples.add(
+                    &[("listener", listener.as_str())],
+                    tls.own_certificate().map(|own| own.not_after as f64),
+                );
+            }
+        });
     }
 
     pub fn get(&self, listener: &str) -> Option<&Entrance> {

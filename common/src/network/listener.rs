@@ -22,6 +22,7 @@ use super::lobby::{Lobby, Place};
 use super::stream::Stream;
 use super::{ConnectionInfo, Entrance, Handler};
 use crate::config::SecurityProtocol;
+use crate::process::telemetry::LineLimit;
 use crate::rate::Bucket;
 use crate::security::tls::{HandshakeError, TlsContext};
 
@@ -108,8 +109,7 @@ struct Door {
     lobby: Arc<Lobby>,
     opened: Instant,
     new_connections: Mutex<Bucket>,
-    /// Strangers must not be able to fill the disk.
-    log_lines: Mutex<Bucket>,
+    log_lines: LineLimit,
 }
 
 struct Accepted {
@@ -130,7 +130,7 @@ impl Door {
                 1_000,
                 0,
             )),
-            log_lines: Mutex::new(Bucket::full(1.0, 100_000, 0)),
+            log_lines: LineLimit::default(),
             counts: Arc::default(),
             opened: Instant::now(),
             limits: Arc::new(limits),
@@ -208,8 +208,9 @@ impl Door {
             Err(HandshakeError::Io(error)) => tracing::debug!(%peer, "connection lost: {error}"),
             Err(HandshakeError::Refused(reason)) => {
                 self.limits.metrics.tls_handshakes_failed.inc();
-                if self.take_one(&self.log_lines) {
-                    tracing::info!(listener = %name, %peer, "TLS handshake failed: {reason}");
+                if let Some(left_out) = self.log_lines.pass() {
+                    tracing::info!(event = "security.refused", listener = %name, %peer, left_out,
+                        "TLS handshake failed: {reason}");
                 }
             }
         }

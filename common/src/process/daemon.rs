@@ -1,21 +1,28 @@
-//! What the two daemons' `main` have in common: command line, signals, exit code (the contract of the
-//! binaries: 0 after SIGTERM or SIGINT within ten seconds, otherwise non-zero behind one clear line).
+//! What the two daemons' `main` have in common: command line, signals, messages to systemd, exit code.
+//!
+//! The exit code is 0 after SIGTERM or SIGINT, within ten seconds. The code is 2 if a restart cannot help, because the
+//! configuration is wrong or a directory is not formatted. Any other failure gives 1. The last line says why.
 
 use std::future::Future;
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{CommandFactory, FromArgMatches, Parser};
+use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::config::{ConfigError, Properties, Warning};
+use crate::config::{ConfigDef, ConfigError, Properties, PropertiesError, Warning, in_force};
+use crate::process::properties_file::PropertiesFileError;
 use crate::process::telemetry::{LogFormat, init_logging, reason};
 use crate::process::{descriptors, properties_file};
 
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(10);
+const READINESS_INTERVAL: Duration = Duration::from_millis(20);
+const NEEDS_OPERATOR: u8 = 2;
 
 /// A server that runs until it is told to stop, or fails.
 pub trait Daemon: Sized + Send + Sync {
@@ -27,7 +34,14 @@ pub trait Daemon: Sized + Send + Sync {
 
     /// The configuration and what is odd about it.
     fn configure(properties: &Properties) -> Result<(Self::Config, Vec<Warning>), ConfigError>;
+    fn keys() -> &'static [ConfigDef];
+    /// Reads the files that the configuration names. Binds no port and takes no lock, so the node may be running.
+    fn check(config: &Self::Config) -> Result<(), Self::StartError>;
+    /// Whether each further start fails too, until a person acts.
+    fn needs_operator(error: &Self::StartError) -> bool;
     fn start(config: Self::Config) -> impl Future<Output = Result<Self, Self::StartError>> + Send;
+    /// What `/readyz` answers.
+    fn readiness(&self) -> Result<(), String>;
     /// Ends when the daemon cannot go on; says why.
     fn failed(&self) -> impl Future<Output = String> + Send;
     fn shutdown(self) -> impl Future<Output = ()> + Send;
@@ -44,6 +58,9 @@ struct Arguments {
     overrides: Vec<String>,
     #[arg(long, value_parser = ["text", "json"], default_value = "text")]
     log_format: String,
+    /// Print the values in force without secrets, check the directories and keys, and start nothing.
+    #[arg(long)]
+    check: bool,
 }
 
 /// The whole of a daemon's `main`.
@@ -61,8 +78,12 @@ pub fn main<D: Daemon>() -> ExitCode {
     match run::<D>(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            error!("{} stops: {}", D::NAME, reason(error.as_ref()));
-            ExitCode::FAILURE
+            error!(event = "daemon.stopped", clean = false, "{} stops: {}", D::NAME, reason(error.as_ref()));
+            let needs_operator = error.is::<PropertiesFileError>()
+                || error.is::<PropertiesError>()
+                || error.is::<ConfigError>()
+                || error.downcast_ref().is_some_and(D::needs_operator);
+            if needs_operator { ExitCode::from(NEEDS_OPERATOR) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -75,6 +96,13 @@ fn run<D: Daemon>(arguments: &Arguments) -> anyhow::Result<()> {
     let (config, warnings) = D::configure(&properties)?;
     for warning in warnings {
         warn!("{warning}");
+    }
+    if arguments.check {
+        // A reader such as `head` may go away.
+        let _ = writeln!(std::io::stdout(), "{}", in_force(D::keys(), &properties));
+        D::check(&config)?;
+        info!("{} is usable", arguments.config.display());
+        return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -100,13 +128,40 @@ async fn serve<D: Daemon>(config: D::Config) -> anyhow::Result<()> {
         _ = terminate.recv() => { info!("SIGTERM: shutting down"); None }
         _ = interrupt.recv() => { info!("SIGINT: shutting down"); None }
         failure = server.failed() => Some(failure),
+        never = announce(&server) => match never {},
     };
+    notify(&[NotifyState::Stopping]);
     if tokio::time::timeout(SHUTDOWN_DEADLINE, server.shutdown()).await.is_err() {
         warn!("shutdown took longer than {SHUTDOWN_DEADLINE:?} and was cut short");
     }
     match failure {
         Some(failure) => Err(anyhow::anyhow!(failure)),
-        None => Ok(()),
+        None => {
+            info!(event = "daemon.stopped", clean = true, "{} has ended", D::NAME);
+            Ok(())
+        }
+    }
+}
+
+/// Tells systemd what the daemon waits for, and then that the daemon is ready.
+async fn announce<D: Daemon>(server: &D) -> std::convert::Infallible {
+    let mut told = String::new();
+    while let Err(reason) = server.readiness() {
+        if reason != told {
+            notify(&[NotifyState::Status(&reason)]);
+            told = reason;
+        }
+        tokio::time::sleep(READINESS_INTERVAL).await;
+    }
+    info!(event = "daemon.ready", "{} is ready", D::NAME);
+    notify(&[NotifyState::Ready, NotifyState::Status("")]);
+    std::future::pending().await
+}
+
+/// Without systemd this does nothing.
+fn notify(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        warn!(%error, "cannot reach systemd at NOTIFY_SOCKET");
     }
 }
 

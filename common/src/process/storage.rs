@@ -49,6 +49,11 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// Whether each further start fails too, until a person acts.
+    pub fn needs_operator(&self) -> bool {
+        !matches!(self, StorageError::Locked(_) | StorageError::Io { .. })
+    }
+
     fn io(path: &Path) -> impl FnOnce(io::Error) -> StorageError {
         let path = path.to_owned();
         move |source| StorageError::Io { path, source }
@@ -73,8 +78,8 @@ pub fn random_uuid() -> DirectoryId {
     }
 }
 
-/// Gives each directory its identity. Nothing is written where one of them cannot be formatted.
-pub fn format(
+/// What `format` would do. Nothing is written.
+pub fn plan_format(
     dirs: &[PathBuf],
     cluster_id: &str,
     node_id: i32,
@@ -97,6 +102,17 @@ pub fn format(
             Err(error) => return Err(error),
         }
     }
+    Ok(outcome)
+}
+
+/// Gives each directory its identity. Nothing is written where one of them cannot be formatted.
+pub fn format(
+    dirs: &[PathBuf],
+    cluster_id: &str,
+    node_id: i32,
+    ignore_formatted: bool,
+) -> Result<Vec<Formatted>, StorageError> {
+    let outcome = plan_format(dirs, cluster_id, node_id, ignore_formatted)?;
     for formatted in &outcome {
         if let Formatted::New(dir, meta) = formatted {
             create_dir_durably(dir)?;
@@ -253,7 +269,7 @@ fn parse(properties: &Properties) -> Result<MetaProperties, String> {
 }
 
 /// Whole or not at all: written beside, synced, renamed, and the directory synced.
-fn write(dir: &Path, meta: &MetaProperties) -> Result<(), StorageError> {
+pub fn write(dir: &Path, meta: &MetaProperties) -> Result<(), StorageError> {
     let text = format!(
         "cluster.id={}\ndirectory.id={}\nnode.id={}\nversion={VERSION}\n",
         meta.cluster_id, meta.directory_id, meta.node_id
@@ -267,7 +283,8 @@ fn write(dir: &Path, meta: &MetaProperties) -> Result<(), StorageError> {
     sync_dir(dir)
 }
 
-fn create_dir_durably(dir: &Path) -> Result<(), StorageError> {
+/// The directory and its missing parents survive a power cut.
+pub fn create_dir_durably(dir: &Path) -> Result<(), StorageError> {
     let parents = parents_of_missing(dir);
     fs::create_dir_all(dir).map_err(StorageError::io(dir))?;
     parents.iter().try_for_each(|parent| sync_dir(parent))

@@ -12,6 +12,10 @@ use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use super::{Call, ClientSoftware, Node, Role};
 use crate::metadata::features::{FEATURES, Feature};
 
+/// A client of this name gets the program's version. Other clients get no field that they do not know.
+pub const STATUS_SOFTWARE: &str = "kagami-status";
+/// Kafka counts its tags from 0, so this number stays free.
+pub const PROGRAM_VERSION_TAG: i32 = 127;
 const FIRST_VERSION_WITH_SOFTWARE: i16 = 3;
 const FIRST_VERSION_WITH_LEVEL_0: i16 = 4;
 const FIRST_VERSION_WITH_IDENTITY: i16 = 5;
@@ -36,7 +40,10 @@ pub fn answer(call: &Call, node: &Node, request: &ApiVersionsRequest) -> ApiVers
     let features = &call.image.features;
     // Older clients fail when they read a range that begins at 0.
     let shown = FEATURES.iter().filter(|feature| feature.lowest > 0 || version >= FIRST_VERSION_WITH_LEVEL_0);
+    let is_asked = *request.client_software_name == *STATUS_SOFTWARE;
+    let program = is_asked.then(|| (PROGRAM_VERSION_TAG, bytes::Bytes::from(env!("CARGO_PKG_VERSION"))));
     ApiVersionsResponse::default()
+        .with_unknown_tagged_fields(program.into_iter().collect())
         .with_api_keys(ranges(node.role, software_name))
         .with_supported_features(shown.map(supported).collect())
         .with_finalized_features_epoch(call.image.offset.0)

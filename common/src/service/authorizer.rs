@@ -68,7 +68,9 @@ impl Authorizer {
         for (line, count) in due {
             let (text, sent_on_by_broker) = (line.text(count), line.broker.map(|broker| broker.0));
             match line.kind {
-                Kind::Denied => info!(target: LOGGER, sent_on_by_broker, "{text}"),
+                Kind::Denied => {
+                    info!(target: LOGGER, event = "security.refused", sent_on_by_broker, "{text}")
+                }
                 Kind::Allowed => debug!(target: LOGGER, sent_on_by_broker, "{text}"),
                 Kind::Quiet => trace!(target: LOGGER, sent_on_by_broker, "{text}"),
             }

@@ -17,7 +17,7 @@ use protocol::{ErrorCode, Request, Response, encode_response_frame};
 use tracing::{error, info};
 
 use super::login::Login;
-use super::{Answer, Call, Role, Service, Session, api_versions};
+use super::{Answer, Call, Role, Service, Session, api_versions, slow};
 use crate::network::{ConnectionInfo, Frame, Handler, Reply};
 
 /// Serves the requests of all listeners of a node.
@@ -136,7 +136,9 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
         }
     } else {
         let handler = pin!(service.answer(&call, frame));
-        node.quotas.timed(&call, handler).await
+        let (answer, worked) = node.quotas.timed(&call, handler).await;
+        slow::note(&call, started.elapsed(), worked);
+        answer
     };
     let reply = match answer {
         Answer::Response(mut response) => {

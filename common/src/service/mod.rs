@@ -10,16 +10,20 @@ mod call;
 mod dispatch;
 pub mod forwarding;
 pub mod gate;
+mod key_files;
 pub mod login;
+pub mod mirror_states;
 mod quota;
 pub mod repeats;
 mod session;
+mod slow;
 
 use std::future::Future;
 use std::sync::Arc;
 
 use protocol::{ApiSpec, DecodeError, Response};
 
+pub use self::key_files::check_key_files;
 pub use authorizer::Authorizer;
 pub use call::Call;
 pub use dispatch::Dispatcher;

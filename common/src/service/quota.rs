@@ -36,7 +36,7 @@ impl Quotas {
         let ledger = Mutex::new(Ledger::new(u64::try_from(burst.as_millis()).unwrap_or(u64::MAX)));
         let quotas = Quotas { ledger, ..Quotas::default() };
         let help = "Requests and connections that were over a client quota";
-        metrics.register(|registry| registry.register("quota_exceeded", help, quotas.exceeded.clone()));
+        metrics.register("quota_exceeded", help, &quotas.exceeded);
         quotas
     }
 
@@ -68,8 +68,12 @@ impl Quotas {
     }
 
     /// Runs a handler, and charges the time that the handler works. The time that it waits is free.
-    pub(super) async fn timed<F: Future>(&self, call: &Call, mut handler: Pin<&mut F>) -> F::Output {
-        let Some(limit) = limit(call, Quota::RequestTime) else { return handler.await };
+    /// Returns the time of the work too.
+    pub(super) async fn timed<F: Future>(
+        &self,
+        call: &Call,
+        mut handler: Pin<&mut F>,
+    ) -> (F::Output, Duration) {
         let mut worked = Duration::ZERO;
         let answer = poll_fn(|context| {
             let started = Instant::now();
@@ -78,8 +82,10 @@ impl Quotas {
             polled
         })
         .await;
-        self.charge_under(limit, call, worked.as_secs_f64() * 100.0);
-        answer
+        if let Some(limit) = limit(call, Quota::RequestTime) {
+            self.charge_under(limit, call, worked.as_secs_f64() * 100.0);
+        }
+        (answer, worked)
     }
 
     fn charge_under(&self, limit: Limit, call: &Call, amount: f64) -> bool {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use common::config::definition::split_list;
 use common::config::error::ConfigError;
 use common::config::topic::TopicConfigSources;
 use common::config::{ConfigDef, ValueType};
@@ -17,7 +16,7 @@ use super::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
 use super::partition::{Scope, after_config_change};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, MIN_INSYNC_REPLICAS_CONFIG};
-use super::{ControlError, internal_topics, min_isr, topic};
+use super::{ControlError, internal_topics, limits, min_isr, topic};
 
 fn refusal(error: ConfigError) -> ControlError {
     let code = match &error {
@@ -29,6 +28,7 @@ fn refusal(error: ConfigError) -> ControlError {
 
 /// A topic config by itself; `mirror.name` is the controller's own (rules.md#mirror-name).
 pub fn validate_topic(key: &str, value: &str) -> Result<(), ControlError> {
+    limits::check_bytes(value.len())?;
     common::config::topic::validate_topic_config(key, value).map_err(refusal)
 }
 
@@ -64,6 +64,7 @@ pub fn validate_new_topic_configs(
         }
     }
     if !map.is_empty() {
+        limits::check_bytes(limits::bytes_of(&map))?;
         validate_topic_map(image, settings, &map)?;
     }
     Ok(map.into_iter().collect())
@@ -113,9 +114,8 @@ pub fn incremental_alter(
     image: &MetadataImage,
     settings: &ControlSettings,
     resources: &[AlterResource<Change>],
-    validate_only: bool,
 ) -> ControllerResult<AlterResults> {
-    alter(image, settings, resources, validate_only, |resource, current, changes| {
+    alter(image, settings, resources, |resource, current, changes| {
         let mut next = current.clone();
         let mut seen = BTreeSet::new();
         for change in changes {
@@ -133,9 +133,8 @@ pub fn legacy_alter(
     image: &MetadataImage,
     settings: &ControlSettings,
     resources: &[AlterResource<(String, Option<String>)>],
-    validate_only: bool,
 ) -> ControllerResult<AlterResults> {
-    alter(image, settings, resources, validate_only, |resource, current, changes| {
+    alter(image, settings, resources, |resource, current, changes| {
         let mut next = ConfigMap::new();
         for (key, value) in changes {
             if is_mirror_name(resource, key) {
@@ -167,17 +166,17 @@ fn alter<C>(
     image: &MetadataImage,
     settings: &ControlSettings,
     resources: &[AlterResource<C>],
-    validate_only: bool,
     next_map: impl Fn(&ConfigResource, &ConfigMap, &[C]) -> Result<ConfigMap, ControlError>,
 ) -> ControllerResult<AlterResults> {
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
     for resource in resources {
         *times.entry((resource.resource_type, resource.name.as_str())).or_default() += 1;
     }
-    let mut records = Vec::new();
+    let (mut records, mut room) = (Vec::new(), limits::Room::default());
     let results = resources
         .iter()
         .map(|asked| {
+            limits::check_items(resources.len().max(asked.changes.len()))?;
             if times.get(&(asked.resource_type, asked.name.as_str())).is_some_and(|times| *times > 1) {
                 return refuse(ErrorCode::InvalidRequest, "Each resource must appear at most once.");
             }
@@ -186,13 +185,11 @@ fn alter<C>(
             let next = next_map(&resource, &current, &asked.changes)?;
             validate_map(image, settings, &resource, &current, &next)?;
             super::secrets::check_configs(settings, &current, &next)?;
+            room.take_for_configs(image, &resource, &current, &next)?;
             records.extend(difference(&resource, &current, &next));
             Ok(())
         })
         .collect();
-    if validate_only {
-        records.clear();
-    }
     let follow_up = consequences(image, settings, &records);
     records.extend(follow_up);
     ControllerResult::new(records, results)
@@ -293,15 +290,7 @@ fn apply_change(resource: &ConfigResource, map: &mut ConfigMap, change: &Change)
                 );
             }
             let current = map.get(key).map(String::as_str).or(def.default).unwrap_or("").to_owned();
-            let mut items: Vec<&str> = split_list(&current).collect();
-            for item in split_list(value) {
-                if change.operation == SUBTRACT {
-                    items.retain(|known| *known != item);
-                } else if !items.contains(&item) {
-                    items.push(item);
-                }
-            }
-            map.insert(key.clone(), items.join(","));
+            map.insert(key.clone(), limits::changed_list(&current, value, change.operation == SUBTRACT)?);
         }
         other => {
             return refuse(ErrorCode::InvalidRequest, format!("Unknown operation {other} for config {key}"));

@@ -24,7 +24,7 @@ fn incremental(
         })
         .collect();
     let resource = AlterResource { resource_type, name: name.to_owned(), changes };
-    let result = incremental_alter(image, &settings(), &[resource], false);
+    let result = incremental_alter(image, &settings(), &[resource]);
     result.response[0].clone().map(|()| result.records).map_err(|error| error.code)
 }
 
@@ -122,10 +122,9 @@ fn one_bad_resource_leaves_the_others_and_a_bad_key_the_whole_resource() {
             changes: vec![change("log.retention.ms", "5")],
         },
     ];
-    let result = incremental_alter(&image, &settings(), &resources, false);
+    let result = incremental_alter(&image, &settings(), &resources);
     assert!(result.response[0].is_err() && result.response[1].is_ok());
     assert_eq!(result.records.len(), 1);
-    assert_eq!(incremental_alter(&image, &settings(), &resources, true).records, vec![]);
 }
 
 #[test]
@@ -138,11 +137,11 @@ fn legacy_alter_replaces_all_but_the_mirror_name() {
         name: "t".to_owned(),
         changes: changes.into_iter().map(|(k, v)| (k.to_owned(), Some(v.to_owned()))).collect(),
     };
-    let result = legacy_alter(&image, &settings(), &[resource(vec![("segment.bytes", "1048576")])], false);
+    let result = legacy_alter(&image, &settings(), &[resource(vec![("segment.bytes", "1048576")])]);
     assert!(result.response[0].is_ok());
     replay(&mut image, result.records);
     let map = image.config(ConfigResourceType::Topic, "t").unwrap();
     assert_eq!(map.keys().collect::<Vec<_>>(), vec!["mirror.name", "segment.bytes"]);
-    let refused = legacy_alter(&image, &settings(), &[resource(vec![("mirror.name", "x")])], false);
+    let refused = legacy_alter(&image, &settings(), &[resource(vec![("mirror.name", "x")])]);
     assert_eq!(refused.response[0].as_ref().unwrap_err().code, ErrorCode::InvalidRequest);
 }

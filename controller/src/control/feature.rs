@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use common::ids::ControllerId;
-use common::metadata::features::{FEATURES, KnownLevels, known_levels, not_supported};
-use common::metadata::{MetadataImage, MetadataRecord};
+use common::metadata::features::{FEATURES, KnownLevels, METADATA_FEATURE, known_levels, not_supported};
+use common::metadata::{MetadataImage, MetadataRecord, snapshot};
 use protocol::error_code::ErrorCode;
 
 use super::result::{ControlError, ControllerResult, refuse};
@@ -98,6 +98,14 @@ pub fn update(
                 return invalid("Can't downgrade to a newer version.".to_owned());
             }
             _ if *level == current => continue,
+            UpdateKind::SafeDowngrade if name == METADATA_FEATURE => {
+                return invalid("The logs may hold records that an older program cannot read.".to_owned());
+            }
+            UpdateKind::UnsafeDowngrade
+                if name == METADATA_FEATURE && !snapshot::fits_level(image, *level) =>
+            {
+                return invalid("The metadata holds facts that need the current level.".to_owned());
+            }
             _ => {}
         }
         if let Some(reason) = hindrance(image, controllers, name, *level) {
@@ -116,7 +124,7 @@ mod tests {
     use super::*;
     use crate::control::testing::*;
     use common::ids::BrokerId;
-    use common::metadata::features::METADATA_FEATURE;
+    use common::metadata::features::METADATA_LEVEL;
 
     #[test]
     fn levels_that_this_software_does_not_know_are_refused() {
@@ -130,11 +138,13 @@ mod tests {
                 .map_err(|error| error.code)
         };
         assert_eq!(ask("metadata.version", 33, UpdateKind::Upgrade), Ok(vec![]));
-        assert_eq!(ask("kagami.metadata.version", 1, UpdateKind::Upgrade), Ok(vec![]));
+        assert_eq!(ask(METADATA_FEATURE, METADATA_LEVEL, UpdateKind::Upgrade), Ok(vec![]));
         for (name, level, kind) in [
             ("metadata.version", 34, UpdateKind::Upgrade),
             ("metadata.version", 32, UpdateKind::UnsafeDowngrade),
             ("metadata.version", 0, UpdateKind::SafeDowngrade),
+            (METADATA_FEATURE, METADATA_LEVEL + 1, UpdateKind::Upgrade),
+            (METADATA_FEATURE, 1, UpdateKind::SafeDowngrade),
             ("group.version", 2, UpdateKind::Upgrade),
             ("streams.version", 1, UpdateKind::Upgrade),
             ("unknown.version", 1, UpdateKind::Upgrade),

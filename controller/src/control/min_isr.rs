@@ -67,7 +67,7 @@ mod tests {
         let change =
             Change { key: MIN_INSYNC_REPLICAS_CONFIG.to_owned(), operation, value: value.map(str::to_owned) };
         let resource = AlterResource { resource_type: 4, name: broker.to_owned(), changes: vec![change] };
-        let result = incremental_alter(image, &settings(), &[resource], false);
+        let result = incremental_alter(image, &settings(), &[resource]);
         result.response[0].as_ref().err().map(|error| error.code)
     }
 
@@ -94,7 +94,7 @@ mod tests {
             name: String::new(),
             changes: vec![("log.retention.ms".to_owned(), Some("5".to_owned()))],
         };
-        let result = legacy_alter(&image, &other, &[resource], false);
+        let result = legacy_alter(&image, &other, &[resource]);
         assert_eq!(result.response, vec![Ok(())]);
         replay(&mut image, result.records);
         assert_eq!(other.min_insync_replicas(&image, "t"), 2);

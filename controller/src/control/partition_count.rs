@@ -58,6 +58,11 @@ pub fn create_partitions(
                     ),
                 );
             }
+            // The copy would lack the new partitions when it takes over.
+            if image.fences.contains_key(&topic.id) {
+                let why = format!("A switchover moves topic {} to another cluster.", topic.name);
+                return refuse(ErrorCode::InvalidRequest, why);
+            }
             let current = topic.partitions.len() as i32;
             if wanted.count <= current {
                 let what = if wanted.count == current { "already has" } else { "currently has" };

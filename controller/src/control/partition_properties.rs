@@ -131,7 +131,7 @@ impl Model {
             name: "t".to_owned(),
             changes: vec![change],
         };
-        let result = incremental_alter(&self.image, &self.settings, &[resource], false);
+        let result = incremental_alter(&self.image, &self.settings, &[resource]);
         self.apply(result.records);
     }
 

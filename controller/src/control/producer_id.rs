@@ -27,6 +27,16 @@ pub fn prefix(cluster_id: &str) -> i64 {
     if bits == 0 { 1 } else { bits }
 }
 
+/// The first id that was not handed out.
+pub fn next(image: &MetadataImage, cluster_id: &str) -> i64 {
+    let own = prefix(cluster_id);
+    match image.next_producer_id {
+        Some(next) if next.0 >> COUNTER_BITS == own => next.0,
+        // The first block, also of a copy that became a cluster of its own: the original goes on with the others.
+        _ => own << COUNTER_BITS,
+    }
+}
+
 /// A block of ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdBlock {
@@ -41,12 +51,7 @@ pub fn allocate(
     sender: Sender,
 ) -> Result<ControllerResult<ProducerIdBlock>, ControlError> {
     check_broker_epoch(image, sender)?;
-    let own = prefix(&settings.cluster_id);
-    let first = match image.next_producer_id {
-        Some(next) if next.0 >> COUNTER_BITS == own => next.0,
-        // The first block, also of a copy that became a cluster of its own: the original goes on with the others.
-        _ => own << COUNTER_BITS,
-    };
+    let first = next(image, &settings.cluster_id);
     let end = ((first >> COUNTER_BITS) + 1) << COUNTER_BITS;
     if end - first <= BLOCK_SIZE {
         return refuse(ErrorCode::UnknownServerError, "the producer ids of this cluster are used up");

@@ -9,24 +9,29 @@ use protocol::messages::AlterClientQuotasRequest;
 use protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 
 use super::config::AlterResults;
+use super::limits::{LONGEST_NAME, Room, check_items};
 use super::result::{ControlError, ControllerResult, refuse};
 
-/// A longer name could not stand in the header of a request, nor in version 0 of DescribeClientQuotas.
-const LONGEST_NAME: usize = i16::MAX as usize;
-
 pub fn alter(image: &MetadataImage, request: &AlterClientQuotasRequest) -> ControllerResult<AlterResults> {
+    if let Err(refusal) = check_items(request.entries.len()) {
+        return ControllerResult::unchanged(vec![Err(refusal); request.entries.len()]);
+    }
     let entities: Vec<_> = request.entries.iter().map(entity).collect();
     let mut times: BTreeMap<&Entity, usize> = BTreeMap::new();
     for entity in entities.iter().flatten() {
         *times.entry(entity).or_default() += 1;
     }
-    let mut records = Vec::new();
+    let (mut records, mut room) = (Vec::new(), Room::default());
     let results = request.entries.iter().zip(&entities).map(|(entry, entity)| {
         let entity = entity.as_ref().map_err(ControlError::clone)?;
         if times.get(entity) != Some(&1) {
             return invalid("the request names this entity more than once");
         }
-        records.extend(changes(image, entity, &entry.ops)?);
+        let changed = changes(image, entity, &entry.ops)?;
+        if !changed.is_empty() {
+            room.take_for_quota(image, entity)?;
+        }
+        records.extend(changed);
         Ok(())
     });
     let results = results.collect();

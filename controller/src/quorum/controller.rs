@@ -161,7 +161,7 @@ struct Entry {
 struct Waiting {
     reply: Reply,
     offset: MetadataOffset,
-    lines: Vec<String>,
+    lines: Vec<narrate::Line>,
 }
 
 struct Writer {
@@ -352,6 +352,7 @@ impl Writer {
             heartbeats: &mut self.heartbeats,
             log_ends: &mut self.log_ends,
             now_ms: self.clock.monotonic_ms(),
+            wall_ms: self.clock.now_ms(),
             random: &mut random,
         };
         let Prepared { mut records, reply } = match (operation.decide)(&mut context) {
@@ -404,7 +405,7 @@ impl Writer {
         self.entry.replies.push(waiting);
     }
 
-    fn lines(&self, reason: &str, batch: &MetadataBatch) -> Vec<String> {
+    fn lines(&self, reason: &str, batch: &MetadataBatch) -> Vec<narrate::Line> {
         match &self.draft {
             Some(draft) if tracing::enabled!(tracing::Level::INFO) => {
                 narrate::lines(reason, &batch.records, draft.image())
@@ -438,9 +439,7 @@ impl Writer {
         };
         if applied {
             for waiting in replies {
-                for line in waiting.lines {
-                    tracing::info!("{line}");
-                }
+                waiting.lines.iter().for_each(narrate::Line::log);
                 (waiting.reply)(Ok(waiting.offset));
             }
             return;
@@ -495,6 +494,11 @@ impl Writer {
 
     /// Sessions that lapsed, and what could not be done before.
     fn tick(&mut self) {
+        if self.draft.as_ref().is_some_and(|draft| !draft.image().fences.is_empty()) {
+            self.run_operation(Operation::internal("its time is over", |context| {
+                mirror::fence::lift_expired(context.image, context.wall_ms)
+            }));
+        }
         self.elect_uncleanly();
         let Some(draft) = &self.draft else { return };
         let lapsed = self.heartbeats.lapsed(draft.image(), self.clock.monotonic_ms());
@@ -505,6 +509,9 @@ impl Writer {
                 broker::fence(context.image, context.settings, broker_id)
             }));
         }
+        self.run_operation(Operation::internal("the pause is over", |context| {
+            mirror::mode::resume_lapsed(context.image, context.wall_ms)
+        }));
         if wants_state_topic {
             self.run_operation(Operation::internal("mirror state topic", |context| {
                 mirror::create::mirror_state_topic(context.image, context.settings, context.random)

@@ -1,29 +1,84 @@
 //! One line for each change that a person would want to know of, with its reason.
 
 use common::ids::BrokerId;
-use common::metadata::record::CutKind;
+use common::metadata::commands::MirrorCommand;
+use common::metadata::record::{ConfigResource, CutKind};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX, SourceGone};
+use tracing::info;
 
 /// A mass election must not flood the log.
 const MAX_LINES: usize = 50;
 
-/// Lines about records, as `after` shows them.
-pub fn lines(reason: &str, records: &[MetadataRecord], after: &MetadataImage) -> Vec<String> {
-    let mut lines: Vec<String> = records
-        .iter()
-        .filter_map(|record| line(record, after))
-        .take(MAX_LINES + 1)
-        .map(|line| format!("{line} ({reason})"))
-        .collect();
-    if lines.len() > MAX_LINES {
-        lines.truncate(MAX_LINES);
-        lines.push(format!(
-            "further changes of the same step are not listed ({} records, {reason})",
-            records.len()
-        ));
+/// A line for the log. Some lines are events of docs/reference/events.md.
+pub struct Line {
+    text: String,
+    subject: Subject,
+}
+
+enum Subject {
+    Broker { id: i32, fenced: bool },
+    Config { resource: ConfigResource, key: String },
+    Command(Box<MirrorCommand>),
+    Other,
+}
+
+impl Line {
+    pub fn log(&self) {
+        let text = &self.text;
+        match &self.subject {
+            Subject::Broker { id, fenced: true } => info!(event = "broker.fenced", broker = id, "{text}"),
+            Subject::Broker { id, fenced: false } => info!(event = "broker.unfenced", broker = id, "{text}"),
+            Subject::Config { resource, key } => {
+                info!(event = "config.changed", kind = ?resource.resource_type, name = &*resource.name, key, "{text}")
+            }
+            Subject::Command(command) => info!(
+                event = "mirror.command",
+                number = command.number,
+                mirror = command.mirror,
+                verb = command.verb,
+                principal = command.principal,
+                address = command.address,
+                result = command.result.word(),
+                took_ms = command.took_ms,
+                "{text}"
+            ),
+            Subject::Other => info!("{text}"),
+        }
+    }
+}
+
+/// Lines about records, as `after` shows them. The limit never leaves out an event.
+pub fn lines(reason: &str, records: &[MetadataRecord], after: &MetadataImage) -> Vec<Line> {
+    let (mut lines, mut is_cut_short) = (Vec::new(), false);
+    for record in records {
+        let subject = subject(record);
+        if lines.len() >= MAX_LINES && matches!(subject, Subject::Other) {
+            is_cut_short = is_cut_short || line(record, after).is_some();
+        } else if let Some(text) = line(record, after) {
+            lines.push(Line { text: format!("{text} ({reason})"), subject });
+        }
+    }
+    if is_cut_short {
+        let text =
+            format!("further changes of the same step are not listed ({} records, {reason})", records.len());
+        lines.push(Line { text, subject: Subject::Other });
     }
     lines
+}
+
+fn subject(record: &MetadataRecord) -> Subject {
+    match record {
+        MetadataRecord::BrokerChange { broker_id, fenced: Some(fenced), .. } => {
+            Subject::Broker { id: broker_id.0, fenced: *fenced }
+        }
+        // A failover changes this key of every topic, and has an event of its own.
+        MetadataRecord::Config { resource, key, .. } if key != MIRROR_NAME_CONFIG => {
+            Subject::Config { resource: resource.clone(), key: key.clone() }
+        }
+        MetadataRecord::MirrorCommand { command } => Subject::Command(Box::new(command.clone())),
+        _ => Subject::Other,
+    }
 }
 
 fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
@@ -83,6 +138,20 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
                 }
             }
         }
+        // Never the value, which can be a secret.
+        R::Config { key, value, .. } => {
+            format!("config {key} {}", if value.is_some() { "set" } else { "deleted" })
+        }
+        R::Fence { topic_id, fence: Some(fence) } => {
+            format!(
+                "the fence of topic {} is {:?}, switchover with {}",
+                name(*topic_id),
+                fence.stage,
+                fence.peer_name
+            )
+        }
+        R::Fence { topic_id, fence: None } => format!("the fence of topic {} is lifted", name(*topic_id)),
+        R::MirrorCommand { command } => format!("mirror command: {} {}", command.verb, command.detail),
         R::Mirror { name } => format!("mirror {name} created"),
         R::RemoveMirror { name } => format!("mirror {name} deleted"),
         R::MirrorSource { name, source_cluster_id } => {
@@ -115,6 +184,12 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
         }
         R::MirrorRecopy { topic_id, association } => {
             format!("topic {} may be copied anew, association {association}", name(*topic_id))
+        }
+        R::MirrorUndo { topic_id, association } => {
+            format!("the failover of topic {} is undone, association {association}", name(*topic_id))
+        }
+        R::MirrorNoSalvage { topic_id, association } => {
+            format!("topic {} may be cut without a salvage file, association {association}", name(*topic_id))
         }
         R::MirrorDeleteLocal { topic_id, association } => {
             format!("records that only topic {} here has may go, association {association}", name(*topic_id))

@@ -21,6 +21,8 @@ pub struct OperationContext<'a> {
     pub heartbeats: &'a mut Heartbeats,
     pub log_ends: &'a mut LogEnds,
     pub now_ms: u64,
+    /// Milliseconds since 1970. This clock may jump.
+    pub wall_ms: i64,
     pub random: &'a mut dyn Randomness,
 }
 

@@ -19,6 +19,11 @@ structure! {
         1 => delete_local_records: bool,
         /// Topics that the mirror copies already count as done, so that an expression may be given again.
         2 => skip_mirrored: bool,
+        3 => command: super::CommandNote,
+        /// Only records that were written here after the newest failover may be deleted (`failover --undo`).
+        4 => undo: bool,
+        /// If a leader cannot save the records of its cut, the leader cuts all the same (`--no-salvage`).
+        5 => no_salvage: bool,
     }
 
     pub struct TopicState {

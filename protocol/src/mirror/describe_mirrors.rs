@@ -15,6 +15,10 @@ structure! {
     tagged {
         /// A broker names the partitions that it does not lead as well, without state and offsets.
         0 => include_led_elsewhere: bool,
+        /// The answer has `summary` in place of `topics`.
+        1 => summary_only: bool,
+        /// Which cuts the leaders tell: a constant of `cut_detail`.
+        2 => include_cuts: i8,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -42,6 +46,26 @@ structure! {
         5 => acls: Option<AclReport>,
         /// How many topics of the mirror the client may not see.
         6 => hidden_topics: i32,
+        /// Only for `summary_only`.
+        7 => summary: Vec<PartitionGroup>,
+        /// The error of this broker's newest question to the source. Null: the source has answered, or was not asked.
+        8 => source_error: Option<StrBytes>,
+        9 => pause: Option<super::mirror_commands::Pause>,
+        10 => drill: Option<super::mirror_commands::Drill>,
+        /// The mirror has `mirror.topics.include`, and no failover has stopped these patterns.
+        11 => patterns_active: bool,
+    }
+
+    /// Partitions with the same leader, state and reason, of which the same things are known.
+    pub struct PartitionGroup {
+        count: i32,
+        /// The first few partitions, as `topic-index`.
+        names: Vec<StrBytes>,
+        /// The sum of what the source has told of and the copy lacks. -1: not known.
+        missing_records: i64 = -1,
+        newest_answer_ms_ago: i64 = -1,
+        /// The first partition, with the group's largest lag, ages and attempt, and with its earliest times.
+        like: PartitionDetail,
     }
 
     pub struct AclReport {
@@ -132,5 +156,7 @@ structure! {
         10 => leader_epoch: i32 = -1,
         11 => log_start_offset: i64 = -1,
         12 => last_stable_offset: i64 = -1,
+        /// Null: not asked for, or not known.
+        13 => cut: Option<super::cut_detail::CutDetail>,
     }
 }

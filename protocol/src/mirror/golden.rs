@@ -133,6 +133,7 @@ fn remove_topics_from_mirror() {
         RemoveTopicsFromMirrorRequest {
             mirror_name: "m".into(),
             topics: vec![remove_topics_from_mirror::TopicState { topic_id: ID, topic_name: topic("t") }],
+            ..Default::default()
         },
         0,
         "026d02000102030405060708090a0b0c0d0e0f02740000",
@@ -289,6 +290,7 @@ fn read_mirror_states() {
                         next_retry_ms: 9,
                         checked_cut_id: 44,
                         failed_state: 1,
+                        last_heard: None,
                     },
                 ],
             }],
@@ -433,6 +435,7 @@ fn plan_mirror() {
                     log_end_offset: 150,
                     keeps_up_to: 100,
                     records_to_delete: 50,
+                    ..Default::default()
                 }],
                 ..Default::default()
             }],
@@ -482,4 +485,29 @@ fn unknown_tagged_fields_are_skipped() {
     let golden = unhex("01 01 00 02 01 00");
     let error = crate::error::DecodeError::TagLength;
     assert_eq!(decode_request(ApiKey::AddTopicsToMirror, 0, golden), Err(error));
+}
+
+#[test]
+fn check_mirror_source() {
+    use check_mirror_source::{SourceSurvey, SurveyedTopic, TriedNode};
+    let stored = CheckMirrorSourceRequest {
+        mirror_name: "m".into(),
+        patterns: vec!["t".into()],
+        ..Default::default()
+    };
+    request(stored.clone(), 0, "026d 00 020274 00 00");
+    let given = CheckMirrorSourceRequest { config: Some(Vec::new()), with_survey: true, ..stored };
+    request(given, 0, "026d 01 020274 01 00");
+    let topics =
+        vec![SurveyedTopic { name: topic("t"), size_bytes: 9, exists_here: true, ..Default::default() }];
+    response(
+        CheckMirrorSourceResponse {
+            free_bytes: 5,
+            nodes: vec![TriedNode { node_id: 2, address: "a".into(), ..Default::default() }],
+            survey: Some(SourceSurvey { cluster_id: "c".into(), is_kagami: true, topics, ..Default::default() }),
+            ..Default::default()
+        },
+        "00000000 0000 00 ffffffff ffffffffffffffff 0000000000000005 0000 00 02 00000002 0261 00 ffffffff 00 00
+         01 0263 01 00 01 00 80000000 00 02 0274 ffffffff 80000000 0000000000000009 ffffffffffffffff 01 00 00 00 00 00",
+    );
 }

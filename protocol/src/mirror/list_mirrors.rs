@@ -15,6 +15,8 @@ structure! {
     }
     tagged {
         0 => error_message: Option<StrBytes>,
+        /// The switchovers in which this cluster takes part, as the source or as the copy.
+        1 => fences: Vec<super::alter_fence::ListedFence>,
     }
 
     pub struct ListedMirror {

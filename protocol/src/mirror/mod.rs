@@ -4,13 +4,18 @@
 //! Numbers that may be missing have -1 for it, times are milliseconds since the epoch.
 
 pub mod add_topics_to_mirror;
+pub mod alter_fence;
+pub mod check_mirror_source;
 pub mod copied_offsets;
 pub mod create_mirror;
+pub mod cut_detail;
 pub mod delete_mirror;
+pub mod describe_drain;
 pub mod describe_mirrors;
 pub mod last_mirrored_offsets;
 pub mod list_mirrors;
 pub mod list_source_topics;
+pub mod mirror_commands;
 pub mod plan_mirror;
 pub mod read_mirror_states;
 pub mod remove_topics_from_mirror;
@@ -18,13 +23,20 @@ pub mod verify_mirror;
 pub mod write_mirror_states;
 
 pub use add_topics_to_mirror::{AddTopicsToMirrorRequest, AddTopicsToMirrorResponse};
+pub use alter_fence::{AlterFenceRequest, AlterFenceResponse};
+pub use check_mirror_source::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
 pub use copied_offsets::CopiedOffsets;
 pub use create_mirror::{CreateMirrorRequest, CreateMirrorResponse};
 pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
+pub use describe_drain::{DescribeDrainRequest, DescribeDrainResponse};
 pub use describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 pub use last_mirrored_offsets::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};
 pub use list_mirrors::{ListMirrorsRequest, ListMirrorsResponse};
 pub use list_source_topics::{ListSourceTopicsRequest, ListSourceTopicsResponse};
+pub use mirror_commands::{
+    CommandNote, ControlMirrorRequest, ControlMirrorResponse, DescribeMirrorHistoryRequest,
+    DescribeMirrorHistoryResponse,
+};
 pub use plan_mirror::{PlanMirrorRequest, PlanMirrorResponse};
 pub use read_mirror_states::{ReadMirrorStatesRequest, ReadMirrorStatesResponse};
 pub use remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse};

@@ -17,6 +17,12 @@ structure! {
         0 => recopy: bool,
         /// Between brokers: only the partitions that the asked broker leads.
         1 => only_led_here: bool,
+        /// As AddTopicsToMirror would have it.
+        2 => undo: bool,
+        /// The leaders count the records of each cut.
+        3 => include_cuts: bool,
+        /// For a mirror that does not exist yet: its configs.
+        4 => config: Vec<super::create_mirror::MirrorConfig>,
     }
 
     pub struct TopicToPlan {
@@ -52,5 +58,11 @@ structure! {
         keeps_up_to: i64 = -1,
         /// -1: not known.
         records_to_delete: i64 = -1,
+    }
+    tagged {
+        /// Null: not asked for, nothing is cut, or not known.
+        0 => cut: Option<super::cut_detail::CutDetail>,
+        /// What the source has beyond the records that stay, counted by offsets. -1: not known.
+        1 => records_to_copy: i64 = -1,
     }
 }

@@ -62,5 +62,15 @@ structure! {
         8 => checked_cut_id: i64 = -1,
         /// Only with FAILED: the state that failed, to which a retry returns.
         9 => failed_state: i8 = 16,
+        /// Only while nothing is fetched: what the leader last heard from the source.
+        10 => last_heard: Option<LastHeard>,
+    }
+
+    /// Times are of the wall clock.
+    pub struct LastHeard {
+        answered_ms: i64,
+        /// -1: the copy was never complete.
+        complete_ms: i64 = -1,
+        source_end: i64,
     }
 }

@@ -13,6 +13,11 @@ structure! {
         mirror_name: StrBytes,
         topics: Vec<TopicState>,
     }
+    tagged {
+        0 => command: super::CommandNote,
+        /// The operator means the whole mirror: its patterns stop, and its drill becomes final.
+        1 => all: bool,
+    }
 
     pub struct TopicState {
         /// Zero: not known.

@@ -5,6 +5,7 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::read_mirror_states::LastHeard;
 use crate::wire::structure;
 
 structure! {
@@ -40,6 +41,8 @@ structure! {
         8 => checked_cut_id: i64 = -1,
         /// Only with FAILED: the state that failed, to which a retry returns.
         9 => failed_state: i8 = 16,
+        /// Only while nothing is fetched: what the leader last heard from the source.
+        10 => last_heard: Option<LastHeard>,
     }
 
     pub struct WriteMirrorStatesResponse {

@@ -29,6 +29,8 @@ pub fn all_named(request: &Request, kind: Kind, may: May<'_>) -> bool {
         (Kind::Topic, R::ShareGroupHeartbeat(request)) => {
             request.subscribed_topic_names.iter().flatten().all(|name| may(name))
         }
+        (Kind::Topic, R::AlterFence(request)) => request.topics.iter().all(|topic| may(&topic.name)),
+        (Kind::Topic, R::DescribeDrain(request)) => request.topics.iter().all(|name| may(name)),
         (Kind::Topic, R::PlanMirror(request)) => request.topics.iter().all(|topic| may(&topic.name)),
         (Kind::Topic, R::VerifyMirror(request)) => request.topics.iter().all(|topic| may(&topic.name)),
         (Kind::Mirror, R::AddTopicsToMirror(request)) => {
@@ -67,6 +69,8 @@ fn mirror(request: &Request) -> Option<&str> {
         Request::CreateMirror(request) => request.mirror_name.as_deref().unwrap_or_default(),
         Request::DeleteMirror(request) => request.mirror_name.as_str(),
         Request::RemoveTopicsFromMirror(request) => request.mirror_name.as_str(),
+        Request::AlterFence(request) => request.mirror_name.as_str(),
+        Request::DescribeDrain(request) => request.mirror_name.as_str(),
         Request::PlanMirror(request) => request.mirror_name.as_str(),
         Request::ListSourceTopics(request) => request.mirror_name.as_str(),
         Request::VerifyMirror(request) => request.mirror_name.as_str(),

@@ -131,6 +131,7 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::RemoveRaftVoter
         | Api::TransferQuorumLeader => &[Whole(Alter, Cluster)],
         Api::UpdateRaftVoter
+        | Api::BackUpMetadata
         | Api::InitializeShareGroupState
         | Api::ReadShareGroupState
         | Api::WriteShareGroupState
@@ -142,15 +143,33 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
 
         Api::CreateMirror => &[Whole(Create, Mirror)],
         Api::DeleteMirror => &[Whole(Delete, Mirror)],
+        Api::ControlMirror => &[
+            Handler("ALTER on the mirror (whole)"),
+            Handler("to pause or resume, also ALTER_CONFIGS on the topics that the mirror copies (whole)"),
+            Handler("to check a deletion, only DELETE on the mirror (whole)"),
+        ],
+        Api::DescribeMirrorHistory => &[
+            Handler("DESCRIBE on the mirror (whole if named, else left out)"),
+            Handler("DESCRIBE on the topic (left out)"),
+        ],
         Api::AddTopicsToMirror => &[
             Whole(Alter, Mirror),
             Handler("ALTER_CONFIGS on the topic (whole)"),
             Handler("to copy anew or to delete local records: DELETE on the topic (whole)"),
         ],
         Api::RemoveTopicsFromMirror => &[Whole(Alter, Mirror), Handler("ALTER_CONFIGS on the topic (whole)")],
-        Api::PlanMirror => &[BrokerSuffices, Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
+        Api::AlterFence | Api::DescribeDrain => &[Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
+        Api::PlanMirror => &[
+            BrokerSuffices,
+            Whole(Alter, Mirror),
+            Whole(AlterConfigs, Topic),
+            Handler("with configs: CREATE on the mirror (whole)"),
+        ],
         // The broker asks the source with the credentials of the mirror.
         Api::ListSourceTopics => &[Whole(Alter, Mirror)],
+        Api::CheckMirrorSource => {
+            &[Handler("with configs: CREATE on the mirror; without: ALTER on the mirror (whole)")]
+        }
         Api::VerifyMirror => &[Whole(Describe, Mirror), Whole(Read, Topic)],
         Api::LastMirroredOffsets => &[READ_EACH_TOPIC],
         Api::ListMirrors => &[Handler("DESCRIBE on the mirror (left out)")],

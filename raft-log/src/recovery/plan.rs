@@ -124,6 +124,15 @@ pub enum RecoveryError {
          that process ({reason}). Correct the quorum.ssl keys in the properties file, or stop that process"
     )]
     NotAsked { address: String, reason: String },
+    #[error(
+        "{0} holds the store of a quorum, or of a restore that did not end. Move that directory away first"
+    )]
+    HasStore(std::path::PathBuf),
+    #[error(
+        "controller {voter} answers at {address} and has a metadata log. If the quorum has a leader, format without \
+         --restore and use `kagami quorum add`. If the majority is lost, use `kagami quorum recover` on a survivor"
+    )]
+    HasLog { voter: u64, address: String },
     #[error("the quorum's store: {0}")]
     Io(#[from] std::io::Error),
 }
@@ -179,7 +188,10 @@ fn check_majority(found: &StoppedVoter, plan: &Plan) -> Result<(), RecoveryError
 pub(super) fn number(found: &StoppedVoter, plan: &Plan, random: u64) -> Result<u64, RecoveryError> {
     let known = plan.survivors.iter().map(|survivor| survivor.last_term);
     let known = known.chain([found.term, found.position.last_term, found.recovery, found.given_up]);
-    let highest = known.max().unwrap_or_default();
+    number_above(known.max().unwrap_or_default(), random)
+}
+
+pub(super) fn number_above(highest: u64, random: u64) -> Result<u64, RecoveryError> {
     let term = Term(highest).after(TERMS_SKIPPED, random);
     if term.number() > LAST_NUMBER { Err(RecoveryError::NoTermLeft(highest)) } else { Ok(term.0) }
 }

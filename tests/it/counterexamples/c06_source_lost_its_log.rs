@@ -11,6 +11,7 @@ use kagami_tests::cluster::ClusterSpec;
 use super::*;
 use crate::support::{MIRROR, Wanted, values_of};
 
+/// Mirror case 48.
 #[tokio::test]
 async fn counterexample_06_the_mirror_does_not_follow_a_source_that_lost_its_log() -> Result<()> {
     let mut pair = start(ClusterSpec::new(1, 3)).await?;

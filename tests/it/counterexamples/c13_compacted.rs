@@ -43,6 +43,10 @@ async fn counterexample_13_a_cut_below_what_was_compacted_copies_everything_anew
     pair.source.await_partitions(BACK, TOPIC, 1, Wanted::State("MIRRORING")).await?;
     pair.source.await_end(TOPIC, 0, 100).await?;
     assert_eq!(pair.source.told("partition orders-0 cut to 100 (PREPARING)"), 1);
+    // The whole log went, so the whole log was saved.
+    let salvage = pair.source.cluster.data_directory(1).join("salvage");
+    let saved = records_of(&kagami_tests::salvage::batches(&salvage, TOPIC, 0)?)?;
+    ensure!([0, 99, 100, 120].iter().all(|offset| saved.iter().any(|(at, ..)| at == offset)), "{saved:?}");
     let found = records_of(&pair.source.replica(1, TOPIC, 0)?)?;
     let expected = (0..).zip(first).map(|(at, (key, value))| (at, key, value.map(str::to_owned)));
     assert_eq!(found, expected.collect::<Vec<_>>());

@@ -1,5 +1,5 @@
 //! Failover, with brokers or controllers gone, and as the page on it has it.
 
 mod t01_controller_port;
-mod t02_documented;
+pub mod t02_documented;
 mod t03_group_offsets;

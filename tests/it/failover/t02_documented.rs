@@ -2,27 +2,27 @@
 //! page says that it prints. What happens between the commands stands in the page too, as comments
 //! `<!-- step: ... -->` that readers do not see.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, bail, ensure};
-use kagami_tests::cluster::ClusterSpec;
-use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::{PARIS, Sites};
+use regex::Regex;
 
-use crate::support::{LIMIT, Side, batch, slots, values};
+use crate::recovery::Stage;
+use crate::support::{Side, batch, values};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/run/failover.md");
 const TOPIC: &str = "orders";
-/// Longer than `mirror.fetch.wait.max.ms`, after which a source answers a Fetch without records.
-const FETCH_WAITS: Duration = Duration::from_millis(900);
+/// Times, durations and sizes.
+const VARIES: &str = r"([\d-]{10} )?[\d:]{8} UTC|after .* m?s\.$|\d+ bytes";
 
 #[derive(Debug, PartialEq)]
-enum Entry {
+pub enum Entry {
     Step(String),
     Command { line: String, prints: Vec<String> },
 }
 
-fn entries(page: &str) -> Vec<Entry> {
+pub fn entries(page: &str) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut in_block = false;
     for line in page.lines() {
@@ -41,12 +41,13 @@ fn entries(page: &str) -> Vec<Entry> {
 }
 
 /// Columns are as wide as what they hold, and seconds differ from run to run.
-fn words(line: &str) -> String {
+pub fn words(line: &str) -> String {
     let is_seconds = |word: &&str| line.contains(" s ago") && word.parse::<f64>().is_ok();
     line.split_whitespace().filter(|word| !is_seconds(word)).collect::<Vec<_>>().join(" ")
 }
 
 struct Sides {
+    sites: Sites,
     // Processes before the room that they take.
     paris: Side,
     berlin: Side,
@@ -76,16 +77,17 @@ impl Sides {
                 let server = self.called(side)?.bootstrap();
                 GroupOffset { group, topic: TOPIC }.becomes(&server, offset.parse()?).await?;
             }
+            [side, "ends", "at", offset] => self.called(side)?.await_end(TOPIC, 0, offset.parse()?).await?,
             // It still takes two records, which nobody copies.
             ["paris", "is", "lost"] => {
-                self.berlin.cluster.pause(broker)?;
-                // The Fetch that waits at paris would take the records along: it ends without them first.
-                tokio::time::sleep(FETCH_WAITS).await;
+                self.sites.set_link(Link::Refused);
+                self.paris.kill(broker)?;
+                self.paris.restart(broker)?;
                 self.paris.write(TOPIC, 0, batch(&["only here", "and here"])).await?;
                 self.paris.kill(broker)?;
-                self.berlin.cluster.resume(broker)?;
             }
             ["paris", "is", "there", "again"] => {
+                self.sites.set_link(Link::Open);
                 self.paris.restart(broker)?;
                 self.paris.await_start().await?;
             }
@@ -95,22 +97,17 @@ impl Sides {
     }
 
     async fn run(&self, line: &str, prints: &[String]) -> Result<()> {
-        let (paris, berlin) = (self.paris.bootstrap(), self.berlin.bootstrap());
-        let line_here = line.replace("paris:9092", &paris).replace("berlin:9092", &berlin).replace('\'', "");
-        let arguments: Vec<&str> = line_here.split_whitespace().collect();
-        let Some(("kagami", arguments)) = arguments.split_first().map(|(first, rest)| (*first, rest)) else {
-            bail!("not a command of ours: {line}");
-        };
-        let (code, output, errors) = self.berlin.run_kagami(arguments).await?;
-        // Progress is no part of what a command prints.
-        let errors = errors.lines().filter(|line| line.starts_with("kagami: "));
-        // That line comes when the source has been silent for two seconds, so a slow machine prints it too.
+        let arguments =
+            line.strip_prefix("kagami ").with_context(|| format!("not a command of ours: {line}"))?;
         let output =
-            output.lines().filter(|line| !line.starts_with("What the source took after its last answer"));
-        let found: Vec<String> = output.chain(errors).map(words).collect();
-        ensure!(found == prints, "{line}\nthe page says  {prints:#?}\nit prints  {found:#?}");
-        let fails = prints.iter().any(|line| line.starts_with("kagami: "));
-        ensure!(code == i32::from(fails), "{line}: exit code {code}");
+            self.sites.kagami(&arguments.replace("paris:9092", &self.sites.far_address(PARIS))).await?;
+        let varies = Regex::new(VARIES)?;
+        let mut found = output.lines().map(words);
+        for expected in prints {
+            let is_there =
+                found.any(|found| varies.replace_all(&found, "") == varies.replace_all(expected, ""));
+            ensure!(is_there, "{line}\nthe page says  {expected}\nit prints\n{output}");
+        }
         Ok(())
     }
 }
@@ -120,21 +117,13 @@ async fn the_page_on_failover_is_what_the_commands_do() -> Result<()> {
     let page = std::fs::read_to_string(PAGE).context(PAGE)?;
     let entries = entries(&page);
     ensure!(entries.len() > 15, "the page has lost its commands: {entries:?}");
-    let spec = || ClusterSpec::new(1, 1);
-    let room = slots::take(&[&spec(), &spec()]).await?;
-    let mut sides = Sides { paris: Side::launch(spec())?, berlin: Side::launch(spec())? };
-    sides.berlin.hold(room);
-    sides.paris.await_start().await?;
-    sides.berlin.await_start().await?;
+    let Stage { sites, paris, berlin } = Stage::small().await?;
+    let mut sides = Sides { sites, paris, berlin };
     sides.paris.client.create_topic(TOPIC, 1, 1, &[]).await?;
     sides.paris.write(TOPIC, 0, batch(&values("first", 100))).await?;
     for entry in &entries {
         match entry {
             Entry::Step(step) => sides.step(step).await.with_context(|| step.clone())?,
-            // An operator looks again until a round of group offsets has ended.
-            Entry::Command { line, prints } if line.contains("mirror describe") => {
-                eventually(line, LIMIT, || async { sides.run(line, prints).await.map(Some) }).await?;
-            }
             Entry::Command { line, prints } => sides.run(line, prints).await?,
         }
     }

@@ -56,6 +56,7 @@ fn left_alone(told: &Value) -> Value {
     groups.map(|left| json!([left["group"], left["cause"]])).collect()
 }
 
+/// Mirror cases 32 and 33.
 #[tokio::test]
 async fn case_57_58_offsets_follow_a_failover_and_a_failback() -> Result<()> {
     let (mut pair, source, here) = mirrored(1).await?;
@@ -93,6 +94,7 @@ async fn case_57_58_offsets_follow_a_failover_and_a_failback() -> Result<()> {
     READERS.becomes(&source, 95).await
 }
 
+/// Mirror case 31.
 #[tokio::test]
 async fn case_56_offsets_stay_within_the_copy_whichever_broker_is_killed() -> Result<()> {
     let (mut pair, source, here) = mirrored(3).await?;
@@ -139,6 +141,7 @@ async fn case_60_an_offset_waits_for_the_results_that_were_written_before_it() -
     Ok(())
 }
 
+/// Mirror case 34.
 #[tokio::test]
 async fn a_share_group_gets_its_start_offset_unless_its_id_has_another_type_here() -> Result<()> {
     let (pair, source, here) = mirrored(1).await?;

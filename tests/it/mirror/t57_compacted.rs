@@ -60,6 +60,7 @@ fn only_in(some: &[i64], other: &[i64]) -> bool {
     some.iter().any(|offset| !other.contains(offset))
 }
 
+/// Mirror case 23.
 #[tokio::test]
 async fn logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> {
     let mut pair = Pair::start(cleans(), cleans()).await?;

@@ -30,6 +30,7 @@ async fn try_add(here: &mut Side, delete_local_records: bool) -> Result<(ErrorCo
     here.try_add_allowing(MIRROR, TOPIC, Uuid::nil(), (false, delete_local_records)).await
 }
 
+/// Mirror case 44.
 #[tokio::test]
 async fn a_rehearsal_costs_what_was_written_during_it_and_only_with_a_permission() -> Result<()> {
     let mut pair = rehearsed().await?;

@@ -9,6 +9,7 @@ use crate::support::{MIRROR, Pair, Wanted, batch};
 
 const BACK: &str = "back";
 
+/// Mirror case 47.
 #[tokio::test]
 async fn a_topic_that_the_other_side_copies_from_here_is_not_added_the_other_way() -> Result<()> {
     let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
@@ -21,7 +22,7 @@ async fn a_topic_that_the_other_side_copies_from_here_is_not_added_the_other_way
     let everything = (true, true);
     let (code, message) = pair.source.try_add_allowing(BACK, "orders", Uuid::nil(), everything).await?;
     assert_eq!(code, ErrorCode::InvalidRequest);
-    ensure!(message.contains(MIRROR) && message.contains("kagami mirror remove"), "{message}");
+    ensure!(message.contains(MIRROR) && message.contains("kagami mirror failover"), "{message}");
     // Nor through a controller, which can compare nothing.
     let controllers = pair.source.cluster.bootstrap_controller();
     let target = ["mirror", "add", "--bootstrap-controller", &controllers, "--mirror", BACK];

@@ -6,3 +6,4 @@ mod t03_command;
 mod t04_advice;
 mod t05_copy_of_a_cluster;
 mod t06_quotas;
+mod t07_under_systemd;

@@ -54,8 +54,8 @@ async fn metrics_count_requests_partitions_and_mirrors() -> Result<()> {
     let produced = sample(&source, "kagami_requests_total{api=\"Produce\"");
     ensure!(produced.unwrap_or(0.0) >= 1.0, "{source}");
     ensure!(source.contains("api=\"Produce\",le=\"") || source.contains("le=\""), "no latencies: {source}");
-    assert_eq!(sample(&source, "kagami_offline_partitions"), Some(0.0));
-    assert_eq!(sample(&source, "kagami_leader_partitions"), Some(2.0));
+    assert_eq!(sample(&source, "kagami_broker_under_replicated_partitions"), Some(0.0));
+    assert_eq!(sample(&source, "kagami_broker_leaders"), Some(2.0));
 
     let mut mirroring = 0.0;
     for broker in pair.here.cluster.brokers() {
@@ -83,8 +83,8 @@ async fn metrics_count_requests_partitions_and_mirrors() -> Result<()> {
         let address = address.clone();
         async move {
             let page = get(&address, "/metrics").await?.body;
-            let missing = sample(&page, "kagami_partitions_under_replicated ").unwrap_or(0.0);
-            let fenced = sample(&page, "kagami_brokers_fenced ").unwrap_or(0.0);
+            let missing = sample(&page, "kagami_cluster_under_replicated_partitions ").unwrap_or(0.0);
+            let fenced = sample(&page, "kagami_cluster_brokers{state=\"fenced\"}").unwrap_or(0.0);
             Ok((missing >= 1.0 && fenced == 1.0).then_some(()))
         }
     })

@@ -75,7 +75,7 @@ async fn a_mirror_is_deleted_once_its_topics_are_released_and_their_history_stay
     commands.topic("orders", 10).await?;
     ensure!(commands.mirror("add", &["--topic", "orders", "--wait"]).await?.0 == 0);
     let (code, said) = commands.mirror("delete", &[]).await?;
-    ensure!(code == 1 && said.contains("orders") && said.contains("mirror remove"), "{code}: {said}");
+    ensure!(code == 1 && said.contains("orders") && said.contains("mirror failover"), "{code}: {said}");
     ensure!(commands.mirror("remove", &["--all", "--wait"]).await?.0 == 0);
     let (code, said) = commands.mirror("delete", &[]).await?;
     ensure!(code == 0 && said.contains("Deleted mirror m1"), "{code}: {said}");

@@ -171,7 +171,7 @@ async fn request_time_and_new_connections_are_limited_and_a_controller_takes_a_q
     Ok(())
 }
 
-/// Case 38 of the mirror cases.
+/// Mirror case 38.
 #[tokio::test]
 async fn a_mirror_is_throttled_at_its_source_and_the_source_is_not_called_silent() -> Result<()> {
     let mut pair = Pair::start(short_burst(1), ClusterSpec::new(1, 1)).await?;
@@ -183,13 +183,16 @@ async fn a_mirror_is_throttled_at_its_source_and_the_source_is_not_called_silent
     let begin = Instant::now();
     pair.source.write("t", 0, batch_of(80 * KIB)).await?;
     pair.source.write("t", 0, batch_of(KIB)).await?;
+    let mut was_named = false;
     while pair.here.end("t", 0).await? < 2 {
         let shown = pair.here.partitions(MIRROR).await?;
         let reason = shown[0].reason.as_deref().unwrap_or_default();
+        was_named |= reason.contains("client quota at the source");
         ensure!(shown[0].state == "MIRRORING" && !reason.contains("has not"), "{shown:?}");
         ensure!(begin.elapsed() < LIMIT, "the copy does not go on: {shown:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+    ensure!(was_named, "no reason has named the quota");
     ensure!(begin.elapsed() >= Duration::from_millis(6_990), "copied after {:?}", begin.elapsed());
     pair.equal_to_source("t", 0).await.map(drop)
 }

@@ -117,6 +117,7 @@ impl Stage {
     }
 }
 
+/// Mirror case 35.
 #[tokio::test]
 async fn case_58_only_two_whole_listings_and_the_delay_delete_a_copy() -> Result<()> {
     let all = [Acl::allow("User:alice", Read, ORDERS), Acl::allow("User:bob", Read, ORDERS)];
@@ -162,6 +163,7 @@ async fn case_58_only_two_whole_listings_and_the_delay_delete_a_copy() -> Result
     await_exactly(here, &all[1..]).await
 }
 
+/// Mirror case 35.
 #[tokio::test]
 async fn case_59_threat_a_hostile_source_gets_no_power_over_the_cluster() -> Result<()> {
     let sent = [
@@ -202,7 +204,10 @@ async fn threat_the_creator_of_a_mirror_gets_no_rights_from_an_own_source() -> R
         Ok(outcome.code != 0)
     };
     acls::set(here, &all[..1]).await?;
-    assert!(is_refused("mirror create --mirror dr --source a:1 --config mirror.acl.include=*").await?);
+    assert!(
+        is_refused("mirror create --mirror dr --source 127.0.0.1:1 --force --config mirror.acl.include=*")
+            .await?
+    );
     stage.mirror("alice").await?;
     await_obstacle(here, "mirror.acl.include is NONE").await?;
     assert!(is_refused("mirror alter --mirror dr --config mirror.acl.include=TOPIC").await?);

@@ -203,7 +203,8 @@ async fn the_command_adds_lists_and_shows_what_it_removes() -> Result<()> {
         let outcome = here.kagami(user, &line.split(' ').collect::<Vec<_>>()).await?;
         assert!(outcome.code == code && outcome.errors.contains(words), "{line}: {outcome:?}");
     }
-    await_line(&here, here.cluster.controllers()[0], "based on rule DefaultDeny sent_on_by_broker=1").await?;
+    let end = r#"based on rule DefaultDeny event="security.refused" sent_on_by_broker=1"#;
+    await_line(&here, here.cluster.controllers()[0], end).await?;
     let shown = kagami(&here, "acl remove --mirror dr --operation DescribeConfigs").await?;
     assert!(shown.contains("DESCRIBE_CONFIGS"), "{shown}");
     acls::await_exactly(&here, &all[..2]).await

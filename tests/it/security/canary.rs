@@ -183,7 +183,8 @@ impl Canary {
         settings: &ClientSettings,
         code: i32,
     ) -> Result<()> {
-        let line = format!("mirror create --mirror {name} --source {}", self.source.bootstrap(protocol));
+        let line =
+            format!("mirror create --force --mirror {name} --source {}", self.source.bootstrap(protocol));
         let file = self.here.write_settings(name, settings)?;
         self.kagami(&line, Some(&file), code).await?;
         if code == 0 {

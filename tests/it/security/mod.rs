@@ -13,6 +13,8 @@ mod sasl;
 mod sealing;
 mod secured_source;
 mod slips;
+mod source_checks;
+mod strangers;
 mod tls;
 
 use anyhow::{Result, bail};

@@ -38,6 +38,27 @@ async fn what_a_source_denies_or_hides_is_never_read_as_deleted_empty_or_zero() 
     mirror.outlasts_a_hidden_topic().await
 }
 
+/// Mirror case 39.
+#[tokio::test]
+async fn two_mirrors_of_one_source_have_the_rights_of_their_own_users() -> Result<()> {
+    let (_room, source, here) =
+        pair(SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1)).await?;
+    let mirrors = ["orders", "payments"].map(|name| SecuredMirror { source: &source, here: &here, name });
+    for mirror in mirrors {
+        admin(&source)?.create_topic(mirror.name, 1, 1, &[]).await?;
+        mirror.grant(&rights(mirror.name)).await?;
+        mirror.create(Protocol::SaslPlaintext, "PLAIN").await?;
+        mirror.add().await?;
+        mirror.copies().await?;
+    }
+    mirrors[1].alter(&source.scram_settings(Protocol::SaslPlaintext, "PLAIN", "bob")?).await?;
+    mirrors[1].shows(&["TOPIC_AUTHORIZATION_FAILED"]).await?;
+    mirrors[1].write_at_source(1).await?;
+    assert_eq!(mirrors[0].copies().await?, 400);
+    assert_eq!(admin(&here)?.end_offset("payments", 0, false).await?, 200);
+    Ok(())
+}
+
 #[tokio::test]
 async fn case_52_a_mirror_fails_with_the_old_password_and_goes_on_with_the_new_password() -> Result<()> {
     let spec = SecuredSpec::new(1, 1).with_scram_user(SCRAM_512, "alice").with_scram_user(SCRAM_512, "bob");

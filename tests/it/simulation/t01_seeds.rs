@@ -1,10 +1,10 @@
 //! CI runs many more with `simulate`; see docs/development/simulation.md.
 
-use kagami_tests::simulation::{Mutation, Run};
+use kagami_tests::simulation::{Mutation, Run, verbs};
 
 #[test]
 fn seeds_hold() {
-    for seed in 1..=60 {
+    for seed in (1..=60).chain(verbs::FIRST_SEED..verbs::FIRST_SEED + 6) {
         let outcome = Run::of(seed, 1_500).go();
         assert_eq!(outcome.violation, None, "simulate --steps 1500 --seed {seed} --trace");
     }

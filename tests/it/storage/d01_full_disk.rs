@@ -12,10 +12,10 @@ use protocol::ErrorCode;
 use crate::support::{LIMIT, Side, batch, now_ms};
 
 /// Unmounted when dropped.
-struct Mounted(PathBuf);
+pub struct Mounted(PathBuf);
 
 impl Mounted {
-    fn tmpfs(path: &Path, size: &str) -> Option<Mounted> {
+    pub fn tmpfs(path: &Path, size: &str) -> Option<Mounted> {
         let size = format!("size={size}");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(path).output();
         mounted.is_ok_and(|output| output.status.success()).then(|| Mounted(path.to_path_buf()))

@@ -222,7 +222,8 @@ impl Side {
             topic_id: Uuid::nil(),
             topic_name: topic_name(topic),
         }];
-        let request = RemoveTopicsFromMirrorRequest { mirror_name: text(mirror), topics };
+        let request =
+            RemoveTopicsFromMirrorRequest { mirror_name: text(mirror), topics, ..Default::default() };
         let code_of = |response: &Response| match response {
             Response::RemoveTopicsFromMirror(response) => response.error_code,
             _ => 0,

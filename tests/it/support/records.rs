@@ -47,7 +47,13 @@ pub fn compressed(plain: &[u8], codec: Compression) -> Result<Bytes> {
             encoder.finish()?
         }
         Compression::Zstd => zstd::bulk::compress(body, 3)?,
-        other => anyhow::bail!("{other:?} is not made here"),
+        Compression::Gzip => {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            std::io::Write::write_all(&mut encoder, body)?;
+            encoder.finish()?
+        }
+        Compression::Snappy => snap::raw::Encoder::new().compress_vec(body)?,
+        Compression::None => body.to_vec(),
     };
     let mut batch = BytesMut::from(&plain[..HEADER_BYTES]);
     batch.extend_from_slice(&body);

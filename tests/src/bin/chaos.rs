@@ -1,5 +1,7 @@
 //! `chaos [--faults N | --minutes M] [--seed S] [--history FILE]`: breaks a cluster of three controllers and three
 //! brokers under load, and ends with one line of what that came to. Exit 1 where a promise was broken.
+//!
+//! `chaos --dance [--rounds N | --minutes M] [--seed S]` does the same for disaster recovery between two such clusters.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
@@ -13,6 +15,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 use kagami_tests::chaos::{self, Options, Until};
+use kagami_tests::dance;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Parser)]
@@ -36,6 +39,12 @@ struct Arguments {
     /// Writes the clients' history there, an operation a line.
     #[arg(long)]
     history: Option<PathBuf>,
+    /// The long dance: failovers, failbacks, switchovers, drills and pauses between two clusters, under faults.
+    #[arg(long, conflicts_with_all = ["faults", "no_full_disks", "money", "history"])]
+    dance: bool,
+    /// Ends the dance after so many rounds.
+    #[arg(long, default_value_t = 200, requires = "dance")]
+    rounds: usize,
 }
 
 fn main() -> Result<ExitCode> {
@@ -44,6 +53,7 @@ fn main() -> Result<ExitCode> {
         seed: arguments.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0),
         until: match arguments.minutes {
             Some(minutes) => Until::Elapsed(Duration::from_secs(60 * minutes)),
+            None if arguments.dance => Until::Faults(arguments.rounds),
             None => Until::Faults(arguments.faults),
         },
         full_disks: !arguments.no_full_disks && !arguments.money,
@@ -56,14 +66,20 @@ fn main() -> Result<ExitCode> {
         // Told to end: the run is unwound, so that what it started ends with it.
         let (mut terminate, mut interrupt) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let run = async {
+            match arguments.dance {
+                true => dance::run(options.seed, options.until).await,
+                false => Ok(chaos::run(&options).await?.line()),
+            }
+        };
         let outcome = tokio::select! {
-            outcome = chaos::run(&options) => outcome,
+            outcome = run => outcome,
             _ = terminate.recv() => Err(anyhow::anyhow!("terminated")),
             _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted")),
         };
         Ok(match outcome {
             Ok(summary) => {
-                println!("{}", summary.line());
+                println!("{summary}");
                 ExitCode::SUCCESS
             }
             Err(error) => {

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_tests::simulation::{Mutation, Outcome, Run, coordinators};
+use kagami_tests::simulation::{Mutation, Outcome, Run, coordinators, verbs};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -42,6 +42,9 @@ struct Options {
     mutations: bool,
     #[arg(long, default_value_t = 2)]
     jobs: usize,
+    /// How many seeds with switchovers, pauses and drills.
+    #[arg(long, default_value_t = 1_000)]
+    verb_seeds: u64,
     /// How many seeds of the coordinators.
     #[arg(long, default_value_t = 2_000)]
     coordinator_seeds: u64,
@@ -57,10 +60,23 @@ struct Options {
 }
 
 impl Options {
+    fn of_verbs(&self) -> Options {
+        Options {
+            seeds: self.verb_seeds,
+            first_seed: verbs::FIRST_SEED + self.first_seed,
+            minutes: None,
+            ..self.clone()
+        }
+    }
+
     fn of_coordinators(&self) -> Options {
         Options { seeds: self.coordinator_seeds, minutes: None, ..self.clone() }
     }
 }
+
+/// Only one seed in ten thousand finds some mutations, and each change of the model moves that seed. The search ends
+/// with the first finding, so the higher limit seldom costs time.
+const MORE_FOR_MUTATIONS: u64 = 5;
 
 type RunSeed<'a> = &'a (dyn Fn(u64) -> Outcome + Sync);
 
@@ -97,7 +113,12 @@ fn main() -> anyhow::Result<()> {
     }
     if of_coordinators.is_none() {
         let run = |seed| Run { seed, steps: options.steps, mutation, trace: false }.go();
-        check_seeds(&options, &run, &format!("--steps {} --seed", options.steps))?;
+        let replay = format!("--steps {} --seed", options.steps);
+        if !mutation.is_some_and(Mutation::needs_verbs) {
+            check_seeds(&options, &run, &replay)?;
+        }
+        print!("verbs: ");
+        check_seeds(&options.of_verbs(), &run, &replay)?;
     }
     if mutation.is_none() {
         print!("coordinators: ");
@@ -149,8 +170,15 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
     let mut missed = Vec::new();
     for &mutation in Mutation::ALL {
         let run = |seed| Run { seed, steps: options.steps, mutation: Some(mutation), trace: false }.go();
+        let first_seed =
+            if mutation.needs_verbs() { options.of_verbs().first_seed } else { options.first_seed };
         missed.extend(find(
-            &Options { minutes: None, ..options.clone() },
+            &Options {
+                minutes: None,
+                first_seed,
+                seeds: options.seeds.saturating_mul(MORE_FOR_MUTATIONS),
+                ..options.clone()
+            },
             &run,
             mutation.name(),
             mutation.rule(),

@@ -17,6 +17,7 @@ const PARTITIONS: i32 = 3;
 const LIMIT: Duration = Duration::from_secs(40);
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 
+/// Mirror case 46.
 pub async fn run() -> Result<()> {
     let kafka = RealKafka::start("4.4.0", 1).await?;
     let mut source = Client::new(&kafka.bootstrap());

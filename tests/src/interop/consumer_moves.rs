@@ -35,6 +35,7 @@ const ROUNDS_WORK: Duration = Duration::from_secs(1);
 /// Each group commits so often in each cluster.
 const COMMITS: usize = 5;
 
+/// Mirror case 34.
 pub async fn run() -> Result<()> {
     let kafka = RealKafka::start("4.4.0", 1).await?;
     Client::new(&kafka.bootstrap()).create_topic(TOPIC, PARTITIONS, 1, &[]).await?;

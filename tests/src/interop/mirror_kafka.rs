@@ -11,7 +11,7 @@ use super::mirroring::{
     MIRROR, active_controller, caught_up, ensure_replicas_hold, equal_replicas, kagami, leader_of, mirror,
     read_below, requests, start,
 };
-use super::note;
+use super::{note, undo};
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::foreign::{self, Client as Foreign, PerfProducer};
@@ -42,6 +42,7 @@ struct Plan {
     clients: bool,
 }
 
+/// Mirror case 52.
 pub async fn kafka_4_4() -> Result<()> {
     Plan {
         version: "4.4.0",
@@ -55,6 +56,7 @@ pub async fn kafka_4_4() -> Result<()> {
     .await
 }
 
+/// Mirror case 52.
 pub async fn kafka_3_6() -> Result<()> {
     Plan {
         version: "3.6.2",
@@ -69,6 +71,7 @@ pub async fn kafka_3_6() -> Result<()> {
 }
 
 /// Its KRaft preview runs with one node alone.
+/// Mirror case 52.
 pub async fn kafka_2_8() -> Result<()> {
     Plan {
         version: "2.8.2",
@@ -149,6 +152,7 @@ impl Plan {
             stage.compare_consumers().await?;
             stage.refuse_producers(&ends).await?;
         }
+        stage.undo_a_failover(&ends).await?;
         if stage.plan.source_brokers > 1 {
             stage.move_source_leaders().await?;
         }
@@ -200,6 +204,18 @@ impl Stage {
     async fn caught_up(&mut self) -> Result<Vec<i64>> {
         let partitions = self.plan.partitions;
         caught_up(&mut self.source, &mut self.client, TOPIC, partitions, CATCH_UP_LIMIT).await
+    }
+
+    async fn undo_a_failover(&mut self, ends: &[i64]) -> Result<()> {
+        let first = undo::fetched_bytes(&self.cluster).await?;
+        undo::case_16_an_undo_saves_and_cuts_100_records(&self.cluster, &self.kafka.bootstrap(), TOPIC)
+            .await?;
+        self.caught_up().await?;
+        kagami(&["verify", "--bootstrap-server", &self.cluster.bootstrap(), "--mirror", MIRROR]).await?;
+        let again = undo::fetched_bytes(&self.cluster).await? - first;
+        note(&format!("{again} of {first} bytes were copied again"));
+        ensure!(again < first / 100.0, "{again} of {first} bytes were copied again");
+        self.compare_bytes(ends).await
     }
 
     async fn same_topic_id(&mut self) -> Result<()> {

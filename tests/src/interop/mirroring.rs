@@ -48,8 +48,9 @@ pub async fn kagami(arguments: &[&str]) -> Result<String> {
 /// Creates the mirror and mirrors topics, until every partition is MIRRORING.
 pub async fn mirror(cluster: &Cluster, source: &str, topic: &str) -> Result<()> {
     let server = cluster.bootstrap();
-    kagami(&["mirror", "create", "--bootstrap-server", &server, "--mirror", MIRROR, "--source", source])
-        .await?;
+    let create = ["mirror", "create", "--bootstrap-server", &server, "--mirror", MIRROR, "--source", source];
+    // The command tries each broker of the source. Kafka names a new broker before that broker opens its port.
+    eventually("the mirror is created", START_LIMIT, || async { kagami(&create).await.map(Some) }).await?;
     add(cluster, topic).await
 }
 

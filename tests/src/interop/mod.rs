@@ -4,18 +4,23 @@
 mod bad_input;
 mod chain;
 mod compare;
+mod console;
 mod consumer_moves;
 mod dump_tool;
 mod mirror_kafka;
 mod mirror_kagami;
 pub(crate) mod mirroring;
+mod monitoring;
 mod nearest_replica;
 mod security;
 mod streams;
+mod switchover;
 mod tools;
 mod tools_quorum;
 mod tools_replication;
 mod transactions;
+mod undo;
+mod upgrade;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -59,6 +64,8 @@ pub fn scenarios() -> Vec<Scenario> {
         "mirror-kagami", 120, mirror_kagami::run, "Kagami as the source";
         "transactions", 120, transactions::run, "open transactions of Kafka 4.4 while it is mirrored, and at a failover";
         "consumer-moves", 300, consumer_moves::run, "stock consumers of each kind go on after a failover from Kafka 4.4, and between two Kagami clusters";
+        "switchover", 300, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
+        "switchover-kafka", 300, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
         "chain", 180, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "suite-clients", 420, tools::clients, "five stock clients: codecs, groups, transactions";
         "suite-franz-go", 600, tools::franz_go, "the tests of the Go client";
@@ -77,6 +84,8 @@ pub fn scenarios() -> Vec<Scenario> {
         "security-acls", 300, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
         "security-page", 300, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
         "security-sasl", 480, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
+        "monitoring", 240, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, and the dashboard has data";
+        "console", 420, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
         "kill-loop", 400, kill_loop, "kill -9 of every process in turn under acks=all load";
         "bad-input", 180, bad_input::run, "what no client should send";
     }
@@ -90,6 +99,9 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "security-strict", 500, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
         "security-lenient", 400, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
         "security-quorum", 300, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
+        "rolling-upgrade", 900, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
+        "switchover-pause", 400, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
+        "status-times", 400, console::cases_04_05_07_36_status_is_in_time, "how fast and how exact `kagami status` is, with up to 10,000 partitions";
         "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
         "suite-librdkafka", 6600, tools::librdkafka, "the tests of librdkafka, built from its sources";

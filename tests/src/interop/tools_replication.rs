@@ -189,7 +189,9 @@ async fn configs(bootstrap: &str) -> Result<()> {
     let set = |entity: &[&'static str], config: &'static str| {
         [entity, &["--alter", "--add-config", config]].concat()
     };
-    alter(&set(&default, "log.retention.ms=86400000")).await?.success("cluster default")?;
+    alter(&set(&default, "log.retention.ms=86400000,mirror.replication.throttled.rate=5000"))
+        .await?
+        .success("cluster default")?;
     alter(&set(&own, "log.retention.ms=43200000,leader.replication.throttled.rate=1000000"))
         .await?
         .success("broker")?;
@@ -198,6 +200,7 @@ async fn configs(bootstrap: &str) -> Result<()> {
     expect(&shown, "DYNAMIC_BROKER_CONFIG:log.retention.ms=43200000")?;
     expect(&shown, "DYNAMIC_DEFAULT_BROKER_CONFIG:log.retention.ms=86400000")?;
     let all = alter(&[&own[..], &["--describe", "--all"]].concat()).await?.success("describe all")?;
+    expect(&all, "DYNAMIC_DEFAULT_BROKER_CONFIG:mirror.replication.throttled.rate=5000")?;
     expect(&all, "STATIC_BROKER_CONFIG:node.id=1")?;
     expect(&all, "DEFAULT_CONFIG:num.replica.fetchers=1")?;
     let refused = alter(&set(&default, "node.id=7")).await?;
@@ -207,10 +210,16 @@ async fn configs(bootstrap: &str) -> Result<()> {
         alter(&delete).await?.success("delete-config")?;
     }
     let topic = ["--entity-type", "topics", "--entity-name", TOPIC];
-    alter(&set(&topic, "cleanup.policy=[compact,delete],retention.ms=3600000")).await?.success("topic")?;
+    let keys = "cleanup.policy=[compact,delete],retention.ms=3600000,mirror.replication.throttled.replicas=[0:1,1:2]";
+    alter(&set(&topic, keys)).await?.success("topic")?;
     let shown = alter(&[&topic[..], &["--describe"]].concat()).await?.success("describe topic")?;
     expect(&shown, "cleanup.policy=compact,delete")?;
-    let delete = [&topic[..], &["--alter", "--delete-config", "cleanup.policy,retention.ms"]].concat();
+    expect(&shown, "mirror.replication.throttled.replicas=0:1,1:2")?;
+    let delete = [
+        &topic[..],
+        &["--alter", "--delete-config", "cleanup.policy,retention.ms,mirror.replication.throttled.replicas"],
+    ]
+    .concat();
     alter(&delete).await?.success("delete-config")?;
     note("configs: cluster default, broker, topic");
     Ok(())

@@ -5,7 +5,7 @@ use common::security::acl::Resource::{self, Cluster, Group, Mirror, Topic};
 use common::security::acl::{Acl, Filter};
 use protocol::messages::*;
 use protocol::mirror::*;
-use protocol::quorum::TransferQuorumLeaderRequest;
+use protocol::quorum::{BackUpMetadataRequest, TransferQuorumLeaderRequest};
 use protocol::replica::DescribeBatchesRequest;
 
 use super::Outcome::{Error, Hides};
@@ -117,6 +117,7 @@ fn cluster() -> Vec<Row> {
         row(CHANGE, |_| AddRaftVoterRequest::default().with_voter_id(NO_NODE)),
         row(CHANGE, |_| RemoveRaftVoterRequest::default().with_voter_id(NO_NODE)),
         row(CHANGE, |_| TransferQuorumLeaderRequest { node_id: NO_NODE, timeout_ms: 1 }),
+        row(AS_BROKER, |_| BackUpMetadataRequest { timeout_ms: 30_000 }),
         row(AS_BROKER, |_| UpdateRaftVoterRequest::default().with_voter_id(NO_NODE)),
         row(AS_BROKER, |_| DescribeBatchesRequest::default()),
     ]
@@ -150,9 +151,29 @@ fn mirrors() -> Vec<Row> {
         row(&[(Create, mirror)], create),
         row(&[(Create, Cluster)], create).or_else(Error(12794)),
         row(&[(Delete, mirror)], |_| DeleteMirrorRequest { mirror_name: name(SPARE) }),
+        row(&[(Alter, mirror)], |_| message!(ControlMirrorRequest { mirror_name: name(SPARE) })),
+        row(&[(Delete, mirror)], |_| ControlMirrorRequest {
+            mirror_name: name(SPARE),
+            action: mirror_commands::action::CHECK_DELETE,
+            ..Default::default()
+        }),
+        row(&[(Describe, mirror)], |_| DescribeMirrorHistoryRequest { mirror_name: name(SPARE) }),
+        row(&[(Describe, Mirror(BACKUP)), (Describe, Topic(AWAITED))], |_| DescribeMirrorHistoryRequest {
+            mirror_name: name(BACKUP),
+        })
+        .or_else(Hides(AWAITED)),
+        row(&[(Describe, Mirror(BACKUP))], |_| DescribeMirrorHistoryRequest::default())
+            .or_else(Hides(BACKUP)),
         row(&change, move |_| add()),
         row(&deleting, move |_| AddTopicsToMirrorRequest { recopy: true, ..add() }),
         row(&deleting, move |_| AddTopicsToMirrorRequest { delete_local_records: true, ..add() }),
+        row(&deleting, move |_| AddTopicsToMirrorRequest { undo: true, ..add() }),
+        row(&deleting, move |_| AddTopicsToMirrorRequest { no_salvage: true, ..add() }),
+        row(&[change[0], change[1], (Create, mirror)], |_| {
+            message!(PlanMirrorRequest {
+                mirror_name: name(SPARE), topics: [name: name(ORDERS)], config: [name: name("bootstrap.servers")]
+            })
+        }),
         row(&change, |_| {
             message!(RemoveTopicsFromMirrorRequest {
                 mirror_name: name(SPARE), topics: [topic_name: name(ORDERS)]
@@ -162,7 +183,22 @@ fn mirrors() -> Vec<Row> {
             &change,
             |_| message!(PlanMirrorRequest { mirror_name: name(SPARE), topics: [name: name(ORDERS)] }),
         ),
+        row(
+            &change,
+            |_| message!(AlterFenceRequest { mirror_name: name(SPARE), topics: [name: name(ORDERS)] }),
+        ),
+        row(&change, |_| DescribeDrainRequest {
+            mirror_name: name(SPARE),
+            topics: vec![name(ORDERS)],
+            hurry_group_offsets: false,
+        }),
         row(&[(Alter, mirror)], |_| message!(ListSourceTopicsRequest { mirror_name: name(SPARE) })),
+        row(&[(Alter, mirror)], |_| message!(CheckMirrorSourceRequest { mirror_name: name(SPARE) })),
+        row(&[(Create, mirror)], |_| CheckMirrorSourceRequest {
+            mirror_name: name(SPARE),
+            config: Some(Vec::new()),
+            ..Default::default()
+        }),
         row(
             &[(Describe, mirror), (Read, topic)],
             |_| message!(VerifyMirrorRequest { mirror_name: name(SPARE), topics: [name: name(ORDERS)] }),

@@ -66,11 +66,22 @@ impl SecuredMirror<'_> {
         Ok(self.here.write_settings(&format!("{}.properties", self.name), settings)?.display().to_string())
     }
 
+    /// Also where a check fails: some tests need such a mirror.
     pub async fn create(self, protocol: Protocol, mechanism: &str) -> Result<()> {
         let file = self.file(&self.source.scram_settings(protocol, mechanism, USER)?)?;
         let (source, often) = (self.source.bootstrap(protocol), "mirror.groups.sync.interval.ms=100");
-        self.command(&["mirror", "create", "--source", &source, "--mirror-config", &file, "--config", often])
-            .await?;
+        self.command(&[
+            "mirror",
+            "create",
+            "--force",
+            "--source",
+            &source,
+            "--mirror-config",
+            &file,
+            "--config",
+            often,
+        ])
+        .await?;
         Ok(())
     }
 
@@ -124,6 +135,36 @@ impl SecuredMirror<'_> {
             .iter()
             .map(|(operation, resource)| Acl::allow(PRINCIPAL, *operation, *resource).creation());
         self.change_source(CreateAclsRequest::default().with_creations(acls.collect()).into()).await
+    }
+
+    /// Repeats `create --dry-run` until the check of rights has this result, and its detail has these words.
+    pub async fn await_check(self, result: &str, words: &str) -> Result<Value> {
+        let file = self.file(&self.source.scram_settings(Protocol::SaslSsl, "PLAIN", USER)?)?;
+        let (name, source) = (self.name, self.source.bootstrap(Protocol::SaslSsl));
+        let line =
+            format!("mirror create --mirror {name} --source {source} --topic {name} --dry-run -o json");
+        let arguments: Vec<&str> = line.split(' ').chain(["--mirror-config", &file]).collect();
+        eventually(&format!("the check of rights says {result}"), LIMIT, || async {
+            let outcome = self.here.kagami("admin", &arguments).await?;
+            let page: Value = serde_json::from_str(&outcome.output)?;
+            let mut rights =
+                page["checks"].as_array().into_iter().flatten().filter(|row| row["check"] == "rights");
+            ensure!(
+                rights.any(|row| row["result"] == result && row["detail"].to_string().contains(words)),
+                "{page}"
+            );
+            ensure!(outcome.code == i32::from(result == "failed"), "{page}");
+            Ok(Some(page))
+        })
+        .await
+    }
+
+    /// Makes the topic, and gives all rights except DESCRIBE_CONFIGS. Returns the command that the check advises.
+    pub async fn remedy_for_one_missing_right(self) -> Result<String> {
+        admin(self.source)?.create_topic(self.name, 1, 1, &[]).await?;
+        self.grant(&rights(self.name)[1..]).await?;
+        let lacks = format!("{PRINCIPAL} may not DESCRIBE_CONFIGS on {}", self.name);
+        Ok(self.await_check("failed", &lacks).await?["next"][0].as_str().unwrap_or_default().to_owned())
     }
 
     /// The user begins without rights and gets the rights one by one. The mirror names each missing right, and works

@@ -234,6 +234,7 @@ pub enum Timer {
     },
     Fault,
     Operator,
+    Verbs,
     Restore,
 }
 

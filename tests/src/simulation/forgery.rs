@@ -175,7 +175,8 @@ impl World {
     }
 
     pub fn mutated_facts(&self, mut facts: MirrorFacts) -> MirrorFacts {
-        if self.is(Mutation::LocalRecordsGoUnseen) {
+        if self.is(Mutation::LocalRecordsGoUnseen) || (facts.undo && self.is(Mutation::UndoCutsCopiedRecords))
+        {
             facts.delete_local = true;
         }
         if self.is(Mutation::PreparingTwice) {

@@ -83,6 +83,10 @@ impl Default for ModelLog {
 }
 
 impl ModelLog {
+    pub fn has_undoable_cut(&self) -> bool {
+        !self.ghost.is_empty()
+    }
+
     pub fn end(&self) -> i64 {
         self.batches.last().map_or(self.start, Batch::next)
     }

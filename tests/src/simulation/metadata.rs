@@ -184,7 +184,8 @@ impl World {
         let Some(disk) = &mut self.broker_mut(node).disks[partition] else { return };
         if let Some(offset) = plan.truncate_to {
             disk.log.truncate_to(offset.0);
-            if synced {
+            // A broker may skip the sync if no loss of power can bring a tail back.
+            if synced && disk.log.has_undoable_cut() {
                 disk.log.sync();
             }
             disk.high_watermark = disk.high_watermark.min(disk.log.end());

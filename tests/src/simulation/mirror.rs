@@ -238,6 +238,7 @@ impl World {
                 let kind = AskKind::Check { bounds, compare, local_end, last_epoch };
                 self.ask(node, partition, token, source, seen, kind);
             }
+            MirrorEffect::Salvage { token, offset, .. } => self.salvage(node, partition, token, offset),
             MirrorEffect::ProposeCut {
                 token,
                 kind,

@@ -30,8 +30,11 @@ pub mod requests;
 mod restored;
 pub mod rules;
 pub mod run;
+mod salvage;
 pub mod scenario;
 pub mod source;
+pub mod switchover;
+pub mod verbs;
 pub mod world;
 
 pub use mutation::Mutation;

@@ -107,6 +107,10 @@ mutations! {
     RecordedIsNotCompared,
     /// rules.md#preparing-cut: records that only this cluster has go with a permission alone
     LocalRecordsGoUnseen,
+    /// rules.md#saved-before-the-cut: records that could not be saved are not cut
+    UnsavedRecordsAreCut,
+    /// rules.md#undo: an undo cuts nothing below the offset of the release
+    UndoCutsCopiedRecords,
     /// rules.md#last-mirrored-offsets: while the topic is not writable at the source, the asker waits
     ReadOnlySourceAnswers,
     /// rules.md#last-mirrored-offsets: a deposed controller does not answer
@@ -151,6 +155,22 @@ mutations! {
     MirrorsCountWallClock,
     /// ADR 11: a copy takes note of its source's cuts with a cut of its own
     SourceCutIsNotNoted,
+    /// rules.md#one-writable-side: the fence is permanent before the copy takes over
+    FenceIsNotSealed,
+    /// rules.md#one-writable-side: the copy takes over only with its present ticket
+    OldTicketTakesOver,
+    /// rules.md#one-writable-side: a cancel lifts only a fence whose ticket it has withdrawn
+    CancelIgnoresNewTicket,
+    /// rules.md#switchover-loses-nothing: a closed fence lets nothing pass
+    TransactionsPassClosedFence,
+    /// rules.md#switchover-loses-nothing: only a leader that has acted on the fence tells the end
+    DrainTrustsUnfencedLeader,
+    /// rules.md#switchover-loses-nothing: the drain goes to the source's log end
+    DrainEndsAtHighWatermark,
+    /// rules.md#switchover-loses-nothing: the copy has committed all records
+    DrainIgnoresCopy,
+    /// rules.md#switchover-loses-nothing: only the fence of the drain becomes permanent
+    SealsAnotherFence,
 }
 
 #[cfg(test)]
@@ -163,7 +183,11 @@ mod tests {
         let quoted = |name: &str| rules.contains(&format!("`{name}`"));
         for mutation in Mutation::ALL {
             let of_a_decision = mutation.rule().contains("decision ");
-            assert!(!of_a_decision || quoted(mutation.name()), "{} is not in docs/development/rules.md", mutation.name());
+            assert!(
+                !of_a_decision || quoted(mutation.name()),
+                "{} is not in docs/development/rules.md",
+                mutation.name()
+            );
         }
         let names = rules.split('`').skip(1).step_by(2);
         let names = names.filter(|name| name.chars().next().is_some_and(char::is_uppercase));

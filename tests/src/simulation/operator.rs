@@ -13,8 +13,10 @@ use super::mutation::Mutation;
 use super::quorum::Reply;
 use super::world::{TOPIC, World, cluster_name, mirror_name, topic_id};
 
-pub const EVERYTHING_MAY_GO: AddPermissions = AddPermissions { recopy: true, delete_local_records: true };
-pub const LOCAL_RECORDS_MAY_GO: AddPermissions = AddPermissions { recopy: false, delete_local_records: true };
+pub const EVERYTHING_MAY_GO: AddPermissions =
+    AddPermissions { recopy: true, delete_local_records: true, ..AddPermissions::NONE };
+pub const LOCAL_RECORDS_MAY_GO: AddPermissions =
+    AddPermissions { recopy: false, delete_local_records: true, ..AddPermissions::NONE };
 
 impl World {
     pub fn operate(&mut self) {
@@ -53,10 +55,22 @@ impl World {
                     self.add(cluster, from, EVERYTHING_MAY_GO);
                 }
             }
+            Some(mirror) if self.random.chance(250) => {
+                let from = self.clusters[cluster].mirrors.iter().position(|name| *name == mirror.mirror);
+                self.add(
+                    cluster,
+                    from.unwrap_or(source),
+                    AddPermissions { undo: true, ..AddPermissions::NONE },
+                );
+            }
             _ if self.random.chance(600) => {
                 let recopy = recopy && self.random.chance(500);
                 let delete_local_records = self.random.chance(700);
-                self.add(cluster, source, AddPermissions { recopy, delete_local_records });
+                self.add(
+                    cluster,
+                    source,
+                    AddPermissions { recopy, delete_local_records, ..AddPermissions::NONE },
+                );
             }
             _ => {}
         }

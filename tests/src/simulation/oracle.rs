@@ -20,6 +20,8 @@ pub struct Truth {
     pub cuts: Vec<(LeaderEpoch, i64)>,
     /// Batches that were written here and not copied, by value and epoch: how much metadata their leader knew then.
     pub written: BTreeMap<(u64, i32), MetadataOffset>,
+    /// What the salvage files of all brokers hold.
+    pub saved: Vec<Batch>,
     pub created_at: MetadataOffset,
     /// When the topic was last writable, and when it last held anything.
     pub last_writable_ms: i64,

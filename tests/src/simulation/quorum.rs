@@ -202,6 +202,7 @@ impl World {
         let at_ms = self.now_ms;
         self.clusters[cluster].history.push(Committed { image, delta: Arc::new(delta), at_ms });
         self.check_commit(cluster, &before, batch);
+        self.check_sides();
         let offset = self.clusters[cluster].offset();
         for broker in 0..self.clusters[cluster].brokers.len() {
             self.push_metadata(Node { cluster, broker }, offset);

@@ -293,6 +293,9 @@ impl World {
     }
 
     fn append_produce(&mut self, node: Node, produce: Produce) -> Result<i64, ProduceError> {
+        if self.fence_refuses(node, &produce) {
+            return Err(ProduceError::Retriable);
+        }
         let partition = produce.partition;
         let now_ms = self.clock_ms(node);
         let writes_always = self.is(Mutation::ReadOnlyIsWritable);

@@ -179,6 +179,9 @@ impl World {
         if kind == CutKind::Preparing && offset < self.truth(cluster, partition).end() {
             self.check_last_copy(cluster, before, partition, offset);
         }
+        if kind != CutKind::Loss {
+            self.check_saved(cluster, partition, offset);
+        }
         let raised = self.clusters[cluster].image().partition(partition_id(partition));
         let raised = raised.map_or(LeaderEpoch(0), |image| image.registration.leader_epoch);
         let truth = &mut self.clusters[cluster].truths[partition];
@@ -195,6 +198,9 @@ impl World {
             return;
         };
         let since_ms = self.clusters[cluster].associated_ms(mirror.association);
+        if mirror.undo && !mirror.delete_local && !mirror.recopy {
+            return self.check_undo(cluster, before, partition, offset);
+        }
         if !mirror.recopy && !mirror.delete_local {
             return self.violate(
                 "rules.md#no-record-goes-unseen: records that exist only here go with a permission alone",
@@ -226,6 +232,9 @@ impl World {
             );
         }
         if truth.last_filled_ms < since_ms && truth.end() == 0 {
+            if mirror.undo {
+                return self.check_undo(cluster, before, partition, offset);
+            }
             self.violate("rules.md#released-stays: the last copy is never emptied", || {
                 format!("{name}/{partition} is cut to {offset}, its source is empty")
             });

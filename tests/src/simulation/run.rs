@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::metadata::features::{METADATA_FEATURE, METADATA_LEVEL};
 use common::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 use controller::control::ControlSettings;
 
@@ -15,6 +16,7 @@ use super::profile::Profile;
 use super::queue::Queue;
 use super::quorum::Reply;
 use super::random::Random;
+use super::verbs;
 use super::world::{Cluster, Committed, TOPIC, Violation, World, cluster_name, mirror_name};
 
 /// How often everything is compared with everything.
@@ -46,16 +48,27 @@ impl Run {
     pub fn go(&self) -> Outcome {
         let mut random = Random::new(self.seed);
         let profile = Profile::of(&mut random);
+        let with_verbs = self.seed >= verbs::FIRST_SEED;
+        let (profile, steps) = if with_verbs {
+            (verbs::profile(profile), self.steps * verbs::STEPS_FACTOR)
+        } else {
+            (profile, self.steps)
+        };
         let mut world = World::new(profile, random);
         world.mutation = self.mutation;
         world.trace = self.trace.then(Vec::new);
         let line = format!("{:?}", world.profile);
         world.trace(|| line);
         world.set_up();
+        if with_verbs {
+            world.set_up_verbs();
+        }
         let begun = world.steps;
         world.begin();
-        world.plan_restore(self.seed);
-        while world.violation.is_none() && world.steps - begun < self.steps {
+        if !with_verbs {
+            world.plan_restore(self.seed);
+        }
+        while world.violation.is_none() && world.steps - begun < steps {
             if !world.step() {
                 break;
             }
@@ -66,7 +79,9 @@ impl Run {
         if world.violation.is_none() {
             world.check_all();
             world.heal();
-            if self.seed.is_multiple_of(2) {
+            if with_verbs {
+                world.await_lifted_fences();
+            } else if self.seed.is_multiple_of(2) {
                 world.exercise_mirrors();
             }
             world.check_all();
@@ -102,6 +117,7 @@ impl World {
             next_value: 0,
             trace: None,
             drill: Drill::NotYet,
+            commands: None,
         }
     }
 
@@ -121,6 +137,9 @@ impl World {
             unready.map_or(Ok(()), |cluster| Err(cluster_name(cluster)))
         });
         for cluster in 0..self.clusters.len() {
+            let level =
+                MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: METADATA_LEVEL };
+            self.run_operation(cluster, vec![level], None, Reply::Nothing);
             self.create_topic(cluster);
             for source in (0..self.clusters.len()).filter(|source| *source != cluster) {
                 let name: Arc<str> = mirror_name(source).into();
@@ -153,7 +172,9 @@ impl World {
             }
         }
         self.after(self.profile.fault_ms, Timer::Fault);
-        self.after(50, Timer::Operator);
+        if self.commands.is_none() {
+            self.after(50, Timer::Operator);
+        }
         self.begin_drill();
     }
 }

@@ -17,6 +17,7 @@ use super::profile::Profile;
 use super::queue::Queue;
 use super::quorum::Active;
 use super::random::Random;
+use super::switchover::Command;
 
 pub const TOPIC: &str = "t";
 
@@ -110,6 +111,8 @@ pub struct World {
     pub next_value: u64,
     pub trace: Option<Vec<String>>,
     pub drill: Drill,
+    /// Only in the runs of `verbs.rs`.
+    pub commands: Option<Vec<Command>>,
 }
 
 impl World {
@@ -281,6 +284,7 @@ impl World {
             Timer::ControllerTick { cluster, activation } => self.controller_tick(cluster, activation),
             Timer::Client { cluster, producer } => self.client_tick(cluster, producer),
             Timer::Fault => self.fault(),
+            Timer::Verbs => self.verbs_tick(),
             Timer::Operator => self.operate(),
             Timer::Restore => self.restore(),
             Timer::Drill { until_ms } => self.drill_on(until_ms),

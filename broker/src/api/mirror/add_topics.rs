@@ -30,13 +30,30 @@ pub async fn refusal(
     }
     let image = broker.mirroring.cache.image();
     let mut refused: BTreeMap<String, Refusal> = BTreeMap::new();
+    // A controller of an older version would ignore both fields.
+    if (request.undo || request.no_salvage) && image.metadata_level() < 2 {
+        let why = (
+            ErrorCode::UnsupportedVersion,
+            "--undo and --no-salvage need `kagami quorum upgrade` first".to_owned(),
+        );
+        refused.extend(request.topics.iter().map(|topic| (topic.topic_name.0.to_string(), why.clone())));
+        return Some(response(&request.topics, &refused));
+    }
     for (mirror, topics) in to_plan(&image, request) {
-        let plan =
-            PlanMirrorRequest { mirror_name: mirror, topics, recopy: request.recopy, ..Default::default() };
+        let plan = PlanMirrorRequest {
+            mirror_name: mirror,
+            topics,
+            recopy: request.recopy,
+            undo: request.undo,
+            ..Default::default()
+        };
         let plan = plan_mirror::handle(call, broker, plan).await;
         // Without a plan the controller knows better what is wrong: most often there is no such mirror.
         let refusals = plan.topics.iter().filter_map(|topic| {
-            let why = refusal_of(topic, request.delete_local_records)?;
+            let why = match request.undo {
+                true => refusal_of(topic, true).or_else(|| obstacle_to_undo(topic)),
+                false => refusal_of(topic, request.delete_local_records),
+            }?;
             Some((topic.name.0.to_string(), why))
         });
         refused.extend(refusals);
@@ -91,6 +108,14 @@ fn refusal_of(topic: &PlannedTopic, may_delete: bool) -> Option<Refusal> {
         );
         (ErrorCode::InvalidRequest, why)
     })
+}
+
+/// An undo makes no topic read-only that would not be copied afterwards.
+fn obstacle_to_undo(topic: &PlannedTopic) -> Option<Refusal> {
+    let partition = topic.partitions.iter().find(|partition| partition.records_to_delete < 0)?;
+    let code = ErrorCode::from_code(partition.error_code).filter(|code| *code != ErrorCode::None);
+    let why = format!("partition {}: {}", partition.partition_index, partition.error_message.as_deref()?);
+    Some((code.unwrap_or(ErrorCode::InvalidRequest), why))
 }
 
 /// As the controller refuses: all or nothing, and the head tells the first reason.

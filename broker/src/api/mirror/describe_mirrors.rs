@@ -46,7 +46,7 @@ pub async fn handle(
         let rounds = response.mirrors.iter_mut().filter_map(|mirror| mirror.acls.as_mut()?.round.as_mut());
         rounds.for_each(|round| round.named_to_delete.clear());
     }
-    shown(call, &request, response)
+    Box::pin(super::cuts::with_cuts(mirroring, request.include_cuts, shown(call, &request, response))).await
 }
 
 async fn describe(
@@ -65,6 +65,7 @@ async fn describe(
     described.warning = super::warning_of(image, name).map(text);
     described.source_cluster_id = mirror.source_cluster_id.clone().map(text);
     described.group_offsets = mirroring.manager.mirrors().group_offsets(name);
+    described.source_error = mirroring.manager.mirrors().trouble(name).map(|trouble| text(trouble.why));
     described.acls = mirroring.manager.mirrors().acls(name);
     let recorded: HashMap<TopicIdPartition, StateRecord> = if leaderless(image, name) {
         mirroring
@@ -115,13 +116,14 @@ async fn describe(
     described
 }
 
-/// The broker that copies group offsets keeps them within these bounds.
+/// The log end in every state, and the bounds within which copied group offsets are kept.
 fn add_bounds(mirroring: &Mirroring, id: TopicIdPartition, detail: &mut PartitionDetail) {
-    if *detail.state == *MirrorState::Mirroring.name()
-        && let Some(status) = mirroring.replicas.partition(id).map(|partition| partition.status())
-        && status.is_leader()
-        && !status.recovering
-    {
+    let Some(status) = mirroring.replicas.partition(id).map(|partition| partition.status()) else { return };
+    // A known lag comes with its own two ends, which were read at one moment.
+    if detail.lag < 0 {
+        detail.destination_offset = status.log_end_offset.0;
+    }
+    if *detail.state == *MirrorState::Mirroring.name() && status.is_leader() && !status.recovering {
         detail.leader_epoch = status.leader_epoch.0;
         detail.log_start_offset = status.log_start_offset.0;
         detail.last_stable_offset = status.last_stable_offset.0;

@@ -13,6 +13,7 @@ use crate::api::BrokerContext;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, _: ListMirrorsRequest) -> ListMirrorsResponse {
     let mut response = list(&broker.mirroring.cache.image());
+    response.fences = call.image.listed_fences(|resource| call.sees(resource));
     response.mirrors.retain(|mirror| call.sees(Resource::Mirror(&mirror.mirror_name)));
     response
 }

@@ -54,7 +54,7 @@ pub async fn handle(
 }
 
 /// In the order of their names. Topics that the source itself calls internal are never mirrored.
-fn matching(
+pub(super) fn matching(
     listing: &SourceMetadata,
     patterns: &TopicPatterns,
     has_time: &dyn Fn() -> bool,

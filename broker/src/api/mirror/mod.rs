@@ -2,6 +2,9 @@
 //! and LastMirroredOffsets go to the active controller.
 
 pub mod add_topics;
+pub mod check_mirror_source;
+mod cuts;
+pub mod describe_drain;
 pub mod describe_mirrors;
 pub mod list_mirrors;
 pub mod list_source_topics;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::ids::*;
 use common::metadata::MetadataImage;
@@ -13,37 +13,82 @@ use common::service::Call;
 use futures::future::join_all;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic, TopicToPlan};
 use protocol::mirror::{PlanMirrorRequest, PlanMirrorResponse};
+use protocol::rights::{Kind, Verb};
 use protocol::{ErrorCode, Request, Response};
 
 use crate::api::BrokerContext;
+use crate::log::Tail;
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::manager::{Planned, Positions};
-use crate::mirror::source::position;
+use crate::mirror::source::{SourceClient, SourceIdentity, position};
 use crate::mirror::state::{CutDecision, MirrorFacts, SourcePosition, decide_cut, deleted_by};
 
+use super::check_mirror_source::given_settings;
 use super::{source_code, text};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(25);
+/// For all partitions of one leader.
+const COUNTING: Duration = Duration::from_secs(5);
 
-pub async fn handle(_: &Call, broker: &BrokerContext, request: PlanMirrorRequest) -> PlanMirrorResponse {
-    let mirroring = &broker.mirroring;
-    let image = mirroring.cache.image();
-    let mirror = request.mirror_name.to_string();
-    let Some(mirror) = image.mirrors.get(mirror.as_str()).map(|mirror| mirror.name.clone()) else {
-        return refused(ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'"));
-    };
-    // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
-    let plan = Plan { mirroring: mirroring.clone(), image, mirror, request };
-    let planned = spawn_on(&mirroring.runtime, "mirror-plan", plan.run()).await;
-    planned.unwrap_or_else(|_| refused(ErrorCode::UnknownServerError, "the plan was given up".to_owned()))
+type Refusal = (ErrorCode, String);
+
+pub async fn handle(call: &Call, broker: &BrokerContext, request: PlanMirrorRequest) -> PlanMirrorResponse {
+    Box::pin(answer(call, &broker.mirroring, request)).await.unwrap_or_else(|(code, why)| {
+        PlanMirrorResponse { error_code: code.code(), error_message: Some(text(why)), ..Default::default() }
+    })
 }
 
-fn refused(code: ErrorCode, message: String) -> PlanMirrorResponse {
-    PlanMirrorResponse { error_code: code.code(), error_message: Some(text(message)), ..Default::default() }
+async fn answer(
+    call: &Call,
+    mirroring: &Arc<Mirroring>,
+    request: PlanMirrorRequest,
+) -> Result<PlanMirrorResponse, Refusal> {
+    let (image, mirror) = (mirroring.cache.image(), Arc::<str>::from(request.mirror_name.as_str()));
+    if !request.config.is_empty() {
+        call.require(Verb::Create, Kind::Mirror, &mirror)
+            .map_err(|denied| (denied.code(), denied.to_string()))?;
+    }
+    if request.include_cuts && image.metadata_level() < 2 {
+        let why = "older brokers save no records, so this command needs `kagami quorum upgrade` first";
+        return Err((ErrorCode::UnsupportedVersion, why.to_owned()));
+    }
+    let client = match mirroring.manager.source(&mirror, &image) {
+        Some(client) => client,
+        None if request.config.is_empty() => {
+            return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'")));
+        }
+        None => trial_client(call, mirroring, &request).await?,
+    };
+    // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
+    let plan = Plan { mirroring: mirroring.clone(), client, image, mirror, request };
+    spawn_on(&mirroring.runtime, "mirror-plan", plan.run()).await.map_err(|_| given_up())
+}
+
+fn given_up() -> Refusal {
+    (ErrorCode::UnknownServerError, "the plan was given up".to_owned())
+}
+
+/// For a mirror that does not exist yet. Nothing is recorded, so only this client knows the source's cluster id.
+async fn trial_client(
+    call: &Call,
+    mirroring: &Mirroring,
+    request: &PlanMirrorRequest,
+) -> Result<Arc<SourceClient>, Refusal> {
+    let mirror = request.mirror_name.as_str();
+    let settings = given_settings(mirror, request.config.clone()).await?;
+    let client = mirroring.manager.mirrors().trial_client(mirror, &call.image, settings.clone());
+    let contact = async move {
+        let told = client.metadata(Some(&[])).await.map_err(|why| (source_code(&why), why.to_string()))?;
+        let own_cluster_id = client.identity().own_cluster_id.clone();
+        client.reconfigure(settings, SourceIdentity { own_cluster_id, source_cluster_id: told.cluster_id });
+        Ok(Arc::new(client))
+    };
+    spawn_on(&mirroring.runtime, "mirror-plan", contact).await.map_err(|_| given_up())?
 }
 
 struct Plan {
+    client: Arc<SourceClient>,
     mirroring: Arc<Mirroring>,
     image: Arc<MetadataImage>,
     mirror: Arc<str>,
@@ -101,7 +146,9 @@ impl Plan {
                     continue;
                 };
                 let log = local.log_range();
-                if facts.preparing_cut.is_some() || log.log_end <= Offset::ZERO {
+                if facts.preparing_cut.is_some()
+                    || (log.log_end <= Offset::ZERO && !self.request.include_cuts)
+                {
                     // The cut is made, or there is nothing to cut.
                     let kept = keeps(index, log.log_end, log.log_end, 0);
                     found.entry(topic.id).or_default().insert(index, kept);
@@ -109,24 +156,33 @@ impl Plan {
                 }
                 let recopy = facts.recopy || self.request.recopy;
                 // The number is what is asked for: the plan is made as if everything were allowed.
-                let facts = Arc::new(MirrorFacts { recopy, delete_local: true, ..facts });
+                let (undo, delete_local) = (self.request.undo, facts.delete_local || !self.request.undo);
+                let facts = Arc::new(MirrorFacts { recopy, delete_local, undo, ..facts });
                 asked.push(Planned { id, facts, local });
             }
         }
         if asked.is_empty() {
             return found;
         }
-        let mut positions: Positions =
-            self.mirroring.manager.mirrors().positions(&self.mirror, &self.image, &asked).await;
+        let mut positions: Positions = self.mirroring.manager.mirrors().positions(&self.client, &asked).await;
+        let until = Instant::now() + COUNTING;
         for one in asked {
             let index = one.id.partition;
-            let planned = match positions.remove(&one.id) {
+            let mut planned = match positions.remove(&one.id) {
                 Some(Ok(position)) => planned(index, &position, &one.facts),
                 Some(Err(why)) => unknown(index, source_code(&why), why.to_string()),
                 None => {
                     unknown(index, ErrorCode::NetworkException, "the source could not be asked".to_owned())
                 }
             };
+            if self.request.include_cuts
+                && planned.records_to_delete > 0
+                && let Some(partition) = self.mirroring.replicas.partition(one.id)
+            {
+                let tail = Tail::behind(&partition.shared_log(), Offset(planned.keeps_up_to));
+                let salvage = self.mirroring.salvage.clone();
+                planned.cut = tokio::task::spawn_blocking(move || salvage.preview(&tail, until)).await.ok();
+            }
             found.entry(one.id.topic_id).or_default().insert(index, planned);
         }
         found
@@ -206,15 +262,12 @@ impl Plan {
         if topics.is_empty() {
             return HashMap::new();
         }
-        let Some(client) = self.mirroring.manager.source(&self.mirror, &self.image) else {
-            return HashMap::new();
-        };
-        match position::copied_from_here(&client, &topics).await {
+        match position::copied_from_here(&self.client, &topics).await {
             Ok(copied) => {
                 let why = |mirror: String| {
                     let why = format!(
                         "the source copies this topic from here, in its mirror '{mirror}'. To copy it the other way, \
-                         remove it from that mirror first (`kagami mirror remove` there); until then it is writable \
+                         remove it from that mirror first (`kagami mirror failover` there); until then it is writable \
                          here"
                     );
                     (ErrorCode::InvalidRequest, why)
@@ -253,7 +306,12 @@ fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> Planne
     let local = position.local;
     match decide_cut(position, facts) {
         CutDecision::Cut(offset) => {
-            keeps(index, local.log_end, offset.min(local.log_end), deleted_by(local, offset))
+            let deleted = deleted_by(local, offset);
+            let records_to_copy = (position.log_end.0 - (local.log_end.0 - deleted).min(offset.0)).max(0);
+            PlannedPartition {
+                records_to_copy,
+                ..keeps(index, local.log_end, offset.min(local.log_end), deleted)
+            }
         }
         CutDecision::Wait(waiting) => PlannedPartition {
             partition_index: index,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use common::ids::*;
-use common::metadata::MetadataImage;
 use common::service::Call;
+use common::service::mirror_states::{from_image, resolve};
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::read_mirror_states::{ReadPartitionState, ReadTopicState};
@@ -15,17 +15,6 @@ use crate::mirror::coordinator::StateKey;
 use crate::mirror::coordinator::service::read_result;
 
 use super::text;
-
-/// The id a partition is asked for by; zero means: not known, the name has to do.
-pub(super) fn resolve(image: &MetadataImage, name: &str, topic_id: TopicId) -> Result<TopicId, ErrorCode> {
-    let by_name = image.topic(name).map(|topic| topic.id);
-    match (topic_id.is_zero(), by_name) {
-        (true, Some(id)) => Ok(id),
-        (true, None) => Err(ErrorCode::UnknownTopicOrPartition),
-        (false, Some(id)) if !name.is_empty() && id != topic_id => Err(ErrorCode::InconsistentTopicId),
-        (false, _) => Ok(topic_id),
-    }
-}
 
 pub async fn handle(
     call: &Call,
@@ -40,11 +29,10 @@ pub async fn handle(
     let mirroring = &broker.mirroring;
     let image = mirroring.cache.image();
     let mirror: Arc<str> = Arc::from(request.mirror_name.as_str());
-    let mut response = ReadMirrorStatesResponse::default();
-    if !image.mirrors.contains_key(&mirror) {
-        response.error_code = ErrorCode::UnknownMirror.code();
+    if let Some(response) = from_image(&image, &request) {
         return response;
     }
+    let mut response = ReadMirrorStatesResponse::default();
     // All at once: each read may have to wait until what it could see is committed.
     let mut keys = Vec::new();
     let mut places = Vec::new();
@@ -81,30 +69,4 @@ pub async fn handle(
         topic.partitions.push(state);
     }
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use uuid::Uuid;
-
-    #[test]
-    fn a_zero_id_means_unknown_and_another_id_is_inconsistent() {
-        let mut image = MetadataImage::default();
-        let (here, other) = (TopicId(Uuid::from_bytes([1; 16])), TopicId(Uuid::from_bytes([2; 16])));
-        let topic = common::metadata::image::TopicImage {
-            id: here,
-            name: "t".into(),
-            created_at: MetadataOffset(1),
-            partitions: Default::default(),
-            mirror: None,
-        };
-        image.topics.by_name.insert("t".into(), here);
-        image.topics.by_id.insert(here, Arc::new(topic));
-        assert_eq!(resolve(&image, "t", TopicId::ZERO), Ok(here));
-        assert_eq!(resolve(&image, "t", here), Ok(here));
-        assert_eq!(resolve(&image, "t", other), Err(ErrorCode::InconsistentTopicId));
-        assert_eq!(resolve(&image, "u", TopicId::ZERO), Err(ErrorCode::UnknownTopicOrPartition));
-        assert_eq!(resolve(&image, "", other), Ok(other));
-    }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::service::Call;
+use common::service::mirror_states::resolve;
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::write_mirror_states::{WrittenPartition, WrittenTopic};
@@ -15,7 +16,6 @@ use crate::mirror::coordinator::StateKey;
 use crate::mirror::coordinator::codec::{coordinator_code, from_write_state, refusal_code};
 use crate::mirror::deps::StateWrite;
 
-use super::read_mirror_states::resolve;
 use super::text;
 
 pub async fn handle(

@@ -1,8 +1,8 @@
 //! What the cleaner has done, for `/metrics`.
 
+use common::process::telemetry::Page;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 
 #[derive(Clone, Debug, Default)]
 pub struct CleanerMetrics {
@@ -18,25 +18,25 @@ pub struct CleanerMetrics {
 }
 
 impl CleanerMetrics {
-    pub fn register(&self, registry: &mut Registry) {
+    pub fn write(&self, page: &mut Page<'_>) {
         for (name, help, counter) in [
-            ("log_cleaner_runs", "Logs that were cleaned", &self.runs),
-            ("log_cleaner_failures", "Cleanings that failed", &self.failures),
-            ("log_cleaner_read_bytes", "Bytes of segments that were cleaned", &self.bytes_read),
-            ("log_cleaner_written_bytes", "Bytes that were left of them", &self.bytes_written),
-            ("log_cleaner_records_dropped", "Records that were taken out", &self.records_dropped),
-        ] {
-            registry.register(name, help, counter.clone());
-        }
-        for (name, help, gauge) in [
-            ("log_cleaner_uncleanable_partitions", "Partitions that cannot be cleaned", &self.uncleanable),
+            ("log_cleaner_runs", "Logs that this broker has compacted", &self.runs),
+            ("log_cleaner_failures", "Compactions that failed on this broker", &self.failures),
+            ("log_cleaner_read_bytes", "Bytes that compaction has read here", &self.bytes_read),
+            ("log_cleaner_written_bytes", "Bytes that compaction has kept here", &self.bytes_written),
             (
-                "log_cleaner_last_failure_milliseconds",
-                "When a cleaning failed last, since the epoch; 0: never",
-                &self.last_failure_ms,
+                "log_cleaner_records_dropped",
+                "Records that compaction has removed here",
+                &self.records_dropped,
             ),
         ] {
-            registry.register(name, help, gauge.clone());
+            page.counter(name, help).set(counter.get() as f64);
         }
+        page.gauge("log_cleaner_uncleanable_partitions", "Partitions that this broker cannot compact")
+            .set(self.uncleanable.get() as f64);
+        let help = "When a compaction last failed here, in Unix time. Absent before the first failure";
+        let failed_ms = Some(self.last_failure_ms.get()).filter(|ms| *ms > 0);
+        page.gauge("log_cleaner_last_failure_timestamp_seconds", help)
+            .set(failed_ms.map(|ms| ms as f64 / 1_000.0));
     }
 }

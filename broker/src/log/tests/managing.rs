@@ -38,7 +38,7 @@ fn open_counting(paths: &[&Path], failures: &Arc<AtomicUsize>) -> LogManager {
     LogManager::open(config, NOW).unwrap()
 }
 
-fn placement(number: u128, partition: i32) -> LogPlacement {
+pub(super) fn placement(number: u128, partition: i32) -> LogPlacement {
     LogPlacement {
         id: id(number, partition),
         topic: Arc::from(format!("topic-{number}")),

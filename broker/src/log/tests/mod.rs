@@ -20,6 +20,7 @@ mod recovering;
 mod replacing;
 mod restarting;
 mod retaining;
+mod salvaging;
 mod support;
 mod truncating;
 mod validating;

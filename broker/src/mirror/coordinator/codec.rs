@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::mirror_state::MirrorState;
+use protocol::mirror::read_mirror_states::LastHeard;
 use protocol::mirror::read_mirror_states::ReadPartitionState;
 use protocol::mirror::write_mirror_states::PartitionState as WritePartitionState;
 use protocol::{ErrorCode, StrBytes};
 
-use super::record::{StateEpoch, StateRecord};
+use super::record::{Heard, StateEpoch, StateRecord};
 use super::shard::WriteRefusal;
 use crate::coordinator::CoordinatorError;
 use crate::mirror::state::StoreError;
@@ -37,6 +38,7 @@ pub fn to_read_state(partition: i32, topic_id: TopicId, record: Option<&StateRec
         state.attempt = i32::try_from(record.attempt).unwrap_or(i32::MAX);
         state.next_retry_ms = record.next_retry_ms;
         state.checked_cut_id = record.checked_cut_id.map_or(-1, |id| id.0);
+        state.last_heard = record.heard.map(heard_to_wire);
         state.failed_state = record.failed_state.map_or(MirrorState::Unknown.code(), MirrorState::code);
     }
     state
@@ -69,7 +71,16 @@ pub fn from_read_state(
         next_retry_ms: answer.next_retry_ms,
         failed_state: failed_state(answer.failed_state),
         checked_cut_id: not_negative(answer.checked_cut_id).map(CutId),
+        heard: answer.last_heard.as_ref().map(heard_from_wire),
     }))
+}
+
+fn heard_to_wire(Heard { answered_ms, complete_ms, source_end }: Heard) -> LastHeard {
+    LastHeard { answered_ms, complete_ms: complete_ms.unwrap_or(-1), source_end: source_end.0 }
+}
+
+fn heard_from_wire(&LastHeard { answered_ms, complete_ms, source_end }: &LastHeard) -> Heard {
+    Heard { answered_ms, complete_ms: not_negative(complete_ms), source_end: Offset(source_end) }
 }
 
 fn failed_state(code: i8) -> Option<MirrorState> {
@@ -92,6 +103,7 @@ pub fn to_write_state(topic_id: TopicId, record: &StateRecord, expected: StateEp
     state.attempt = i32::try_from(record.attempt).unwrap_or(i32::MAX);
     state.next_retry_ms = record.next_retry_ms;
     state.checked_cut_id = record.checked_cut_id.map_or(-1, |id| id.0);
+    state.last_heard = record.heard.map(heard_to_wire);
     state.failed_state = record.failed_state.map_or(MirrorState::Unknown.code(), MirrorState::code);
     state
 }
@@ -112,6 +124,7 @@ pub fn from_write_state(topic: Arc<str>, asked: &WritePartitionState) -> Option<
         next_retry_ms: asked.next_retry_ms,
         failed_state: failed_state(asked.failed_state),
         checked_cut_id: not_negative(asked.checked_cut_id).map(CutId),
+        heard: asked.last_heard.as_ref().map(heard_from_wire),
     };
     Some((record, StateEpoch(asked.state_epoch)))
 }
@@ -186,6 +199,7 @@ mod tests {
             next_retry_ms: 9,
             failed_state: Some(MirrorState::Mirroring),
             checked_cut_id: Some(CutId(6)),
+            heard: Some(Heard { answered_ms: 8, complete_ms: Some(7), source_end: Offset(5) }),
         }
     }
 

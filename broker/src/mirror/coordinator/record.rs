@@ -66,6 +66,17 @@ pub struct StateRecord {
     pub failed_state: Option<MirrorState>,
     /// The newest of the source's cut ids that was checked (rules.md#source-epochs).
     pub checked_cut_id: Option<CutId>,
+    /// Only while nothing is fetched, so that the value is never out of date.
+    pub heard: Option<Heard>,
+}
+
+/// What the leader last heard from the source. Times are of the wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heard {
+    pub answered_ms: i64,
+    /// The copy has everything that the source had then. `None`: the first copy has not ended.
+    pub complete_ms: Option<i64>,
+    pub source_end: Offset,
 }
 
 /// Longest stored reason; what a source says in an error is untrusted and may be long.
@@ -74,6 +85,8 @@ pub const REASON_BYTES: usize = 512;
 const KEY_TYPE: i16 = 2;
 const VALUE_VERSION: i16 = 0;
 const NO_STATE: i8 = 16;
+const HEARD_TAG: u8 = 0;
+const HEARD_BYTES: u8 = 24;
 
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum RecordError {
@@ -125,7 +138,13 @@ pub fn encode_value(record: &StateRecord) -> Bytes {
     out.put_i64(record.next_retry_ms);
     out.put_i8(record.failed_state.map_or(NO_STATE, MirrorState::code));
     out.put_i64(record.checked_cut_id.map_or(-1, |id| id.0));
-    out.put_u8(0); // no tagged fields
+    out.put_u8(record.heard.is_some().into()); // the number of tagged fields
+    if let Some(heard) = record.heard {
+        out.put_slice(&[HEARD_TAG, HEARD_BYTES]);
+        out.put_i64(heard.answered_ms);
+        out.put_i64(heard.complete_ms.unwrap_or(-1));
+        out.put_i64(heard.source_end.0);
+    }
     out.freeze()
 }
 
@@ -135,7 +154,7 @@ pub fn decode_value(bytes: &[u8]) -> Result<StateRecord, RecordError> {
     if version != VALUE_VERSION {
         return Err(RecordError::UnknownVersion(version));
     }
-    let record = StateRecord {
+    let mut record = StateRecord {
         topic: input.compact_text()?.into(),
         partition: input.i32()?,
         state: state(input.i8()?)?,
@@ -152,12 +171,17 @@ pub fn decode_value(bytes: &[u8]) -> Result<StateRecord, RecordError> {
             code => Some(state(code)?),
         },
         checked_cut_id: not_negative(input.i64()?).map(CutId),
+        heard: None,
     };
-    // Later minor additions are tagged; they are skipped, as Kafka skips unknown tags.
+    // Later minor additions are tagged; unknown tags are skipped, as Kafka skips them.
     for _ in 0..input.varint()? {
-        input.varint()?;
+        let tag = input.varint()?;
         let length = input.varint()? as usize;
-        input.take(length)?;
+        let mut field = Input(input.take(length)?);
+        if tag == u32::from(HEARD_TAG) {
+            let (answered_ms, complete_ms) = (field.i64()?, not_negative(field.i64()?));
+            record.heard = Some(Heard { answered_ms, complete_ms, source_end: Offset(field.i64()?) });
+        }
     }
     input.end()?;
     Ok(record)
@@ -261,6 +285,7 @@ mod tests {
             next_retry_ms: 9,
             failed_state: Some(MirrorState::Mirroring),
             checked_cut_id: Some(CutId(6)),
+            heard: None,
         }
     }
 
@@ -297,6 +322,16 @@ mod tests {
         ];
         assert_eq!(encode_value(&record())[..], expected);
         assert_eq!(decode_value(&expected), Ok(record()));
+    }
+
+    #[test]
+    fn what_was_heard_is_a_tagged_field_so_that_older_programs_skip_it() {
+        let heard = Some(Heard { answered_ms: 2, complete_ms: Some(1), source_end: Offset(3) });
+        let mut expected = encode_value(&record()).to_vec();
+        expected.pop();
+        expected.extend([1, 0, 24].into_iter().chain([2, 1, 3].into_iter().flat_map(i64::to_be_bytes)));
+        assert_eq!(encode_value(&StateRecord { heard, ..record() }), expected);
+        assert_eq!(decode_value(&expected), Ok(StateRecord { heard, ..record() }));
     }
 
     #[test]

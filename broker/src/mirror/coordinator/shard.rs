@@ -78,11 +78,19 @@ impl Shard for MirrorShard {
         Ok(Replayed::Taken)
     }
 
-    /// Tombstones for the topics that were deleted. Should they be lost, they do no harm: what stays behind is of
-    /// an association that is over.
-    fn event(&self, (): &mut (), event: Event<Infallible>, _: &mut At<'_, Infallible>) -> Outcome {
+    /// Tombstones for the topics and mirrors that were deleted. Should they be lost, they do no harm: what stays
+    /// behind is of an association that is over.
+    fn event(&self, (): &mut (), event: Event<Infallible>, at: &mut At<'_, Infallible>) -> Outcome {
         let mut outcome = Outcome::default();
         if let Event::Metadata(delta) = event {
+            for gone in delta.mirrors.iter().filter(|name| !at.image.mirrors.contains_key(*name)) {
+                // A leader with a newer image may have written for a new mirror of the same name.
+                let over =
+                    self.of_mirror(gone).filter(|(_, record)| record.association.0 <= at.image.offset.0);
+                outcome
+                    .records
+                    .extend(over.map(|(key, _)| CoordinatorRecord { key: encode_key(key), value: None }));
+            }
             for topic in &delta.topics_deleted {
                 if let Some(mirror) = &topic.mirror {
                     outcome.records.extend(self.forget(topic.id, mirror.association));
@@ -192,6 +200,7 @@ mod tests {
                 attempt: 0,
                 next_retry_ms: -1,
                 failed_state: None,
+                heard: None,
                 checked_cut_id: None,
             },
             expected: StateEpoch(expected),

@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use common::ids::*;
 use common::process::clock::Clock;
@@ -19,20 +18,14 @@ use tokio::time::Instant;
 use crate::coordinator::locator::java_hash;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::lag::Lag;
+use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::SourceClient;
 use crate::mirror::state::{FetchStop, SourceLeader, Token};
 
 use super::budget::FetchBudget;
 use super::slot::{EventSink, FetchSlot};
+use super::throttle::{SharedRate, ThrottledTopics};
 use super::worker::Worker;
-
-/// Over all fetchers of this broker.
-#[derive(Debug, Default)]
-pub struct FetcherMetrics {
-    pub requests: AtomicU64,
-    pub bytes: AtomicU64,
-    pub connection_errors: AtomicU64,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct FetcherKey {
@@ -40,6 +33,8 @@ struct FetcherKey {
     host: Arc<str>,
     port: u16,
     mirror: Arc<str>,
+    /// Throttled partitions have a connection of their own, so that the other partitions never wait for them.
+    throttled: bool,
 }
 
 struct Fetcher {
@@ -65,9 +60,10 @@ pub struct FetcherManager {
     runtime: Handle,
     budget: Arc<FetchBudget>,
     clock: Arc<dyn Clock>,
-    metrics: Arc<FetcherMetrics>,
+    metrics: Arc<MirrorMetrics>,
     events: EventSink,
     fetchers_per_source: i32,
+    rate: Arc<Mutex<SharedRate>>,
     state: Mutex<State>,
 }
 
@@ -75,6 +71,7 @@ pub struct FetcherManager {
 struct State {
     fetchers: HashMap<FetcherKey, Fetcher>,
     running: HashMap<TopicIdPartition, Running>,
+    throttled: ThrottledTopics,
 }
 
 impl FetcherManager {
@@ -94,11 +91,12 @@ impl FetcherManager {
             metrics: Arc::default(),
             events,
             fetchers_per_source: fetchers_per_source.max(1),
+            rate: Arc::default(),
             state: Mutex::default(),
         }
     }
 
-    pub fn metrics(&self) -> &Arc<FetcherMetrics> {
+    pub fn metrics(&self) -> &Arc<MirrorMetrics> {
         &self.metrics
     }
 
@@ -125,6 +123,7 @@ impl FetcherManager {
             host: source.host.clone(),
             port: source.port,
             mirror: client.mirror.clone(),
+            throttled: self.state.lock().throttled.contains(&topic, id.partition, self.broker),
         };
         let slot = Arc::new(FetchSlot::new(
             id,
@@ -153,10 +152,13 @@ impl FetcherManager {
             client: client.clone(),
             budget: self.budget.clone(),
             clock: self.clock.clone(),
-            metrics: self.metrics.clone(),
+            metrics: self.metrics.of(&key.mirror),
             added: receiver,
             runtime: self.runtime.clone(),
             last_added: Instant::now(),
+            last_sweep: Instant::now(),
+            touched: Default::default(),
+            rate: key.throttled.then(|| self.rate.clone()),
             contact: Arc::default(),
         };
         self.budget.joined();
@@ -166,6 +168,20 @@ impl FetcherManager {
             budget.left();
         });
         Fetcher { added, task: task.abort_handle(), partitions: 0 }
+    }
+
+    /// Returns the partitions that now belong to another fetcher. The caller starts them again.
+    pub fn set_throttle(&self, bytes_per_second: i64, topics: ThrottledTopics) -> Vec<TopicIdPartition> {
+        self.rate.lock().set(bytes_per_second, self.clock.monotonic_ms());
+        let mut state = self.state.lock();
+        if state.throttled == topics {
+            return Vec::new();
+        }
+        state.throttled = topics;
+        let moved = state.running.iter().filter(|(id, running)| {
+            running.key.throttled != state.throttled.contains(&running.slot.topic, id.partition, self.broker)
+        });
+        moved.map(|(id, _)| *id).collect()
     }
 
     fn slot_of(&self, topic: &str, partition: i32) -> i32 {

@@ -12,8 +12,9 @@ pub mod size;
 pub mod slot;
 #[cfg(test)]
 mod tests;
+pub mod throttle;
 pub mod worker;
 
 pub use budget::FetchBudget;
-pub use manager::{FetcherManager, FetcherMetrics};
+pub use manager::FetcherManager;
 pub use slot::FetchSlot;

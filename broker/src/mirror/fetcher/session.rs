@@ -1,7 +1,7 @@
 //! PURE: a fetch session (KIP-227) from the asker's side: after the first request only what changed is
 //! named, so that a thousand idle partitions cost a few bytes a request.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::ids::*;
@@ -38,14 +38,24 @@ pub struct FetchSession {
     id: i32,
     /// 0: the next request is a full one and opens a session.
     epoch: i32,
-    /// What the source knows of us.
-    known: BTreeMap<TopicIdPartition, Wanted>,
+    wanted: BTreeMap<TopicIdPartition, Wanted>,
+    /// Since the last request.
+    changed: BTreeSet<TopicIdPartition>,
+    forgotten: BTreeMap<TopicIdPartition, Wanted>,
 }
 
 impl FetchSession {
-    pub fn request(&mut self, wanted: &[Wanted], limits: Limits, version: i16) -> FetchRequest {
-        let wanted: BTreeMap<TopicIdPartition, Wanted> =
-            wanted.iter().map(|wanted| (wanted.id, wanted.clone())).collect();
+    pub fn want(&mut self, wanted: Wanted) {
+        self.forgotten.remove(&wanted.id);
+        self.changed.insert(wanted.id);
+        self.wanted.insert(wanted.id, wanted);
+    }
+
+    pub fn forget(&mut self, id: TopicIdPartition) {
+        self.forgotten.extend(self.wanted.remove_entry(&id));
+    }
+
+    pub fn request(&mut self, limits: Limits, version: i16) -> FetchRequest {
         let full = self.epoch == 0 || version < FIRST_VERSION_WITH_SESSION;
         let mut request = FetchRequest::default();
         request.replica_id = WireBroker(CONSUMER);
@@ -62,13 +72,14 @@ impl FetchSession {
         } else {
             request.session_epoch = -1;
         }
-        let changed = wanted.values().filter(|wanted| full || self.known.get(&wanted.id) != Some(wanted));
-        request.topics = topics(changed, version);
-        if !full {
-            let gone = self.known.values().filter(|known| !wanted.contains_key(&known.id));
-            request.forgotten_topics_data = forgotten(gone, version);
+        if full {
+            request.topics = topics(self.wanted.values(), version);
+        } else {
+            request.topics = topics(self.changed.iter().filter_map(|id| self.wanted.get(id)), version);
+            request.forgotten_topics_data = forgotten(self.forgotten.values(), version);
         }
-        self.known = wanted;
+        self.changed.clear();
+        self.forgotten.clear();
         request
     }
 
@@ -84,7 +95,7 @@ impl FetchSession {
 
     /// The next request names everything again.
     pub fn reset(&mut self) {
-        *self = FetchSession::default();
+        (self.id, self.epoch) = (0, 0);
     }
 }
 
@@ -152,6 +163,12 @@ mod tests {
         }
     }
 
+    fn of_one_partition() -> FetchSession {
+        let mut session = FetchSession::default();
+        session.want(wanted(0, 5));
+        session
+    }
+
     const LIMITS: Limits = Limits { max_wait_ms: 500, min_bytes: 1, max_bytes: 1_000 };
 
     fn named_partitions(request: &FetchRequest) -> Vec<i32> {
@@ -160,8 +177,9 @@ mod tests {
 
     #[test]
     fn only_changes_are_named_after_the_first_request() {
-        let mut session = FetchSession::default();
-        let first = session.request(&[wanted(0, 5), wanted(1, 5)], LIMITS, 13);
+        let mut session = of_one_partition();
+        session.want(wanted(1, 5));
+        let first = session.request(LIMITS, 13);
         assert_eq!((first.session_id, first.session_epoch), (0, 0));
         assert_eq!(named_partitions(&first), [0, 1]);
         assert_eq!(first.isolation_level, READ_COMMITTED);
@@ -169,37 +187,39 @@ mod tests {
         assert_eq!(first.topics[0].partitions[0].last_fetched_epoch, -1);
         assert_eq!(first.topics[0].partitions[0].current_leader_epoch, 3);
         session.answered(42);
-        let second = session.request(&[wanted(0, 9), wanted(1, 5)], LIMITS, 13);
+        session.want(wanted(0, 9));
+        let second = session.request(LIMITS, 13);
         assert_eq!((second.session_id, second.session_epoch), (42, 1));
         assert_eq!(named_partitions(&second), [0]);
         session.answered(42);
-        let third = session.request(&[wanted(1, 5)], LIMITS, 13);
+        session.forget(wanted(0, 9).id);
+        let third = session.request(LIMITS, 13);
         assert_eq!(named_partitions(&third), Vec::<i32>::new());
         assert_eq!(third.forgotten_topics_data[0].partitions, [0]);
     }
 
     #[test]
     fn a_lost_session_is_opened_anew_with_everything() {
-        let mut session = FetchSession::default();
-        session.request(&[wanted(0, 5)], LIMITS, 13);
+        let mut session = of_one_partition();
+        session.request(LIMITS, 13);
         session.answered(42);
         session.reset();
-        let again = session.request(&[wanted(0, 5)], LIMITS, 13);
+        let again = session.request(LIMITS, 13);
         assert_eq!((again.session_id, again.session_epoch), (0, 0));
         assert_eq!(named_partitions(&again), [0]);
         session.answered(0);
-        assert_eq!(named_partitions(&session.request(&[wanted(0, 5)], LIMITS, 13)), [0]);
+        assert_eq!(named_partitions(&session.request(LIMITS, 13)), [0]);
     }
 
     #[test]
     fn older_sources_are_asked_by_name_and_without_session() {
-        let mut session = FetchSession::default();
-        let request = session.request(&[wanted(0, 5)], LIMITS, 12);
+        let mut session = of_one_partition();
+        let request = session.request(LIMITS, 12);
         assert_eq!(request.topics[0].topic.0.as_str(), "t");
         assert!(request.topics[0].topic_id.is_nil());
-        let old = FetchSession::default().request(&[wanted(0, 5)], LIMITS, 6);
+        let old = of_one_partition().request(LIMITS, 6);
         assert_eq!(old.session_epoch, -1);
-        let new = FetchSession::default().request(&[wanted(0, 5)], LIMITS, 16);
+        let new = of_one_partition().request(LIMITS, 16);
         assert_eq!(new.topics[0].topic.0.as_str(), "");
         assert!(!new.topics[0].topic_id.is_nil());
     }

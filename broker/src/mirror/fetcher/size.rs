@@ -14,12 +14,13 @@ const LEAST_BYTES: usize = 64 << 10;
 const FIRST_PARTITIONS: usize = 10;
 /// A round trip below this is not worth hiding.
 const NEAR: Duration = Duration::from_millis(5);
-/// The transfer takes most of the time once an answer takes so many round trips.
-const ROUND_TRIPS: u32 = 8;
+/// The transfer takes most of the time once an answer takes so many round trips. Each answer wastes one round trip,
+/// and on a lossy line one or two more for the packets that were lost at its end.
+const ROUND_TRIPS: u32 = 24;
 /// Answers take no longer than this. Whoever looks at the mirror sees that the source is alive, and no partition
 /// waits long for its turn.
-const LONG: Duration = Duration::from_secs(1);
-const TOO_LONG: Duration = Duration::from_secs(2);
+const LONG: Duration = Duration::from_secs(2);
+const TOO_LONG: Duration = Duration::from_secs(5);
 
 /// What is asked of each partition that is behind, as learned from the answers of one connection.
 #[derive(Clone, Debug)]
@@ -27,6 +28,8 @@ pub struct FetchSize {
     partition_bytes: usize,
     /// Partitions that were still behind after the last answer.
     behind: usize,
+    /// What a slow line carries in good time, however many partitions are behind.
+    line_bytes: usize,
 }
 
 /// One answer of the source.
@@ -46,7 +49,7 @@ pub struct Answered {
 
 impl Default for FetchSize {
     fn default() -> FetchSize {
-        FetchSize { partition_bytes: FIRST_BYTES, behind: 0 }
+        FetchSize { partition_bytes: FIRST_BYTES, behind: 0, line_bytes: usize::MAX }
     }
 }
 
@@ -56,7 +59,12 @@ impl FetchSize {
         self.behind = answer.behind;
         if answer.bytes >= self.partition_bytes / 2 && answer.took > TOO_LONG {
             self.partition_bytes = (self.partition_bytes / 2).max(LEAST_BYTES);
+            let in_good_time = answer.bytes as f64 * LONG.div_duration_f64(answer.took);
+            self.line_bytes = (in_good_time as usize).max(LEAST_BYTES);
             return;
+        }
+        if answer.took < LONG && answer.behind > 0 {
+            self.line_bytes = self.line_bytes.saturating_mul(2);
         }
         let full = answer.largest_behind_bytes > self.partition_bytes / 2;
         let distant = answer.round_trip >= NEAR && answer.took < (answer.round_trip * ROUND_TRIPS).min(LONG);
@@ -68,7 +76,7 @@ impl FetchSize {
     /// Room for the next answer, before the memory budget has its say.
     pub fn answer_bytes(&self, most_bytes: usize) -> usize {
         let first = self.partition_bytes.min(FIRST_BYTES) * FIRST_PARTITIONS;
-        first.max(self.partition_bytes.saturating_mul(self.behind)).min(most_bytes)
+        first.max(self.partition_bytes.saturating_mul(self.behind)).min(most_bytes).min(self.line_bytes)
     }
 
     /// What is asked of each partition. Where the budget grants less room than was wanted, the partitions that
@@ -137,16 +145,22 @@ mod tests {
 
     #[test]
     fn answers_over_a_slow_link_stay_short() {
-        let link = MIB / 4;
+        let link = MIB / 8;
         let (_, size) = copy(Duration::from_millis(50), link, 1, MOST);
         assert!(size <= MIB / 2, "{size}");
+        let (mut size, took) = (FetchSize::default(), Duration::from_secs(80));
+        size.answered(
+            Answered { took, round_trip: NEAR, bytes: 80 * link, behind: 1_000, largest_behind_bytes: MIB },
+            MOST,
+        );
+        assert_eq!(size.answer_bytes(MOST), 2 * link);
     }
 
     #[test]
     fn what_waits_for_news_changes_nothing() {
         let mut size = FetchSize::default();
         for _ in 0..10 {
-            let took = Duration::from_secs(5);
+            let took = Duration::from_secs(9);
             size.answered(
                 Answered { took, round_trip: took, bytes: 100, behind: 0, largest_behind_bytes: 0 },
                 MOST,
@@ -157,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_short_budget_is_shared_by_the_partitions_that_are_behind() {
-        let size = FetchSize { partition_bytes: 32 * MIB, behind: 4 };
+        let size = FetchSize { partition_bytes: 32 * MIB, behind: 4, ..FetchSize::default() };
         assert_eq!(size.answer_bytes(MOST), MOST);
         assert_eq!(size.partition_bytes(32 * MIB, MOST), 8 * MIB);
         assert_eq!(size.partition_bytes(2 * MIB, MOST), MIB);

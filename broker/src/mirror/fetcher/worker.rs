@@ -5,6 +5,10 @@
 //! It keeps no knowledge of leaders: whatever it cannot go on with is handed back to the partition's
 //! state machine, which asks the source and starts it again where it belongs.
 
+mod receiving;
+mod taking;
+mod throttled;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,28 +19,28 @@ use common::ids::*;
 use common::process::clock::Clock;
 use common::process::fault;
 use common::process::task::{catch_panic, spawn_on};
+use parking_lot::Mutex;
 use protocol::api::ApiKey;
-use protocol::messages::FetchResponse;
 use protocol::{ErrorCode, Request, Response};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
-use tracing::{debug, error, warn};
+use tracing::{debug, error};
 
 use crate::mirror::deps::SourceConnection;
 use crate::mirror::lag::Contact;
 use crate::mirror::local::random;
+use crate::mirror::metrics::MirrorCounters;
 use crate::mirror::source::SourceClient;
 use crate::mirror::state::{FetchStop, SourceFailure};
 
-use super::answer::{Outcome, interpret};
 use super::budget::{FetchBudget, Reserved};
 use super::joint::Joint;
-use super::manager::FetcherMetrics;
 use super::named::NamedSource;
 use super::session::{FetchSession, Limits, Wanted};
 use super::size::{Answered, FetchSize};
 use super::slot::FetchSlot;
+use super::throttle::SharedRate;
 
 /// Besides the records: headers of an answer with many partitions.
 const ANSWER_OVERHEAD_BYTES: usize = 1024 * 1024;
@@ -57,6 +61,8 @@ const TRICKLE_BYTES: usize = 64 << 10;
 /// A refusal that should pass and does not is for the state machine to look into, and to show: a
 /// partition that copies nothing must not go on as MIRRORING without a word.
 const MOST_REFUSALS: u32 = 10;
+/// The pause between two looks at all partitions grows with their number, so that the looks take a fixed share of time.
+const SWEEP_PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 
 pub struct Worker {
     /// `host:port` of the source's broker.
@@ -65,10 +71,15 @@ pub struct Worker {
     pub client: Arc<SourceClient>,
     pub budget: Arc<FetchBudget>,
     pub clock: Arc<dyn Clock>,
-    pub metrics: Arc<FetcherMetrics>,
+    pub metrics: Arc<MirrorCounters>,
     pub added: mpsc::UnboundedReceiver<Arc<FetchSlot>>,
     pub runtime: Handle,
     pub last_added: Instant,
+    pub last_sweep: Instant,
+    /// The partitions that the next request has to look at: new, answered or waiting ones.
+    pub touched: HashSet<TopicIdPartition>,
+    /// Only a fetcher of throttled partitions has it.
+    pub rate: Option<Arc<Mutex<SharedRate>>>,
     /// Tells whoever looks at a partition when the source was last heard of.
     pub contact: Arc<Contact>,
 }
@@ -82,7 +93,9 @@ struct Fetching {
     /// Where our last batch begins, if that is out of the source's range: deleted there, or never there.
     out_of_range: Option<Offset>,
     /// What was asked for last: an idle partition is not named again in a session because others changed theirs.
-    asked: Option<(Offset, i32)>,
+    asked: Option<Offset>,
+    /// As the source last told.
+    high_watermark: Option<Offset>,
     /// Not asked for before then.
     resume_at: Option<Instant>,
     /// In a row.
@@ -145,8 +158,17 @@ impl Worker {
         let next = joint.map_or_else(|| slot.start_offset(), |joint| joint.begin());
         self.last_added = Instant::now();
         slot.joined(&self.contact);
-        let fetching =
-            Fetching { slot, next, joint, out_of_range: None, asked: None, resume_at: None, refusals: 0 };
+        let fetching = Fetching {
+            slot,
+            next,
+            joint,
+            out_of_range: None,
+            asked: None,
+            high_watermark: None,
+            resume_at: None,
+            refusals: 0,
+        };
+        self.touched.insert(fetching.slot.id);
         partitions.insert(fetching.slot.id, fetching);
     }
 
@@ -207,13 +229,15 @@ impl Worker {
         let mut size = FetchSize::default();
         let mut still_muted = Duration::ZERO;
         loop {
+            let allowed_bytes = match self.await_turn(connection, partitions, still_muted).await {
+                Ok(bytes) => bytes,
+                Err(why) => return Ended::Failed(why),
+            };
             self.take_added(partitions);
-            partitions.retain(|_, fetching| fetching.slot.is_open());
+            self.sweep(partitions, &mut session);
             if partitions.is_empty() {
                 return Ended::Idle;
             }
-            // An idle partition is in no answer that could remind of it.
-            partitions.values().for_each(|fetching| fetching.slot.follow_log_start());
             let settings = self.client.settings();
             let now = Instant::now();
             if partitions.values().all(|fetching| fetching.resume_at.is_some_and(|at| at > now)) {
@@ -222,23 +246,23 @@ impl Worker {
             }
             let response_max = usize::try_from(settings.fetch_response_max_bytes).unwrap_or(LEAST_RESPONSE);
             let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
-            let room = self.budget.reserve(size.answer_bytes(response_max)).await;
+            let room = self.budget.reserve(size.answer_bytes(response_max.min(allowed_bytes))).await;
             let Some(room) = room else { return Ended::Idle };
             let max_bytes = size.partition_bytes(room.bytes, partition_max);
-            let wanted = wanted(partitions, i32::try_from(max_bytes).unwrap_or(i32::MAX), now);
+            self.want(partitions, &mut session, i32::try_from(max_bytes).unwrap_or(i32::MAX), now);
             let wait_max_ms = i32::try_from(settings.fetch_wait_max.as_millis()).unwrap_or(i32::MAX);
             let settling = self.last_added.elapsed() < SETTLING;
             let limits = Limits {
                 max_wait_ms: if settling { wait_max_ms.min(SETTLING_WAIT_MS) } else { wait_max_ms },
                 min_bytes: settings.fetch_min_bytes,
-                max_bytes: i32::try_from(room.bytes).unwrap_or(i32::MAX),
+                max_bytes: i32::try_from(room.bytes.min(allowed_bytes)).unwrap_or(i32::MAX),
             };
-            let request = session.request(&wanted, limits, version);
+            let request = session.request(limits, version);
             let timeout = settings.request_timeout + settings.fetch_wait_max + still_muted;
             fault::point("mirror.fetch", &self.client.mirror).await;
             let asked_at = Instant::now();
             self.contact.asked(self.clock.steady_ms(), i64::from(limits.max_wait_ms));
-            let response = match connection.call(Request::Fetch(request), version, timeout).await {
+            let response = match self.receive(connection, Request::Fetch(request), version, timeout).await {
                 Ok(Response::Fetch(response)) => response,
                 Ok(_) => return Ended::Failed(crate::mirror::source::client::unexpected("Fetch")),
                 Err(error) => return Ended::Failed(SourceFailure::CouldNotAsk(error.0)),
@@ -281,6 +305,9 @@ impl Worker {
                 self.contact.answered(self.clock.steady_ms());
             }
             let bytes: usize = parts.iter().map(|(_, _, records)| records.len()).sum();
+            if let Some(rate) = &self.rate {
+                rate.lock().fetched(bytes, self.clock.monotonic_ms());
+            }
             let round_trip = connection.round_trip();
             size.answered(Answered { took, round_trip, bytes, behind, largest_behind_bytes }, partition_max);
             let is_trickle = (1..TRICKLE_BYTES).contains(&bytes);
@@ -299,95 +326,46 @@ impl Worker {
         }
     }
 
-    /// Sorts an answer into what is appended, what waits and what is handed back.
-    fn take_parts(
-        &self,
-        response: FetchResponse,
-        version: i16,
-        partitions: &mut HashMap<TopicIdPartition, Fetching>,
-    ) -> Taken {
-        let mut taken = Taken::default();
-        let now_ms = self.clock.steady_ms();
-        let mut answered = HashSet::new();
-        let by_name: HashMap<Arc<str>, TopicId> = if version < FIRST_VERSION_WITH_TOPIC_ID {
-            partitions
-                .values()
-                .map(|fetching| (fetching.slot.topic.clone(), fetching.slot.id.topic_id))
-                .collect()
-        } else {
-            HashMap::new()
-        };
-        for topic in response.responses {
-            let topic_id = match version < FIRST_VERSION_WITH_TOPIC_ID {
-                true => by_name.get(topic.topic.0.as_str()).copied(),
-                false => Some(TopicId(topic.topic_id)),
-            };
-            let Some(topic_id) = topic_id else { continue };
-            for answer in topic.partitions {
-                let id = TopicIdPartition::new(topic_id, answer.partition_index);
-                // What was not asked for, or comes twice, is not looked at.
-                let Some(fetching) = partitions.get_mut(&id) else { continue };
-                if !answered.insert(id) {
-                    continue;
-                }
-                let outcome = interpret(&answer, fetching.next);
-                if let Outcome::Data { source, .. } | Outcome::Empty { source } = &outcome
-                    && fetching.out_of_range.take().is_some_and(|begin| source.log_start <= begin)
-                {
-                    // It was shorter a moment ago, and has outgrown us since.
-                    fetching.slot.stop(FetchStop::LastBatchDiffers);
-                    continue;
-                }
-                match outcome {
-                    Outcome::Data { records, next, source } => {
-                        let (from, records) = match fetching.joint.take() {
-                            None => (fetching.next, records),
-                            Some(joint) => match joint.rest_of(&records) {
-                                Some(rest) => (fetching.slot.start_offset(), rest),
-                                None => {
-                                    fetching.slot.stop(FetchStop::LastBatchDiffers);
-                                    continue;
-                                }
-                            },
-                        };
-                        fetching.refusals = 0;
-                        fetching.slot.succeeded(source, now_ms);
-                        self.metrics.bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
-                        if next < source.last_stable {
-                            taken.behind += 1;
-                            taken.largest_behind_bytes = taken.largest_behind_bytes.max(records.len());
-                        }
-                        fetching.next = next.max(from);
-                        if !records.is_empty() {
-                            taken.parts.push((fetching.slot.clone(), from, records));
-                        }
-                    }
-                    Outcome::Empty { source } => {
-                        fetching.refusals = 0;
-                        fetching.slot.succeeded(source, now_ms);
-                    }
-                    Outcome::Retry(why) => {
-                        fetching.refusals += 1;
-                        fetching.slot.refused();
-                        if fetching.refusals >= MOST_REFUSALS {
-                            fetching.slot.stop(FetchStop::SourceMoved { epoch: None });
-                            continue;
-                        }
-                        warn!(mirror = %self.client.mirror, partition = %id, source = self.address, why, "mirror fetch is refused, retrying");
-                        fetching.resume_at = Some(Instant::now() + self.backoff());
-                    }
-                    // If our last batch is deleted there, so is what could be compared. The next answer tells.
-                    Outcome::Stop(FetchStop::OffsetOutOfRange) if fetching.joint.is_some() => {
-                        fetching.out_of_range = fetching.joint.take().map(|joint| joint.begin());
-                        fetching.next = fetching.slot.start_offset();
-                    }
-                    Outcome::Stop(why) => {
-                        fetching.slot.stop(why);
-                    }
-                }
+    /// Lets go of closed partitions. An idle partition is in no answer, so from time to time all are looked at.
+    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, session: &mut FetchSession) {
+        let pause = SWEEP_PAUSE_PER_PARTITION * u32::try_from(partitions.len()).unwrap_or(u32::MAX);
+        if self.last_sweep.elapsed() >= pause || self.added.is_closed() {
+            self.last_sweep = Instant::now();
+            for (id, fetching) in partitions.iter() {
+                fetching.slot.follow_log_start();
+                self.touched.extend((!fetching.slot.is_open()).then_some(*id));
             }
         }
-        taken
+        for id in &self.touched {
+            if partitions.get(id).is_some_and(|fetching| !fetching.slot.is_open()) {
+                partitions.remove(id);
+                session.forget(*id);
+            }
+        }
+    }
+
+    /// Tells the session what has changed. A partition that waits stays touched.
+    fn want(
+        &mut self,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+        session: &mut FetchSession,
+        max_bytes: i32,
+        now: Instant,
+    ) {
+        self.touched.retain(|id| {
+            let Some(fetching) = partitions.get_mut(id) else { return false };
+            fetching.resume_at.take_if(|at| *at <= now);
+            if fetching.resume_at.is_some() {
+                fetching.asked = None;
+                session.forget(*id);
+                return true;
+            }
+            if fetching.asked.replace(fetching.next) != Some(fetching.next) {
+                let (topic, source_epoch) = (fetching.slot.topic.clone(), fetching.slot.source_epoch);
+                session.want(Wanted { id: *id, topic, offset: fetching.next, source_epoch, max_bytes });
+            }
+            false
+        });
     }
 
     /// `mirror.fetch.backoff.ms`, 20 % more or less.
@@ -410,25 +388,3 @@ impl Worker {
 }
 
 const LEAST_RESPONSE: usize = 64 * 1024;
-
-fn wanted(partitions: &mut HashMap<TopicIdPartition, Fetching>, max_bytes: i32, now: Instant) -> Vec<Wanted> {
-    partitions
-        .values_mut()
-        .filter_map(|fetching| {
-            if fetching.resume_at.is_some_and(|at| at > now) {
-                return None;
-            }
-            fetching.resume_at = None;
-            let unchanged = fetching.asked.filter(|(offset, _)| *offset == fetching.next);
-            let (offset, max_bytes) = unchanged.unwrap_or((fetching.next, max_bytes));
-            fetching.asked = Some((offset, max_bytes));
-            Some(Wanted {
-                id: fetching.slot.id,
-                topic: fetching.slot.topic.clone(),
-                offset,
-                source_epoch: fetching.slot.source_epoch,
-                max_bytes,
-            })
-        })
-        .collect()
-}

@@ -11,6 +11,7 @@ use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request};
 
 use crate::mirror::coordinator::StateKey;
 use crate::mirror::deps::{LocalPartition, MirrorAppendError, StateWrite};
+use crate::mirror::salvage::Wanted;
 use crate::mirror::source::{LocalLog, Question, QuestionKind};
 use crate::mirror::state::{
     FailureKind, FailureReason, FetchStop, MirrorEffect, MirrorEvent, MirrorFacts, SourceFailure, StoreError,
@@ -75,6 +76,9 @@ impl ManagerTask {
                         last_epoch: (known && !empty).then_some(status.latest_batch_epoch),
                     }
                 });
+            }
+            MirrorEffect::Salvage { token, kind, offset, is_optional } => {
+                self.save_records(id, Wanted { token, kind, offset, is_optional });
             }
             MirrorEffect::ProposeCut {
                 token,
@@ -254,11 +258,7 @@ impl ManagerTask {
                 }
             }
         });
-        if let Some(entry) = self.machines.get_mut(&id)
-            && let Some(earlier) = entry.watcher.replace(task.abort_handle())
-        {
-            earlier.abort();
-        }
+        self.replace_watcher(id, task.abort_handle());
     }
 
     /// Sends what was gathered.

@@ -6,7 +6,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
+use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
@@ -19,7 +21,6 @@ use tracing::info;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::asker::{Answer, Answers};
 use crate::mirror::source::{Asker, SourceClient, SourceIdentity, SourceSettings, Trouble};
-use crate::mirror::state::SourceFailure;
 use crate::mirror::sync::acls::{self, AclSync};
 use crate::mirror::sync::offsets::{OffsetSync, Report};
 use crate::mirror::sync::refresh::Refresh;
@@ -40,6 +41,8 @@ pub struct Mirrors {
 
 struct RunningMirror {
     client: Arc<SourceClient>,
+    /// The configuration of the client as the image holds it, with sealed secrets.
+    sealed: Option<Arc<ConfigMap>>,
     asker: Asker,
     stop: CancellationToken,
     /// The refresh, while this broker coordinates the mirror.
@@ -53,12 +56,9 @@ struct SyncHandle {
     /// Ends the job that copies group offsets. Other settings get a new job, and the report stays.
     offsets_job: Option<DropGuard>,
     offsets_report: Arc<Mutex<Report>>,
+    offsets_wake: Arc<tokio::sync::Notify>,
     acls_job: Option<DropGuard>,
     acls_report: Arc<Mutex<acls::Report>>,
-}
-
-pub(super) fn unknown_mirror() -> SourceFailure {
-    SourceFailure::CouldNotAsk("the mirror has no configuration".to_owned())
 }
 
 impl Mirrors {
@@ -73,7 +73,7 @@ impl Mirrors {
         Mirrors { config, deps, runtime, messages, metrics, stop, running: Mutex::default() }
     }
 
-    fn settings_of(&self, image: &MetadataImage, mirror: &str) -> SourceSettings {
+    pub fn settings_of(&self, image: &MetadataImage, mirror: &str) -> SourceSettings {
         match self.config.master_keys.open_configs(image, ConfigResourceType::Mirror, mirror) {
             Ok(values) => SourceSettings::of(&values),
             Err(error) => SourceSettings::unusable(error.to_string()),
@@ -85,6 +85,17 @@ impl Mirrors {
             own_cluster_id: self.config.cluster_id.clone(),
             source_cluster_id: image.mirrors.get(mirror).and_then(|mirror| mirror.source_cluster_id.clone()),
         }
+    }
+
+    /// A client that shares nothing with the running mirror. The mirror need not exist.
+    pub fn trial_client(
+        &self,
+        mirror: &str,
+        image: &MetadataImage,
+        settings: SourceSettings,
+    ) -> SourceClient {
+        let identity = self.identity_of(image, mirror);
+        SourceClient::new(mirror.into(), self.config.broker, self.deps.connector.clone(), settings, identity)
     }
 
     pub fn client_for(&self, mirror: &str, image: &MetadataImage) -> Option<Arc<SourceClient>> {
@@ -109,7 +120,8 @@ impl Mirrors {
             let client = Arc::new(self.new_client(name, image));
             let stop = self.stop.child_token();
             let asker = Asker::start(&self.runtime, client.clone(), self.answers(name), stop.clone());
-            RunningMirror { client, asker, stop, sync: None }
+            let sealed = image.config(ConfigResourceType::Mirror, name).cloned();
+            RunningMirror { client, sealed, asker, stop, sync: None }
         })
     }
 
@@ -144,7 +156,14 @@ impl Mirrors {
         });
         let mut changed = Vec::new();
         for (name, mirror) in running.iter_mut() {
-            let (settings, identity) = (self.settings_of(image, name), self.identity_of(image, name));
+            let (sealed, identity) =
+                (image.config(ConfigResourceType::Mirror, name), self.identity_of(image, name));
+            // To open secrets and to compile patterns takes time, and every change of a topic's config comes here.
+            if mirror.sealed.as_ref() == sealed && *mirror.client.identity() == identity {
+                continue;
+            }
+            mirror.sealed = sealed.cloned();
+            let settings = self.settings_of(image, name);
             if *mirror.client.settings() != settings {
                 info!(mirror = %name, "mirror configuration changed, connections are rebuilt");
                 changed.push(name.clone());
@@ -158,7 +177,9 @@ impl Mirrors {
             mirror.client.reconfigure(settings, identity);
         }
         for name in image.mirrors.keys() {
-            let wanted = self.deps.states.coordinates_mirror(name) && has_topics(image, name);
+            let wanted = self.deps.states.coordinates_mirror(name)
+                && has_topics(image, name)
+                && !image.is_paused(name);
             if !wanted {
                 if let Some(sync) = running.get_mut(name).and_then(|mirror| mirror.sync.take()) {
                     sync.stop.cancel();
@@ -214,6 +235,7 @@ impl Mirrors {
             wake,
             offsets_job: None,
             offsets_report: Arc::default(),
+            offsets_wake: Arc::default(),
             acls_job: None,
             acls_report: Arc::default(),
         }
@@ -234,7 +256,8 @@ impl Mirrors {
         }
         let stop = sync.stop.child_token();
         let interval = Duration::from_millis(config.sync_interval_ms.unsigned_abs().into());
-        let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
+        let runner =
+            Runner { mirror: name.clone(), interval, wake: sync.offsets_wake.clone(), stop: stop.clone() };
         let job = OffsetSync {
             broker: self.config.broker,
             client,
@@ -253,6 +276,13 @@ impl Mirrors {
     pub fn group_offsets(&self, mirror: &str) -> Option<GroupOffsets> {
         let report = self.running.lock().get(mirror)?.sync.as_ref()?.offsets_report.clone();
         Some(report.lock().described(self.deps.clock.steady_ms()))
+    }
+
+    pub fn hurry_group_offsets(&self, mirror: &str) {
+        if let Some(sync) = self.running.lock().get(mirror).and_then(|mirror| mirror.sync.as_ref()) {
+            sync.offsets_report.lock().hurried += 1;
+            sync.offsets_wake.notify_one();
+        }
     }
 
     fn start_acls(
@@ -311,9 +341,10 @@ impl Mirrors {
     }
 }
 
-/// A mirror without topics contacts nobody.
+/// A mirror without topics and without patterns contacts nobody.
 fn has_topics(image: &MetadataImage, mirror: &str) -> bool {
     image.pending_mirror_topics.values().any(|pending| &**pending == mirror)
+        || has_active_patterns(image, mirror)
         || image.topics.by_id.values().any(|topic| {
             topic.mirror.as_ref().is_some_and(|topic| &*topic.mirror == mirror && !topic.removed)
         })

@@ -5,16 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::*;
-use common::metadata::MetadataImage;
 use tokio::time::{Instant, sleep};
 
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::source::asker::ask_positions;
-use crate::mirror::source::{LocalLog, Question, QuestionKind};
+use crate::mirror::source::{LocalLog, Question, QuestionKind, SourceClient};
 use crate::mirror::state::{MirrorFacts, SourceFailure, SourcePosition, Token};
 
 use super::Mirrors;
-use super::mirrors::unknown_mirror;
 
 /// How long the source's cluster id may take to be recorded, if nobody has spoken to it before.
 const FIRST_CONTACT: Duration = Duration::from_secs(5);
@@ -32,10 +30,7 @@ pub type Positions = HashMap<TopicIdPartition, Result<SourcePosition, SourceFail
 
 impl Mirrors {
     /// What the source answers for each. One that is left out could not be asked.
-    pub async fn positions(&self, mirror: &str, image: &MetadataImage, planned: &[Planned]) -> Positions {
-        let Some(client) = self.client_for(mirror, image) else {
-            return planned.iter().map(|one| (one.id, Err(unknown_mirror()))).collect();
-        };
+    pub async fn positions(&self, client: &SourceClient, planned: &[Planned]) -> Positions {
         let deadline = Instant::now() + FIRST_CONTACT;
         loop {
             let was_known = client.identity().source_cluster_id.is_some();
@@ -51,7 +46,7 @@ impl Mirrors {
                 kind: QuestionKind::Position { facts: one.facts.clone() },
                 local: LocalLog(one.local.clone()),
             });
-            let found = ask_positions(&client, questions.collect(), self.answers(&client.mirror)).await;
+            let found = ask_positions(client, questions.collect(), self.answers(&client.mirror)).await;
             let is_refused = found.values().any(|result| matches!(result, Err(SourceFailure::Failed(_))));
             if was_known || is_refused || Instant::now() > deadline {
                 return found;

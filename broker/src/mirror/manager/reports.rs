@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::mirror::lag::Silence;
 use crate::mirror::view::{Now, Seen, ViewEntry};
 
+use super::hearing::SilentSources;
 use super::proposals::topic_bytes;
 use super::{ManagerTask, Message};
 
@@ -23,6 +24,7 @@ const EVERYTHING_EVERY: u32 = 30;
 pub struct Reports {
     changed: BTreeSet<TopicIdPartition>,
     told: HashMap<TopicIdPartition, Told>,
+    silent: SilentSources,
     next: Instant,
     rounds: u32,
     /// One at a time: an older report that overtakes a newer one would show what is no longer true.
@@ -52,6 +54,7 @@ impl Default for Reports {
         Reports {
             changed: BTreeSet::new(),
             told: HashMap::new(),
+            silent: SilentSources::default(),
             next,
             rounds: 0,
             under_way: false,
@@ -82,6 +85,15 @@ impl Reports {
 }
 
 impl ManagerTask {
+    /// Where no fetcher tells the log end, the log tells it.
+    fn seen(&self, id: TopicIdPartition, entry: &ViewEntry, now: Now) -> Seen {
+        let mut seen = entry.seen(now);
+        if seen.lag.is_none() {
+            seen.destination = self.deps.partition(id).map(|partition| partition.status().log_end_offset);
+        }
+        seen
+    }
+
     pub(super) fn flush_reports(&mut self) {
         let now = Instant::now();
         if now >= self.reports.next {
@@ -90,11 +102,17 @@ impl ManagerTask {
             self.reports.rounds = (self.reports.rounds + 1) % EVERYTHING_EVERY;
             let everything = self.reports.rounds == 0;
             let now = Now::of(&*self.deps.clock);
-            for (id, entry) in self.view.all() {
-                if everything || self.reports.told.get(&id) != Some(&Told::of(&entry.seen(now))) {
-                    self.reports.changed.insert(id);
+            let mut is_any_silent = false;
+            let mut changed = Vec::new();
+            self.view.for_each(|id, entry| {
+                let told = Told::of(&self.seen(id, entry, now));
+                is_any_silent |= told.silence == Some(Silence::Source);
+                if everything || self.reports.told.get(&id) != Some(&told) {
+                    changed.push(id);
                 }
-            }
+            });
+            self.reports.changed.extend(changed);
+            self.reports.silent.look(is_any_silent, &self.view, now);
         }
         if !self.reports.may_send() {
             return;
@@ -106,7 +124,7 @@ impl ManagerTask {
         for id in changed {
             match self.view.get(id) {
                 Some(entry) => {
-                    let seen = entry.seen(now);
+                    let seen = self.seen(id, &entry, now);
                     self.reports.told.insert(id, Told::of(&seen));
                     ids.push(id);
                     partitions.push(wire(id, &entry, seen));

@@ -4,11 +4,13 @@
 pub mod asker;
 pub mod client;
 pub mod comparing;
+pub mod ends;
 pub mod lineage;
 pub mod metadata;
 pub mod position;
 pub mod settings;
 pub mod sight;
+pub mod survey;
 
 pub use asker::{Asker, LocalLog, Question, QuestionKind};
 pub use client::{SourceClient, SourceIdentity, Trouble};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::client::Security;
+use common::config::mirror::login::Login;
 use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties};
 use common::metadata::image::ConfigMap;
 use tokio::sync::OnceCell;
@@ -68,6 +69,10 @@ impl SourceSettings {
 
     pub fn unusable(why: String) -> SourceSettings {
         SourceSettings { defect: Some(why), ..SourceSettings::of(&ConfigMap::new()) }
+    }
+
+    pub fn login(&self) -> Login {
+        Login::of(&self.values)
     }
 
     pub fn check(&self) -> Result<(), SourceFailure> {

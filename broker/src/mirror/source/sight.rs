@@ -32,7 +32,7 @@ pub async fn check(client: &SourceClient, topics: &[Arc<str>]) -> Result<(), Sou
     }
 }
 
-async fn cluster_operations(client: &SourceClient) -> Result<i32, SourceFailure> {
+pub(super) async fn cluster_operations(client: &SourceClient) -> Result<i32, SourceFailure> {
     if !client.serves(ApiKey::DescribeCluster).await? {
         return Ok(NOT_TOLD);
     }

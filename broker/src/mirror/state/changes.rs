@@ -61,6 +61,15 @@ impl MirrorPartition {
                 self.drop_fetcher(out);
                 self.resume(at, out);
             }
+            Phase::Fetching { .. }
+            | Phase::Held
+            | Phase::Doing(Action::CheckSource)
+            | Phase::Pausing { action: Action::CheckSource, .. }
+                if self.facts.paused != before.paused =>
+            {
+                self.drop_fetcher(out);
+                self.resume(at, out);
+            }
             Phase::Fetching { .. } if self.facts.leader_epoch != before.leader_epoch => {
                 out.push(MirrorEffect::AppendUnder { leader_epoch: self.facts.leader_epoch });
             }
@@ -72,8 +81,9 @@ impl MirrorPartition {
                 self.start_fetcher(source, out);
             }
             // The operator allowed what the partition waits for.
-            Phase::Pausing { action: Action::AskSource { .. }, .. }
-                if (self.facts.recopy, self.facts.delete_local) != (before.recopy, before.delete_local) =>
+            Phase::Pausing { action: Action::AskSource { .. } | Action::Salvage(_), .. }
+            | Phase::Doing(Action::Salvage(_))
+                if self.facts.permissions() != before.permissions() =>
             {
                 self.resume(at, out);
             }

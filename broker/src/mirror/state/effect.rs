@@ -37,6 +37,13 @@ pub enum MirrorEffect {
         /// Also where the source's batches begin to differ from ours.
         compare: bool,
     },
+    /// Make a durable copy of what a cut at `offset` removes. `is_optional`: give up after a time.
+    Salvage {
+        token: Token,
+        kind: CutKind,
+        offset: Offset,
+        is_optional: bool,
+    },
     ProposeCut {
         token: Token,
         kind: CutKind,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 
 use crate::log::LogRange;
-use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
+use crate::mirror::coordinator::record::{Heard, StateEpoch, StateRecord};
 
 use super::facts::MirrorFacts;
 use super::failure::{FailureReason, SourceFailure};
@@ -126,6 +126,13 @@ pub enum FetchStop {
     Failed(FailureReason),
 }
 
+/// The records of a cut have no durable copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotSaved {
+    pub why: String,
+    pub log_end: Offset,
+}
+
 /// Why the coordinator did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreError {
@@ -175,6 +182,10 @@ pub enum MirrorEvent {
         token: Token,
         result: Result<SourceCheck, SourceFailure>,
     },
+    Salvaged {
+        token: Token,
+        result: Result<(), NotSaved>,
+    },
     /// The metadata offset at which the proposal is committed.
     Proposed {
         token: Token,
@@ -203,6 +214,8 @@ pub enum MirrorEvent {
     },
     /// The mirror's configuration changed: what failed under the old one may go well now.
     SettingsChanged,
+    /// Nothing is fetched any more. The next leader should know what the source told last.
+    FellSilent(Heard),
     /// A time asked for with `WakeAt` may have come.
     Tick,
 }
@@ -216,6 +229,7 @@ impl MirrorEvent {
             MirrorEvent::Quiesced { .. } => "Quiesced",
             MirrorEvent::SourceAnswered { .. } => "SourceAnswered",
             MirrorEvent::SourceChecked { .. } => "SourceChecked",
+            MirrorEvent::Salvaged { .. } => "Salvaged",
             MirrorEvent::Proposed { .. } => "Proposed",
             MirrorEvent::HighWatermarkAtEnd { .. } => "HighWatermarkAtEnd",
             MirrorEvent::ReplicasAligned { .. } => "ReplicasAligned",
@@ -223,18 +237,23 @@ impl MirrorEvent {
             MirrorEvent::FetchSucceeded { .. } => "FetchSucceeded",
             MirrorEvent::FetchStopped { .. } => "FetchStopped",
             MirrorEvent::SettingsChanged => "SettingsChanged",
+            MirrorEvent::FellSilent(_) => "FellSilent",
             MirrorEvent::Tick => "Tick",
         }
     }
 
     pub fn token(&self) -> Option<Token> {
         match self {
-            MirrorEvent::FactsChanged(_) | MirrorEvent::SettingsChanged | MirrorEvent::Tick => None,
+            MirrorEvent::FactsChanged(_)
+            | MirrorEvent::SettingsChanged
+            | MirrorEvent::FellSilent(_)
+            | MirrorEvent::Tick => None,
             MirrorEvent::StateRead { token, .. }
             | MirrorEvent::StateWritten { token, .. }
             | MirrorEvent::Quiesced { token, .. }
             | MirrorEvent::SourceAnswered { token, .. }
             | MirrorEvent::SourceChecked { token, .. }
+            | MirrorEvent::Salvaged { token, .. }
             | MirrorEvent::Proposed { token, .. }
             | MirrorEvent::HighWatermarkAtEnd { token, .. }
             | MirrorEvent::ReplicasAligned { token, .. }

@@ -30,10 +30,16 @@ pub struct MirrorFacts {
     pub association: Association,
     /// The suffix stands: the operator, or a deletion at the source, wants it stopped.
     pub removed: bool,
+    /// An operator has paused the mirror, and this topic is not failed over.
+    pub paused: bool,
     /// `--recopy` was accepted for this association.
     pub recopy: bool,
     /// `--delete-local-records` was accepted for this association.
     pub delete_local: bool,
+    /// This association undoes a failover.
+    pub undo: bool,
+    /// `--no-salvage` was accepted for this association.
+    pub no_salvage: bool,
     pub leader_epoch: LeaderEpoch,
     pub preparing_cut: Option<CutFact>,
     pub stopping_cut: Option<CutFact>,
@@ -53,10 +59,15 @@ pub struct MirrorFacts {
 }
 
 impl MirrorFacts {
+    pub(super) fn permissions(&self) -> [bool; 4] {
+        [self.recopy, self.delete_local, self.undo, self.no_salvage]
+    }
+
     /// The facts of a partition if `broker` leads it and its topic belongs to a mirror.
     pub fn of(image: &MetadataImage, broker: BrokerId, id: TopicIdPartition) -> Option<MirrorFacts> {
         let topic = image.topic_by_id(id.topic_id)?;
-        MirrorFacts::of_topic(topic, broker, id.partition)
+        let facts = MirrorFacts::of_topic(topic, broker, id.partition)?;
+        Some(MirrorFacts { paused: !facts.removed && image.is_paused(&facts.mirror), ..facts })
     }
 
     pub fn of_topic(topic: &TopicImage, broker: BrokerId, partition: i32) -> Option<MirrorFacts> {
@@ -72,8 +83,11 @@ impl MirrorFacts {
             mirror: mirror.mirror.clone(),
             association,
             removed: mirror.removed,
+            paused: false,
             recopy: mirror.recopy,
             delete_local: mirror.delete_local,
+            undo: mirror.undo,
+            no_salvage: mirror.no_salvage,
             leader_epoch: image.registration.leader_epoch,
             preparing_cut: image.mirror.preparing_cut.as_ref().filter(ours).map(CutFact::from),
             stopping_cut: image.mirror.stopping_cut.as_ref().filter(ours).map(CutFact::from),
@@ -103,6 +117,8 @@ impl MirrorFacts {
             association: Association(i64::MAX),
             recopy: false,
             delete_local: false,
+            undo: false,
+            no_salvage: false,
             source_gone: None,
         };
         let topic = TopicImage { mirror: Some(Arc::new(added)), ..topic.clone() };

@@ -6,6 +6,7 @@ use common::mirror_state::MirrorState;
 
 use crate::mirror::coordinator::record::StateRecord;
 
+use super::cutting::PlannedCut;
 use super::effect::MirrorEffect;
 use super::event::{EpochEnd, FetchStop, SourceCheck, SourceLeader};
 use super::failure::{FailureKind, FailureReason, Moment, SourceFailure};
@@ -133,11 +134,19 @@ impl MirrorPartition {
         let kind = CutKind::Source;
         // No batch here lies above the leader epoch (rules.md#byte-identical).
         let highest_batch_epoch = self.facts.leader_epoch;
-        self.begin(Action::ProposeCut { kind, offset, highest_batch_epoch, source_cut_id }, out);
+        // Nothing of this log goes, so nothing is saved here. The source has saved what its own cut took.
+        self.begin(Action::ProposeCut(PlannedCut { kind, offset, highest_batch_epoch, source_cut_id }), out);
     }
 
     /// Starts the fetcher once the leader epoch is at least the source's.
     pub(super) fn fetch_from(&mut self, source: SourceLeader, at: Moment, out: &mut Effects) {
+        if let Some(reason) =
+            self.own_record().filter(|own| own.heard.is_some()).map(|own| own.reason.clone())
+        {
+            // Else a later leader would take the old silence for the beginning of a new silence.
+            let record = StateRecord { heard: None, reason, ..self.record_of(MirrorState::Mirroring, at) };
+            return self.save_record(record, Then::Fetch(source), out);
+        }
         let own = self.facts.leader_epoch;
         if source.epoch <= own {
             return self.start_fetcher(source, out);
@@ -157,7 +166,17 @@ impl MirrorPartition {
         self.begin(Action::Raise { minimum, source }, out);
     }
 
+    /// The mirror is paused. The state stays, so the copy later goes on at the log end, after a check of the source.
+    pub(super) fn hold(&mut self, out: &mut Effects) {
+        self.step = self.step.wrapping_add(1);
+        self.phase = Phase::Held;
+        self.show_record(out);
+    }
+
     pub(super) fn start_fetcher(&mut self, source: SourceLeader, out: &mut Effects) {
+        if self.facts.paused {
+            return self.hold(out);
+        }
         self.step = self.step.wrapping_add(1);
         out.push(MirrorEffect::StartFetcher {
             token: self.token(),

@@ -5,6 +5,7 @@ use std::fmt;
 use common::ids::*;
 use common::metadata::record::CutKind;
 
+use super::cutting::PlannedCut;
 use super::event::{LastMirrored, SourcePosition};
 use super::facts::MirrorFacts;
 use super::failure::{Moment, SourceFailure};
@@ -34,15 +35,28 @@ pub enum Waiting {
         records: i64,
         from: Offset,
     },
+    /// An undo would cut records that were copied before the failover.
+    SourceLostRecords {
+        from: Offset,
+        released: Offset,
+    },
 }
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Waiting::SourceIsEmpty => f.write_str("the source's log is empty and the local one is not"),
+            Waiting::SourceIsEmpty => f.write_str(
+                "the source's log is empty and the local one is not, so the source may have lost its log. If that \
+                 partition never had a record at the source, write one record there",
+            ),
             Waiting::SourceIsReadOnly => f.write_str(
                 "the topic is not writable at the source: it is being copied or released there. Removed from the \
                  mirror here, it is writable here again",
+            ),
+            Waiting::SourceLostRecords { from, released } => write!(
+                f,
+                "the source no longer has what was copied from offset {from} up to the failover at offset {released}. \
+                 An undo never cuts these records; only an add with --delete-local-records deletes them"
             ),
             Waiting::SharesNothing { records } => write!(
                 f,
@@ -66,8 +80,15 @@ pub fn decide_cut(position: &SourcePosition, facts: &MirrorFacts) -> CutDecision
     if local.log_end <= Offset::ZERO {
         return CutDecision::Cut(Offset::ZERO);
     }
-    // Whatever is recorded: a source that lost its log would take the last copy with it.
+    // rules.md#undo: the records from this offset on were written here.
+    let released = facts.releases.first().filter(|_| facts.undo).map(|release| release.offset);
+    // Whatever is recorded: a source that lost its log would take the last copy with it. Only an undo knows that
+    // nothing here has come from the source.
     if position.log_end <= Offset::ZERO {
+        let is_writable = !matches!(position.last_mirrored, LastMirrored::NotWritable { .. });
+        if is_writable && released == Some(Offset::ZERO) {
+            return CutDecision::Cut(Offset::ZERO);
+        }
         return CutDecision::Wait(Waiting::SourceIsEmpty);
     }
     match position.last_mirrored {
@@ -79,9 +100,11 @@ pub fn decide_cut(position: &SourcePosition, facts: &MirrorFacts) -> CutDecision
     }
     match position.shared_end {
         Some(from) => match deleted_by(local, from) {
-            records if records > 0 && !facts.delete_local => {
-                CutDecision::Wait(Waiting::HasLocalRecords { records, from })
-            }
+            records if records > 0 && !facts.delete_local => match released {
+                Some(released) if from >= released => CutDecision::Cut(from),
+                Some(released) => CutDecision::Wait(Waiting::SourceLostRecords { from, released }),
+                None => CutDecision::Wait(Waiting::HasLocalRecords { records, from }),
+            },
             _ => CutDecision::Cut(from),
         },
         None if facts.recopy => CutDecision::Cut(Offset::ZERO),
@@ -125,7 +148,12 @@ impl MirrorPartition {
                 // The cuts the source made up to this answer are in it: offset and id are of one answer and
                 // are committed together.
                 let (kind, source_cut_id) = (CutKind::Preparing, position.newest_cut);
-                self.begin(Action::ProposeCut { kind, offset, highest_batch_epoch, source_cut_id }, out);
+                self.prepare_at(
+                    PlannedCut { kind, offset, highest_batch_epoch, source_cut_id },
+                    local_end,
+                    at,
+                    out,
+                );
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use common::mirror_state::MirrorState;
 
-use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
+use crate::mirror::coordinator::record::{Heard, StateEpoch, StateRecord};
 
 use super::effect::{MirrorEffect, MirrorReport};
 use super::event::StoreError;
@@ -39,6 +39,29 @@ impl MirrorPartition {
         }
     }
 
+    /// What a leader has recorded of the source's last answer.
+    pub fn heard(&self) -> Option<Heard> {
+        self.own_record()?.heard
+    }
+
+    /// No fetcher runs, and a write of the record interrupts nothing that cannot begin again.
+    pub fn can_record_heard(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Doing(Action::CheckSource)
+                | Phase::Pausing { action: Action::CheckSource, .. }
+                | Phase::Held
+                | Phase::Failed { .. }
+        )
+    }
+
+    pub(super) fn record_heard(&mut self, heard: Heard, out: &mut Effects) {
+        let Some(own) = self.own_record() else { return };
+        let (leader_epoch, state_epoch) = (self.facts.leader_epoch, own.state_epoch.next());
+        let record = StateRecord { heard: Some(heard), leader_epoch, state_epoch, ..own.clone() };
+        self.save_record(record, Then::Resume, out);
+    }
+
     /// A record of `state`, carrying over what holds for the whole association.
     pub(super) fn record_of(&self, state: MirrorState, at: Moment) -> StateRecord {
         let own = self.own_record();
@@ -56,6 +79,7 @@ impl MirrorPartition {
             next_retry_ms: -1,
             failed_state: None,
             checked_cut_id: self.checked_cut_id(),
+            heard: self.heard(),
         }
     }
 

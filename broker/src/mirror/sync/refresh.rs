@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::mirror_state::SourceGone;
@@ -27,6 +29,10 @@ use super::waiting::WaitingTopics;
 
 /// Topics in one DescribeConfigs, and creations in one proposal.
 const CHUNK: usize = 100;
+/// The source tells all keys of a topic, which is dear. The topics of a large mirror take turns.
+const CHUNKS_IN_A_CYCLE: usize = 2;
+/// A new topic that fits a pattern should be copied within 5 s.
+const PAUSE_WITH_PATTERNS: Duration = Duration::from_secs(3);
 
 /// Brings topics, partitions and configs of one mirror in line with the source.
 pub struct Refresh {
@@ -46,6 +52,8 @@ type Configs = HashMap<Arc<str>, BTreeMap<String, String>>;
 pub struct Memory {
     missing: MissingTopics,
     remarks: Remarks,
+    /// The configs of this chunk of topics are compared next.
+    next_chunk: usize,
 }
 
 impl SyncJob for Refresh {
@@ -59,10 +67,10 @@ impl SyncJob for Refresh {
         if !self.states.coordinates_mirror(&self.mirror) {
             return Ok(());
         }
-        let Memory { missing, remarks } = memory;
+        let Memory { missing, remarks, next_chunk } = memory;
         let listing = self.listing(remarks).await.inspect_err(|_| {
             missing.no_listing();
-            self.metrics.topic_metadata_refresh_errors.fetch_add(1, Ordering::Relaxed);
+            self.metrics.of(&self.mirror).topic_metadata_refresh_errors.fetch_add(1, Ordering::Relaxed);
         })?;
         let image = self.metadata.image();
         let plan = topics::plan(&image, &self.mirror, &listing);
@@ -72,23 +80,35 @@ impl SyncJob for Refresh {
                 warn!(mirror = %self.mirror, complaint, "source topic does not fit");
             }
         }
-        // An empty listing is no evidence that anything is gone.
-        if listing.topics.is_empty() {
+        if !topics::is_evidence(&listing) {
             missing.no_listing();
         } else {
             let confirmed = self.confirm_missing(&image, &plan).await;
             self.report_gone(missing.listed(confirmed), remarks).await;
         }
         self.create_and_grow(&plan, remarks).await;
-        self.sync_configs(&plan, remarks).await;
-        remarks.next_cycle();
+        self.sync_configs(&plan, *next_chunk, remarks).await;
+        *next_chunk += CHUNKS_IN_A_CYCLE;
+        if *next_chunk * CHUNK >= plan.present.len() {
+            *next_chunk = 0;
+            remarks.next_cycle();
+        }
         Ok(())
     }
 
-    /// Topics that wait to be created.
+    /// Topics that wait to be created, and patterns that were just set.
     fn urgent(&self) -> usize {
         let image = self.metadata.image();
         image.pending_mirror_topics.values().filter(|mirror| **mirror == self.mirror).count()
+            + usize::from(has_active_patterns(&image, &self.mirror))
+    }
+
+    fn longest_pause(&self) -> Duration {
+        if has_active_patterns(&self.metadata.image(), &self.mirror) {
+            PAUSE_WITH_PATTERNS
+        } else {
+            Duration::MAX
+        }
     }
 }
 
@@ -120,6 +140,9 @@ impl Refresh {
             return Vec::new();
         }
         let Ok(by_name) = self.client.metadata(Some(&plan.missing)).await else { return Vec::new() };
+        if !topics::is_evidence(&by_name) {
+            return Vec::new();
+        }
         plan.missing
             .iter()
             .filter_map(|name| {
@@ -195,9 +218,9 @@ impl Refresh {
         }
     }
 
-    async fn sync_configs(&self, plan: &TopicPlan, remarks: &mut Remarks) {
+    async fn sync_configs(&self, plan: &TopicPlan, first_chunk: usize, remarks: &mut Remarks) {
         let excluded = self.client.settings();
-        for chunk in plan.present.chunks(CHUNK) {
+        for chunk in plan.present.chunks(CHUNK).skip(first_chunk).take(CHUNKS_IN_A_CYCLE) {
             let Some(found) = self.configs_of(chunk, remarks).await else { continue };
             let image = self.metadata.image();
             let (mut changes, mut changed) = (Vec::new(), Vec::new());
@@ -227,7 +250,7 @@ impl Refresh {
     async fn configs_of(&self, topics: &[Arc<str>], remarks: &mut Remarks) -> Option<Configs> {
         let excluded = self.client.settings();
         let not_read = |topic: &str, why: String, remarks: &mut Remarks| {
-            self.metrics.topic_config_sync_errors.fetch_add(1, Ordering::Relaxed);
+            self.metrics.of(&self.mirror).topic_config_sync_errors.fetch_add(1, Ordering::Relaxed);
             if remarks.is_new(&format!("{topic}: {why}")) {
                 warn!(mirror = %self.mirror, topic, %why, "topic configs of the source are not read");
             }

@@ -16,13 +16,15 @@ use crate::mirror::state::SourceFailure;
 
 /// Changes that come together are looked at together.
 const SETTLE: Duration = Duration::from_millis(20);
-/// Between two cycles, however urgent the next one is.
+/// Between two cycles, unless the job allows less.
 const LEAST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Brings one aspect of a mirror in line with the source.
 pub trait SyncJob: Send + Sync + 'static {
     /// As logs call it.
     const NAME: &'static str;
+    /// The shortest pause before an urgent cycle.
+    const URGENT_PAUSE: Duration = LEAST_INTERVAL;
     /// What lasts from one cycle to the next. A panic loses it.
     type Memory: Default + Send;
 
@@ -31,6 +33,11 @@ pub trait SyncJob: Send + Sync + 'static {
 
     /// Counts what should not wait for the next interval.
     fn urgent(&self) -> usize;
+
+    /// The pause after a cycle, if the job cannot wait for the whole interval.
+    fn longest_pause(&self) -> Duration {
+        Duration::MAX
+    }
 }
 
 pub struct Runner {
@@ -72,7 +79,7 @@ impl Runner {
                     LEAST_INTERVAL.saturating_mul(1 << failures.min(6)).min(self.interval)
                 }
             };
-            self.pause(job, pause, &mut urgent).await;
+            self.pause(job, pause.min(job.longest_pause()), &mut urgent).await;
         }
     }
 
@@ -85,7 +92,7 @@ impl Runner {
                 () = self.wake.notified() => {
                     let before = std::mem::replace(urgent, job.urgent());
                     if *urgent > before {
-                        return sleep(LEAST_INTERVAL.saturating_sub(cycle_ended.elapsed()).max(SETTLE)).await;
+                        return sleep(J::URGENT_PAUSE.saturating_sub(cycle_ended.elapsed()).max(SETTLE)).await;
                     }
                 }
             }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use common::config::mirror::topics::StandingPatterns;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -16,7 +17,7 @@ const LISTINGS_WITHOUT: u32 = 2;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicPlan {
-    /// Pending topics that the source has: name, id, partitions.
+    /// Pending topics that the source has, and new topics that fit a pattern: name, id, partitions.
     pub creates: Vec<(Arc<str>, TopicId, i32)>,
     /// Topics with fewer partitions here.
     pub grows: Vec<(Arc<str>, TopicId, i32)>,
@@ -95,7 +96,24 @@ pub fn plan(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> To
             plan.complaints.push(format!("{}: {there} partitions at the source, {here} here", topic.name));
         }
     }
+    add_by_patterns(image, mirror, listing, &mut plan);
     plan
+}
+
+fn add_by_patterns(image: &MetadataImage, mirror: &str, listing: &SourceMetadata, plan: &mut TopicPlan) {
+    let Some(patterns) = StandingPatterns::in_force(image, mirror) else { return };
+    for topic in listing.topics.values().filter(|topic| topic.error.is_none() && !topic.internal) {
+        let (Some(id), Ok(partitions @ 1..)) = (topic.id, i32::try_from(topic.partitions.len())) else {
+            continue;
+        };
+        let name = &topic.name;
+        if patterns.takes(image, name, id) {
+            plan.creates.push((name.clone(), id, partitions));
+        } else if image.topic(name).is_some_and(|here| here.id != id) && patterns.fits(name) {
+            plan.complaints
+                .push(format!("{name} fits a pattern, but is not copied: another topic has its name here"));
+        }
+    }
 }
 
 /// A mirrored topic that the source no longer has.
@@ -112,6 +130,12 @@ pub struct MissingTopics {
     listings: BTreeMap<TopicId, (Association, u32)>,
 }
 
+/// A Kafka broker that has just started with ZooKeeper knows no topics, and no brokers either. A cluster whose last
+/// topic was deleted still names its brokers.
+pub fn is_evidence(answer: &SourceMetadata) -> bool {
+    !answer.brokers.is_empty()
+}
+
 /// Whether asking for the topic by name confirms that it is gone. An authorization error, like any
 /// other, is "could not ask" (interleaving 9).
 pub fn is_gone(topic_id: TopicId, by_name: Option<&SourceTopic>) -> Option<SourceGone> {
@@ -124,7 +148,7 @@ pub fn is_gone(topic_id: TopicId, by_name: Option<&SourceTopic>) -> Option<Sourc
 }
 
 impl MissingTopics {
-    /// The listing was not complete, or empty: no evidence of anything, and the count starts anew.
+    /// The listing was not complete: no evidence of anything, and the count starts anew.
     pub fn no_listing(&mut self) {
         self.listings.clear();
     }
@@ -188,6 +212,8 @@ mod tests {
                 association: Association(5),
                 recopy: false,
                 delete_local: false,
+                undo: false,
+                no_salvage: false,
                 source_gone: None,
             })),
         };

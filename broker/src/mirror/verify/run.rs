@@ -179,7 +179,9 @@ impl SourceReader {
             max_bytes: i32::try_from(CHUNK_BYTES).unwrap_or(i32::MAX),
         };
         let limits = Limits { max_wait_ms: 100, min_bytes: 1, max_bytes: wanted.max_bytes };
-        let request = without_session(FetchSession::default().request(&[wanted], limits, version));
+        let mut session = FetchSession::default();
+        session.want(wanted);
+        let request = without_session(session.request(limits, version));
         let answer = self.connection.call(Request::Fetch(request), version, READ_TIMEOUT).await;
         let answer = match answer.map_err(|error| error.to_string())? {
             Response::Fetch(answer) => answer,

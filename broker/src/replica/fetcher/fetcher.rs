@@ -22,6 +22,11 @@ use crate::replica::follower::FollowerOutcome;
 
 /// The first pause after an error: what is wrong is mostly that one side is a moment behind in metadata.
 const FIRST_PAUSE_MS: u64 = 20;
+/// While a command is on its way, a fetch waits at the leader only so long. A new leader epoch reaches a partition
+/// before its command reaches the fetcher, and a long poll without that partition would hold up a failover.
+const SHORT_POLL: Duration = Duration::from_millis(5);
+/// No command comes for a partition whose disk has failed.
+const COMMAND_COMES_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) enum Command {
     Follow { partition: Arc<Partition>, leader_epoch: LeaderEpoch },
@@ -72,6 +77,8 @@ pub(super) struct Fetcher {
     /// Those that compare, and are not paused.
     pub(super) comparing: BTreeSet<TopicIdPartition>,
     paused: usize,
+    /// Partitions that no longer follow under their epoch, and until when their next command is expected.
+    expected: HashMap<TopicIdPartition, Instant>,
     endpoint: Option<Box<dyn LeaderEndpoint>>,
     failures: u32,
 }
@@ -86,6 +93,7 @@ impl Fetcher {
             followed: HashMap::new(),
             comparing: BTreeSet::new(),
             paused: 0,
+            expected: HashMap::new(),
             endpoint: None,
             failures: 0,
         }
@@ -157,11 +165,26 @@ impl Fetcher {
         match followed.partition.fetch_position(followed.leader_epoch) {
             Some(position) => self.session.set(id, position),
             // A later command is on its way where it no longer follows under that epoch.
-            None => self.forget(id),
+            None => self.expect_command(id),
         }
     }
 
+    fn expect_command(&mut self, id: TopicIdPartition) {
+        self.forget(id);
+        self.expected.insert(id, Instant::now() + COMMAND_COMES_WITHIN);
+    }
+
+    fn next_look_for_commands(&mut self) -> Option<Instant> {
+        if self.expected.is_empty() {
+            return None;
+        }
+        let now = Instant::now();
+        self.expected.retain(|_, until| *until > now);
+        Some(now + SHORT_POLL)
+    }
+
     pub(super) fn forget(&mut self, id: TopicIdPartition) {
+        self.expected.remove(&id);
         self.comparing.remove(&id);
         if let Some(followed) = self.followed.remove(&id) {
             self.paused -= usize::from(followed.resume_at.is_some());
@@ -207,7 +230,7 @@ impl Fetcher {
 
     async fn fetch_once(&mut self) -> Result<LeaderResponse, EndpointError> {
         // Whoever is paused must not wait for the others' long poll.
-        let wait_ms = self.next_resume().map(|at| {
+        let wait_ms = self.next_resume().into_iter().chain(self.next_look_for_commands()).min().map(|at| {
             let wait = at.saturating_duration_since(Instant::now());
             i32::try_from(wait.as_millis()).unwrap_or(i32::MAX).max(1)
         });
@@ -265,7 +288,7 @@ impl Fetcher {
                 }
                 FollowerOutcome::Pause(_) => self.pause(answered.id),
                 FollowerOutcome::Throttled(wait) => self.pause_for(answered.id, wait),
-                FollowerOutcome::Stop => self.forget(answered.id),
+                FollowerOutcome::Stop => self.expect_command(answered.id),
             }
         }
         // Once for all that were cut, and before the next fetch brings them records.

@@ -480,6 +480,7 @@ async fn start_broker(
             };
             ReplicationRates {
                 leader: rate("leader.replication.throttled.rate"),
+                mirror: rate("mirror.replication.throttled.rate"),
                 follower: rate("follower.replication.throttled.rate"),
                 moves: rate("replica.alter.log.dirs.io.max.bytes.per.second"),
             }

@@ -117,6 +117,24 @@ async fn refusals_of_produce() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_remembers_a_partition_whose_batch_did_not_fit() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(2);
+    let (mut connection, bytes) = (cluster.client(1).await, batch(2).len());
+    for partition in [0, 0, 0, 1] {
+        assert_eq!(produce(&mut connection, 13, partition, 1).await.0, ErrorCode::None);
+    }
+    let small = |session, offsets: &[_]| fetch_request(session, offsets, 0).with_max_bytes(bytes as i32 + 1);
+    let first = fetch(&mut connection, 16, small((0, 0), &[(0, 0), (1, 0)])).await;
+    assert_eq!(summary(&first), [(0, 0, 6, bytes), (1, 0, 2, 0)]);
+    // The first read has registered both partitions, which queues them once more in the same order.
+    let second = fetch(&mut connection, 16, small((first.session_id, 1), &[(0, 2)])).await;
+    assert_eq!(summary(&second), [(0, 0, 6, bytes)]);
+    let third = fetch(&mut connection, 16, small((first.session_id, 2), &[(0, 4)])).await;
+    assert_eq!(summary(&third), [(1, 0, 2, bytes)]);
+}
+
 /// KIP-951: the new leader in tagged fields, and from Fetch 16 on its address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leader_names_its_successor() {

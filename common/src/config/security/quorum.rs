@@ -83,7 +83,7 @@ impl QuorumSecurity {
                 .text("ssl.principal.mapping.rules")
                 .is_some_and(|rules| rules != "DEFAULT"),
             keystore: settings.text(KEYSTORE).map(PathBuf::from),
-            log_dirs: log_dirs.into_iter().map(PathBuf::from).collect(),
+            log_dirs: log_dirs.into_iter().chain(file.list("metadata.log.dir")).map(PathBuf::from).collect(),
         })
     }
 }

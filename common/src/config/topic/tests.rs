@@ -19,7 +19,7 @@ fn every_default_fits_its_definition_and_agrees_with_its_broker_key() {
         assert!(def.documentation.len() > 20, "{}", def.name);
     }
     assert!(TOPIC_CONFIGS.is_sorted_by_key(|def| def.name));
-    assert_eq!(TOPIC_CONFIGS.len(), 38);
+    assert_eq!(TOPIC_CONFIGS.len(), 39);
 }
 
 #[test]

@@ -104,12 +104,15 @@ impl Transport {
 
     /// The metrics of a node that accepts.
     pub fn register(&self, metrics: &Metrics) {
-        metrics.register(|registry| {
-            let help = "Open connections to the quorum listener without TLS";
-            registry.register("quorum_plaintext_connections", help, self.plaintext_connections.clone());
-            let help = "Handshakes and calls that the quorum listener has refused";
-            registry.register("quorum_refusals", help, self.refusals.clone());
-        });
+        let help = "Open connections to the quorum listener without TLS";
+        metrics.register("quorum_plaintext_connections", help, &self.plaintext_connections);
+        let help = "Handshakes and calls that the quorum listener has refused";
+        metrics.register("quorum_refusals", help, &self.refusals);
+    }
+
+    /// `None`: this node has no keystore for the quorum's channel.
+    pub fn tls(&self) -> Option<&TlsContext> {
+        self.tls.as_ref().map(|tls| &tls.context)
     }
 
     /// A channel to a controller. The channel connects at its first call, and again after each loss.
@@ -171,7 +174,7 @@ impl Transport {
     pub fn note_refusal(&self, peer: SocketAddr, reason: &str) {
         self.refusals.inc();
         if self.refusal_warning.is_due() {
-            tracing::warn!(%peer, reason, "the quorum listener refuses a peer");
+            tracing::warn!(event = "security.refused", %peer, reason, "the quorum listener refuses a peer");
         }
     }
 }

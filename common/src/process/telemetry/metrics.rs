@@ -1,15 +1,23 @@
 //! The metrics of a process. Each part registers its own; those that both daemons have are here.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Registry;
+use prometheus_client::registry::{Metric, Registry};
+
+use super::{Page, own_process};
+use crate::process::clock::{Clock, SystemClock};
+
+const PREFIX: &str = "kagami";
 
 /// What the connections of one listener count. The default one counts for nobody.
 #[derive(Clone, Debug, Default)]
@@ -23,31 +31,65 @@ pub struct NetworkMetrics {
     pub logins_too_slow: Counter,
 }
 
+type Reader = Box<dyn Fn(&mut Page<'_>) + Send>;
+
 /// All metrics of a process, with `kagami_` before their names. Clones share them.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
+    readers: Arc<Mutex<Vec<Reader>>>,
+    started_ms: i64,
     requests: RequestMetrics,
     network: NetworkFamilies,
+}
+
+/// The registry leaves out a family that has no sample yet. Our page describes every metric from the start.
+#[derive(Debug)]
+struct AlwaysDescribed<M>(M);
+
+impl<M: EncodeMetric> EncodeMetric for AlwaysDescribed<M> {
+    fn encode(&self, encoder: MetricEncoder<'_>) -> fmt::Result {
+        self.0.encode(encoder)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        self.0.metric_type()
+    }
 }
 
 impl Metrics {
     pub fn new() -> Metrics {
         let metrics = Metrics {
-            registry: Arc::new(Mutex::new(Registry::with_prefix("kagami"))),
+            registry: Arc::new(Mutex::new(Registry::with_prefix(PREFIX))),
+            readers: Arc::default(),
+            started_ms: SystemClock::new().now_ms(),
             requests: RequestMetrics::default(),
             network: NetworkFamilies::default(),
         };
-        metrics.register(|registry| {
-            metrics.requests.register(registry);
-            metrics.network.register(registry);
-        });
+        metrics.requests.register(&metrics);
+        metrics.network.register(&metrics);
         metrics
     }
 
-    /// Adds metrics. A counter's name is given without `_total`, a unit stands in the name.
-    pub fn register<T>(&self, add: impl FnOnce(&mut Registry) -> T) -> T {
-        add(&mut self.registry.lock())
+    /// Adds a metric that its owner counts. A counter's name is given without `_total`, a unit stands in the name.
+    pub fn register(&self, name: &str, help: &str, metric: &(impl Metric + Clone)) {
+        self.registry.lock().register(name, help, AlwaysDescribed(metric.clone()));
+    }
+
+    /// Adds metrics that are read at each scrape.
+    pub fn on_scrape(&self, read: impl Fn(&mut Page<'_>) + Send + 'static) {
+        self.readers.lock().push(Box::new(read));
+    }
+
+    /// Adds `node_info`.
+    pub fn name_node(&self, cluster_id: &str, node_id: i32, role: &'static str) {
+        let (cluster_id, node_id) = (cluster_id.to_owned(), node_id.to_string());
+        self.on_scrape(move |page| {
+            let version = env!("CARGO_PKG_VERSION");
+            let labels =
+                [("cluster_id", &*cluster_id), ("node_id", &*node_id), ("role", role), ("version", version)];
+            page.gauge("node_info", "Always 1. The labels name this node and its version").add(&labels, 1.0);
+        });
     }
 
     pub fn requests(&self) -> RequestMetrics {
@@ -62,11 +104,21 @@ impl Metrics {
     /// The text that Prometheus reads.
     pub fn encode(&self) -> String {
         let mut text = String::new();
+        own_process::write(&mut Page::new(&mut text, "process"), self.started_ms);
+        for read in self.readers.lock().iter() {
+            read(&mut Page::new(&mut text, PREFIX));
+        }
         if encode(&mut text, &self.registry.lock()).is_err() {
             // Writing into a string does not fail; a metric of ours that cannot be written may.
             tracing::error!("a metric cannot be written");
         }
         text
+    }
+}
+
+impl fmt::Debug for Metrics {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Metrics").finish_non_exhaustive()
     }
 }
 
@@ -102,13 +154,13 @@ fn new_histogram() -> Histogram {
 }
 
 impl RequestMetrics {
-    fn register(&self, registry: &mut Registry) {
-        registry.register("requests", "Requests answered", self.requests.clone());
-        registry.register("request_seconds", "Time from request to answer", self.seconds.clone());
-        registry.register(
+    fn register(&self, metrics: &Metrics) {
+        metrics.register("requests", "Requests that this node has answered", &self.requests);
+        metrics.register("request_duration_seconds", "Seconds from a request to its answer", &self.seconds);
+        metrics.register(
             "request_errors",
-            "Requests whose answer, or the first part of it, is an error",
-            self.errors.clone(),
+            "Answers of this node with an error, by the first error",
+            &self.errors,
         );
     }
 
@@ -138,22 +190,26 @@ struct NetworkFamilies {
 }
 
 impl NetworkFamilies {
-    fn register(&self, registry: &mut Registry) {
-        registry.register("bytes_in", "Bytes of requests", self.bytes_in.clone());
-        registry.register("bytes_out", "Bytes of answers", self.bytes_out.clone());
-        registry.register("connections", "Open connections", self.connections.clone());
-        registry.register("connections_accepted", "Connections accepted", self.accepted.clone());
-        registry.register("connections_refused", "Connections above a limit", self.refused.clone());
-        registry.register(
-            "tls_handshakes_failed",
-            "Handshakes that one side refused",
-            self.handshakes_failed.clone(),
-        );
-        registry.register(
-            "logins_too_slow",
-            "Connections closed before their login ended",
-            self.too_slow.clone(),
-        );
+    fn register(&self, metrics: &Metrics) {
+        metrics.register("connections", "Open connections of a listener", &self.connections);
+        for (name, help, counters) in [
+            ("network_received_bytes", "Bytes of requests that a listener has read", &self.bytes_in),
+            ("network_sent_bytes", "Bytes of answers that a listener has sent", &self.bytes_out),
+            ("connections_accepted", "Connections that a listener has accepted", &self.accepted),
+            ("connections_refused", "Connections that were over a limit of a listener", &self.refused),
+            (
+                "tls_handshakes_failed",
+                "TLS handshakes that a listener or a client refused",
+                &self.handshakes_failed,
+            ),
+            (
+                "logins_too_slow",
+                "Connections that a listener closed before their login ended",
+                &self.too_slow,
+            ),
+        ] {
+            metrics.register(name, help, counters);
+        }
     }
 
     fn of(&self, listener: &str) -> NetworkMetrics {
@@ -183,18 +239,13 @@ mod tests {
         requests.observe_error("Fetch", "NOT_LEADER_OR_FOLLOWER");
         metrics.network("PLAINTEXT").bytes_in.inc_by(7);
         metrics.network("PLAINTEXT").bytes_in.inc_by(1);
-        let own = metrics.register(|registry| {
-            let own = Gauge::<i64>::default();
-            registry.register("partitions", "Partitions here", own.clone());
-            own
-        });
-        own.set(5);
+        metrics.on_scrape(|page| page.gauge("partitions", "Partitions here").set(5.0));
         let text = metrics.encode();
         for line in [
             "kagami_requests_total{api=\"Produce\"} 2",
-            "kagami_request_seconds_count{api=\"Produce\"} 2",
+            "kagami_request_duration_seconds_count{api=\"Produce\"} 2",
             "kagami_request_errors_total{api=\"Fetch\",error=\"NOT_LEADER_OR_FOLLOWER\"} 1",
-            "kagami_bytes_in_total{listener=\"PLAINTEXT\"} 8",
+            "kagami_network_received_bytes_total{listener=\"PLAINTEXT\"} 8",
             "kagami_partitions 5",
             "# EOF",
         ] {

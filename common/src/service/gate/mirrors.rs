@@ -12,6 +12,7 @@ use protocol::rights::{Kind, Verb};
 use uuid::Uuid;
 
 use super::Denied;
+use crate::config::mirror::topics::has_active_patterns;
 use crate::ids::TopicId;
 use crate::security::acl::Resource;
 use crate::service::Call;
@@ -19,8 +20,11 @@ use crate::service::Call;
 /// `None`: the client has its rights on all topics.
 pub fn denied_addition(call: &Call, request: &AddTopicsToMirrorRequest) -> Option<AddTopicsToMirrorResponse> {
     let asked = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic_name));
-    let (TopicResult { topic_id, error_code, error_message, .. }, topics) =
-        denied_topics(call, asked, request.recopy || request.delete_local_records)?;
+    let (TopicResult { topic_id, error_code, error_message, .. }, topics) = denied_topics(
+        call,
+        asked,
+        request.recopy || request.delete_local_records || request.undo || request.no_salvage,
+    )?;
     Some(AddTopicsToMirrorResponse { throttle_time_ms: 0, topic_id, error_code, error_message, topics })
 }
 
@@ -86,12 +90,24 @@ pub fn shown(
         } else if mirror.error_code == ErrorCode::None.code() {
             mirror.authorized_operations = call
                 .operations_if(request.include_authorized_operations, Resource::Mirror(&mirror.mirror_name));
+            add_mode(call, mirror);
             if call.checks_rights() {
                 hide_parts(call, mirror);
+            }
+            if request.summary_only {
+                mirror.summary = crate::mirror_summary::groups(&std::mem::take(&mut mirror.topics));
             }
         }
     }
     response
+}
+
+fn add_mode(call: &Call, described: &mut DescribedMirror) {
+    let Some(mirror) = call.image.mirrors.get(described.mirror_name.as_str()) else { return };
+    described.patterns_active = has_active_patterns(&call.image, &mirror.name);
+    described.pause = mirror.mode.pause.map(|pause| pause.described());
+    let sees = |topic: &str| call.sees(Resource::Topic(topic));
+    described.drill = mirror.mode.drill.as_ref().map(|drill| drill.described(&call.image, sees));
 }
 
 fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {

@@ -23,7 +23,7 @@ use crate::config::security::sasl::SaslListener;
 use crate::metadata::MetadataImage;
 use crate::network::{Chunk, Frame, Reply};
 use crate::process::clock::{Clock, SystemClock};
-use crate::process::telemetry::Metrics;
+use crate::process::telemetry::{LineLimit, Metrics};
 use crate::security::MasterKeys;
 use crate::security::sasl::{Mechanism, fresh_nonce};
 
@@ -40,20 +40,19 @@ struct Listener {
     master_keys: MasterKeys,
     logins: Counts,
     expired: Counter,
+    refusal_lines: LineLimit,
 }
 
 impl Logins {
     pub fn load(security: &SecurityConfig, metrics: &Metrics) -> Result<Logins, ConfigError> {
         let logins = Counts::default();
         let expired = Family::<[(&'static str, String); 1], Counter>::default();
-        metrics.register(|registry| {
-            registry.register("logins", "SASL logins and their renewals, by result", logins.clone());
-            registry.register(
-                "logins_expired",
-                "Connections closed after the end of their login",
-                expired.clone(),
-            );
-        });
+        metrics.register("logins", "SASL logins at a listener and their renewals, by result", &logins);
+        metrics.register(
+            "logins_expired",
+            "Connections that a listener closed when their login ended",
+            &expired,
+        );
         let mut listeners = BTreeMap::new();
         for (name, config) in &security.sasl {
             let listener = Listener {
@@ -61,6 +60,7 @@ impl Logins {
                 issuer: config.tokens.as_ref().map(Issuer::load).transpose()?,
                 master_keys: security.master_keys.clone(),
                 logins: logins.clone(),
+                refusal_lines: LineLimit::default(),
                 expired: expired.get_or_create(&[("listener", name.clone())]).clone(),
             };
             listeners.insert(name.clone(), Arc::new(listener));
@@ -181,7 +181,12 @@ impl Login {
             Ok(()) => {
                 debug!(client = %caller.address, principal = %caller.principal, mechanism, "login {result}")
             }
-            Err(reason) => info!(client = %caller.address, listener, mechanism, %reason, "login refused"),
+            Err(reason) => {
+                if let Some(left_out) = self.listener.refusal_lines.pass() {
+                    info!(event = "security.refused", client = %caller.address, listener, mechanism, %reason,
+                        left_out, "login refused");
+                }
+            }
         }
     }
 }

@@ -6,18 +6,40 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_response,
 };
 
-use super::{acls, failure, refusal};
+use super::{acls, commands, failure, refusal};
 use crate::api::ApiContext;
+use crate::control::ControllerResult;
 use crate::control::config::{AlterResource, AlterResults, Change, incremental_alter, legacy_alter};
 use crate::control::mirror::acls::guard_change;
-use crate::quorum::{Committed, WriteError};
+use crate::control::mirror::{history, patterns};
+use crate::quorum::{Committed, OperationContext, WriteError};
+
+type Decided = ControllerResult<AlterResults>;
+
+/// The checks for mirrors look at records. So a request that only validates keeps its records until here.
+fn completion<C>(
+    call: &Call,
+    validate_only: bool,
+) -> impl FnOnce(&OperationContext<'_>, &[AlterResource<C>], Decided) -> Decided + Send + use<C> {
+    let (asker, may, may_create_acls) =
+        (commands::asker(call), commands::rights(call), acls::may_create(call));
+    move |op, resources, decided| {
+        let decided = guard_change(op.image, resources, decided, may_create_acls);
+        let mut decided = patterns::guard_change(op.image, resources, decided, &may);
+        if validate_only {
+            decided.records.clear();
+        }
+        history::note_alterations(op.image, &asker, op.wall_ms, &mut decided.records);
+        decided
+    }
+}
 
 pub async fn incremental(
     call: &Call,
     context: &ApiContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let (validate_only, may_create_acls) = (request.validate_only, acls::may_create(call));
+    let complete = completion(call, request.validate_only);
     let resources: Vec<AlterResource<Change>> = request
         .resources
         .iter()
@@ -38,8 +60,8 @@ pub async fn incremental(
     let outcome = context
         .controller
         .write("IncrementalAlterConfigs", move |op| {
-            let decided = incremental_alter(op.image, op.settings, &resources, validate_only);
-            Ok(guard_change(op.image, &resources, decided, may_create_acls))
+            let decided = incremental_alter(op.image, op.settings, &resources);
+            Ok(complete(op, &resources, decided))
         })
         .await;
     let responses = request
@@ -59,7 +81,7 @@ pub async fn incremental(
 }
 
 pub async fn legacy(call: &Call, context: &ApiContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let (validate_only, may_create_acls) = (request.validate_only, acls::may_create(call));
+    let complete = completion(call, request.validate_only);
     let resources: Vec<AlterResource<(String, Option<String>)>> = request
         .resources
         .iter()
@@ -76,8 +98,8 @@ pub async fn legacy(call: &Call, context: &ApiContext, request: AlterConfigsRequ
     let outcome = context
         .controller
         .write("AlterConfigs", move |op| {
-            let decided = legacy_alter(op.image, op.settings, &resources, validate_only);
-            Ok(guard_change(op.image, &resources, decided, may_create_acls))
+            let decided = legacy_alter(op.image, op.settings, &resources);
+            Ok(complete(op, &resources, decided))
         })
         .await;
     let responses = request

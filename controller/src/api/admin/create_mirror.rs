@@ -3,10 +3,11 @@
 use common::service::Call;
 use protocol::mirror::{CreateMirrorRequest, CreateMirrorResponse};
 
-use super::{acls, failure};
+use super::{acls, commands, failure};
 use crate::api::ApiContext;
 use crate::control::mirror::acls::guard_creation;
 use crate::control::mirror::create::{NewMirror, create_mirror};
+use crate::control::mirror::{history, patterns};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequest) -> CreateMirrorResponse {
     let mirror = NewMirror {
@@ -18,9 +19,17 @@ pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequ
             .collect(),
     };
     let mirror = guard_creation(mirror, acls::may_create(call));
+    let (asker, may) = (commands::asker(call), commands::rights(call));
     let outcome = context
         .controller
-        .write("CreateMirror", move |op| create_mirror(op.image, op.settings, &mirror?, op.random))
+        .write("CreateMirror", move |op| {
+            let mirror = mirror?;
+            let mut created = create_mirror(op.image, op.settings, &mirror, op.random)?;
+            let name = mirror.name.unwrap_or_default();
+            patterns::check(op.image, &name, &created.records, &may)?;
+            created.records.extend(history::done(op.image, &asker, op.wall_ms, &name, "create", ""));
+            Ok(created)
+        })
         .await;
     let mut response = CreateMirrorResponse::default();
     if let Err(error) = outcome {

@@ -3,13 +3,22 @@
 use common::service::Call;
 use protocol::mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 
-use super::failure;
+use super::{commands, failure};
 use crate::api::ApiContext;
 use crate::control::mirror::delete::delete_mirror;
+use crate::control::mirror::history;
 
-pub async fn handle(_: &Call, context: &ApiContext, request: DeleteMirrorRequest) -> DeleteMirrorResponse {
+pub async fn handle(call: &Call, context: &ApiContext, request: DeleteMirrorRequest) -> DeleteMirrorResponse {
     let mirror = request.mirror_name.to_string();
-    let outcome = context.controller.write("DeleteMirror", move |op| delete_mirror(op.image, &mirror)).await;
+    let asker = commands::asker(call);
+    let outcome = context
+        .controller
+        .write("DeleteMirror", move |op| {
+            let mut deleted = delete_mirror(op.image, &mirror)?;
+            deleted.records.extend(history::done(op.image, &asker, op.wall_ms, &mirror, "delete", ""));
+            Ok(deleted)
+        })
+        .await;
     let mut response = DeleteMirrorResponse::default();
     if let Err(error) = outcome {
         (response.error_code, response.error_message) = failure(&error);

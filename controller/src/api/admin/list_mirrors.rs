@@ -23,6 +23,7 @@ pub async fn handle(call: &Call, context: &ApiContext, _: ListMirrorsRequest) ->
         return response;
     }
     let image = context.image();
+    response.fences = image.listed_fences(|resource| call.sees(resource));
     let mut topics: HashMap<&Arc<str>, i32> = HashMap::new();
     for topic in image.topics.by_id.values() {
         if let Some(mirror) = &topic.mirror {

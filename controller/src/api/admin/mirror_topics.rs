@@ -2,6 +2,7 @@
 //! refused as a whole; the results of the topics follow in a tagged field.
 
 use common::ids::TopicId;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::mirrors::{denied_addition, denied_removal};
 use protocol::StrBytes;
@@ -14,9 +15,10 @@ use protocol::mirror::{
 };
 use uuid::Uuid;
 
-use super::{failure, refusal};
+use super::{commands, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::mirror::before_add::{needed_state_topic, not_compared};
+use crate::control::mirror::mode::{after_addition, after_removal, copied, not_listed};
 use crate::control::mirror::repeated::add_again;
 use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
 use crate::quorum::{Committed, WriteError};
@@ -32,8 +34,13 @@ pub async fn add(
     // A broker compares the topics with their source before it sends the request on.
     let is_compared = call.session.sent_on_by.is_some();
     let skip_mirrored = request.skip_mirrored;
-    let allowed =
-        AddPermissions { recopy: request.recopy, delete_local_records: request.delete_local_records };
+    let asker = commands::noted_asker(call, &request.command);
+    let allowed = AddPermissions {
+        recopy: request.recopy,
+        delete_local_records: request.delete_local_records,
+        undo: request.undo,
+        no_salvage: request.no_salvage,
+    };
     let names: Vec<(Uuid, TopicName)> =
         request.topics.iter().map(|topic| (topic.topic_id, topic.topic_name.clone())).collect();
     let topics: Vec<TopicState> = request
@@ -57,7 +64,8 @@ pub async fn add(
             if !added.records.is_empty() {
                 added.records.append(&mut state_topic);
             }
-            Ok(added)
+            let deletes = allowed.recopy || allowed.delete_local_records || allowed.undo;
+            after_addition(op.image, &asker, op.wall_ms, (&topics, deletes), added)
         })
         .await;
     let head = head(&outcome, &names);
@@ -79,6 +87,9 @@ pub async fn remove(
         return denied;
     }
     let mirror = request.mirror_name.to_string();
+    let may = commands::rights(call);
+    let (asker, all) = (commands::noted_asker(call, &request.command), request.all);
+    let is_whole = all && may_mean_all(call, &mirror);
     let names: Vec<(Uuid, TopicName)> =
         request.topics.iter().map(|topic| (topic.topic_id, topic.topic_name.clone())).collect();
     let topics: Vec<TopicState> = request
@@ -92,7 +103,16 @@ pub async fn remove(
         .collect();
     let outcome = context
         .controller
-        .write("RemoveTopicsFromMirror", move |op| remove_topics(op.image, &mirror, &topics))
+        .write("RemoveTopicsFromMirror", move |op| {
+            let mut topics = topics;
+            if all {
+                let late = not_listed(op.image, &mirror, &topics).into_iter();
+                topics
+                    .extend(late.filter(|topic| may(Operation::AlterConfigs, Resource::Topic(&topic.name))));
+            }
+            let removed = remove_topics(op.image, &mirror, &topics)?;
+            after_removal(op.image, &asker, op.wall_ms, (&mirror, &topics, is_whole), removed)
+        })
         .await;
     let head = head(&outcome, &names);
     RemoveTopicsFromMirrorResponse {
@@ -102,6 +122,16 @@ pub async fn remove(
         error_message: head.error_message,
         topics: results(&outcome, &names),
     }
+}
+
+/// `all` ends a pause and a drill also for topics that the request does not name. If the client lacks the right on
+/// such a topic, only the client's own topics fail over.
+fn may_mean_all(call: &Call, mirror: &str) -> bool {
+    let may = |topic: &str| call.may_quietly(Operation::AlterConfigs, Resource::Topic(topic));
+    let drill = call.image.mirrors.get(mirror).and_then(|known| known.mode.drill.as_ref());
+    let mut drilled =
+        drill.into_iter().flat_map(|drill| &drill.topics).filter_map(|id| call.image.topic_by_id(*id));
+    drilled.all(|topic| may(&topic.name)) && copied(&call.image, mirror).all(|topic| may(&topic.name))
 }
 
 type Outcome = Result<Committed<TopicResults>, WriteError>;

@@ -4,7 +4,10 @@
 
 mod acls;
 mod alter_client_quotas;
+mod alter_fence;
 mod alter_user_scram_credentials;
+mod back_up_metadata;
+mod commands;
 mod configs;
 mod create_mirror;
 mod create_partitions;
@@ -101,10 +104,14 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::RemoveRaftVoter(request) => raft_voters::remove(call, context, request).await.into(),
         R::UpdateRaftVoter(request) => raft_voters::update(call, context, request).await.into(),
         R::TransferQuorumLeader(request) => raft_voters::transfer(call, context, request).await.into(),
+        R::BackUpMetadata(request) => back_up_metadata::handle(call, context, request).await.into(),
         R::UnregisterBroker(request) => unregister_broker::handle(call, context, request).await.into(),
         R::UpdateFeatures(request) => update_features::handle(call, context, request).await.into(),
         R::CreateMirror(request) => create_mirror::handle(call, context, request).await.into(),
+        R::AlterFence(request) => alter_fence::handle(call, context, request).await.into(),
         R::DeleteMirror(request) => delete_mirror::handle(call, context, request).await.into(),
+        R::ControlMirror(request) => commands::control(call, context, request).await.into(),
+        R::DescribeMirrorHistory(request) => commands::describe(call, context, &request).into(),
         R::AddTopicsToMirror(request) => mirror_topics::add(call, context, request).await.into(),
         R::RemoveTopicsFromMirror(request) => mirror_topics::remove(call, context, request).await.into(),
         R::LastMirroredOffsets(request) => last_mirrored_offsets::handle(call, context, request).await.into(),

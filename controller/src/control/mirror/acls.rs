@@ -19,6 +19,7 @@ const HARMLESS_KEYS: &[&str] = &[
     "mirror.fetch.",
     "mirror.groups.",
     "mirror.topic.",
+    "mirror.topics.",
     "request.",
     "socket.",
     "sasl.jaas.config",
@@ -142,7 +143,10 @@ pub fn guard_change<C>(
     decided
 }
 
-fn change_of<'a>(record: &'a MetadataRecord, mirror: &str) -> Option<(&'a str, Option<&'a String>)> {
+pub(super) fn change_of<'a>(
+    record: &'a MetadataRecord,
+    mirror: &str,
+) -> Option<(&'a str, Option<&'a String>)> {
     let MetadataRecord::Config { resource, key, value } = record else { return None };
     let is_meant = resource.resource_type == ConfigResourceType::Mirror && &*resource.name == mirror;
     is_meant.then_some((key.as_str(), value.as_ref()))

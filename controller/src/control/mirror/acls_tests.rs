@@ -34,6 +34,7 @@ fn round(
     Ok(remark)
 }
 
+/// Mirror case 36.
 #[test]
 fn an_acl_stays_while_another_mirror_has_it_and_after_that_mirror_is_deleted() {
     let (mut image, all) = (two_mirrors(), [reader(1), reader(2)]);

@@ -15,6 +15,7 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
     let Some(mirror) = image.mirrors.get(name) else {
         return refuse(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'"));
     };
+    super::mode::require_no_drill(mirror)?;
     let held = held_topics(image, name);
     if !held.is_empty() {
         let more = held.len().saturating_sub(NAMED);
@@ -22,8 +23,8 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         return refuse(
             ErrorCode::InvalidRequest,
             format!(
-                "mirror '{name}' still has {} that are not released: {}{more}. `kagami mirror remove --mirror \
-                 {name} --all --wait` stops the copying and makes them writable here; then the mirror can be deleted",
+                "mirror '{name}' still has {} that are not released: {}{more}. `kagami mirror failover --mirror \
+                 {name} --all` stops the copying and makes them writable here; then the mirror can be deleted",
                 if held.len() == 1 { "1 topic".to_owned() } else { format!("{} topics", held.len()) },
                 held[..held.len().min(NAMED)].join(", ")
             ),
@@ -104,7 +105,7 @@ mod tests {
         );
         let refused = delete_mirror(&image, "m").unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidRequest);
-        for word in ["2 topics", "t, later", "kagami mirror remove --mirror m"] {
+        for word in ["2 topics", "t, later", "kagami mirror failover --mirror m"] {
             assert!(refused.message.contains(word), "{word}: {}", refused.message);
         }
         replay(&mut image, vec![MetadataRecord::PendingMirrorTopic { topic: "later".into(), mirror: None }]);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use common::config::mirror::topics::StandingPatterns;
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
@@ -121,7 +122,11 @@ pub fn create(
             format!("topic '{}' exists here with the id {}", topic.name, topic.id),
         );
     }
-    if image.pending_mirror_topics.get(request.name.as_str()) != Some(&mirror) {
+    // The broker has decided on an older image: a failover may have stopped the patterns since.
+    let takes = |patterns: StandingPatterns| patterns.takes(image, &request.name, request.topic_id);
+    if image.pending_mirror_topics.get(request.name.as_str()) != Some(&mirror)
+        && !StandingPatterns::in_force(image, &mirror).is_some_and(takes)
+    {
         return refuse(
             ErrorCode::InvalidRequest,
             format!("topic '{}' does not wait to be created by mirror '{mirror}'", request.name),

@@ -32,13 +32,22 @@ pub struct AddPermissions {
     pub recopy: bool,
     /// Records that only this cluster has may go.
     pub delete_local_records: bool,
+    /// Records that were written here after the newest release may go (rules.md#undo).
+    pub undo: bool,
+    /// Records may go although they cannot be saved.
+    pub no_salvage: bool,
+}
+
+impl AddPermissions {
+    pub const NONE: AddPermissions =
+        AddPermissions { recopy: false, delete_local_records: false, undo: false, no_salvage: false };
 }
 
 /// One result for each topic, in the order of the request. If one is an error, nothing was changed.
 pub type TopicResults = Vec<Result<TopicId, ControlError>>;
 
 /// Topics that Kafka and we keep for ourselves are never mirrored.
-const INTERNAL_TOPICS: &[&str] =
+pub(super) const INTERNAL_TOPICS: &[&str] =
     &[OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC, "__cluster_metadata", MIRROR_STATE_TOPIC];
 
 /// AddTopicsToMirror.
@@ -125,6 +134,17 @@ fn add_topic(image: &MetadataImage, asked: &TopicState, allowed: AddPermissions)
             format!("internal topic '{}' is not mirrored", asked.name),
         );
     }
+    if (allowed.undo || allowed.no_salvage) && image.metadata_level() < 2 {
+        return refuse(
+            ErrorCode::UnsupportedVersion,
+            "--undo and --no-salvage need `kagami quorum upgrade` first",
+        );
+    }
+    let last_mirror = image.topic(&asked.name).and_then(|topic| topic.mirror.as_ref());
+    if allowed.undo && last_mirror.is_none_or(|last| last.mirror != mirror) {
+        let why = format!("topic '{}' was not failed over from mirror '{mirror}'", asked.name);
+        return refuse(ErrorCode::InvalidRequest, why);
+    }
     let Some(topic) = image.topic(&asked.name) else {
         return add_pending(image, &mirror, asked);
     };
@@ -185,7 +205,9 @@ fn marks(topic_id: TopicId, association: Association, allowed: AddPermissions) -
     let recopy = allowed.recopy.then_some(MetadataRecord::MirrorRecopy { topic_id, association });
     let delete = allowed.delete_local_records;
     let delete = delete.then_some(MetadataRecord::MirrorDeleteLocal { topic_id, association });
-    recopy.into_iter().chain(delete).collect()
+    let undo = allowed.undo.then_some(MetadataRecord::MirrorUndo { topic_id, association });
+    let no_salvage = allowed.no_salvage.then_some(MetadataRecord::MirrorNoSalvage { topic_id, association });
+    [recopy, delete, undo, no_salvage].into_iter().flatten().collect()
 }
 
 /// A permission for a topic that stands in the mirror: only where a partition still waits uncut, whatever
@@ -201,6 +223,8 @@ fn mark_waiting(topic: &TopicImage, current: &TopicMirror, allowed: AddPermissio
     let new = AddPermissions {
         recopy: allowed.recopy && !current.recopy,
         delete_local_records: allowed.delete_local_records && !current.delete_local,
+        undo: allowed.undo && !current.undo,
+        no_salvage: allowed.no_salvage && !current.no_salvage,
     };
     Ok((topic.id, marks(topic.id, current.association, new)))
 }
@@ -226,7 +250,9 @@ fn remove_topic(image: &MetadataImage, mirror: &Arc<str>, asked: &TopicState) ->
     if current.mirror != *mirror {
         return other(&current.mirror);
     }
-    if every_partition_writable(topic) && !topic.partitions.is_empty() {
+    // A real failover finds the topics of a drill writable, and must make that drill final.
+    let has_drill = image.mirrors.get(mirror).is_some_and(|mirror| mirror.mode.drill.is_some());
+    if every_partition_writable(topic) && !topic.partitions.is_empty() && !has_drill {
         return refuse(ErrorCode::InvalidRequest, format!("topic '{}' is stopped already", topic.name));
     }
     if current.removed {
@@ -263,7 +289,11 @@ mod tests {
     }
 
     fn add(image: &MetadataImage, topic: TopicState, recopy: bool) -> Result<Vec<MetadataRecord>, ErrorCode> {
-        let result = add_topics(image, &[topic], AddPermissions { recopy, delete_local_records: false });
+        let result = add_topics(
+            image,
+            &[topic],
+            AddPermissions { recopy, delete_local_records: false, ..AddPermissions::NONE },
+        );
         result.response[0].clone().map(|_| result.records).map_err(|error| error.code)
     }
 
@@ -397,7 +427,7 @@ mod tests {
         let table = [(false, false, false), (true, false, false), (false, true, false), (true, true, true)];
         for (recopy, delete_local_records, empties) in table {
             let mut image = image();
-            let allowed = AddPermissions { recopy, delete_local_records };
+            let allowed = AddPermissions { recopy, delete_local_records, ..AddPermissions::NONE };
             let added = add_topics(&image, &[state("t")], allowed);
             let offset = replay(&mut image, added.records);
             let mirror = image.topic("t").unwrap().mirror.clone().unwrap();
@@ -411,7 +441,7 @@ mod tests {
     fn what_waits_takes_each_permission_once() {
         let mut image = image();
         let association = set_mirror_name(&mut image, "t", "m");
-        let allowed = AddPermissions { recopy: true, delete_local_records: true };
+        let allowed = AddPermissions { recopy: true, delete_local_records: true, ..AddPermissions::NONE };
         let records = add_topics(&image, &[state("t")], allowed).records;
         assert_eq!(records, marks(topic_id(1), association, allowed));
         replay(&mut image, records);

@@ -68,7 +68,10 @@ async fn threat_copied_controller_directory_has_no_say_without_the_key() -> Resu
     let mut secured = Secured::start(spec).await?;
     let metrics = &secured.cluster.metrics_address(103);
     eventually("controller 103 has the log", LIMIT, || async {
-        Ok(kagami_tests::http::get(metrics, "/metrics").await?.body.find("kagami_brokers_active 1"))
+        Ok(kagami_tests::http::get(metrics, "/metrics")
+            .await?
+            .body
+            .find(r#"kagami_cluster_brokers{state="active"} 1"#))
     })
     .await?;
     secured.cluster.stop(103)?;
@@ -89,7 +92,10 @@ async fn threat_copied_controller_directory_has_no_say_without_the_key() -> Resu
     Client::new(&secured.cluster.bootstrap()).create_topic("made-later", 1, 1, &[]).await?;
     let metrics = || async { kagami_tests::http::get(metrics, "/metrics").await.map(Some) };
     let known = eventually("the metrics of the copy", LIMIT, metrics).await?.body;
-    ensure!(known.contains("kagami_topics 0\n") && known.contains("kagami_controller_active 0\n"), "{known}");
+    ensure!(
+        known.contains("kagami_cluster_topics 0\n") && known.contains("kagami_controller_active 0\n"),
+        "{known}"
+    );
     Ok(())
 }
 

@@ -70,7 +70,19 @@ async fn the_broker_follows_its_files_but_keeps_the_old_pair_while_key_and_chain
     await_log(&secured, "does not belong to the first certificate").await?;
     assert!(serves(&secured, "first.pem").await?);
     secured.write("server.pem", &issue()?.keystore())?;
-    await_served(&secured, "server.pem").await
+    await_served(&secured, "server.pem").await?;
+
+    // The metric follows the certificate that is in use.
+    let not_after = std::time::UNIX_EPOCH + std::time::Duration::from_secs(4_000_000_000);
+    let renewed = Holder { not_after, ..Holder::server("broker", &[secured.host()]) };
+    secured.write("server.pem", &secured.authority.issue(&renewed)?.keystore())?;
+    await_served(&secured, "server.pem").await?;
+    let page = kagami_tests::http::get(&secured.cluster.metrics_address(1), "/metrics").await?.body;
+    assert!(
+        page.contains("kagami_certificate_expiry_timestamp_seconds{listener=\"SSL\"} 4000000000\n"),
+        "{page}"
+    );
+    Ok(())
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::features::known_levels;
-use common::metadata::image::MirrorImage;
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
 use common::metadata::scram::ScramCredential;
@@ -175,6 +174,8 @@ pub fn batches() -> Vec<MetadataBatch> {
         association: Association(6),
         recopy: true,
         delete_local: false,
+        undo: false,
+        no_salvage: false,
         source_gone: Some(SourceGone::MadeAnew),
     };
     let registration_of_broker = BrokerRegistration {
@@ -199,6 +200,19 @@ pub fn batches() -> Vec<MetadataBatch> {
             },
             MetadataRecord::BrokerDirectories { broker_id, broker_epoch, online: vec![] },
         ],
+        vec![MetadataRecord::Fence {
+            topic_id: ORDERS,
+            fence: Some(common::metadata::fences::Fence {
+                stage: common::metadata::fences::FenceStage::Permanent,
+                version: MetadataOffset(5),
+                ticket: Some(6),
+                mirror: "m".into(),
+                peer_cluster_id: "id".into(),
+                peer_name: "b".into(),
+                since_ms: 7,
+                until_ms: Some(8),
+            }),
+        }],
         vec![MetadataRecord::BrokerKey { broker_id, key: Uuid::from_bytes([9; 16]).into(), barred: true }],
         vec![MetadataRecord::UnregisterBroker { broker_id, broker_epoch }],
         topic(TopicId(Uuid::from_bytes([10; 16])), "new", 3),
@@ -210,6 +224,8 @@ pub fn batches() -> Vec<MetadataBatch> {
             again.clone(),
             MetadataRecord::MirrorRecopy { topic_id: COPIES, association: Association(next.0) },
             MetadataRecord::MirrorDeleteLocal { topic_id: COPIES, association: Association(next.0) },
+            MetadataRecord::MirrorUndo { topic_id: COPIES, association: Association(next.0) },
+            MetadataRecord::MirrorNoSalvage { topic_id: COPIES, association: Association(next.0) },
             MetadataRecord::MirrorSourceGone {
                 topic_id: COPIES,
                 association: Association(next.0),
@@ -245,6 +261,9 @@ pub fn batches() -> Vec<MetadataBatch> {
                 mirror: PartitionMirror::default(),
             },
             MetadataRecord::MirrorSnapshot { mirror: mirror_image() },
+            MetadataRecord::MirrorMode { name: "m2".into(), mode: Default::default() },
+            MetadataRecord::MirrorCommand { command: Default::default() },
+            MetadataRecord::DeletedTopic { topic_id: TopicId(Uuid::from_bytes([12; 16])) },
             MetadataRecord::TopicSnapshot {
                 topic_id: TopicId(Uuid::from_bytes([11; 16])),
                 name: "restated".into(),
@@ -265,8 +284,8 @@ pub fn batches() -> Vec<MetadataBatch> {
     requests.into_iter().map(|records| batch(next, records)).collect()
 }
 
-fn mirror_image() -> MirrorImage {
-    MirrorImage { name: Arc::from("m2"), created_at: MetadataOffset(5), source_cluster_id: None }
+fn mirror_image() -> CreatedMirror {
+    CreatedMirror { name: Arc::from("m2"), created_at: MetadataOffset(5), source_cluster_id: None }
 }
 
 pub fn words() -> Vec<Vec<u8>> {

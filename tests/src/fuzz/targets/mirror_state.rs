@@ -40,6 +40,7 @@ impl Target for MirrorStates {
                     attempt: 4,
                     next_retry_ms: 9,
                     failed_state: (state == MirrorState::Failed).then_some(MirrorState::Mirroring),
+                    heard: None,
                     checked_cut_id: Some(CutId(6)),
                 };
                 [&[key.len() as u8], &key[..], &encode_value(&record)].concat()

@@ -149,7 +149,8 @@ async fn mirror_configs(target: &mut Target) -> Result<()> {
     for name in ["", ".", "..", "a:b", "a.removed", &"x".repeat(250)] {
         let arguments =
             ["mirror", "create", "--bootstrap-server", &server, "--mirror", name, "--source", "127.0.0.1:1"];
-        let outcome = execute("kagami", &arguments).await?;
+        // Without --force, the dead source alone would give exit code 1.
+        let outcome = execute("kagami", &[&arguments[..], &["--force"]].concat()).await?;
         ensure!(
             outcome.code == 1,
             "mirror named {name:?}: exit code {}: {}",
@@ -172,6 +173,7 @@ async fn secrets(target: &mut Target, server: &str) -> Result<()> {
         server,
         "--mirror",
         "secretive",
+        "--force",
         "--source",
         "127.0.0.1:1",
         "--mirror-config",

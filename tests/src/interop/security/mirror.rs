@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use crate::foreign::kafka_tool;
 use crate::interop::mirroring::{ensure_replicas_hold, read_below};
 use crate::interop::note;
 use crate::secured::mirror::{SCRAM_512, SESSION_KEY, SecuredMirror, admin, rights};
@@ -21,6 +22,8 @@ pub async fn case_51_and_case_52_mirrors_of_a_secured_kafka() -> Result<()> {
     scram.needs_exactly_the_documented_rights().await?;
     scram.outlasts_a_hidden_topic().await?;
     note("the documented rights are needed and suffice");
+
+    case_02_the_printed_command_gives_the_missing_right(SecuredMirror { name: "checked", ..scram }).await?;
 
     let mutual = SecuredMirror { name: "mutual", ..scram };
     mutual.grant(&rights(mutual.name)).await?;
@@ -47,5 +50,20 @@ pub async fn case_51_and_case_52_mirrors_of_a_secured_kafka() -> Result<()> {
         ensure_replicas_hold(&here.cluster, mirror.name, &expected, true).await?;
         mirror.command(&["verify"]).await?;
     }
+    Ok(())
+}
+
+/// Case 2 of docs/development/product-cases.md. Only the administrator's file lies in another directory here.
+async fn case_02_the_printed_command_gives_the_missing_right(mirror: SecuredMirror<'_>) -> Result<()> {
+    let remedy = mirror.remedy_for_one_missing_right().await?;
+    let login = mirror.source.command_config(Protocol::SaslSsl, "admin")?.display().to_string();
+    let words = remedy.split(' ').map(|word| match word {
+        "kafka-acls" => "acls",
+        "admin.properties" => &login,
+        other => other,
+    });
+    kafka_tool(&words.collect::<Vec<_>>()).await?.success("kafka-acls")?;
+    mirror.await_check("ok", "User:alice").await?;
+    note("the printed kafka-acls gives the missing right");
     Ok(())
 }

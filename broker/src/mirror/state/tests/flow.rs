@@ -216,6 +216,19 @@ fn a_raise_of_the_epoch_comes_before_the_fetch() {
 }
 
 #[test]
+fn a_pause_stops_the_fetcher_and_a_raise_under_way_starts_no_other() {
+    let (paused, leader_epoch) = (MirrorFacts { paused: true, ..cut() }, LeaderEpoch(19));
+    let mut machine = Machine::mirroring();
+    assert!(machine.facts(paused.clone()).contains(&MirrorEffect::StopFetcher));
+    assert!(matches!(machine.facts(cut()), [MirrorEffect::CheckSource { .. }]));
+    machine.checked(check(9, 0));
+    machine.proposed();
+    assert_eq!(machine.facts(MirrorFacts { leader_epoch, ..paused }), []);
+    machine.facts(MirrorFacts { leader_epoch, ..removed() });
+    assert_eq!(machine.saving().map(|record| record.state), Some(MirrorState::Stopping));
+}
+
+#[test]
 fn a_batch_above_the_sources_own_epoch_is_asked_about_once() {
     let mut machine = Machine::mirroring();
     machine.fetched();

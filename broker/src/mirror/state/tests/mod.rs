@@ -4,7 +4,9 @@
 mod counterexamples;
 mod decisions;
 mod flow;
+mod heard;
 mod properties;
+mod salvage;
 mod taken_back;
 mod time;
 
@@ -38,8 +40,11 @@ pub(super) fn added() -> MirrorFacts {
         mirror: "m".into(),
         association: ASSOCIATION,
         removed: false,
+        paused: false,
         recopy: false,
         delete_local: false,
+        undo: false,
+        no_salvage: false,
         leader_epoch: LeaderEpoch(5),
         preparing_cut: None,
         stopping_cut: None,
@@ -88,6 +93,7 @@ pub(super) fn record(state: MirrorState, leader_epoch: i32) -> StateRecord {
         attempt: 0,
         next_retry_ms: -1,
         failed_state: None,
+        heard: None,
         checked_cut_id: None,
     }
 }
@@ -148,7 +154,16 @@ impl Machine {
         self.state().shown().state
     }
 
+    /// The records of a cut are saved at once.
     pub fn send(&mut self, event: MirrorEvent) -> &[MirrorEffect] {
+        if let [.., MirrorEffect::Salvage { token, .. }] = *self.send_only(event) {
+            self.send_only(MirrorEvent::Salvaged { token, result: Ok(()) });
+            self.effects.retain(|effect| !matches!(effect, MirrorEffect::Report(_)));
+        }
+        &self.effects
+    }
+
+    pub fn send_only(&mut self, event: MirrorEvent) -> &[MirrorEffect] {
         let state = self.state.take().expect("between steps");
         let moment = Moment { now_ms: self.now_ms + self.skew_ms, ..at(self.now_ms) };
         let (state, effects) = step(state, event, moment);

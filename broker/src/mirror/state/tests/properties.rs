@@ -227,6 +227,7 @@ fn is_alive(machine: &Machine, last: &[MirrorEffect]) -> bool {
         Phase::Pausing { .. } | Phase::Failed { until_ms: Some(_) } => state.wakes_at_ms().is_some(),
         // An operator has to speak.
         Phase::Failed { until_ms: None } => true,
+        Phase::Held => state.facts().paused,
         Phase::AwaitingImage(_) | Phase::ImageBehind | Phase::Recovering | Phase::Released => true,
     }
 }

@@ -47,7 +47,7 @@ fn a_stopped_partition_whose_removal_was_lost_says_so_and_goes_on_after_the_next
     let mut machine = Machine::lead(cut());
     machine.read(Some(stopped()));
     assert_eq!(machine.shown(), MirrorState::Stopped);
-    assert!(machine.state().shown().reason.contains("`kagami mirror remove` again"));
+    assert!(machine.state().shown().reason.contains("`kagami mirror failover` again"));
     assert!(!machine.wants(|effect| matches!(effect, MirrorEffect::StartFetcher { .. })));
     machine.facts(removed());
     stop_again(&mut machine, 100);

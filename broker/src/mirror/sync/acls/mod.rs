@@ -95,7 +95,7 @@ impl SyncJob for AclSync {
                 *report = Report { obstacle: None, round: Some((round, self.deps.clock.steady_ms())) }
             }
             Err(why) => {
-                self.metrics.acl_sync_errors.fetch_add(1, Ordering::Relaxed);
+                self.metrics.of(&self.client.mirror).acl_sync_errors.fetch_add(1, Ordering::Relaxed);
                 if report.obstacle.as_ref() != Some(&why) {
                     warn!(mirror = %self.client.mirror, %why, "ACLs are not copied");
                 }

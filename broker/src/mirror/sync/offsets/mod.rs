@@ -52,6 +52,7 @@ pub struct OffsetSync {
 #[derive(Default)]
 pub struct Memory {
     barrier: Barrier,
+    sight: source::Sight,
     /// When this job last wrote all offsets of a group.
     renewed_ms: HashMap<Group, i64>,
     /// The log has told that rounds fail.
@@ -60,6 +61,8 @@ pub struct Memory {
 
 impl SyncJob for OffsetSync {
     const NAME: &'static str = "group offsets";
+    /// While a switchover waits for the round, no cluster takes writes.
+    const URGENT_PAUSE: Duration = Duration::ZERO;
     type Memory = Memory;
 
     /// A failure goes into the report. The runner would write a line into the log for every round.
@@ -83,7 +86,7 @@ impl SyncJob for OffsetSync {
     }
 
     fn urgent(&self) -> usize {
-        0
+        self.report.lock().hurried
     }
 }
 
@@ -97,6 +100,7 @@ impl OffsetSync {
         let mut round = Round::default();
         let at_source = source::offsets(&self.client, &self.config, &topics, &mut round).await;
         let at_source = at_source.inspect_err(|_| memory.barrier.source_lost())?;
+        memory.sight.check(&self.client, &topics, self.clock.steady_ms(), &mut round).await;
         let differences = self.compare(at_source, &topics, memory, &mut round).await?;
         if !differences.is_empty() {
             let Some(image) = self.await_records(&topics, &mut memory.barrier).await? else {

@@ -63,6 +63,8 @@ pub struct Report {
     /// When the newest full round began and ended.
     full_round_ms: Option<(i64, i64)>,
     pub obstacle: Option<String>,
+    /// How often a switchover has asked for a round.
+    pub hurried: usize,
 }
 
 impl Report {

@@ -7,18 +7,15 @@ use common::config::mirror::MirrorGroups;
 use common::ids::*;
 use common::names::OFFSETS_TOPIC;
 use futures::future::join_all;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{ListGroupsRequest, ListOffsetsRequest, TopicName};
-use protocol::{ErrorCode, StrBytes};
+use protocol::ErrorCode;
+use protocol::messages::ListGroupsRequest;
+use protocol::messages::list_offsets_request::ListOffsetsPartition;
 
 use super::barrier::Ends;
 use super::node::{Node, Read, check};
 use super::plan::{Group, Positions, Topics};
 use super::report::{Cause, Round};
-use crate::mirror::source::{SourceClient, sight};
-
-const LATEST: i64 = -1;
-const CONSUMER_REPLICA_ID: i32 = -1;
+use crate::mirror::source::{SourceClient, ends, sight};
 
 /// The groups that have offsets for the mirror's topics. A broker that fails hides only the groups that it coordinates.
 pub async fn offsets(
@@ -53,13 +50,36 @@ pub async fn offsets(
             }
         }
     }
-    // A source that hides the offsets topic also hides that a coordinator is missing.
-    let names = topics.by_id.values().map(|topic| topic.name.clone()).chain([OFFSETS_TOPIC.into()]);
-    let names: Vec<Arc<str>> = names.collect();
-    if let Err(why) = sight::check(client, &names).await {
-        round.listing_failure.get_or_insert(format!("the source may have more offsets than it shows: {why}"));
-    }
     Ok(found)
+}
+
+/// The source has shown all of these topics, and need not prove that again before this time.
+#[derive(Default)]
+pub struct Sight {
+    names: Vec<Arc<str>>,
+    until_ms: i64,
+}
+
+impl Sight {
+    /// The proof lists every partition. So it holds the longer, the more partitions the mirror has.
+    const PARTITIONS_PER_MS: i64 = 2;
+    const LONGEST_MS: i64 = 5_000;
+
+    pub async fn check(&mut self, client: &SourceClient, topics: &Topics, now_ms: i64, round: &mut Round) {
+        // A source that hides the offsets topic also hides that a coordinator is missing.
+        let names = topics.by_id.values().map(|topic| topic.name.clone()).chain([OFFSETS_TOPIC.into()]);
+        let names: Vec<Arc<str>> = names.collect();
+        let is_proved = now_ms < self.until_ms && names == self.names;
+        if let Err(why) = sight::check(client, if is_proved { &[] } else { &names }).await {
+            round
+                .listing_failure
+                .get_or_insert(format!("the source may have more offsets than it shows: {why}"));
+        } else if !is_proved {
+            let partitions: i64 = topics.by_id.values().map(|topic| i64::from(topic.partitions)).sum();
+            let holds_ms = Sight::LONGEST_MS.min(partitions / Sight::PARTITIONS_PER_MS);
+            *self = Sight { names, until_ms: now_ms + holds_ms };
+        }
+    }
 }
 
 /// A broker lists the groups that it coordinates. Gives the offsets of the chosen groups, and the other groups.
@@ -94,17 +114,14 @@ pub async fn ends(client: &SourceClient, topics: &Topics) -> Result<Ends, String
             ends.insert(id, None);
             // This also compares the topic's id, which old sources do not tell with the offsets.
             let Ok(leader) = metadata.leader_of(&topic.name, id) else { continue };
-            let wanted = ListOffsetsPartition::default()
-                .with_partition_index(index)
-                .with_current_leader_epoch(leader.epoch.0)
-                .with_timestamp(LATEST);
+            let wanted = ends::of(index, leader.epoch);
             let of_leader = by_leader.entry(format!("{}:{}", leader.host, leader.port)).or_default();
             of_leader.entry(topic.name.clone()).or_default().push(wanted);
         }
     }
     let asked: Vec<_> = by_leader
         .iter()
-        .map(|(address, wanted)| Node::Source(client, address).ask(list_offsets(wanted)))
+        .map(|(address, wanted)| Node::Source(client, address).ask(ends::request(wanted)))
         .collect();
     for topic in join_all(asked).await.into_iter().flatten().flat_map(|answer| answer.topics) {
         let Some(topic_id) = topics.id_of(&topic.name, TopicId::ZERO.0) else { continue };
@@ -115,12 +132,4 @@ pub async fn ends(client: &SourceClient, topics: &Topics) -> Result<Ends, String
         }
     }
     Ok(ends)
-}
-
-fn list_offsets(wanted: &BTreeMap<Arc<str>, Vec<ListOffsetsPartition>>) -> ListOffsetsRequest {
-    let topics = wanted.iter().map(|(name, partitions)| {
-        let name = TopicName(StrBytes::from_string(name.to_string()));
-        ListOffsetsTopic::default().with_name(name).with_partitions(partitions.clone())
-    });
-    ListOffsetsRequest::default().with_replica_id(CONSUMER_REPLICA_ID.into()).with_topics(topics.collect())
 }

@@ -1,0 +1,201 @@
+//! CheckMirrorSource: this broker tries a source. The client gains no power by it (ADR 34): given configs need the
+//! right to create the mirror, and they pass the same validation and the same list of allowed hosts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::mirror::validate_mirror_configs;
+use common::ids::TopicId;
+use common::metadata::image::ConfigMap;
+use common::mirror_state::REMOVED_SUFFIX;
+use common::names::is_valid_topic_name;
+use common::process::task::spawn_on;
+use common::security::acl::{Operation, Resource};
+use common::service::Call;
+use common::topic_patterns::TopicPatterns;
+use protocol::messages::DescribeLogDirsRequest;
+use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic, TriedNode};
+use protocol::mirror::create_mirror::MirrorConfig;
+use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
+use protocol::rights::{Kind, Verb};
+use protocol::{ErrorCode, StrBytes};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::list_source_topics::matching;
+use super::{source_code, text};
+use crate::api::{BrokerContext, describe_log_dirs};
+use crate::coordinator::search;
+use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, survey};
+use crate::mirror::state::SourceFailure;
+use crate::mirror::subsystem::Mirroring;
+
+/// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
+const PATIENCE: Duration = Duration::from_secs(12);
+/// Each check may hold many connections and large answers.
+static TURNS: Semaphore = Semaphore::const_new(4);
+
+type Refusal = (ErrorCode, String);
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: CheckMirrorSourceRequest,
+) -> CheckMirrorSourceResponse {
+    Box::pin(check(call, broker, request)).await.unwrap_or_else(|(code, why)| CheckMirrorSourceResponse {
+        error_code: code.code(),
+        error_message: Some(text(why)),
+        ..Default::default()
+    })
+}
+
+async fn check(
+    call: &Call,
+    broker: &BrokerContext,
+    request: CheckMirrorSourceRequest,
+) -> Result<CheckMirrorSourceResponse, Refusal> {
+    let (mirroring, mirror) = (&broker.mirroring, request.mirror_name.as_str());
+    let verb = if request.config.is_some() { Verb::Create } else { Verb::Alter };
+    call.require(verb, Kind::Mirror, mirror).map_err(|denied| (denied.code(), denied.to_string()))?;
+    let busy = |_| (ErrorCode::RequestTimedOut, "this broker checks other sources; try again".to_owned());
+    let turn = timeout(PATIENCE, TURNS.acquire()).await.map_err(busy)?;
+    let mirrors = mirroring.manager.mirrors();
+    let stored = call.image.mirrors.contains_key(mirror).then(|| mirrors.settings_of(&call.image, mirror));
+    let settings = match request.config {
+        Some(configs) => given_settings(mirror, configs).await?,
+        None => stored
+            .clone()
+            .ok_or_else(|| (ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'")))?,
+    };
+    let wanted = if request.with_survey { Some(Wanted::of(&request.patterns).await?) } else { None };
+    let login = settings.login();
+    let trial = try_source(mirroring.clone(), mirrors.trial_client(mirror, &call.image, settings), wanted);
+    // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
+    let tried = spawn_on(&mirroring.runtime, "mirror-check", async move { (trial.await, turn).0 }).await;
+    let (mut response, listing) =
+        tried.map_err(|_| (ErrorCode::UnknownServerError, "the check was given up".to_owned()))?;
+    // Only after the source has accepted the login. Otherwise a client could guess the stored password here.
+    response.has_same_login = !response.nodes.is_empty()
+        && call.may_quietly(Operation::DescribeConfigs, Resource::Mirror(mirror))
+        && stored.is_some_and(|stored| stored.login().is_same(&login));
+    let surveyed = response.survey.iter_mut().flat_map(|survey| &mut survey.topics);
+    for topic in surveyed.filter(|topic| topic.partitions >= 0) {
+        let id = listing.topics.get(topic.name.as_str()).and_then(|there| there.id);
+        topic.obstacle = compare(call, mirror, id, topic).err().map(text);
+    }
+    (response.disk_bytes, response.free_bytes) = disks(call, broker).await.unwrap_or((-1, -1));
+    Ok(response)
+}
+
+pub(super) async fn given_settings(
+    mirror: &str,
+    configs: Vec<MirrorConfig>,
+) -> Result<SourceSettings, Refusal> {
+    if !is_valid_topic_name(mirror) || mirror.ends_with(REMOVED_SUFFIX) {
+        let why = format!("a mirror name is like a topic name, and does not end in '{REMOVED_SUFFIX}'");
+        return Err((ErrorCode::InvalidMirrorName, why));
+    }
+    let pair = |config: MirrorConfig| (config.name.to_string(), config.value.unwrap_or_default().to_string());
+    let values: ConfigMap = configs.into_iter().map(pair).collect();
+    // Some values are regular expressions.
+    let read =
+        search::bounded(move |_| validate_mirror_configs(&values).map(|()| SourceSettings::of(&values)));
+    read.await.ok_or_else(too_slow)?.map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))
+}
+
+fn too_slow() -> Refusal {
+    (ErrorCode::InvalidRequest, "the patterns need too much time".to_owned())
+}
+
+struct Wanted {
+    patterns: TopicPatterns,
+    /// The patterns that can be names. A source tells of a missing right only if it is asked for the name.
+    names: Vec<Arc<str>>,
+}
+
+impl Wanted {
+    async fn of(patterns: &[StrBytes]) -> Result<Wanted, Refusal> {
+        let patterns: Vec<String> = patterns.iter().map(ToString::to_string).collect();
+        let names =
+            patterns.iter().filter(|name| is_valid_topic_name(name)).map(|name| Arc::from(&**name)).collect();
+        let read = search::bounded(move |_| TopicPatterns::new(&patterns)).await.ok_or_else(too_slow)?;
+        Ok(Wanted { patterns: read.map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?, names })
+    }
+
+    fn among(self, listing: &SourceMetadata, has_time: &dyn Fn() -> bool) -> Vec<Arc<str>> {
+        let found = matching(listing, &self.patterns, has_time);
+        let mut names: BTreeSet<Arc<str>> = found.iter().map(|topic| topic.name.as_str().into()).collect();
+        // A dot in a name may have been meant for any letter.
+        let fits = |pattern: &str, name: &str| {
+            pattern.len() == name.len() && pattern.bytes().zip(name.bytes()).all(|(a, b)| a == b || a == b'.')
+        };
+        let asked = self.names.into_iter().take_while(|_| has_time());
+        names.extend(asked.filter(|pattern| !found.iter().any(|topic| fits(pattern, &topic.name))));
+        names.into_iter().collect()
+    }
+}
+
+async fn try_source(
+    mirroring: Arc<Mirroring>,
+    client: SourceClient,
+    wanted: Option<Wanted>,
+) -> (CheckMirrorSourceResponse, SourceMetadata) {
+    let mut response = CheckMirrorSourceResponse { broker_id: mirroring.broker.0, ..Default::default() };
+    let late = |_| SourceFailure::CouldNotAsk(format!("no answer within {} s", PATIENCE.as_secs()));
+    let steps = async {
+        let found = timeout(PATIENCE, survey::first_contact(&client)).await.map_err(late)??;
+        response.nodes = survey::try_nodes(&client, &found).await;
+        let Some(wanted) = wanted else { return Ok(found) };
+        let surveying = survey_topics(&mirroring, &client, &response.nodes, wanted);
+        let (survey, listing) = timeout(PATIENCE, surveying).await.map_err(late)??;
+        response.survey = Some(survey);
+        Ok(listing)
+    };
+    let listing = steps.await.unwrap_or_else(|failure: SourceFailure| {
+        response.source_error_code = source_code(&failure).code();
+        response.source_error_message = Some(text(failure.to_string()));
+        SourceMetadata::default()
+    });
+    (response, listing)
+}
+
+async fn survey_topics(
+    mirroring: &Mirroring,
+    client: &SourceClient,
+    nodes: &[TriedNode],
+    wanted: Wanted,
+) -> Result<(SourceSurvey, SourceMetadata), SourceFailure> {
+    let listing = client.metadata(None).await?;
+    let chosen = search::bounded(move |has_time| (wanted.among(&listing, has_time), listing)).await;
+    let (names, listing) = chosen.ok_or_else(|| SourceFailure::CouldNotAsk(too_slow().1))?;
+    Ok((survey::survey(client, nodes, &names, &*mirroring.clock).await?, listing))
+}
+
+/// Notes what this cluster has under the topic's name. The error is why the topic cannot be added.
+fn compare(call: &Call, mirror: &str, id: Option<TopicId>, topic: &mut SurveyedTopic) -> Result<(), String> {
+    if !call.may_quietly(Operation::AlterConfigs, Resource::Topic(&topic.name)) {
+        return Err("you lack the right ALTER_CONFIGS on this name here".to_owned());
+    }
+    let id =
+        id.ok_or("the source lists no id for it: the topic is just being made, or Kafka is older than 2.8")?;
+    let Some(here) = call.image.topic(topic.name.as_str()) else { return Ok(()) };
+    let copied_by = here.mirror.as_ref().filter(|copy| !copy.removed).map(|copy| &*copy.mirror);
+    (topic.exists_here, topic.is_writable_here) = (true, copied_by.is_none());
+    match copied_by {
+        _ if here.id != id => Err("the name exists here with another id".to_owned()),
+        Some(other) if other != mirror => Err("another mirror copies it".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+async fn disks(call: &Call, broker: &BrokerContext) -> Option<(i64, i64)> {
+    if !call.sees(Resource::Cluster) {
+        return None;
+    }
+    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let directories = describe_log_dirs::handle(call, broker, request).await.results;
+    let known =
+        directories.iter().map(|found| (found.total_bytes, found.usable_bytes)).filter(|sizes| sizes.0 > 0);
+    known.reduce(|all, one| (all.0.saturating_add(one.0), all.1.saturating_add(one.1)))
+}

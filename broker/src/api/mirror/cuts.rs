@@ -1,0 +1,67 @@
+//! The cuts in DescribeMirrors: what a failover takes, or what the beginning of the copy has taken.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::metadata::record::Cut;
+use protocol::mirror::DescribeMirrorsResponse;
+use protocol::mirror::cut_detail::{self, CutDetail};
+
+use crate::log::Tail;
+use crate::mirror::Mirroring;
+
+/// For all partitions of one request. A command waits only a few seconds for each broker.
+const COUNTING: Duration = Duration::from_secs(1);
+
+/// Fills `cut` for the partitions that this broker leads. `which` is `include_cuts` of the request.
+pub async fn with_cuts(
+    mirroring: &Arc<Mirroring>,
+    which: i8,
+    mut response: DescribeMirrorsResponse,
+) -> DescribeMirrorsResponse {
+    if which == cut_detail::NO_CUTS {
+        return response;
+    }
+    let mirroring = mirroring.clone();
+    let fill = move || {
+        let (image, until) = (mirroring.cache.image(), Instant::now() + COUNTING);
+        for topic in response.mirrors.iter_mut().flat_map(|mirror| &mut mirror.topics) {
+            for detail in
+                topic.partitions.iter_mut().filter(|detail| detail.leader_id.0 == mirroring.broker.0)
+            {
+                let id = TopicIdPartition::new(TopicId(topic.topic_id), detail.partition_index);
+                detail.cut = cut_of(&mirroring, &image, id, which, until);
+            }
+        }
+        response
+    };
+    tokio::task::spawn_blocking(fill).await.unwrap_or_default()
+}
+
+fn cut_of(
+    mirroring: &Mirroring,
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    which: i8,
+    until: Instant,
+) -> Option<CutDetail> {
+    let association = image.topic_by_id(id.topic_id)?.mirror.as_ref()?.association;
+    let cuts = &image.partition(id)?.mirror;
+    let made = |cut: &Option<Cut>| {
+        let own = cut.as_ref().filter(|cut| cut.broker_id == mirroring.broker)?;
+        mirroring.salvage.attempt(id, association, own.kind)
+    };
+    match which {
+        cut_detail::PREPARING_CUTS => made(&cuts.preparing_cut),
+        // A failover cuts nothing from a log whose copying has not begun.
+        _ if cuts.preparing_cut.is_none() => Some(CutDetail::default()),
+        _ if cuts.stopping_cut.is_some() => made(&cuts.stopping_cut),
+        cut_detail::FAILOVER_PREVIEW => {
+            let tail = Tail::of_failover(&mirroring.replicas.partition(id)?.shared_log(), None).ok()?;
+            Some(mirroring.salvage.preview(&tail, until))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,40 @@
+//! DescribeDrain.
+
+use std::collections::BTreeSet;
+
+use common::ids::TopicIdPartition;
+use common::service::Call;
+use common::switchover::partition_end;
+use protocol::mirror::{DescribeDrainRequest, DescribeDrainResponse};
+
+use crate::api::BrokerContext;
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: DescribeDrainRequest,
+) -> DescribeDrainResponse {
+    let mirrors = broker.mirroring.manager.mirrors();
+    if request.hurry_group_offsets {
+        mirrors.hurry_group_offsets(&request.mirror_name);
+    }
+    let names: BTreeSet<&str> = request.topics.iter().map(|name| name.as_str()).collect();
+    let mut response = DescribeDrainResponse {
+        has_transactions: !names.is_empty() && broker.transactions.may_write_to(&names),
+        group_offsets: mirrors.group_offsets(&request.mirror_name),
+        ..Default::default()
+    };
+    if let Some(told) = &mut response.group_offsets {
+        // The client may lack the right to see the names of groups. DescribeMirrors checks that right.
+        told.left_alone.iter_mut().for_each(|group| (group.group_id, group.reason) = Default::default());
+        told.not_waited_for.clear();
+        told.obstacle = None;
+    }
+    // The replicas have acted on the image of the call before the call began.
+    for topic in names.iter().filter_map(|name| call.image.topic(name)) {
+        let ids = (0..topic.partitions.len() as i32).map(|index| TopicIdPartition::new(topic.id, index));
+        let end = |id| partition_end(&call.image, id, broker.replicas.partition(id)?.end_as_leader()?);
+        response.partitions.extend(ids.filter_map(end));
+    }
+    response
+}

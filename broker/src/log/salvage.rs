@@ -1,0 +1,100 @@
+//! Salvage files: the batches that a cut removes, as a segment file (rules.md#saved-before-the-cut).
+//!
+//! A file gets its name only when its bytes are durable. The name holds a digest of the bytes, so a repetition finds
+//! its own file, and other batches never replace a file.
+
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use common::ids::Association;
+use common::process::fault;
+use crc_fast::{CrcAlgorithm, Digest};
+use protocol::mirror::cut_detail::CutDetail;
+use protocol::record_batch;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::disk;
+use super::error::LogError;
+use super::tail::{Tail, TailError, Tally};
+
+const PARTIAL: &str = "partial";
+const COPY_BYTES: usize = 1 << 20;
+/// The logs may lie on the same disk. A file leaves them as much room as the file takes, but no more than this.
+const RESERVE_BYTES: u64 = 1 << 30;
+
+impl Tail {
+    /// Blocks until the batches are durable in a file below `root`.
+    pub fn save(
+        &self,
+        root: &Path,
+        association: Association,
+        stop: &CancellationToken,
+    ) -> Result<CutDetail, TailError> {
+        let directory = root.join(format!("{}-{}", self.log.topic(), self.log.id().partition));
+        // `root` may lie outside the log directories, where nothing else keeps other users from the records.
+        let made = fs::DirBuilder::new().recursive(true).mode(0o750).create(&directory);
+        made.map_err(|error| LogError::io("create", &directory, error))?;
+        remove_partial_files(&directory)?;
+        check_room(&directory, self.bytes()?)?;
+        let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
+        let named = self.copy_to(&partial, stop).and_then(|(detail, digest)| {
+            let path = directory.join(format!("{:020}.{}.{digest:016x}.log", self.from.0, association.0));
+            if !path.exists() {
+                disk::rename(&partial, &path)?;
+            }
+            Ok(CutDetail { file: Some(path.display().to_string().into()), ..detail })
+        });
+        let removed = disk::remove(&partial);
+        let detail = named?;
+        removed?;
+        disk::sync_directory(&directory)?;
+        disk::sync_directory(root)?;
+        // If the broker may not read the parent, then the broker has not made `root` either.
+        if let Some(parent) = root.parent().filter(|parent| fs::File::open(parent).is_ok()) {
+            disk::sync_directory(parent)?;
+        }
+        if self.is_current() { Ok(detail) } else { Err(TailError::Changed) }
+    }
+
+    fn copy_to(&self, path: &Path, stop: &CancellationToken) -> Result<(CutDetail, u64), TailError> {
+        let file = disk::open(path)?;
+        let (mut tally, mut digest, mut position) =
+            (Tally::new(self), Digest::new(CrcAlgorithm::Crc64Nvme), 0);
+        self.each_slice(COPY_BYTES, |slice| {
+            fault::point_blocking("mirror.salvage.write", self.log.id());
+            if stop.is_cancelled() {
+                return Err(TailError::GivenUp);
+            }
+            let bytes = slice.read().map_err(|error| LogError::io("read the log for", path, error))?;
+            record_batch::batches(&bytes).map_while(Result::ok).for_each(|batch| tally.add(&batch.header));
+            digest.update(&bytes);
+            disk::write_at(&file, path, &bytes, position)?;
+            position += bytes.len() as u64;
+            Ok(())
+        })?;
+        disk::sync(&file, path)?;
+        Ok((tally.finish(), digest.finalize()))
+    }
+}
+
+/// A crash leaves such a file. No cut has relied on the file.
+fn remove_partial_files(directory: &Path) -> Result<(), LogError> {
+    let entries = fs::read_dir(directory).map_err(|error| LogError::io("list", directory, error))?;
+    let is_partial = |path: &PathBuf| path.extension().is_some_and(|extension| extension == PARTIAL);
+    entries.flatten().map(|entry| entry.path()).filter(is_partial).try_for_each(|path| disk::remove(&path))
+}
+
+fn check_room(directory: &Path, bytes: u64) -> Result<(), TailError> {
+    // If the file system does not tell its size, the write finds out.
+    let Some(disk) = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0) else {
+        return Ok(());
+    };
+    let (free, needed) = (disk.f_bavail.saturating_mul(disk.f_frsize), bytes + bytes.min(RESERVE_BYTES));
+    if free < needed {
+        Err(TailError::NoRoom { directory: directory.to_owned(), free, needed })
+    } else {
+        Ok(())
+    }
+}

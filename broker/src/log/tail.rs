@@ -1,0 +1,197 @@
+//! The end of a log that a cut would remove. The log's lock is held only while the next slice is looked up.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use common::ids::Offset;
+use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
+use protocol::record_batch::{BatchHeader, TimestampType};
+
+use super::error::{LogError, ReadError};
+use super::log::Log;
+use super::read::LogSlice;
+use super::scanner::{HeaderScanner, SWEEP_BYTES};
+use super::shared_log::SharedLog;
+
+const SLICE_BYTES: usize = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum TailError {
+    #[error(transparent)]
+    Storage(#[from] LogError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("the log has changed meanwhile")]
+    Changed,
+    #[error("the disk is too slow")]
+    GivenUp,
+    #[error("the disk of {} is full: {free} bytes are free, {needed} are needed", directory.display())]
+    NoRoom { directory: PathBuf, free: u64, needed: u64 },
+}
+
+#[derive(Clone)]
+pub struct Tail {
+    pub(super) log: Arc<SharedLog>,
+    cut: Offset,
+    pub(super) from: Offset,
+    end: Offset,
+    truncations: u64,
+    /// The first offset of each open transaction, by producer id.
+    open: BTreeMap<i64, Offset>,
+}
+
+impl Log {
+    /// The first offset that `truncate_to(cut)` removes.
+    fn removed_from(&self, cut: Offset) -> Offset {
+        Offset(match cut.0 {
+            cut if cut >= self.log_end => self.log_end,
+            cut if cut < self.compacted_end => self.log_start,
+            cut => cut.max(self.log_start),
+        })
+    }
+}
+
+impl Tail {
+    /// What a cut at `cut` removes.
+    pub fn behind(shared: &Arc<SharedLog>, cut: Offset) -> Tail {
+        let log = shared.read();
+        Tail::of(shared, &log, cut, log.removed_from(cut))
+    }
+
+    /// What lies behind the last stable offset. `cut`: where the failover cuts, if that is decided already.
+    pub fn of_failover(shared: &Arc<SharedLog>, cut: Option<Offset>) -> Result<Tail, LogError> {
+        let log = shared.read();
+        let end = log.log_end_offset();
+        let cut = cut.map_or_else(|| log.stopping_cut_point(end), Ok)?;
+        Ok(Tail::of(shared, &log, cut, log.last_stable_offset(end).min(log.removed_from(cut))))
+    }
+
+    fn of(shared: &Arc<SharedLog>, log: &Log, cut: Offset, from: Offset) -> Tail {
+        let open = log.producers.open_transactions().map(|(first, id)| (id.0, first)).collect();
+        Tail { log: shared.clone(), cut, from, end: log.log_end_offset(), truncations: log.truncations, open }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.from >= self.end
+    }
+
+    /// Whether the cut removes the batches.
+    pub fn goes(&self) -> bool {
+        !self.is_empty() && self.cut < self.end
+    }
+
+    pub fn log_end(&self) -> Offset {
+        self.end
+    }
+
+    /// What is known without a look at the disk.
+    pub fn uncounted(&self) -> CutDetail {
+        let unknown = if self.is_empty() { 0 } else { -1 };
+        CutDetail {
+            first_offset: self.from.0,
+            records: unknown,
+            offsets: self.end.0 - self.from.0,
+            bytes: unknown,
+            stays: !self.is_empty() && !self.goes(),
+            ..CutDetail::default()
+        }
+    }
+
+    /// Reads the headers of the batches. If that fails or lasts beyond `until`, the number of records stays unknown.
+    pub fn count(&self, until: Instant) -> CutDetail {
+        let mut tally = Tally::new(self);
+        let counted = self.each_slice(SLICE_BYTES, |slice| {
+            if Instant::now() > until {
+                return Err(TailError::GivenUp);
+            }
+            let end = slice.position + slice.length as u64;
+            let mut scanner =
+                HeaderScanner::new(slice.file, PathBuf::new(), slice.position, end, SWEEP_BYTES);
+            while let Some((_, header)) = scanner.next()? {
+                tally.add(&header);
+            }
+            Ok(())
+        });
+        match counted {
+            Ok(()) => tally.finish(),
+            Err(_) => CutDetail { bytes: self.bytes().map_or(-1, |bytes| bytes as i64), ..self.uncounted() },
+        }
+    }
+
+    pub(super) fn bytes(&self) -> Result<u64, TailError> {
+        let mut bytes = 0;
+        self.each_slice(usize::MAX, |slice| {
+            bytes += slice.length as u64;
+            Ok(())
+        })?;
+        Ok(bytes)
+    }
+
+    pub(super) fn each_slice(
+        &self,
+        max_bytes: usize,
+        mut visit: impl FnMut(LogSlice) -> Result<(), TailError>,
+    ) -> Result<(), TailError> {
+        let mut next = self.from;
+        loop {
+            let slice = {
+                let log = self.log.read();
+                // This check also follows the last slice: a truncation lets other batches take the same bytes.
+                if log.truncations != self.truncations {
+                    return Err(TailError::Changed);
+                }
+                log.read(next.max(log.log_start_offset()), max_bytes, self.end, true)?
+            };
+            let Some(slice) = slice else { return Ok(()) };
+            next = slice.end_offset;
+            visit(slice)?;
+        }
+    }
+
+    /// Whether the cut would still remove nothing but these batches. The cleaner may have passed the cut.
+    pub(super) fn is_current(&self) -> bool {
+        let log = self.log.read();
+        log.log_end_offset() == self.end && log.removed_from(self.cut) >= self.from
+    }
+}
+
+/// Sums up the batches of a tail.
+pub(super) struct Tally<'a> {
+    open: &'a BTreeMap<i64, Offset>,
+    transactions: BTreeMap<i64, OpenTransaction>,
+    detail: CutDetail,
+}
+
+impl Tally<'_> {
+    pub(super) fn new(tail: &Tail) -> Tally<'_> {
+        let detail = CutDetail { records: 0, bytes: 0, ..tail.uncounted() };
+        Tally { open: &tail.open, transactions: BTreeMap::new(), detail }
+    }
+
+    pub(super) fn add(&mut self, header: &BatchHeader) {
+        let (detail, records) = (&mut self.detail, i64::from(header.records_count));
+        detail.bytes += header.size_bytes() as i64;
+        if header.is_control() || records <= 0 {
+            return;
+        }
+        let has_first_time =
+            header.timestamp_type() == TimestampType::CreateTime && !header.has_delete_horizon();
+        let began_ms = if has_first_time { header.base_timestamp } else { header.max_timestamp };
+        detail.records += records;
+        detail.newest_ms = detail.newest_ms.max(header.max_timestamp);
+        if began_ms >= 0 && (detail.oldest_ms < 0 || began_ms < detail.oldest_ms) {
+            detail.oldest_ms = began_ms;
+        }
+        let producer_id = header.producer_id;
+        if self.open.get(&producer_id).is_some_and(|first| header.last_offset() >= first.0) {
+            let begun = OpenTransaction { producer_id, records: 0, began_ms };
+            self.transactions.entry(producer_id).or_insert(begun).records += records;
+        }
+    }
+
+    pub(super) fn finish(self) -> CutDetail {
+        CutDetail { open_transactions: self.transactions.into_values().collect(), ..self.detail }
+    }
+}

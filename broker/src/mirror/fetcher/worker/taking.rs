@@ -1,0 +1,112 @@
+//! What a fetcher does with one answer.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use common::ids::*;
+use protocol::messages::FetchResponse;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, MOST_REFUSALS, Taken, Worker};
+use crate::mirror::fetcher::answer::{Outcome, interpret};
+use crate::mirror::state::FetchStop;
+
+impl Worker {
+    /// Sorts an answer into what is appended, what waits and what is handed back.
+    pub(super) fn take_parts(
+        &mut self,
+        response: FetchResponse,
+        version: i16,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+    ) -> Taken {
+        let mut taken = Taken::default();
+        if response.responses.is_empty() {
+            return taken;
+        }
+        let now_ms = self.clock.steady_ms();
+        let mut answered = HashSet::new();
+        let by_name: HashMap<Arc<str>, TopicId> = if version < FIRST_VERSION_WITH_TOPIC_ID {
+            partitions
+                .values()
+                .map(|fetching| (fetching.slot.topic.clone(), fetching.slot.id.topic_id))
+                .collect()
+        } else {
+            HashMap::new()
+        };
+        for topic in response.responses {
+            let topic_id = match version < FIRST_VERSION_WITH_TOPIC_ID {
+                true => by_name.get(topic.topic.0.as_str()).copied(),
+                false => Some(TopicId(topic.topic_id)),
+            };
+            let Some(topic_id) = topic_id else { continue };
+            for answer in topic.partitions {
+                let id = TopicIdPartition::new(topic_id, answer.partition_index);
+                // What was not asked for, or comes twice, is not looked at.
+                let Some(fetching) = partitions.get_mut(&id) else { continue };
+                if !answered.insert(id) {
+                    continue;
+                }
+                self.touched.insert(id);
+                fetching.high_watermark = (answer.error_code == 0).then_some(Offset(answer.high_watermark));
+                let outcome = interpret(&answer, fetching.next);
+                if let Outcome::Data { source, .. } | Outcome::Empty { source } = &outcome
+                    && fetching.out_of_range.take().is_some_and(|begin| source.log_start <= begin)
+                {
+                    // It was shorter a moment ago, and has outgrown us since.
+                    fetching.slot.stop(FetchStop::LastBatchDiffers);
+                    continue;
+                }
+                match outcome {
+                    Outcome::Data { records, next, source } => {
+                        let (from, records) = match fetching.joint.take() {
+                            None => (fetching.next, records),
+                            Some(joint) => match joint.rest_of(&records) {
+                                Some(rest) => (fetching.slot.start_offset(), rest),
+                                None => {
+                                    fetching.slot.stop(FetchStop::LastBatchDiffers);
+                                    continue;
+                                }
+                            },
+                        };
+                        fetching.refusals = 0;
+                        fetching.slot.succeeded(source, now_ms);
+                        self.metrics.bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
+                        if next < source.last_stable {
+                            taken.behind += 1;
+                            taken.largest_behind_bytes = taken.largest_behind_bytes.max(records.len());
+                        }
+                        fetching.next = next.max(from);
+                        if !records.is_empty() {
+                            taken.parts.push((fetching.slot.clone(), from, records));
+                        }
+                    }
+                    Outcome::Empty { source } => {
+                        fetching.refusals = 0;
+                        fetching.slot.succeeded(source, now_ms);
+                    }
+                    Outcome::Retry(why) => {
+                        fetching.refusals += 1;
+                        fetching.slot.refused();
+                        if fetching.refusals >= MOST_REFUSALS {
+                            fetching.slot.stop(FetchStop::SourceMoved { epoch: None });
+                            continue;
+                        }
+                        warn!(mirror = %self.client.mirror, partition = %id, source = self.address, why, "mirror fetch is refused, retrying");
+                        fetching.resume_at = Some(Instant::now() + self.backoff());
+                    }
+                    // If our last batch is deleted there, so is what could be compared. The next answer tells.
+                    Outcome::Stop(FetchStop::OffsetOutOfRange) if fetching.joint.is_some() => {
+                        fetching.out_of_range = fetching.joint.take().map(|joint| joint.begin());
+                        fetching.next = fetching.slot.start_offset();
+                    }
+                    Outcome::Stop(why) => {
+                        fetching.slot.stop(why);
+                    }
+                }
+            }
+        }
+        taken
+    }
+}

@@ -1,0 +1,194 @@
+use super::*;
+
+fn copying() -> (Lag, Arc<Contact>) {
+    let (lag, contact) = (Lag::since(0), Arc::<Contact>::default());
+    lag.joined(1, &contact);
+    (lag, contact)
+}
+
+fn told(lag: &Lag, contact: &Contact, offset: i64, now_ms: i64) {
+    contact.asked(now_ms, 500);
+    lag.source_is_at(1, Offset(offset), Offset(offset), now_ms);
+    contact.answered(now_ms);
+    contact.asked(now_ms, 500);
+}
+
+#[test]
+fn lag_is_known_only_with_both_ends_and_never_negative() {
+    let (lag, contact) = copying();
+    assert_eq!(lag.reading(0).lag(), None);
+    told(&lag, &contact, 10, 0);
+    assert_eq!(lag.reading(0).lag(), None);
+    lag.destination_is_at(Offset(4));
+    assert_eq!(lag.reading(0).lag(), Some(6));
+    lag.destination_is_at(Offset(12));
+    assert_eq!(lag.reading(0).lag(), Some(0));
+}
+
+#[test]
+fn a_source_that_hangs_is_silent_and_its_lag_unknown() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 1_000);
+    lag.destination_is_at(Offset(10));
+    contact.answered(3_000);
+    contact.asked(3_000, 500);
+    let fine = lag.reading(8_500);
+    assert_eq!((fine.lag(), fine.complete_ms), (Some(0), Some(1_000)), "an idle partition is in no answer");
+    let silent = lag.reading(8_501);
+    assert_eq!((silent.lag(), silent.silence), (None, Some(Silence::Source)));
+    assert_eq!((silent.answered_ms, silent.complete_ms), (Some(3_000), Some(1_000)));
+    assert_eq!(silent.source, Some(Offset(10)), "as last told");
+}
+
+#[test]
+fn a_source_that_nobody_reaches_is_silent_too() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 1_000);
+    lag.left(1);
+    assert_eq!(lag.reading(6_500).silence, None);
+    assert_eq!(lag.reading(6_501).silence, Some(Silence::Source));
+    contact.answered(7_001);
+    assert_eq!(lag.reading(7_001).answered_ms, Some(1_000), "its answers are of other partitions");
+    let again = Arc::<Contact>::default();
+    lag.joined(2, &again);
+    again.asked(8_000, 500);
+    assert_eq!(lag.reading(8_000).silence, Some(Silence::Source), "another try is no answer");
+    assert_eq!(Lag::since(0).reading(5_001).silence, Some(Silence::Source));
+}
+
+#[test]
+fn copying_that_begins_late_is_no_silence_and_no_knowledge() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 0);
+    lag.destination_is_at(Offset(10));
+    lag.left(1);
+    lag.begins(3_600_000);
+    let reading = lag.reading(3_600_000);
+    assert_eq!((reading.silence, reading.lag()), (None, None));
+    assert_eq!(lag.reading(3_605_001).silence, Some(Silence::Source));
+}
+
+#[test]
+fn copying_that_is_taken_up_again_waits_for_what_the_source_tells_now() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 1_000);
+    lag.destination_is_at(Offset(10));
+    lag.left(1);
+    lag.begins(2_000);
+    assert_eq!(lag.reading(2_000).lag(), None, "the source may have grown meanwhile");
+    lag.joined(2, &contact);
+    lag.source_is_at(2, Offset(30), Offset(30), 2_100);
+    assert_eq!(lag.reading(2_100).lag(), Some(20));
+}
+
+#[test]
+fn a_fetcher_that_ends_late_does_not_take_the_next_one_along() {
+    let (lag, _) = copying();
+    let contact = Arc::<Contact>::default();
+    lag.joined(2, &contact);
+    lag.left(1);
+    lag.source_is_at(1, Offset(5), Offset(5), 20_000);
+    assert_eq!(lag.reading(20_000).source, None);
+    lag.source_is_at(2, Offset(10), Offset(10), 20_000);
+    contact.answered(20_000);
+    assert_eq!((lag.reading(20_000).source, lag.reading(20_000).silence), (Some(Offset(10)), None));
+}
+
+#[test]
+fn a_source_that_throttles_is_silent_only_when_its_pause_is_over() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 0);
+    lag.destination_is_at(Offset(10));
+    contact.throttled(90_000);
+    assert_eq!(lag.reading(10_000).lag(), Some(0));
+    contact.asked(60_000, 500);
+    assert_eq!((lag.reading(95_000).silence, lag.reading(95_000).lag()), (Some(Silence::Throttled), None));
+    assert_eq!(lag.reading(95_001).silence, Some(Silence::Source));
+}
+
+#[test]
+fn a_broker_that_does_not_ask_blames_itself() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 0);
+    lag.destination_is_at(Offset(10));
+    contact.answered(1_000);
+    assert_eq!(lag.reading(11_000).silence, None);
+    assert_eq!(lag.reading(11_001).silence, Some(Silence::Here));
+    assert_eq!(lag.reading(11_001).lag(), None);
+}
+
+#[test]
+fn the_copy_was_complete_when_the_source_told_what_is_here_now() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 1_000);
+    assert_eq!(lag.reading(1_000).complete_ms, None);
+    lag.destination_is_at(Offset(10));
+    assert_eq!(lag.reading(1_500).complete_ms, Some(1_000));
+    told(&lag, &contact, 20, 3_000);
+    assert_eq!(lag.reading(3_500).complete_ms, Some(1_000));
+    lag.destination_is_at(Offset(20));
+    assert_eq!(lag.reading(3_500).complete_ms, Some(3_000));
+    lag.refused(1);
+    contact.answered(4_000);
+    assert_eq!(lag.reading(4_000).complete_ms, Some(3_000), "nothing is known of it since");
+}
+
+#[test]
+fn under_load_the_copy_is_complete_up_to_an_older_answer() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 10);
+    for round in 2..50 {
+        told(&lag, &contact, round * 10, round * 10);
+        lag.destination_is_at(Offset(round * 10 - 10));
+        assert_eq!(lag.reading(round * 10).complete_ms, Some(round * 10 - 10));
+    }
+}
+
+#[test]
+fn an_answer_vouches_for_the_time_of_its_question() {
+    let (lag, contact) = copying();
+    contact.asked(1_000, 500);
+    lag.source_is_at(1, Offset(10), Offset(10), 4_000);
+    contact.answered(4_000);
+    lag.destination_is_at(Offset(10));
+    assert_eq!(lag.reading(4_000).complete_ms, Some(1_000));
+}
+
+#[test]
+fn the_next_leader_goes_on_from_the_record_and_knows_no_lag() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 10, 1_000);
+    lag.destination_is_at(Offset(10));
+    let now = Now { wall_ms: 103_000, steady_ms: 3_000 };
+    assert_eq!(lag.take_unrecorded(2_001, now), None);
+    let heard = lag.take_unrecorded(2_000, now).unwrap();
+    assert_eq!(lag.take_unrecorded(0, now), None, "one silence costs one write");
+    let next = Lag::since(0);
+    next.restore(heard, Now { wall_ms: 105_000, steady_ms: 0 });
+    let reading = next.reading(0);
+    assert_eq!((reading.complete_ms, reading.source), (Some(-4_000), Some(Offset(10))));
+    assert!(!reading.is_fresh);
+}
+
+#[test]
+fn an_open_transaction_holds_the_copy_back() {
+    let (lag, contact) = copying();
+    lag.source_is_at(1, Offset(10), Offset(6), 0);
+    contact.answered(0);
+    lag.destination_is_at(Offset(5));
+    assert_eq!(lag.reading(0).held_back_at(), None, "there is more to copy before it");
+    lag.destination_is_at(Offset(6));
+    assert_eq!((lag.reading(0).held_back_at(), lag.reading(0).lag()), (Some(Offset(6)), Some(4)));
+    lag.source_is_at(1, Offset(11), Offset(11), 0);
+    assert_eq!(lag.reading(0).held_back_at(), None);
+}
+
+#[test]
+fn a_source_is_not_silent_while_its_answer_arrives() {
+    let (lag, contact) = (Lag::since(0), Arc::new(Contact::default()));
+    lag.joined(1, &contact);
+    contact.asked(0, 500);
+    contact.receiving(20_000);
+    let found = [25_000, 25_001].map(|now_ms| lag.reading(now_ms).silence);
+    assert_eq!(found, [Some(Silence::Line), Some(Silence::Source)]);
+}

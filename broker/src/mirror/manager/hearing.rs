@@ -1,0 +1,68 @@
+//! What the source told last goes from `Lag` into the state record, and from the record to the next leader's `Lag`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::mirror_state::MirrorState;
+use tracing::{info, warn};
+
+use crate::mirror::lag::Lag;
+use crate::mirror::state::{self, MirrorEffect, MirrorEvent, MirrorPartition, Moment};
+use crate::mirror::view::{MirrorView, Now};
+
+/// A leader change at the source takes less time, and should cost no write.
+const RECORD_AFTER_MS: i64 = 1_000;
+
+/// One step of the machine, and a second step if the source's last answer is to be recorded.
+pub(super) fn step(
+    machine: MirrorPartition,
+    event: MirrorEvent,
+    at: Moment,
+    lag: &Lag,
+) -> (MirrorPartition, Vec<MirrorEffect>) {
+    if let MirrorEvent::SourceAnswered { token, result: Ok(position) } = &event
+        && *token == machine.current_token()
+    {
+        lag.source_was_seen_at(position.log_end);
+    }
+    let was_paused = machine.facts().paused;
+    let (machine, mut effects) = state::step(machine, event, at);
+    if was_paused && !machine.facts().paused {
+        lag.begins(at.steady_ms);
+    }
+    let now = Now { wall_ms: at.now_ms, steady_ms: at.steady_ms };
+    if let Some(heard) = machine.heard() {
+        lag.restore(heard, now);
+    }
+    // A partition without a timer may get no further event.
+    let is_last_chance = machine.shown().state == MirrorState::Failed || machine.facts().paused;
+    let least_age_ms = if is_last_chance { 0 } else { RECORD_AFTER_MS };
+    let heard = machine.can_record_heard().then(|| lag.take_unrecorded(least_age_ms, now));
+    let Some(heard) = heard.flatten() else { return (machine, effects) };
+    let (machine, more) = state::step(machine, MirrorEvent::FellSilent(heard), at);
+    effects.extend(more);
+    (machine, effects)
+}
+
+/// The mirrors of which the log says that their source is silent.
+#[derive(Default)]
+pub(super) struct SilentSources(BTreeSet<Arc<str>>);
+
+impl SilentSources {
+    /// Logs each change once. `is_suspected`: a partition is silent. While all is well, nothing is looked at.
+    pub fn look(&mut self, is_suspected: bool, view: &MirrorView, now: Now) {
+        if !is_suspected && self.0.is_empty() {
+            return;
+        }
+        let lags = view.lags(now);
+        self.0.retain(|mirror| lags.contains_key(mirror));
+        for (mirror, lag) in lags {
+            let partitions = lag.silent_partitions;
+            if partitions > 0 && self.0.insert(mirror.clone()) {
+                warn!(event = "mirror.source_silent", %mirror, partitions, "the mirror's source does not answer");
+            } else if partitions == 0 && lag.heard_partitions > 0 && self.0.remove(&mirror) {
+                info!(event = "mirror.source_back", %mirror, "the mirror's source answers again");
+            }
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The effect `Salvage`.
+
+use std::time::Duration;
+
+use common::ids::TopicIdPartition;
+use common::process::task::spawn_on;
+
+use crate::mirror::salvage::Wanted;
+use crate::mirror::state::MirrorEvent;
+
+use super::{ManagerTask, Message};
+
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+
+impl ManagerTask {
+    /// The task takes the place of the partition's watcher, so the next step or a lost leadership ends the task.
+    pub(super) fn save_records(&mut self, id: TopicIdPartition, wanted: Wanted) {
+        let (replicas, salvage) = (self.deps.replicas.clone(), self.deps.salvage.clone());
+        let messages = self.messages.clone();
+        let task = spawn_on(&self.runtime, "mirror-salvage", async move {
+            let log = loop {
+                match replicas.partition(id) {
+                    Some(partition) => break partition.shared_log(),
+                    None => tokio::time::sleep(LOOK_AGAIN).await,
+                }
+            };
+            let result = salvage.save(&log, wanted).await;
+            let _ = messages.send(Message::Event(id, MirrorEvent::Salvaged { token: wanted.token, result }));
+        });
+        self.replace_watcher(id, task.abort_handle());
+    }
+
+    pub(super) fn replace_watcher(&mut self, id: TopicIdPartition, watcher: tokio::task::AbortHandle) {
+        if let Some(earlier) = self.machines.get_mut(&id).and_then(|entry| entry.watcher.replace(watcher)) {
+            earlier.abort();
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Saves the records of cuts away from the manager's task, and remembers the result for DescribeMirrors
+//! (rules.md#saved-before-the-cut).
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use common::ids::*;
+use common::metadata::record::CutKind;
+use parking_lot::Mutex;
+use protocol::mirror::cut_detail::CutDetail;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::state::{NotSaved, Token};
+use crate::log::{SharedLog, Tail};
+
+/// Files that are written at the same time. Their syncs share the commits of the file system.
+const AT_ONCE: usize = 16;
+
+#[derive(Clone, Debug, Default)]
+pub struct SalvageConfig {
+    /// `mirror.salvage.dir`.
+    pub directory: PathBuf,
+    /// `mirror.salvage.timeout.ms`.
+    pub timeout: Duration,
+}
+
+/// The cut that a machine is about to propose.
+#[derive(Clone, Copy)]
+pub struct Wanted {
+    pub token: Token,
+    pub kind: CutKind,
+    pub offset: Offset,
+    /// The machine goes on without a file, so a disk that hangs must not hold the machine.
+    pub is_optional: bool,
+}
+
+pub struct Salvage {
+    config: SalvageConfig,
+    /// A failback can copy whole logs. A failover does not queue behind such copies.
+    optional_turns: Arc<Semaphore>,
+    needed_turns: Arc<Semaphore>,
+    /// The newest attempt for each partition that this broker has led.
+    attempts: Mutex<HashMap<TopicIdPartition, (Wanted, CutDetail)>>,
+}
+
+impl Salvage {
+    pub fn new(mut config: SalvageConfig) -> Salvage {
+        // Operators read the path on another machine.
+        config.directory = std::path::absolute(&config.directory).unwrap_or(config.directory);
+        let turns = || Arc::new(Semaphore::new(AT_ONCE));
+        Salvage { config, optional_turns: turns(), needed_turns: turns(), attempts: Mutex::default() }
+    }
+
+    /// Counts a tail for a preview. Blocks.
+    pub fn preview(&self, tail: &Tail, until: Instant) -> CutDetail {
+        self.with_directory(tail, tail.count(until))
+    }
+
+    fn with_directory(&self, tail: &Tail, detail: CutDetail) -> CutDetail {
+        let directory = tail.goes().then(|| self.config.directory.display().to_string().into());
+        CutDetail { directory, ..detail }
+    }
+
+    /// `None`: an earlier process of this broker has made that cut.
+    pub fn attempt(
+        &self,
+        id: TopicIdPartition,
+        association: Association,
+        kind: CutKind,
+    ) -> Option<CutDetail> {
+        let attempts = self.attempts.lock();
+        let (wanted, detail) = attempts.get(&id)?;
+        (wanted.token.association == association && wanted.kind == kind).then(|| detail.clone())
+    }
+
+    /// For a partition whose topic was deleted.
+    pub fn forget(&self, id: TopicIdPartition) {
+        self.attempts.lock().remove(&id);
+    }
+
+    /// If the future is dropped, the copying ends.
+    pub async fn save(&self, log: &Arc<SharedLog>, wanted: Wanted) -> Result<(), NotSaved> {
+        let is_failover = wanted.kind == CutKind::Stopping;
+        let of_failover = is_failover.then(|| Tail::of_failover(log, Some(wanted.offset)).ok()).flatten();
+        let tail = of_failover.unwrap_or_else(|| Tail::behind(log, wanted.offset));
+        if self.is_saved(log.id(), wanted, &tail.uncounted()) {
+            return Ok(());
+        }
+        let mut detail = match tail.is_empty() {
+            true => tail.uncounted(),
+            false => self.with_directory(&tail, Box::pin(self.count_and_save(&tail, wanted)).await),
+        };
+        let (topic, partition) = (log.topic(), log.id().partition);
+        if let Some(file) = detail.file.as_deref() {
+            info!(%topic, partition, records = detail.records, file, "saved the records of a cut");
+        }
+        let why = detail.not_saved.as_deref().map(str::to_owned);
+        detail.stays |= is_failover && why.is_some();
+        let earlier = self.attempts.lock().insert(log.id(), (wanted, detail));
+        let Some(why) = why else { return Ok(()) };
+        if wanted.is_optional || earlier.is_none_or(|(_, earlier)| earlier.not_saved.is_none()) {
+            warn!(%topic, partition, why, "could not save the records of a cut");
+        }
+        Err(NotSaved { why, log_end: tail.log_end() })
+    }
+
+    /// A machine repeats its steps for as long as the controller does not answer.
+    fn is_saved(&self, id: TopicIdPartition, wanted: Wanted, now: &CutDetail) -> bool {
+        let key = |wanted: &Wanted, detail: &CutDetail| {
+            (
+                wanted.token.leadership,
+                wanted.token.association,
+                wanted.kind,
+                detail.first_offset,
+                detail.offsets,
+            )
+        };
+        let attempts = self.attempts.lock();
+        attempts
+            .get(&id)
+            .is_some_and(|(earlier, saved)| saved.file.is_some() && key(earlier, saved) == key(&wanted, now))
+    }
+
+    async fn count_and_save(&self, tail: &Tail, wanted: Wanted) -> CutDetail {
+        let mut counted = tail.uncounted();
+        let limit = self.config.timeout;
+        let work = async {
+            let turns = if wanted.is_optional { &self.optional_turns } else { &self.needed_turns };
+            let turn = turns.clone().acquire_owned().await;
+            if wanted.is_optional {
+                // The operator gets the numbers even if no file comes about.
+                let (tail, until) = (tail.clone(), Instant::now() + limit);
+                counted =
+                    spawn_blocking(move || tail.count(until)).await.map_err(|error| error.to_string())?;
+            }
+            if !tail.goes() {
+                return Ok(counted.clone());
+            }
+            let (tail, directory, stop) =
+                (tail.clone(), self.config.directory.clone(), CancellationToken::new());
+            let _stops = stop.clone().drop_guard();
+            let saving = spawn_blocking(move || {
+                // A thread that hangs keeps its turn, so the number of such threads is bounded.
+                let _turn = turn;
+                tail.save(&directory, wanted.token.association, &stop).map_err(|error| error.to_string())
+            });
+            saving.await.map_err(|error| error.to_string())?
+        };
+        let too_slow =
+            |_| Err(format!("saving took more than {} ms (mirror.salvage.timeout.ms)", limit.as_millis()));
+        let result: Result<CutDetail, String> = match wanted.is_optional {
+            true => tokio::time::timeout(limit, work).await.unwrap_or_else(too_slow),
+            false => work.await,
+        };
+        result.unwrap_or_else(|why| CutDetail { not_saved: tail.goes().then(|| why.into()), ..counted })
+    }
+}

@@ -1,0 +1,83 @@
+//! The leader saves the records of a cut before it proposes the cut (rules.md#saved-before-the-cut).
+
+use common::ids::*;
+use common::metadata::record::CutKind;
+use common::mirror_state::MirrorState;
+
+use super::effect::MirrorEffect;
+use super::event::NotSaved;
+use super::failure::Moment;
+use super::{Action, Effects, MirrorPartition};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct PlannedCut {
+    pub kind: CutKind,
+    pub offset: Offset,
+    pub highest_batch_epoch: LeaderEpoch,
+    pub source_cut_id: Option<CutId>,
+}
+
+impl MirrorPartition {
+    pub(super) fn stop_at(&mut self, offset: Offset, highest_batch_epoch: LeaderEpoch, out: &mut Effects) {
+        // Where the metadata was taken back, the record is of a later epoch than the image, and only a
+        // leader of a still later one may replace it.
+        let recorded = self.record.as_ref().map_or(LeaderEpoch::UNKNOWN, |record| record.leader_epoch);
+        let highest_batch_epoch = highest_batch_epoch.max(recorded);
+        let cut = PlannedCut { kind: CutKind::Stopping, offset, highest_batch_epoch, source_cut_id: None };
+        self.begin(Action::Salvage(cut), out);
+    }
+
+    pub(super) fn prepare_at(&mut self, cut: PlannedCut, local_end: Offset, at: Moment, out: &mut Effects) {
+        // After a failed attempt the reason of that attempt tells the operator more.
+        if cut.offset < local_end && !self.shown.reason.starts_with(NOT_SAVED) {
+            self.show(MirrorState::Preparing, "the leader saves records before the cut".to_owned(), at, out);
+        }
+        self.begin(Action::Salvage(cut), out);
+    }
+
+    pub(super) fn salvage_effect(&self, cut: PlannedCut) -> MirrorEffect {
+        let is_optional = cut.kind == CutKind::Stopping || self.facts.no_salvage;
+        MirrorEffect::Salvage { token: self.token(), kind: cut.kind, offset: cut.offset, is_optional }
+    }
+
+    pub(super) fn proposal_effect(&self, cut: PlannedCut) -> MirrorEffect {
+        let PlannedCut { kind, offset, highest_batch_epoch, source_cut_id } = cut;
+        let (token, association, leader_epoch) =
+            (self.token(), self.facts.association, self.facts.leader_epoch);
+        MirrorEffect::ProposeCut {
+            token,
+            kind,
+            association,
+            offset,
+            leader_epoch,
+            highest_batch_epoch,
+            source_cut_id,
+        }
+    }
+
+    pub(super) fn salvaged(
+        &mut self,
+        cut: PlannedCut,
+        result: Result<(), NotSaved>,
+        at: Moment,
+        out: &mut Effects,
+    ) {
+        let offset = match result {
+            Ok(()) => cut.offset,
+            // The failover goes on and keeps the whole log (rules.md#copied-transactions-end).
+            Err(failure) if cut.kind == CutKind::Stopping => failure.log_end,
+            Err(_) if self.facts.no_salvage => cut.offset,
+            Err(NotSaved { why, .. }) => {
+                let why = format!(
+                    "{NOT_SAVED}: {why}. Nothing is cut, and the leader tries again. Make room in \
+                     mirror.salvage.dir, or repeat the command with --no-salvage"
+                );
+                return self.pause(Action::Salvage(cut), why, at, out);
+            }
+        };
+        self.show_record(out);
+        self.begin(Action::ProposeCut(PlannedCut { offset, ..cut }), out);
+    }
+}
+
+const NOT_SAVED: &str = "the records cannot be saved";

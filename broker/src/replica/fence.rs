@@ -1,0 +1,16 @@
+//! PURE: which appends the fence of a switchover refuses (rules.md#one-writable-side).
+
+use common::metadata::fences::FenceStage;
+
+use super::error::AppendFailure;
+use crate::log::AppendOrigin;
+
+pub fn admit(fence: Option<FenceStage>, origin: AppendOrigin) -> Result<(), AppendFailure> {
+    match fence {
+        // The coordinators let no new transaction begin, so the transactional writes come to an end.
+        Some(FenceStage::Closing) if origin == AppendOrigin::Client => Err(AppendFailure::Fenced),
+        Some(FenceStage::Closed | FenceStage::Permanent) => Err(AppendFailure::Fenced),
+        Some(FenceStage::Moved) if origin == AppendOrigin::Client => Err(AppendFailure::Moved),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,121 @@
+//! The metrics of the mirror partitions that this broker leads.
+//!
+//! A value that is not known is NaN: 0 would say that all is well, and a missing line would say that no mirror exists.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use common::metadata::MetadataImage;
+use common::process::telemetry::Page;
+
+use crate::mirror::Mirroring;
+use crate::mirror::metrics::MirrorMetrics;
+use crate::mirror::view::{MirrorLag, MirrorView, Now, Seen};
+
+type LagGauge = (&'static str, &'static str, fn(&MirrorLag) -> Option<f64>);
+
+const LAG_GAUGES: [LagGauge; 5] = [
+    (
+        "mirror_complete_timestamp_seconds",
+        "The partitions led here have everything that the source had at this Unix time. NaN during the first copy",
+        |lag| lag.complete_ms.map(seconds),
+    ),
+    (
+        "mirror_lag_records",
+        "The largest lag of the partitions led here, in records. NaN while the lag of a partition is not known",
+        |lag| lag.largest.map(|records| records as f64),
+    ),
+    ("mirror_lag_unknown_partitions", "Read-only partitions led here whose lag is not known", |lag| {
+        Some(lag.unknown_partitions as f64)
+    }),
+    ("mirror_source_silent_partitions", "Partitions led here whose source does not answer", |lag| {
+        Some(lag.silent_partitions as f64)
+    }),
+    (
+        "mirror_source_answered_timestamp_seconds",
+        "The source has answered for all partitions led here since this Unix time. NaN before the first answers",
+        |lag| lag.answered_ms.map(seconds),
+    ),
+];
+
+fn seconds(ms: i64) -> f64 {
+    ms as f64 / 1_000.0
+}
+
+pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &MetadataImage) {
+    let manager = &mirroring.manager;
+    gauges(page, manager.view(), manager.now());
+    counters(page, manager.metrics(), image);
+    page.counter(
+        "mirror_state_records_left_out",
+        "Records of __mirror_state that this broker could not read",
+    )
+    .set(mirroring.coordinator.records_left_out() as f64);
+}
+
+/// Since when an open transaction at the source holds each mirror back. A copy stops at such a transaction, so the
+/// transaction began after the copy was last complete.
+fn held_back_since(view: &MirrorView, now: Now) -> BTreeMap<Arc<str>, f64> {
+    let mut mirrors = BTreeMap::new();
+    for (_, entry) in view.all() {
+        if entry.lag.reading(now.steady_ms).held_back_at().is_some()
+            && let Seen { lag: Some(_), complete_ms_ago, .. } = entry.seen(now)
+        {
+            let since = complete_ms_ago.map_or(f64::NAN, |ago| seconds(now.wall_ms - ago));
+            let oldest = mirrors.entry(entry.mirror).or_insert(since);
+            *oldest = since.min(*oldest);
+        }
+    }
+    mirrors
+}
+
+fn gauges(page: &mut Page<'_>, view: &MirrorView, now: Now) {
+    let mut samples =
+        page.gauge("mirror_partitions", "Partitions of a mirror that this broker leads, by state");
+    for ((mirror, state), count) in view.counts() {
+        samples.add(&[("mirror", &*mirror), ("state", state.name())], count as f64);
+    }
+    let lags = view.lags(now);
+    for (name, help, value) in LAG_GAUGES {
+        let mut samples = page.gauge(name, help);
+        lags.iter()
+            .for_each(|(mirror, lag)| samples.add(&[("mirror", &**mirror)], value(lag).unwrap_or(f64::NAN)));
+    }
+    let help =
+        "0 if the source is silent for a partition led here, else 1. NaN while this broker copies nothing";
+    let mut samples = page.gauge("mirror_source_up", help);
+    for (mirror, lag) in &lags {
+        let answers = if lag.heard_partitions > 0 { 1.0 } else { f64::NAN };
+        samples.add(&[("mirror", &**mirror)], if lag.silent_partitions > 0 { 0.0 } else { answers });
+    }
+    let help =
+        "Since this Unix time an open transaction at the source holds back a partition led here. Else absent";
+    let mut samples = page.gauge("mirror_oldest_transaction_timestamp_seconds", help);
+    held_back_since(view, now)
+        .iter()
+        .for_each(|(mirror, since)| samples.add(&[("mirror", &**mirror)], *since));
+}
+
+fn counters(page: &mut Page<'_>, metrics: &MirrorMetrics, image: &MetadataImage) {
+    metrics.retain(|mirror| image.mirrors.contains_key(mirror));
+    let mirrors: Vec<_> =
+        image.mirrors.keys().map(|mirror| (("mirror", &**mirror), metrics.of(mirror))).collect();
+    let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
+    let mut samples = page.counter("mirror_fetch_requests", "Fetches that this broker has sent to a source");
+    mirrors.iter().for_each(|(mirror, counted)| samples.add(&[*mirror], read(&counted.requests)));
+    let mut samples = page.counter("mirror_fetched_bytes", "Bytes that this broker has copied from a source");
+    mirrors.iter().for_each(|(mirror, counted)| samples.add(&[*mirror], read(&counted.bytes)));
+    let help = "Steps of a mirror that failed on this broker: fetch, metadata, configs or acls";
+    let mut samples = page.counter("mirror_errors", help);
+    for (mirror, counted) in &mirrors {
+        for (step, errors) in [
+            ("fetch", &counted.connection_errors),
+            ("metadata", &counted.topic_metadata_refresh_errors),
+            ("configs", &counted.topic_config_sync_errors),
+            ("acls", &counted.acl_sync_errors),
+        ] {
+            samples.add(&[*mirror, ("step", step)], read(errors));
+        }
+    }
+}

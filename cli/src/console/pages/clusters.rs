@@ -1,0 +1,69 @@
+//! PURE: nodes, versions, disks and certificates.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+
+use super::{Page, commands, marked, or_not_known, table};
+use crate::console::watching::Seen;
+use crate::status::cluster::{Node, Role};
+use crate::status::model::{Status, Tone};
+use crate::words::{bytes, clock};
+
+const HEADINGS: [&str; 7] = ["Node", "Role", "State", "Address", "Version", "Disks", "Certificate ends"];
+
+pub fn page(all: &[Arc<Seen>]) -> Page {
+    let content = html! {
+        @for status in all.iter().map(|seen| &seen.status) {
+            section.card {
+                (overview(status))
+                @if let Some(facts) = &status.facts {
+                    @let rows = html! { @for node in &facts.nodes { (row(node, status.at_ms)) } };
+                    (table(&format!("Nodes of {}", status.names.name), &HEADINGS, rows))
+                }
+            }
+        }
+    };
+    Page::new("Clusters", all.iter().map(|seen| seen.status.at_ms).min(), content)
+}
+
+pub fn overview(status: &Status) -> Markup {
+    let (tone, word) = match status.tone() {
+        tone if tone.needs_person() => (tone, "needs a person"),
+        _ => (Tone::Good, "healthy"),
+    };
+    html! {
+        div.padded {
+            div.row.apart { h2 { (status.names.name) } (marked(tone, word)) }
+            ul.summary { @for part in status.summary() { li { (part) } } }
+            @for finding in &status.findings { p { (marked(finding.tone, &finding.text)) } (commands(&finding.next)) }
+        }
+    }
+}
+
+fn row(node: &Node, now_ms: i64) -> Markup {
+    let (tone, state) =
+        if node.trouble.is_some() { (Tone::Bad, "no answer") } else { (Tone::Good, "answers") };
+    let without_tls = node.program.highest_level.map(|_| "no TLS".to_owned());
+    html! {
+        tr {
+            th scope="row" { (node.id) }
+            td { (node.role.name()) }
+            td { (marked(tone, state)) }
+            td { (node.address) }
+            td { (or_not_known(node.program.version.clone())) }
+            td {
+                @for disk in &node.disks {
+                    div title=(disk.path) {
+                        @if let Some((used, free)) = disk.used_percent().zip(disk.free_bytes) {
+                            progress max="100" value=(used) aria-label=(disk.path) {}
+                            (used) " % full, " (bytes(free)) " free"
+                        } @else if disk.is_online { (or_not_known(None)) } @else { (marked(Tone::Bad, "offline")) }
+                    }
+                }
+                @if node.disks.is_empty() { (or_not_known((node.role != Role::Broker).then(String::new))) }
+            }
+            td { (or_not_known(node.program.certificate_ends_ms.map(|at_ms| clock(at_ms, now_ms)).or(without_tls))) }
+        }
+    }
+}

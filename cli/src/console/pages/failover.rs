@@ -1,0 +1,101 @@
+//! PURE: the question before a failover, and the failover's progress.
+
+use std::time::Duration;
+
+use maud::html;
+
+use super::{Page, Wish, address, facts, form, marked};
+use crate::status::model::Tone;
+use crate::words::{count, duration, number};
+
+/// The preview, in the words of the command.
+pub struct Outlook {
+    /// The source's name, if the source answers.
+    pub alive_source: Option<String>,
+    pub headline: String,
+    pub rows: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone, Default)]
+pub struct Run {
+    pub bootstrap: String,
+    /// So many partitions are writable, of so many.
+    pub writable: Option<(usize, usize)>,
+    pub end: Option<Result<Done, String>>,
+}
+
+#[derive(Clone)]
+pub struct Done {
+    pub took: Duration,
+    pub rows: Vec<(&'static str, String)>,
+}
+
+fn title(wish: &Wish) -> String {
+    format!("Fail over mirror {} at {}", wish.mirror, wish.cluster)
+}
+
+pub fn question(wish: &Wish, outlook: &Result<Outlook, String>, token: Option<&str>, now_ms: i64) -> Page {
+    let controls = html! {
+        label {
+            span { "Type " strong { (wish.mirror) } " to go on" }
+            input name="typed" data-expect=(wish.mirror) autocomplete="off" autocapitalize="off" required;
+        }
+        button.danger { "Fail over" }
+        a href="/" { "Cancel" }
+    };
+    let content = html! {
+        div.card.narrow {
+            div.padded {
+                @match outlook {
+                    Ok(outlook) => {
+                        @if let Some(source) = &outlook.alive_source {
+                            @let text = format!("{source} is alive. A switchover loses nothing.");
+                            p.notice { (marked(Tone::Warning, &text)) }
+                        }
+                        h2 { (outlook.headline) }
+                        (facts(&outlook.rows))
+                    }
+                    Err(why) => { p { (marked(Tone::Bad, &format!("No preview: {why}."))) } }
+                }
+            }
+            @if let Some(token) = token.filter(|_| outlook.is_ok()) {
+                div.padded.outlook { (form(token, "failover", &wish.cluster, &wish.mirror, controls)) }
+            }
+        }
+    };
+    Page { has_input: outlook.is_ok(), ..Page::new(&title(wish), Some(now_ms), content) }
+}
+
+pub fn progress(wish: &Wish, run: &Run, now_ms: i64) -> Page {
+    let (tone, headline) = match &run.end {
+        None => (Tone::Note, "The failover runs".to_owned()),
+        Some(Ok(done)) => (Tone::Good, format!("Done after {}", duration(done.took))),
+        Some(Err(_)) => (Tone::Bad, "The failover is not done".to_owned()),
+    };
+    let again = address("/failover", &[("cluster", &wish.cluster), ("mirror", &wish.mirror)]);
+    let content = html! {
+        div.card.narrow {
+            div.padded {
+                p.headline aria-live="polite" aria-atomic="true" { (marked(tone, &headline)) }
+                @if let Some((writable, all)) = run.writable {
+                    p { (number(writable)) " of " (count(all, "partition")) " writable" }
+                    progress.wide max=(all) value=(writable) aria-label="Writable partitions" {}
+                }
+            }
+            @if let Some(Ok(done)) = &run.end {
+                div.padded { (facts(&done.rows)) }
+                div.padded {
+                    h2 { "Next: the clients" }
+                    pre { "bootstrap.servers=" (run.bootstrap) }
+                    p { a href="/runbook?name=source-lost" { "Runbook: source lost" } }
+                }
+            } @else if let Some(Err(why)) = &run.end {
+                div.padded {
+                    pre { (why) }
+                    p { "What the cluster has accepted goes on. " a href=(again) { "Fail over what is left" } }
+                }
+            }
+        }
+    };
+    Page::new(&title(wish), Some(now_ms), content)
+}

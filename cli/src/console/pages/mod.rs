@@ -1,0 +1,202 @@
+//! PURE: the console's HTML. This module has the frame and the pieces that pages share.
+
+pub mod clusters;
+pub mod failover;
+pub mod history;
+pub mod now;
+pub mod partitions;
+pub mod runbook;
+
+use maud::{DOCTYPE, Markup, html};
+use serde::Deserialize;
+
+use crate::status::model::{Next, Tone};
+use crate::words::clock;
+
+const TABS: [(&str, &str); 4] =
+    [("Now", "/"), ("Partitions", "/partitions"), ("Clusters", "/clusters"), ("History", "/history")];
+const NOT_KNOWN: &str = "not known";
+
+/// What the address asks for.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Wish {
+    pub cluster: String,
+    pub mirror: String,
+    pub state: String,
+    pub topic: String,
+    pub span: String,
+    pub name: String,
+    pub page: usize,
+    pub number: i64,
+}
+
+/// The rows of one cluster, or why the cluster could not be asked.
+pub struct Answer<T> {
+    pub cluster: String,
+    pub rows: Result<Vec<T>, String>,
+}
+
+impl<T> Answer<T> {
+    fn trouble(&self) -> Markup {
+        html! {
+            @if let Err(why) = &self.rows {
+                p.notice { (marked(Tone::Warning, &format!("Nothing is known of {}: {why}.", self.cluster))) }
+            }
+        }
+    }
+}
+
+pub struct Page {
+    title: String,
+    /// The time of the oldest data. `None`: the page does not change.
+    updated_ms: Option<i64>,
+    /// A reload would take away what the reader types.
+    has_input: bool,
+    content: Markup,
+}
+
+impl Page {
+    fn new(title: &str, updated_ms: Option<i64>, content: Markup) -> Page {
+        Page { title: title.to_owned(), updated_ms, has_input: false, content }
+    }
+
+    pub fn freshness(&self) -> Markup {
+        html! { @if let Some(at_ms) = self.updated_ms { span id="updated" { "Updated " (clock(at_ms, at_ms)) } } }
+    }
+
+    pub fn main(&self) -> Markup {
+        html! { main id="main" { h1 { (self.title) } (self.content) } }
+    }
+
+    pub fn document(&self) -> Markup {
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (self.title) " · Kagami" }
+                    link rel="icon" href="/icon.svg";
+                    link rel="stylesheet" href="/console.css";
+                    script src="/console.js" defer {}
+                    @if self.updated_ms.is_some() && !self.has_input {
+                        noscript { meta http-equiv="refresh" content="5"; }
+                    }
+                }
+                body {
+                    header {
+                        div.bar {
+                            span.brand { img src="/icon.svg" alt="" width="24" height="24"; "Kagami" }
+                            nav aria-label="Pages" {
+                                @for (name, path) in TABS {
+                                    a href=(path) aria-current=[(name == self.title).then_some("page")] { (name) }
+                                }
+                            }
+                            (self.freshness())
+                        }
+                        p id="stale" role="alert" hidden { "The console does not answer. This page is out of date." }
+                    }
+                    (self.main())
+                }
+            }
+        }
+    }
+}
+
+pub fn message(title: &str, text: &str) -> Page {
+    Page::new(title, None, html! { div.card.padded.narrow { p { (runbook::inline(text)) } } })
+}
+
+pub fn login(was_wrong: bool) -> Page {
+    let content = html! {
+        form.card.padded.narrow method="post" action="/login" {
+            @if was_wrong { p role="alert" { (marked(Tone::Bad, "The password is wrong.")) } }
+            div.row {
+                label { "Password" input type="password" name="password" autocomplete="current-password" autofocus; }
+                button { "Log in" }
+            }
+        }
+    };
+    Page::new("Log in", None, content)
+}
+
+/// A path with a query. Empty values are left out.
+pub fn address(path: &str, query: &[(&str, &str)]) -> String {
+    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    let pairs = query.iter().filter(|(_, value)| !value.is_empty());
+    let pairs =
+        pairs.map(|(name, value)| format!("{name}={}", value.bytes().map(encoded).collect::<String>()));
+    format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
+}
+
+/// The class and the sign of a tone. Colour is never the only difference.
+fn look(tone: Tone) -> (&'static str, &'static str) {
+    match tone {
+        Tone::Good => ("good", "M4.8 8.3l2.2 2.2 4.2-4.8"),
+        Tone::Note => ("note", "M8 4.6v.1M8 7.4v4"),
+        Tone::Warning => ("warning", "M8 4.4v4.2M8 11.4v.1"),
+        Tone::Bad => ("bad", "M5.4 5.4l5.2 5.2m0-5.2l-5.2 5.2"),
+    }
+}
+
+fn marked(tone: Tone, text: &str) -> Markup {
+    let (class, sign) = look(tone);
+    html! {
+        span class={ "marked " (class) } {
+            svg viewBox="0 0 16 16" aria-hidden="true" { circle cx="8" cy="8" r="8" {} path d=(sign) {} }
+            span { (text) }
+        }
+    }
+}
+
+fn or_not_known(value: Option<String>) -> Markup {
+    html! { @if let Some(value) = &value { (value) } @else { span.quiet { (NOT_KNOWN) } } }
+}
+
+fn facts(rows: &[(&str, String)]) -> Markup {
+    html! { dl { @for (name, text) in rows { dt { (name) } dd { (runbook::inline(text)) } } } }
+}
+
+fn table(label: &str, headings: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.scrolls role="group" aria-label=(label) tabindex="0" {
+            table { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } }
+        }
+    }
+}
+
+/// Commands to copy. A runbook is a link.
+fn commands(all: &[Next]) -> Markup {
+    let runbook = |next: &Next| next.command.strip_prefix("kagami runbook ").map(str::to_owned);
+    html! {
+        @for next in all.iter().filter(|next| runbook(next).is_none()) {
+            div.command {
+                code { (next.command) }
+                span.quiet { (next.why) }
+                button type="button" data-copy=(next.command) data-keep=(next.command) { "Copy" }
+            }
+        }
+        @for name in all.iter().filter_map(runbook) {
+            p { a href=(address("/runbook", &[("name", &name)])) { "Runbook: " (name.replace('-', " ")) } }
+        }
+    }
+}
+
+/// The script leaves a form as it is while `data-keep` stays the same.
+fn form(token: &str, verb: &str, cluster: &str, mirror: &str, controls: Markup) -> Markup {
+    html! {
+        form.row method="post" action="/act" data-keep={ (verb) " " (cluster) " " (mirror) } {
+            @for (name, value) in [("token", token), ("verb", verb), ("cluster", cluster), ("mirror", mirror)] {
+                input type="hidden" name=(name) value=(value);
+            }
+            (controls)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

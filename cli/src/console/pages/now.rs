@@ -1,0 +1,148 @@
+//! PURE: the first page, with one block for each mirror.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use maud::{Markup, html};
+
+use super::{NOT_KNOWN, Page, Wish, address, clusters, commands, facts, form, look, marked};
+use crate::console::chart::{self, LONG, SHORT, Span};
+use crate::console::watching::Seen;
+use crate::status::advice::{self, SHOWN_GROUPS};
+use crate::status::mirror::{Condition, Kind, MirrorStatus};
+use crate::status::model::{Names, Next, Tone};
+use crate::words::{clock, count, quoted};
+
+const SPANS: [(Span, &str, &str); 2] = [(SHORT, "15 minutes", "/"), (LONG, "24 hours", "/?span=day")];
+const PAUSES: [(u16, &str); 3] = [(15, "for 15 minutes"), (120, "for 2 hours"), (0, "without end")];
+
+/// `token` is `None` if the console is read-only.
+pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
+    let span = if wish.span == "day" { LONG } else { SHORT };
+    let mut mirrors: Vec<_> =
+        all.iter().flat_map(|seen| seen.status.mirrors.iter().map(move |mirror| (seen, mirror))).collect();
+    // Not by tone: a block must not move away under the reader's hand.
+    mirrors.sort_by_key(|(_, mirror)| Reverse(mirror.read_only().next().is_some()));
+    let content = html! {
+        div.stack {
+            @for (seen, mirror) in &mirrors { (block(seen, mirror, span, token)) }
+            @if mirrors.is_empty() {
+                p.card.padded { "No cluster has told of a mirror. " code { "kagami mirror create" } " makes a mirror." }
+            }
+        }
+        div.columns { @for seen in all { section.card { (clusters::overview(&seen.status)) } } }
+    };
+    Page::new("Now", all.iter().map(|seen| seen.status.at_ms).min(), content)
+}
+
+fn block(seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
+    let (here, tone) = (&seen.status.names, mirror.condition().tone());
+    let copies = mirror.read_only().next().is_some();
+    let next = next(mirror, here);
+    html! {
+        section class={ "card mirror " (look(tone).0) } {
+            div.lead {
+                div.padded {
+                    h2.label { "Mirror " strong { (mirror.name) } " · " (mirror.source_name()) " → " (here.name) }
+                    p.headline aria-live="polite" aria-atomic="true" { (marked(tone, &advice::headline(mirror))) }
+                    p.figure { (advice::figure(mirror).unwrap_or_default()) }
+                    div { @for sentence in advice::sentences(mirror) { p { (sentence) } } }
+                }
+                @if copies || mirror.described.drill.is_some() { (outlook(mirror, here, token)) }
+            }
+            @if let Some(series) = seen.series.get(&mirror.name).filter(|_| copies) {
+                div.padded {
+                    div.row.apart {
+                        h3 { "Time behind the source" }
+                        span.row {
+                            @for (choice, name, path) in SPANS {
+                                a href=(path) aria-current=[(choice == span).then_some("true")] { (name) }
+                            }
+                        }
+                    }
+                    (chart::draw(series, span, mirror.at_ms))
+                }
+            }
+            (partitions(mirror, here))
+            @if !next.is_empty() { div.padded { h3 { "Commands" } (commands(&next)) } }
+        }
+    }
+}
+
+fn outlook(mirror: &MirrorStatus, here: &Names, token: Option<&str>) -> Markup {
+    let source = mirror.source_name();
+    let missing = match mirror.missing_records() {
+        None => NOT_KNOWN.to_owned(),
+        Some(0) => format!("nothing that {source} has reported"),
+        Some(records) => format!("at most {} that {source} has reported", count(records, "record")),
+    };
+    let after = mirror.reported_ms().map_or("its last answer".to_owned(), |at_ms| clock(at_ms, mirror.at_ms));
+    let rows = [("missing here", missing), ("not known", format!("what {source} took after {after}"))];
+    let preview = address("/failover", &[("cluster", &here.name), ("mirror", &mirror.name)]);
+    let is_urgent = mirror.condition() == Condition::SourceSilent;
+    let (verb, controls) = match mirror.described.pause {
+        Some(_) => ("resume", html! { button { "Resume" } }),
+        None => ("pause", pause_controls()),
+    };
+    html! {
+        div.padded.outlook {
+            h3 { "If you fail over now" }
+            (facts(&rows))
+            div.row.apart {
+                @if let Some(token) = token {
+                    a.button.danger[is_urgent] href=(preview) { "Fail over …" }
+                    (form(token, verb, &here.name, &mirror.name, controls))
+                } @else {
+                    a href=(preview) { "The whole preview" }
+                }
+            }
+        }
+    }
+}
+
+fn pause_controls() -> Markup {
+    html! {
+        button { "Pause" }
+        select name="minutes" aria-label="Length of the pause" {
+            @for (minutes, words) in PAUSES { option value=(minutes) { (words) } }
+        }
+    }
+}
+
+fn partitions(mirror: &MirrorStatus, here: &Names) -> Markup {
+    let tone = |kind| match kind {
+        Kind::Failed | Kind::Silent => Tone::Bad,
+        Kind::Unknown | Kind::Stopping | Kind::Preparing => Tone::Warning,
+        _ => Tone::Note,
+    };
+    html! {
+        div.padded {
+            div.row.apart {
+                div.row { h3 { "Partitions" } span { (advice::counts(mirror)) } }
+                a href=(address("/partitions", &[("cluster", &here.name), ("mirror", &mirror.name)])) { "Show all" }
+            }
+            @for group in mirror.remarkable().iter().take(SHOWN_GROUPS) {
+                @let text = format!("{} · {}", advice::names(group), advice::reason(group, mirror.at_ms));
+                p { (marked(tone(group.kind), &text)) }
+            }
+        }
+    }
+}
+
+/// Failback and switchover need both clusters and a calm hour, so they are commands and not buttons.
+fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
+    let mut next = advice::next(mirror, here);
+    let Some(source) = &mirror.source else { return next };
+    let verb = |verb: &str, at: &Names, from: &Names, why: &str| {
+        Next::new(format!("mirror {verb} {} --from {} --dry-run", at.flags, quoted(&from.name)), why)
+    };
+    match mirror.condition() {
+        Condition::Copying => next.push(verb("switchover", here, source, "checks a planned change of sides")),
+        Condition::FailedOver => {
+            next.push(verb("failback", source, here, "checks how the old source becomes a copy"));
+            next.push(Next::runbook("failback"));
+        }
+        _ => {}
+    }
+    next
+}

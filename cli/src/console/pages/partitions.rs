@@ -1,0 +1,96 @@
+//! PURE: each mirrored partition. The filter stands in the address, so a view can be passed on.
+
+use maud::{Markup, html};
+
+use super::{Answer, Page, Wish, address, marked, or_not_known, table};
+use crate::mirror::gather::{DescribedPartition, not_negative};
+use crate::status::model::Tone;
+use crate::words::{clock, count, duration_ms, number};
+
+const ROWS: usize = 100;
+const STATES: [&str; 6] = ["MIRRORING", "FAILED", "PREPARING", "STOPPING", "STOPPED", "UNKNOWN"];
+const HEADINGS: [&str; 8] =
+    ["Partition", "Mirror", "State", "Since", "Lag in records", "Behind", "Next retry", "Reason"];
+
+pub fn page(answers: &[Answer<DescribedPartition>], wish: &Wish, now_ms: i64) -> Page {
+    let fits = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
+    let answers: Vec<_> = answers.iter().filter(|answer| fits(&wish.cluster, &answer.cluster)).collect();
+    let chosen: Vec<_> = answers
+        .iter()
+        .flat_map(|answer| answer.rows.iter().flatten().map(|row| (answer.cluster.as_str(), row)))
+        .filter(|(_, row)| fits(&wish.mirror, &row.mirror) && fits(&wish.state, &row.state))
+        .filter(|(_, row)| row.topic.contains(&wish.topic))
+        .collect();
+    let pages = chosen.len().div_ceil(ROWS).max(1);
+    let page = wish.page.clamp(1, pages);
+    let link = |page: usize| {
+        let Wish { cluster, mirror, state, topic, .. } = wish;
+        let page = page.to_string();
+        address(
+            "/partitions",
+            &[("cluster", cluster), ("mirror", mirror), ("state", state), ("topic", topic), ("page", &page)],
+        )
+    };
+    let shown = chosen.iter().skip((page - 1) * ROWS).take(ROWS);
+    let rows = html! { @for (cluster, partition) in shown { (row(cluster, partition, now_ms)) } };
+    let content = html! {
+        div.stack { @for answer in &answers { (answer.trouble()) } }
+        div.card {
+            (filter(wish))
+            (table("Partitions", &HEADINGS, rows))
+            div.padded.row.apart {
+                span.quiet { (count(chosen.len(), "partition")) " · page " (page) " of " (pages) }
+                span.row {
+                    @if page > 1 { a href=(link(page - 1)) { "Previous page" } }
+                    @if page < pages { a href=(link(page + 1)) { "Next page" } }
+                }
+            }
+        }
+    };
+    Page { has_input: true, ..Page::new("Partitions", Some(now_ms), content) }
+}
+
+fn filter(wish: &Wish) -> Markup {
+    html! {
+        form.padded.row action="/partitions" data-keep="filter" {
+            input type="hidden" name="cluster" value=(wish.cluster);
+            input type="hidden" name="mirror" value=(wish.mirror);
+            label { "Topic contains" input type="search" name="topic" value=(wish.topic); }
+            label {
+                "State"
+                select name="state" {
+                    option value="" { "all" }
+                    @for state in STATES { option selected[state == wish.state] { (state) } }
+                }
+            }
+            button { "Show" }
+        }
+    }
+}
+
+fn row(cluster: &str, row: &DescribedPartition, now_ms: i64) -> Markup {
+    let tone = match &*row.state {
+        "FAILED" => Tone::Bad,
+        _ if row.writable => Tone::Note,
+        _ if row.lag >= 0 => Tone::Good,
+        _ => Tone::Warning,
+    };
+    html! {
+        tr {
+            th scope="row" { (row.topic) @if row.partition >= 0 { "-" (row.partition) } }
+            td { (row.mirror) " at " (cluster) }
+            td { (marked(tone, &row.state)) }
+            td { (or_not_known(row.since_ms.map(|since| clock(since, now_ms)))) }
+            @if row.writable { td colspan="2" { "writable here" } } @else {
+                td { (or_not_known(not_negative(row.lag).map(number))) }
+                td { (or_not_known(row.complete_ms_ago.map(duration_ms))) }
+            }
+            td {
+                @if let Some(at_ms) = row.next_retry_ms {
+                    "in " (duration_ms(at_ms - now_ms)) ", after attempt " (row.attempt)
+                }
+            }
+            td.wraps { (row.reason.as_deref().unwrap_or_default()) }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+use std::sync::Arc;
+
+use super::*;
+use crate::console::watching::Seen;
+use crate::mirror::gather::DescribedPartition;
+use crate::status::model::Status;
+use crate::status::tests::{disaster, names};
+
+/// What a reader sees.
+fn words(page: &Page) -> String {
+    let html = page.main().into_string();
+    let texts = html.split('<').filter_map(|part| Some(part.split_once('>')?.1));
+    texts.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ")
+}
+
+fn both(reason: &str) -> [Arc<Seen>; 2] {
+    [disaster(reason), Status::unreachable(names("paris"), 0, "refused")]
+        .map(|status| Arc::new(Seen::new(status)))
+}
+
+#[test]
+fn the_first_page_in_a_disaster() {
+    let page = words(&now::page(&both("too short"), &Wish::default(), Some("token")));
+    let expected = "Now Mirror dr · paris → berlin SOURCE SILENT since 08:35:55 UTC for 8 min 20 s \
+                    Broker 1 here gets nothing from paris: timed out. \
+                    This copy has everything that paris had at 08:35:54 UTC. \
+                    What paris took later is not known. Clients may still reach paris. \
+                    If you fail over now missing here nothing that paris has reported \
+                    not known what paris took after 08:35:55 UTC Fail over … Pause";
+    assert!(page.starts_with(expected), "{page}");
+    assert!(
+        page.contains("berlin healthy") && page.contains("paris needs a person NO BROKER ANSWERS"),
+        "{page}"
+    );
+}
+
+#[test]
+fn the_page_of_clusters() {
+    let page = words(&clusters::page(&both("")));
+    assert!(page.contains("1 broker answers berlin-1:9092 0.4 41 % full, 59 bytes free no TLS"), "{page}");
+}
+
+#[test]
+fn a_source_cannot_write_html_and_a_read_only_console_has_no_form() {
+    let html = now::page(&both("<img src=x>"), &Wish::default(), None).main().into_string();
+    assert!(
+        html.contains("&lt;img src=x&gt;") && !html.contains("<img") && !html.contains("<form"),
+        "{html}"
+    );
+    assert_eq!(address("/p", &[("a", "x&y=\"é"), ("b", "")]), "/p?a=x%26y%3D%22%C3%A9");
+}
+
+#[test]
+fn partitions_are_filtered_and_come_a_hundred_a_page() {
+    let rows = (0..250).map(|partition| {
+        let state = if partition == 7 { "FAILED" } else { "MIRRORING" }.to_owned();
+        DescribedPartition { topic: "orders".into(), partition, state, lag: -1, ..Default::default() }
+    });
+    let answers = [
+        Answer { cluster: "berlin".into(), rows: Ok(rows.collect()) },
+        Answer { cluster: "paris".into(), rows: Err("refused".into()) },
+    ];
+    let wishes = [
+        (Wish::default(), 100),
+        (Wish { page: usize::MAX, ..Wish::default() }, 50),
+        (Wish { state: "FAILED".into(), ..Wish::default() }, 1),
+        (Wish { topic: "pay".into(), ..Wish::default() }, 0),
+    ];
+    for (wish, shown) in wishes {
+        let page = words(&partitions::page(&answers, &wish, 0));
+        assert_eq!((page.matches("orders-").count(), page.matches(NOT_KNOWN).count()), (shown, 3 * shown));
+        assert!(page.contains("Nothing is known of paris: refused."));
+    }
+}
+
+#[test]
+fn nobody_fails_over_without_a_preview() {
+    let page = failover::question(&Wish::default(), &Err("timed out".into()), Some("token"), 0);
+    assert!(!page.main().into_string().contains("<form"));
+}

@@ -1,0 +1,92 @@
+//! Gathers what a page needs. Now and Clusters come from memory; the other pages ask when somebody reads them.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+
+use super::Console;
+use super::pages::failover::Outlook;
+use super::pages::{self, Page, Wish};
+use super::watching::{LIMIT, Watched};
+use crate::failure::Failure;
+use crate::mirror::gather::DescribedPartition;
+use crate::mirror::{Selection, describe_all, failover, history};
+use crate::runbook;
+use crate::status::observe::now_ms;
+
+/// A preview must also come while a broker hangs, since nobody can fail over without a preview.
+const PREVIEW_LIMIT: Duration = Duration::from_secs(20);
+
+/// `None`: no such page exists.
+pub fn page<'a>(console: &'a Console, path: &'a str, wish: &'a Wish) -> BoxFuture<'a, Option<Page>> {
+    let made = async move {
+        let seen: Vec<_> = console.clusters.iter().map(Watched::seen).collect();
+        let token = (!console.is_read_only).then(|| console.access.form_token.expose());
+        Some(match path {
+            "/" => pages::now::page(&seen, wish, token),
+            "/clusters" => pages::clusters::page(&seen),
+            "/partitions" => {
+                let asked: Vec<_> = console.clusters.iter().map(partitions).collect();
+                pages::partitions::page(&join_all(asked).await, wish, now_ms())
+            }
+            "/history" => {
+                let asked: Vec<_> = console.clusters.iter().map(commands).collect();
+                pages::history::page(&join_all(asked).await, now_ms())
+            }
+            "/report" => {
+                pages::history::report(&commands(console.cluster(&wish.cluster)?).await, wish.number)?
+            }
+            "/runbook" => pages::runbook::page(&runbook::text(&wish.name)?),
+            "/failover" => preview(console.cluster(&wish.cluster)?, wish, token).await,
+            "/progress" => {
+                let key = (wish.cluster.clone(), wish.mirror.clone());
+                let run = console.failovers.lock().await.get(&key)?.borrow().clone();
+                pages::failover::progress(wish, &run, now_ms())
+            }
+            _ => return None,
+        })
+    };
+    made.boxed()
+}
+
+/// Apache Kafka has neither mirrors nor their history.
+fn is_foreign(watched: &Watched) -> bool {
+    let seen = watched.seen();
+    let mut nodes = seen.status.facts.iter().flat_map(|facts| &facts.nodes);
+    nodes.any(|node| !node.disks.is_empty() && node.program.highest_level.is_none())
+}
+
+async fn partitions(watched: &Watched) -> pages::Answer<DescribedPartition> {
+    let asked = async { describe_all(&mut watched.reader(LIMIT)?, None).await };
+    answer(watched, asked.boxed()).await
+}
+
+async fn commands(watched: &Watched) -> pages::Answer<history::Entry> {
+    let asked = async { history::read(&mut watched.reader(LIMIT)?, None).await };
+    answer(watched, asked.boxed()).await
+}
+
+async fn answer<T>(watched: &Watched, asked: BoxFuture<'_, Result<Vec<T>, Failure>>) -> pages::Answer<T> {
+    let rows = if is_foreign(watched) { Ok(Vec::new()) } else { asked.await.map_err(|why| why.to_string()) };
+    pages::Answer { cluster: watched.site.name().to_owned(), rows }
+}
+
+pub fn source_name(watched: &Watched, mirror: &str) -> String {
+    let seen = watched.seen();
+    let found = seen.status.mirrors.iter().find(|found| found.name == mirror);
+    found.map_or("the source", |found| found.source_name()).to_owned()
+}
+
+async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Page {
+    let source = source_name(watched, &wish.mirror);
+    let asked = async {
+        failover::preview(&mut watched.session(PREVIEW_LIMIT)?, &wish.mirror, &Selection::all()).await
+    };
+    let outlook = asked.await.map_err(|why| why.to_string()).map(|preview| Outlook {
+        alive_source: preview.missing.source_answers().then(|| source.clone()),
+        headline: preview.headline(&source),
+        rows: preview.rows(&source),
+    });
+    pages::failover::question(wish, &outlook, token, now_ms())
+}

@@ -1,0 +1,119 @@
+//! One task for each cluster looks once a second. Pages read the newest look, so a dead cluster delays no page.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::mirror::describe_mirrors::DescribedMirror;
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::Console;
+use super::chart::Series;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::site::Site;
+use crate::status::cluster::Role;
+use crate::status::known_source;
+use crate::status::model::Status;
+use crate::status::observe::Observer;
+use crate::target::Addresses;
+
+pub const INTERVAL: Duration = Duration::from_secs(1);
+pub const LIMIT: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub struct Seen {
+    pub status: Status,
+    /// Stays when the cluster falls silent.
+    pub cluster_id: Option<String>,
+    pub series: BTreeMap<String, Series>,
+}
+
+impl Seen {
+    pub fn new(status: Status) -> Seen {
+        let mut seen = Seen { status: status.clone(), cluster_id: None, series: BTreeMap::new() };
+        seen.take(status);
+        seen
+    }
+
+    fn take(&mut self, status: Status) {
+        if let Some(facts) = &status.facts {
+            self.cluster_id = Some(facts.id.clone());
+        }
+        // A cluster in trouble may not have told of all its mirrors.
+        if !status.tone().needs_person() {
+            self.series.retain(|name, _| status.mirrors.iter().any(|mirror| mirror.name == *name));
+        }
+        for mirror in &status.mirrors {
+            self.series.entry(mirror.name.clone()).or_default().push(status.at_ms, mirror.behind_ms());
+        }
+        self.status = status;
+    }
+}
+
+pub struct Watched {
+    pub site: Site,
+    seen: watch::Sender<Arc<Seen>>,
+}
+
+impl Watched {
+    /// Takes the first look.
+    pub async fn begin(site: Site) -> Result<(Watched, Observer), Failure> {
+        let mut observer = Observer::new(&site, LIMIT)?;
+        let seen = watch::Sender::new(Arc::new(Seen::new(observer.look(&known_source).await)));
+        Ok((Watched { site, seen }, observer))
+    }
+
+    pub fn seen(&self) -> Arc<Seen> {
+        self.seen.borrow().clone()
+    }
+
+    /// Ends after a look that began later than this call.
+    pub async fn next_look(&self) {
+        let mut looks = self.seen.subscribe();
+        for _ in 0..2 {
+            // The sender lives as long as `self`.
+            let _ = looks.changed().await;
+        }
+    }
+
+    /// The session begins with the brokers that answered a moment ago.
+    pub fn session(&self, timeout: Duration) -> Result<Session, Failure> {
+        let seen = self.seen();
+        let nodes = seen.status.facts.iter().flat_map(|facts| &facts.nodes);
+        let alive = nodes.filter(|node| node.role == Role::Broker && node.trouble.is_none());
+        let addresses =
+            alive.map(|node| &node.address).chain(&self.site.addresses().addresses).cloned().collect();
+        let site = self.site.clone().through(Addresses { addresses, are_controllers: false });
+        Session::new(&site, timeout, "kagami-console")
+    }
+
+    /// For a page, which must not wait for a cluster that is known to be silent.
+    pub fn reader(&self, timeout: Duration) -> Result<Session, Failure> {
+        match self.seen().status.facts {
+            Some(_) => self.session(timeout),
+            None => Err(Failure::refused("no broker answers")),
+        }
+    }
+}
+
+pub async fn keep_looking(console: &Console, watched: &Watched, mut observer: Observer) {
+    let source_of = |mirror: &DescribedMirror| {
+        let id = mirror.source_cluster_id.as_deref();
+        let is_source = |other: &&Watched| id.is_some() && other.seen().cluster_id.as_deref() == id;
+        console
+            .clusters
+            .iter()
+            .find(is_source)
+            .map(|other| other.site.clone())
+            .or_else(|| known_source(mirror))
+    };
+    let mut turns = interval(INTERVAL);
+    turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        turns.tick().await;
+        let status = observer.look(&source_of).await;
+        watched.seen.send_modify(|seen| Arc::make_mut(seen).take(status));
+    }
+}

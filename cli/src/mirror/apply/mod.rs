@@ -1,0 +1,198 @@
+//! apply: creates and alters the mirrors that a file names. It never fails over, pauses or deletes, and it never makes
+//! a topic read-only that exists here. It checks all mirrors before it changes the first mirror.
+
+mod file;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::add::add_new_topics;
+use super::change::{alter_mirror, configs_of};
+use super::check::{Checks, check_source};
+use super::choice::list_mirrors;
+use super::create::create_mirror;
+use super::gather::describe_all;
+use super::selection::Selection;
+use super::wish::{Difference, Stored, Wish, in_force, is_secret};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::target::ServerTarget;
+use crate::{output, words};
+
+const COLUMNS: [&str; 6] = ["mirror", "kind", "name", "in_cluster", "in_file", "action"];
+const LEFT_ALONE: &str = "left alone";
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror apply --cluster berlin -f mirrors.toml --dry-run",
+    "kagami mirror apply --cluster berlin -f mirrors.toml",
+))]
+pub struct ApplyArguments {
+    #[command(flatten)]
+    target: ServerTarget,
+    /// A TOML file with a table for each mirror. A table has the keys source, topics and config.
+    #[arg(short, long, value_name = "FILE")]
+    file: PathBuf,
+    /// Go on even if a check of a source fails.
+    #[arg(long)]
+    force: bool,
+    /// Change nothing. The exit code is 4 if the command would change something.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// One thing in which the cluster and the file differ.
+#[derive(Clone, Default)]
+struct Row {
+    mirror: String,
+    kind: &'static str,
+    name: String,
+    in_cluster: Option<String>,
+    in_file: Option<String>,
+    action: &'static str,
+}
+
+impl Row {
+    fn new(mirror: &str, kind: &'static str, name: &str, action: &'static str) -> Row {
+        Row { mirror: mirror.to_owned(), kind, name: name.to_owned(), action, ..Row::default() }
+    }
+
+    fn cells(&self) -> [Option<&str>; 6] {
+        let (found, wanted) = (self.in_cluster.as_deref(), self.in_file.as_deref());
+        [Some(&self.mirror), Some(self.kind), Some(&self.name), found, wanted, Some(self.action)]
+    }
+}
+
+struct Plan {
+    wish: Wish,
+    checks: Checks,
+    /// The keys to set. `None`: the mirror does not exist.
+    changes: Option<BTreeMap<String, Option<String>>>,
+    rows: Vec<Row>,
+}
+
+impl Plan {
+    async fn make(session: &mut Session, wish: Wish) -> Result<Plan, Failure> {
+        let mirror = &wish.mirror;
+        let checks = check_source(session, mirror, Some(&wish.configs), &wish.patterns).await?;
+        let (mut rows, changes, topics) = match configs_of(session, mirror).await? {
+            None => (vec![Row::new(mirror, "mirror", mirror, "create")], None, BTreeMap::new()),
+            Some(stored) => {
+                let differences = wish.differences(&stored, checks.has_same_login == Some(true));
+                let changes = changes(&wish, &differences);
+                if !changes.is_empty() {
+                    alter_mirror(session, mirror, &changes, true).await?;
+                }
+                let partitions = describe_all(session, Some(mirror)).await?;
+                let topics = partitions.into_iter().map(|partition| (partition.topic, partition.writable));
+                (config_rows(&wish, &stored, differences), Some(changes), topics.collect())
+            }
+        };
+        rows.extend(topic_rows(&wish, &checks, topics)?);
+        Ok(Plan { wish, checks, changes, rows })
+    }
+
+    async fn carry_out(&self, session: &mut Session) -> Result<(), Failure> {
+        let mirror = &self.wish.mirror;
+        match &self.changes {
+            None => create_mirror(session, mirror, &self.wish.configs).await.map(drop)?,
+            Some(changes) if changes.is_empty() => {}
+            Some(changes) => alter_mirror(session, mirror, changes, false).await?,
+        }
+        add_new_topics(session, mirror, &self.checks).await
+    }
+}
+
+/// The secrets go with each change, because the cluster gives no stored secret to a new address.
+fn changes(wish: &Wish, differences: &[Difference]) -> BTreeMap<String, Option<String>> {
+    let is_sent =
+        |key: &String| differences.iter().any(|difference| difference.key == *key || is_secret(key));
+    let sent = wish.configs.iter().filter(|(key, _)| is_sent(key));
+    sent.map(|(key, value)| (key.clone(), Some(value.clone()))).collect()
+}
+
+fn config_rows(wish: &Wish, stored: &Stored, differences: Vec<Difference>) -> Vec<Row> {
+    let row = |key: &str, action| Row::new(&wish.mirror, "config", key, action);
+    let set = differences.into_iter().map(|Difference { key, found, wanted }| Row {
+        in_cluster: found,
+        in_file: Some(wanted),
+        ..row(&key, "set")
+    });
+    let unnamed = stored.keys().filter(|key| !wish.configs.contains_key(*key));
+    set.chain(unnamed.map(|key| Row { in_cluster: in_force(stored, key), ..row(key, LEFT_ALONE) })).collect()
+}
+
+/// `topics` tells of each topic of the mirror whether it takes writes.
+fn topic_rows(wish: &Wish, checks: &Checks, mut topics: BTreeMap<String, bool>) -> Result<Vec<Row>, Failure> {
+    let row = |name: &str, action| Row::new(&wish.mirror, "topic", name, action);
+    let new = checks.new_topics().into_iter().filter(|topic| !topics.contains_key(topic.name.as_str()));
+    let mut rows: Vec<Row> = new.map(|topic| row(&topic.name, "add")).collect();
+    let writable = checks.topics.iter().flatten().filter(|topic| topic.is_writable_here);
+    topics.extend(writable.map(|topic| (topic.name.to_string(), true)));
+    if !wish.patterns.is_empty() {
+        let named = Selection::new(&wish.patterns)?.choose(topics.keys().map(String::as_str));
+        topics.retain(|name, is_writable| *is_writable || !named.contains(name));
+    }
+    rows.extend(topics.into_iter().map(|(name, is_writable)| Row {
+        in_cluster: Some(if is_writable { "writable" } else { "copied" }.to_owned()),
+        ..row(&name, LEFT_ALONE)
+    }));
+    Ok(rows)
+}
+
+pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
+    let wishes = file::read(&arguments.file)?;
+    let mut session = arguments.target.session()?;
+    let mut plans = Vec::new();
+    for wish in wishes {
+        plans.push(Plan::make(&mut session, wish).await?);
+    }
+    let mut rows: Vec<Row> = plans.iter().flat_map(|plan| plan.rows.clone()).collect();
+    let names = list_mirrors(&mut session).await?.into_iter().map(|listed| listed.mirror_name.to_string());
+    let unnamed = names.filter(|name| plans.iter().all(|plan| plan.wish.mirror != *name));
+    rows.extend(unnamed.map(|name| Row::new(&name, "mirror", &name, LEFT_ALONE)));
+    show(&plans, &rows);
+    for plan in plans.iter().filter(|_| !arguments.force) {
+        let unknown = || Failure::refused("the source could not be checked, nothing was changed");
+        let verdict = plan.checks.verdict().and_then(|()| plan.checks.topics.as_ref().ok_or_else(unknown));
+        let mirror = &plan.wish.mirror;
+        verdict
+            .map_err(|why| Failure::refused(format!("mirror {mirror}: {why}. To go on anyway: --force")))?;
+    }
+    let changes = rows.iter().filter(|row| row.action != LEFT_ALONE).count();
+    if changes == 0 {
+        return output::done("Nothing to change.", json!({ "changed": 0 }));
+    }
+    if arguments.dry_run {
+        let (flags, file) = (session.site().flags(), words::quoted(&arguments.file.to_string_lossy()));
+        let next = output::next(format!("kagami mirror apply {flags} -f {file}"));
+        let found = words::count(changes, "difference");
+        return Err(Failure::Differs(format!("{found}, nothing was changed. To follow the file: {next}")));
+    }
+    for plan in &plans {
+        plan.carry_out(&mut session).await?;
+    }
+    output::done(&format!("Made {}.", words::count(changes, "change")), json!({ "changed": changes }))
+}
+
+fn show(plans: &[Plan], rows: &[Row]) {
+    for plan in plans.iter().filter(|plan| plan.changes.is_none() || plan.checks.verdict().is_err()) {
+        println!("The source of mirror {}:", plan.wish.mirror);
+        plan.checks.print();
+        println!();
+    }
+    if !rows.is_empty() {
+        let cells = |row: &Row| row.cells().map(|cell| cell.unwrap_or("-").to_owned()).to_vec();
+        let headings = COLUMNS.map(|column| column.replace('_', "-"));
+        output::print_table(&headings.each_ref().map(String::as_str), rows.iter().map(cells).collect());
+    }
+    let differences = rows.iter().map(|row| COLUMNS.into_iter().zip(row.cells()).collect::<Value>());
+    let sources =
+        plans.iter().map(|plan| json!({ "mirror": plan.wish.mirror, "checks": plan.checks.as_value() }));
+    output::fields(
+        json!({ "differences": differences.collect::<Value>(), "sources": sources.collect::<Value>() }),
+    );
+}

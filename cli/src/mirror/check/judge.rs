@@ -1,0 +1,238 @@
+//! PURE: what the brokers have found at a source, as one row for each check.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::ErrorCode;
+use protocol::mirror::CheckMirrorSourceResponse;
+use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic, TriedNode};
+
+use super::rights::Rights;
+use crate::failure::Failure;
+use crate::words::{self, count, some_of};
+
+const LITTLE_SPACE_PERCENT: f64 = 15.0;
+const CLOCK_TOLERANCE_MS: i64 = 1_000;
+/// Broken connections that a row explains.
+const EXPLAINED: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grade {
+    Ok,
+    Warn,
+    Unknown,
+    Failed,
+}
+
+impl Grade {
+    pub fn word(self) -> &'static str {
+        match self {
+            Grade::Ok => "ok",
+            Grade::Warn => "warn",
+            Grade::Unknown => "unknown",
+            Grade::Failed => "FAILED",
+        }
+    }
+}
+
+pub type Finding = (Grade, String);
+
+#[derive(Debug)]
+pub struct Row {
+    pub check: &'static str,
+    pub grade: Grade,
+    pub detail: String,
+}
+
+impl Row {
+    /// The detail holds names from the source, which must not steer the terminal.
+    pub fn new(check: &'static str, grade: Grade, detail: String) -> Row {
+        Row { check, grade, detail: detail.replace(char::is_control, "?") }
+    }
+}
+
+pub struct Facts {
+    /// By the id of the broker here.
+    pub answers: BTreeMap<i32, Result<CheckMirrorSourceResponse, Failure>>,
+    pub survey: Option<SourceSurvey>,
+    pub replicas: Option<i16>,
+    pub has_patterns: bool,
+}
+
+pub fn is_new(topic: &SurveyedTopic) -> bool {
+    !topic.exists_here && topic.obstacle.is_none() && topic.partitions >= 0
+}
+
+fn is_other_cluster(answer: &CheckMirrorSourceResponse) -> bool {
+    answer.source_error_code == ErrorCode::InconsistentClusterId.code()
+}
+
+fn reason(answer: &CheckMirrorSourceResponse) -> String {
+    answer.source_error_message.as_deref().unwrap_or("no reason was told").to_owned()
+}
+
+impl Facts {
+    pub fn rows(&self) -> Vec<Row> {
+        let of_survey = |judge: &dyn Fn(&SourceSurvey) -> Finding| {
+            self.survey
+                .as_ref()
+                .map_or_else(|| (Grade::Unknown, "the source could not be asked".to_owned()), judge)
+        };
+        let wrong = self.told().find(|answer| is_other_cluster(answer));
+        let mut findings = vec![
+            ("reachable", self.reachable()),
+            (
+                "identity",
+                wrong.map_or_else(|| of_survey(&identity), |answer| (Grade::Failed, reason(answer))),
+            ),
+            ("rights", of_survey(&|survey| Rights::of(survey).finding())),
+        ];
+        if self.has_patterns {
+            findings.push(("topics", of_survey(&topics)));
+            findings.push(("disk", of_survey(&|survey| self.disk(survey))));
+            findings.push(("clock", of_survey(&clock)));
+        }
+        findings.push(("way back", of_survey(&way_back)));
+        findings.into_iter().map(|(check, (grade, detail))| Row::new(check, grade, detail)).collect()
+    }
+
+    pub fn remedies(&self) -> Vec<String> {
+        let found = self.survey.as_ref().zip(self.nodes().find(|node| node.failure.is_none()));
+        found.map(|(survey, node)| Rights::of(survey).commands(&node.address)).unwrap_or_default()
+    }
+
+    fn told(&self) -> impl Iterator<Item = &CheckMirrorSourceResponse> {
+        self.answers.values().flatten()
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &TriedNode> {
+        self.told().flat_map(|answer| &answer.nodes)
+    }
+
+    fn reachable(&self) -> Finding {
+        let (mut broken, mut unknown) = (Vec::new(), Vec::new());
+        for (id, answer) in &self.answers {
+            match answer {
+                Err(why) => unknown.push(format!("broker {id} here could not be asked: {why}")),
+                Ok(answer) if is_other_cluster(answer) => {
+                    unknown.push(format!("broker {id} here has found the wrong cluster"));
+                }
+                Ok(answer) => {
+                    broken.extend(answer.nodes.iter().filter_map(
+                        |TriedNode { node_id, address, failure, .. }| {
+                            let why = failure.as_deref()?;
+                            Some(format!(
+                                "broker {id} here does not reach broker {node_id} there, at {address}: {why}"
+                            ))
+                        },
+                    ));
+                    if answer.source_error_code != 0 {
+                        broken.push(format!("broker {id} here: {}", reason(answer)));
+                    }
+                }
+            }
+        }
+        for (grade, mut troubles) in [(Grade::Failed, broken), (Grade::Unknown, unknown)] {
+            if troubles.len() > EXPLAINED {
+                let more = troubles.drain(EXPLAINED..).count();
+                troubles.push(format!("{more} more"));
+            }
+            if !troubles.is_empty() {
+                return (grade, troubles.join(" | "));
+            }
+        }
+        let here = self.answers.len();
+        let there = self.nodes().map(|node| node.node_id).collect::<BTreeSet<_>>().len();
+        let slowest = self.nodes().map(|node| node.round_trip_ms).max().unwrap_or_default();
+        (
+            Grade::Ok,
+            format!("{here} of {here} brokers here reach {there} of {there} there, slowest {slowest} ms"),
+        )
+    }
+
+    /// An estimate: it takes for granted that the replicas spread evenly.
+    fn disk(&self, survey: &SourceSurvey) -> Finding {
+        let absent: Vec<&SurveyedTopic> = survey.topics.iter().filter(|topic| !topic.exists_here).collect();
+        if absent.is_empty() {
+            return (Grade::Ok, "no topic is new here".to_owned());
+        }
+        if absent.iter().any(|topic| topic.size_bytes < 0) {
+            return (Grade::Unknown, "the source does not tell the size of each topic".to_owned());
+        }
+        let bytes: f64 = absent.iter().map(|topic| topic.size_bytes as f64).sum();
+        let size = words::bytes(bytes as u64);
+        let Some(replicas) = self.replicas else {
+            return (Grade::Unknown, format!("{size}; the controller does not tell the number of replicas"));
+        };
+        if self.told().filter(|answer| answer.disk_bytes > 0).count() < self.answers.len() {
+            return (Grade::Unknown, format!("{size}; a broker here does not tell its free space"));
+        }
+        let share = bytes * f64::from(replicas) / self.answers.len() as f64;
+        let percents =
+            self.told().map(|told| 100.0 * (told.free_bytes as f64 - share) / told.disk_bytes as f64);
+        let (left, need) =
+            (percents.fold(100.0, f64::min), format!("{size} and {}", count(replicas, "replica")));
+        if left < 0.0 {
+            return (Grade::Failed, format!("{need}; the fullest broker has too little space"));
+        }
+        let grade = if left < LITTLE_SPACE_PERCENT { Grade::Warn } else { Grade::Ok };
+        (grade, format!("{need}; the fullest broker would have {left:.0} % left"))
+    }
+}
+
+fn identity(survey: &SourceSurvey) -> Finding {
+    let software = if survey.is_kagami { "Kagami" } else { "Kafka" };
+    let copies = match survey.mirrors_of_this_cluster.as_deref() {
+        None if survey.is_kagami => ". Its mirrors are not known".to_owned(),
+        None => String::new(),
+        Some([]) => ", and it copies nothing from here".to_owned(),
+        Some(mirrors) => format!(". It has a mirror of this cluster: {}", some_of(mirrors)),
+    };
+    (Grade::Ok, format!("{software}, cluster {}; it is not this cluster{copies}", survey.cluster_id))
+}
+
+fn topics(survey: &SourceSurvey) -> Finding {
+    let all = &survey.topics;
+    let blocked =
+        all.iter().filter_map(|topic| Some(format!("{} ({})", topic.name.0, topic.obstacle.as_ref()?)));
+    let blocked = some_of(blocked);
+    let names = |has: fn(&&SurveyedTopic) -> bool| some_of(all.iter().filter(has).map(|topic| &topic.name.0));
+    let (hidden, writable) = (names(|topic| topic.partitions < 0), names(|topic| topic.is_writable_here));
+    let partitions: i64 = all.iter().map(|topic| i64::from(topic.partitions)).sum();
+    let size = format!("{}, {}", count(all.len(), "topic"), count(partitions, "partition"));
+    if !blocked.is_empty() {
+        (Grade::Failed, blocked)
+    } else if !hidden.is_empty() {
+        (Grade::Unknown, format!("the source does not show {hidden}"))
+    } else if all.is_empty() {
+        (Grade::Warn, format!("no topic matches, among those that {} may describe", survey.principal))
+    } else if !writable.is_empty() {
+        (Grade::Warn, format!("{size}. Writable here until `mirror add` or `mirror failback`: {writable}"))
+    } else {
+        (Grade::Ok, format!("{size}; none of the names exists here with another id"))
+    }
+}
+
+fn clock(survey: &SourceSurvey) -> Finding {
+    let latest = survey.topics.iter().max_by_key(|topic| topic.ahead_ms);
+    if let Some(topic) = latest.filter(|topic| topic.ahead_ms > CLOCK_TOLERANCE_MS) {
+        let ahead = words::duration_ms(topic.ahead_ms);
+        return (
+            Grade::Warn,
+            format!("a record of {} is dated {ahead} ahead of this cluster's clock", topic.name.0),
+        );
+    }
+    if survey.topics.iter().any(|topic| topic.ahead_ms < 0) {
+        return (Grade::Unknown, "the source does not tell the latest timestamp of each topic".to_owned());
+    }
+    (Grade::Ok, "no record is dated more than 1 s ahead of this cluster's clock".to_owned())
+}
+
+fn way_back(survey: &SourceSurvey) -> Finding {
+    if survey.is_kagami {
+        return (Grade::Ok, "the source is Kagami, so it can become the copy after a failover".to_owned());
+    }
+    (
+        Grade::Warn,
+        "Kafka cannot copy from here. After a failover, `failback` needs Kagami at the source".to_owned(),
+    )
+}

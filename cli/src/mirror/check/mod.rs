@@ -1,0 +1,152 @@
+//! The checks of a source. The brokers try the source, because they must reach it and this machine need not. The
+//! command asks each broker itself, so no password travels between brokers.
+
+mod judge;
+mod rights;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::config::mirror::topics::{EXCLUDE, expressions};
+use futures::future::join_all;
+use protocol::ErrorCode;
+use protocol::messages::CreateTopicsRequest;
+use protocol::messages::create_topics_request::CreatableTopic;
+use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic};
+use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
+use serde_json::{Value, json};
+
+use self::judge::{Facts, Grade, Row};
+use super::change::{text, visible_configs, wire_configs};
+use super::selection::Selection;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::{output, topic, words};
+
+/// Longer than a broker waits for the source.
+const PATIENCE: Duration = Duration::from_secs(22);
+
+#[derive(Default)]
+pub struct Checks {
+    rows: Vec<Row>,
+    /// Commands for the source that give the missing rights.
+    remedies: Vec<String>,
+    /// The source's topics that the patterns choose. `None`: not known.
+    pub topics: Option<Vec<SurveyedTopic>>,
+    /// Whether the mirror has stored the given secrets. `None`: not known.
+    pub has_same_login: Option<bool>,
+}
+
+impl Checks {
+    pub fn not_made(why: String) -> Checks {
+        Checks { rows: vec![Row::new("all", Grade::Unknown, why)], ..Checks::default() }
+    }
+
+    pub fn as_value(&self) -> Value {
+        let row = |row: &Row| json!({ "check": row.check, "result": row.grade.word().to_lowercase(), "detail": row.detail });
+        self.rows.iter().map(row).collect()
+    }
+
+    pub fn print(&self) {
+        let cells = |row: &Row| vec![row.check.to_owned(), row.grade.word().to_owned(), row.detail.clone()];
+        output::print_table(&["check", "result", "detail"], self.rows.iter().map(cells).collect());
+        for command in &self.remedies {
+            println!("At the source, as its administrator: {}", output::next(command.clone()));
+        }
+    }
+
+    /// An error if a check has failed. A check without an answer does not stop the operator.
+    pub fn verdict(&self) -> Result<(), Failure> {
+        let failed: Vec<&Row> = self.rows.iter().filter(|row| row.grade == Grade::Failed).collect();
+        let Some(Row { check, detail, .. }) = failed.first() else { return Ok(()) };
+        let count = words::count(failed.len(), "check");
+        Err(Failure::refused(format!("{count} failed, nothing was changed. {check}: {detail}")))
+    }
+
+    /// The chosen topics that this cluster lacks. A topic that is here may be in production after a failover.
+    pub fn new_topics(&self) -> Vec<&SurveyedTopic> {
+        self.topics.iter().flatten().filter(|topic| judge::is_new(topic)).collect()
+    }
+}
+
+/// Without `configs` the brokers use the stored configs of the mirror.
+pub async fn check_source(
+    session: &mut Session,
+    mirror: &str,
+    configs: Option<&BTreeMap<String, String>>,
+    patterns: &[String],
+) -> Result<Checks, Failure> {
+    if session.are_controllers() {
+        return Ok(Checks::not_made("only brokers can try the source; give --bootstrap-server".to_owned()));
+    }
+    let request = CheckMirrorSourceRequest {
+        mirror_name: text(mirror),
+        config: configs.map(wire_configs),
+        patterns: patterns.iter().map(|pattern| text(pattern)).collect(),
+        with_survey: true,
+    };
+    let brokers = topic::brokers(session).await?;
+    let mut first = match session.call(request.clone()).await {
+        // The broker has just accepted the login, so the broker is older than this API.
+        Err(Failure::Refused(why)) => return Ok(Checks::not_made(why)),
+        answer => accepted(mirror, answer?)?,
+    };
+    let mut survey = first.survey.take();
+    if let (Some(survey), Some(configs)) = (&mut survey, configs) {
+        // If the given configs lack the key, its stored value stays in force.
+        let stored = visible_configs(session, mirror).await?.and_then(|mut stored| stored.remove(EXCLUDE)?);
+        leave_out(survey, configs.get(EXCLUDE).or(stored.as_ref()).map_or("", String::as_str))?;
+    }
+    let replicas = replication_factor(session, survey.as_ref()).await;
+    let others = brokers.into_iter().filter(|broker| broker.node_id.0 != first.broker_id);
+    let others =
+        others.map(|broker| (broker.node_id.0, format!("{}:{}", broker.host, broker.port))).collect();
+    let mut answers =
+        ask_each(session, others, CheckMirrorSourceRequest { with_survey: false, ..request }).await;
+    let has_same_login = (!first.nodes.is_empty()).then_some(first.has_same_login);
+    answers.insert(first.broker_id, Ok(first));
+    let facts = Facts { answers, survey, replicas, has_patterns: !patterns.is_empty() };
+    // A broker that hangs must not use up the time of the change that follows.
+    session.renew();
+    let (rows, remedies) = (facts.rows(), facts.remedies());
+    Ok(Checks { rows, remedies, topics: facts.survey.map(|survey| survey.topics), has_same_login })
+}
+
+fn accepted(mirror: &str, answer: CheckMirrorSourceResponse) -> Result<CheckMirrorSourceResponse, Failure> {
+    Failure::check(&format!("mirror {mirror}"), answer.error_code, answer.error_message.as_deref())?;
+    Ok(answer)
+}
+
+async fn ask_each(
+    session: &Session,
+    brokers: Vec<(i32, String)>,
+    request: CheckMirrorSourceRequest,
+) -> BTreeMap<i32, Result<CheckMirrorSourceResponse, Failure>> {
+    let request = &request;
+    let questions = brokers.into_iter().map(|(id, address)| async move {
+        let answer = session.call_at(&address, request.clone(), PATIENCE).await;
+        (id, answer.and_then(|answer| accepted(&request.mirror_name, answer)))
+    });
+    join_all(questions).await.into_iter().collect()
+}
+
+fn leave_out(survey: &mut SourceSurvey, excluded: &str) -> Result<(), Failure> {
+    let patterns: Vec<String> = expressions(excluded).map(|pattern| format!("(?:{pattern})")).collect();
+    if !patterns.is_empty() {
+        let names = Selection::new(&patterns)?.choose(survey.topics.iter().map(|topic| topic.name.as_str()));
+        survey.topics.retain(|topic| !names.contains(topic.name.as_str()));
+    }
+    Ok(())
+}
+
+/// The replicas of a new topic. Only the active controller knows its default.
+async fn replication_factor(session: &mut Session, survey: Option<&SourceSurvey>) -> Option<i16> {
+    let name = survey?.topics.iter().find(|topic| judge::is_new(topic))?.name.clone();
+    let topic = CreatableTopic::default().with_name(name).with_num_partitions(1).with_replication_factor(-1);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(true);
+    let result = session.call(request).await.ok()?.topics.pop()?;
+    (result.error_code == ErrorCode::None.code() && result.replication_factor > 0)
+        .then_some(result.replication_factor)
+}

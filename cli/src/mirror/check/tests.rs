@@ -1,0 +1,91 @@
+use protocol::messages::TopicName;
+use protocol::mirror::check_mirror_source::TriedNode;
+
+use super::*;
+
+const ALL_RIGHTS: i32 = i32::MAX;
+
+/// Two brokers here with 500 of 1,000 bytes free, two brokers there, and a topic of 100 bytes.
+fn healthy() -> Facts {
+    let node = |node_id| TriedNode { node_id, address: text("there:1"), failure: None, round_trip_ms: 4 };
+    let nodes = vec![node(7), node(8)];
+    let answer =
+        CheckMirrorSourceResponse { disk_bytes: 1_000, free_bytes: 500, nodes, ..Default::default() };
+    let topic = SurveyedTopic {
+        name: TopicName(text("orders")),
+        partitions: 2,
+        operations: ALL_RIGHTS,
+        size_bytes: 100,
+        ahead_ms: 1_000,
+        ..Default::default()
+    };
+    let survey = SourceSurvey {
+        is_kagami: true,
+        cluster_operations: ALL_RIGHTS,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let answers = BTreeMap::from([(1, Ok(answer.clone())), (2, Ok(answer))]);
+    Facts { answers, survey: Some(survey), replicas: Some(2), has_patterns: true }
+}
+
+fn survey(facts: &mut Facts) -> &mut SourceSurvey {
+    facts.survey.as_mut().unwrap()
+}
+
+fn second(facts: &mut Facts) -> &mut CheckMirrorSourceResponse {
+    facts.answers.get_mut(&2).unwrap().as_mut().unwrap()
+}
+
+#[test]
+fn each_fault_shows_in_its_own_row_and_unknown_is_never_ok() {
+    type Fault = fn(&mut Facts);
+    let faults: &[(Fault, &str, &str)] = &[
+        (|_| {}, "", ""),
+        (
+            |f| second(f).nodes[1].failure = Some(text("no")),
+            "reachable FAILED",
+            "2 here does not reach broker 8",
+        ),
+        (
+            |f| drop(f.answers.insert(2, Err(Failure::refused("hangs")))),
+            "reachable unknown, disk unknown",
+            "hangs",
+        ),
+        (|f| second(f).source_error_code = 104, "reachable unknown, identity FAILED", "wrong cluster"),
+        (|f| survey(f).topics[0].operations = 1 << 3, "rights FAILED", "may not DESCRIBE_CONFIGS on orders"),
+        (|f| survey(f).topics[0].operations = i32::MIN, "rights unknown", "does not tell"),
+        (|f| survey(f).cluster_operations = 0, "rights warn", "DESCRIBE on the cluster"),
+        (|f| survey(f).topics[0].obstacle = Some(text("\x1b[2J")), "topics FAILED", "orders (?[2J)"),
+        (|f| survey(f).topics.clear(), "topics warn", "no topic matches"),
+        (|f| second(f).free_bytes = 190, "disk warn", "9 % left"),
+        (|f| survey(f).topics[0].size_bytes = i64::MAX, "disk FAILED", "too little"),
+        (|f| survey(f).topics[0].size_bytes = -1, "disk unknown", "size"),
+        (|f| f.replicas = None, "disk unknown", "replicas"),
+        (|f| survey(f).topics[0].ahead_ms = 60_000, "clock warn", "1 min ahead"),
+        (|f| survey(f).topics[0].ahead_ms = -1, "clock unknown", "timestamp"),
+        (|f| survey(f).is_kagami = false, "way back warn", "failback"),
+    ];
+    for (fault, expected, says) in faults {
+        let mut facts = healthy();
+        fault(&mut facts);
+        let mut rows = facts.rows();
+        rows.retain(|row| row.grade != Grade::Ok);
+        assert_eq!(
+            words::some_of(rows.iter().map(|row| format!("{} {}", row.check, row.grade.word()))),
+            *expected
+        );
+        assert!(format!("{rows:?}").contains(says), "{says}: {rows:?}");
+        assert_eq!(Checks { rows, ..Checks::default() }.verdict().is_err(), expected.contains("FAILED"));
+    }
+}
+
+#[test]
+fn a_source_cannot_put_its_own_words_into_a_command() {
+    for name in ["*", "a; id", "$(id)"] {
+        let mut facts = healthy();
+        survey(&mut facts).topics[0] =
+            SurveyedTopic { name: TopicName(text(name)), operations: 0, ..Default::default() };
+        assert!(facts.remedies().is_empty(), "{name}");
+    }
+}

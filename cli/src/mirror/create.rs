@@ -1,0 +1,168 @@
+//! create: the brokers check the source, then the mirror is made. The command may be repeated.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use protocol::ErrorCode;
+use protocol::mirror::CreateMirrorRequest;
+use serde_json::json;
+
+use super::add::add_new_topics;
+use super::change::{read_mirror_config, text, visible_configs, wire_configs};
+use super::check::{Checks, check_source};
+use super::wish::{Stored, Wish};
+use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::site::Site;
+use crate::target::AnyTarget;
+use crate::topic::key_values;
+use crate::{dry_run, output, words};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror create --cluster berlin --mirror dr --source paris --topic 'orders-.*' --dry-run",
+    "kagami mirror create --cluster berlin --mirror dr --source paris-1:9093 --mirror-config login.properties",
+))]
+pub struct CreateArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    /// The name of the new mirror.
+    #[arg(long, value_name = "NAME")]
+    mirror: String,
+    /// The source's brokers as HOST:PORT[,HOST:PORT], or a name as for --cluster.
+    #[arg(long, value_name = "HOST:PORT|NAME")]
+    source: String,
+    /// Client properties for the source, in place of the named cluster's login. Files that they name are sent as PEM.
+    #[arg(long, value_name = "FILE")]
+    mirror_config: Option<PathBuf>,
+    /// A mirror config; may be repeated.
+    #[arg(long = "config", value_name = "KEY=VALUE")]
+    configs: Vec<String>,
+    /// Copy the topics with this name or pattern, also those that the source gets later; may be repeated.
+    #[arg(long, value_name = "REGEX", num_args = 1..)]
+    topic: Option<Vec<String>>,
+    /// Create the mirror even if a check fails.
+    #[arg(long)]
+    force: bool,
+    #[arg(long, help = dry_run::HELP)]
+    dry_run: bool,
+}
+
+impl CreateArguments {
+    fn wish(&self) -> Result<Wish, Failure> {
+        // The cluster judges addresses.
+        let named =
+            (!self.source.contains(':')).then(|| Site::parse(&self.source, "--source")).transpose()?;
+        let source = named.as_ref().map_or_else(|| self.source.clone(), Site::bootstrap);
+        let mut configs = match (named, self.mirror_config.as_deref()) {
+            (Some(site), None) => site.mirror_configs()?,
+            (_, file) => read_mirror_config(file)?,
+        };
+        for (key, value) in key_values(&self.configs)? {
+            if key == BOOTSTRAP_SERVERS && value != source {
+                return Err(Failure::usage(format!(
+                    "--config {key}={value}: --source names another address, {source}"
+                )));
+            }
+            configs.insert(key, value);
+        }
+        if self.mirror_config.is_some() {
+            require_protocol(configs.keys().map(String::as_str))
+                .map_err(|error| Failure::usage(format!("--mirror-config: {error}")))?;
+        }
+        configs.insert(BOOTSTRAP_SERVERS.to_owned(), source);
+        Wish::new(self.mirror.clone(), configs, self.topic.clone())
+    }
+}
+
+pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
+    let (wish, mirror) = (arguments.wish()?, &arguments.mirror);
+    output::fields(json!({ "mirror": mirror, "created": false }));
+    let mut session = arguments.target.session()?;
+    let stored = visible_configs(&mut session, mirror).await?;
+    // A repeated call needs the source only for topics and secrets.
+    let is_decided = stored.as_ref().is_some_and(|stored| {
+        !wish.differences(stored, true).is_empty() || (wish.patterns.is_empty() && !wish.has_secrets())
+    });
+    let checks =
+        if is_decided { Checks::default() } else { checked(&mut session, &wish, &arguments).await? };
+    let has_same_login = checks.has_same_login == Some(true);
+    let names: Vec<&str> = checks.new_topics().into_iter().map(|topic| topic.name.as_str()).collect();
+    let topics = words::count(names.len(), "topic");
+    if arguments.dry_run {
+        let state = match &stored {
+            Some(stored) => require_same(&wish, stored, has_same_login).map(|()| "exists already")?,
+            None => "would be created",
+        };
+        let more = if checks.topics.is_some() { format!(", and would get {topics}") } else { String::new() };
+        let would_add = (checks.topics.is_some() || wish.patterns.is_empty()).then_some(&names);
+        return dry_run::done(&format!("Mirror {mirror} {state}{more}."), json!({ "would_add": would_add }));
+    }
+    let created = create(&mut session, &wish, has_same_login).await?;
+    output::fields(json!({ "created": created }));
+    match created {
+        true => println!("Created mirror {mirror}."),
+        false => println!("Mirror {mirror} exists already, with these configs."),
+    }
+    if wish.patterns.is_empty() {
+        return Ok(());
+    }
+    add_new_topics(&mut session, mirror, &checks).await?;
+    let look = output::next(format!("kagami status {}", session.site().flags()));
+    let line = format!("Added {topics}. The brokers add each new topic that matches. Look: {look}");
+    output::done(&line, json!({ "added": names }))
+}
+
+async fn checked(session: &mut Session, wish: &Wish, arguments: &CreateArguments) -> Result<Checks, Failure> {
+    let checks = match check_source(session, &wish.mirror, Some(&wish.configs), &wish.patterns).await {
+        Err(Failure::TimedOut(why)) if arguments.force => {
+            session.renew();
+            Checks::not_made(why)
+        }
+        checks => checks?,
+    };
+    checks.print();
+    output::fields(json!({ "checks": checks.as_value() }));
+    match checks.verdict() {
+        Err(failed) if !arguments.force => {
+            Err(Failure::refused(format!("{failed}. To go on anyway: --force")))
+        }
+        _ => Ok(checks),
+    }
+}
+
+/// Makes no check. `false`: the mirror was there already, with these configs.
+pub async fn create_mirror(
+    session: &mut Session,
+    mirror: &str,
+    configs: &BTreeMap<String, String>,
+) -> Result<bool, Failure> {
+    create(session, &Wish::new(mirror.to_owned(), configs.clone(), None)?, false).await
+}
+
+async fn create(session: &mut Session, wish: &Wish, has_same_login: bool) -> Result<bool, Failure> {
+    let request =
+        CreateMirrorRequest { mirror_name: Some(text(&wish.mirror)), config: wire_configs(&wish.configs) };
+    let what = format!("mirror {}", wish.mirror);
+    let response = session.change(&what, request).await?.response;
+    // An earlier try may have created the mirror, and its answer was lost.
+    if response.error_code == ErrorCode::MirrorAlreadyExists.code()
+        && let Some(stored) = visible_configs(session, &wish.mirror).await?
+    {
+        return require_same(wish, &stored, has_same_login).map(|()| false);
+    }
+    Failure::check(&what, response.error_code, response.error_message.as_deref()).map(|()| true)
+}
+
+fn require_same(wish: &Wish, stored: &Stored, has_same_login: bool) -> Result<(), Failure> {
+    let keys = words::some_of(wish.differences(stored, true).into_iter().map(|difference| difference.key));
+    let why = match keys.is_empty() {
+        true if has_same_login || !wish.has_secrets() => return Ok(()),
+        true => "its secrets differ, or could not be compared".to_owned(),
+        false => format!("it differs in {keys}"),
+    };
+    let why = format!("the mirror exists, and {why}. Nothing was changed; use mirror alter");
+    Err(Failure::code(&format!("mirror {}", wish.mirror), ErrorCode::MirrorAlreadyExists.code(), Some(&why)))
+}

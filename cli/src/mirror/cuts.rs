@@ -1,0 +1,236 @@
+//! PURE: the cuts of many partitions, summed up for people and for programs.
+
+use std::collections::BTreeSet;
+
+use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
+use serde_json::{Value, json};
+
+use super::gather::{DescribedPartition, not_negative};
+use crate::words::{self, count};
+
+#[derive(Clone, Debug)]
+pub struct Cut {
+    pub topic: String,
+    pub partition: i32,
+    /// The leader, which has the file.
+    pub broker: Option<i32>,
+    pub detail: CutDetail,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Cuts {
+    /// Without the partitions that lose nothing.
+    cuts: Vec<Cut>,
+    /// The number of partitions whose leaders have not told their cuts.
+    unknown: usize,
+}
+
+impl FromIterator<Option<Cut>> for Cuts {
+    fn from_iter<I: IntoIterator<Item = Option<Cut>>>(told: I) -> Cuts {
+        let mut all = Cuts::default();
+        for cut in told {
+            all.unknown += usize::from(cut.is_none());
+            all.cuts.extend(cut.filter(|cut| cut.detail.offsets > 0));
+        }
+        all
+    }
+}
+
+impl Cuts {
+    pub fn of(partitions: &[DescribedPartition]) -> Cuts {
+        let cut = |one: &DescribedPartition| {
+            let detail = one.cut.clone()?;
+            Some(Cut { topic: one.topic.clone(), partition: one.partition, broker: one.leader, detail })
+        };
+        partitions.iter().filter(|one| one.partition >= 0).map(cut).collect()
+    }
+
+    fn only(&self, is_wanted: impl Fn(&CutDetail) -> bool) -> Cuts {
+        self.cuts.iter().filter(|cut| is_wanted(&cut.detail)).cloned().map(Some).collect()
+    }
+
+    fn details(&self) -> impl Iterator<Item = &CutDetail> {
+        self.cuts.iter().map(|cut| &cut.detail)
+    }
+
+    fn sum_of_removed(&self, field: fn(&CutDetail) -> i64) -> Option<i64> {
+        let removed = self.details().filter(|detail| !detail.stays);
+        removed.map(|detail| not_negative(field(detail))).sum::<Option<i64>>().filter(|_| self.unknown == 0)
+    }
+
+    /// The records that leave the logs. `None`: not known for some partition.
+    pub fn records(&self) -> Option<i64> {
+        self.sum_of_removed(|detail| detail.records)
+    }
+
+    /// Records and markers of transactions, as far as the leaders have told them.
+    pub fn offsets(&self) -> i64 {
+        self.details().map(|detail| detail.offsets).sum()
+    }
+
+    pub fn files(&self) -> Vec<String> {
+        self.details().filter_map(|detail| detail.file.as_deref().map(str::to_owned)).collect()
+    }
+
+    fn transactions(&self) -> impl Iterator<Item = &OpenTransaction> {
+        self.details().flat_map(|detail| &detail.open_transactions)
+    }
+
+    /// A transaction that spans several partitions counts once.
+    pub fn open_transactions(&self) -> Option<usize> {
+        let is_known = self.unknown == 0 && self.details().all(|detail| detail.records >= 0);
+        is_known.then(|| self.transactions().map(|open| open.producer_id).collect::<BTreeSet<_>>().len())
+    }
+
+    fn aborted_records(&self) -> Option<i64> {
+        self.open_transactions()?;
+        Some(self.only(|detail| detail.stays).transactions().map(|open| open.records).sum())
+    }
+
+    fn times(&self) -> Option<(i64, i64)> {
+        let oldest = self.details().filter_map(|detail| not_negative(detail.oldest_ms)).min()?;
+        Some((oldest, self.details().map(|detail| detail.newest_ms).max()?))
+    }
+
+    /// `03:01:46 UTC to 03:02:31 UTC`.
+    pub fn written(&self, now_ms: i64) -> Option<String> {
+        self.times()
+            .map(|(from, to)| format!("{} to {}", words::clock(from, now_ms), words::clock(to, now_ms)))
+    }
+
+    /// `1,932 records (2.1 MB)`.
+    pub fn amount(&self) -> String {
+        let sum = |field: fn(&CutDetail) -> i64| {
+            self.details().map(|one| not_negative(field(one))).sum::<Option<i64>>()
+        };
+        let records = match sum(|detail| detail.records) {
+            Some(0) => "only markers of transactions".to_owned(),
+            Some(records) => count(records, "record"),
+            None => format!("at most {}", count(self.offsets(), "record")),
+        };
+        let bytes =
+            sum(|detail| detail.bytes).map(|bytes| format!(" ({})", words::bytes(bytes.unsigned_abs())));
+        records + &bytes.unwrap_or_default()
+    }
+
+    /// `31 records of 2 transactions without an end (oldest 4 s)`.
+    fn unfinished(&self, now_ms: i64) -> Option<String> {
+        let transactions = count(self.open_transactions().filter(|open| *open > 0)?, "transaction");
+        let records = count(self.transactions().map(|open| open.records).sum::<i64>(), "record");
+        let began = self.transactions().filter_map(|open| not_negative(open.began_ms)).min();
+        let age = began
+            .map(|began| format!(" (oldest {})", words::duration_ms(now_ms - began)))
+            .unwrap_or_default();
+        Some(format!("{records} of {transactions} without an end{age}"))
+    }
+
+    /// Where the files are, or will be.
+    fn places(&self) -> String {
+        let place = |cut: &Cut| {
+            let broker = cut.broker.map(|broker| format!(" on broker {broker}")).unwrap_or_default();
+            Some(format!("{}{broker}", cut.detail.directory.as_deref()?))
+        };
+        words::some_of(self.cuts.iter().filter_map(place).collect::<BTreeSet<_>>())
+    }
+
+    /// Rows of a page: a label and its text.
+    pub fn rows(&self, now_ms: i64) -> Vec<(&'static str, String)> {
+        let mut rows = Vec::new();
+        let removed = self.only(|detail| !detail.stays);
+        if !removed.cuts.is_empty() {
+            let among =
+                removed.unfinished(now_ms).map(|open| format!(", among them {open}")).unwrap_or_default();
+            rows.push(("cut here", format!("{}{among}", removed.amount())));
+        } else if self.unknown == 0 {
+            rows.push(("cut here", "nothing".to_owned()));
+        }
+        if self.unknown > 0 {
+            let partitions = count(self.unknown, "partition");
+            rows.push((
+                "cut here",
+                format!("not known for {partitions}; look into mirror.salvage.dir afterwards"),
+            ));
+        }
+        let saved = removed.only(|detail| detail.not_saved.is_none());
+        if !saved.cuts.is_empty() {
+            let label = if saved.files().is_empty() { "to be saved" } else { "saved" };
+            rows.push((
+                label,
+                format!("in {}. Read them there: kagami topic dump DIRECTORY", saved.places()),
+            ));
+        }
+        let failed = self.only(|detail| detail.not_saved.is_some());
+        if let Some(first) = failed.details().next() {
+            let names =
+                words::some_of(failed.cuts.iter().map(|cut| format!("{}-{}", cut.topic, cut.partition)));
+            let fate = if first.stays { "They were not cut, and stay in the log" } else { "They are lost" };
+            let why = first.not_saved.as_deref().unwrap_or_default();
+            rows.push(("not saved", format!("{} of {names}: {why}. {fate}", failed.amount())));
+        }
+        let kept = self.only(|detail| detail.stays);
+        if !kept.cuts.is_empty() {
+            let open = kept.unfinished(now_ms).unwrap_or_else(|| kept.amount());
+            rows.push((
+                "aborted here",
+                format!("{open}; they stay in the log, and read_committed skips them"),
+            ));
+        }
+        rows
+    }
+
+    pub fn as_value(&self) -> Value {
+        let row = |Cut { topic, partition, broker, detail }: &Cut| {
+            json!({
+                "topic": topic, "partition": partition, "broker": broker, "first_offset": detail.first_offset,
+                "records": not_negative(detail.records), "size_bytes": not_negative(detail.bytes),
+                "stays_in_log": detail.stays, "file": detail.file.as_deref(), "not_saved": detail.not_saved.as_deref(),
+            })
+        };
+        let times = self.only(|detail| !detail.stays).times();
+        json!({
+            "records": self.records(), "size_bytes": self.sum_of_removed(|detail| detail.bytes),
+            "oldest": times.map(|times| words::rfc3339(times.0)), "newest": times.map(|times| words::rfc3339(times.1)),
+            "open_transactions": self.open_transactions(), "aborted_records": self.aborted_records(),
+            "unknown_partitions": self.unknown, "partitions": self.cuts.iter().map(row).collect::<Value>(),
+        })
+    }
+}
+
+/// The rows as indented lines.
+pub fn lines(rows: &[(&str, String)]) -> String {
+    rows.iter().map(|(label, text)| format!("  {label:<15} {text}")).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cut(records: i64, stays: bool) -> Cut {
+        let open_transactions = vec![OpenTransaction { producer_id: 7, records: 2, began_ms: 1_000 }];
+        let detail =
+            CutDetail { records, offsets: 9, bytes: 100, stays, open_transactions, ..Default::default() };
+        Cut { topic: "t".to_owned(), partition: 0, broker: Some(1), detail }
+    }
+
+    #[test]
+    fn a_transaction_counts_once_and_aborted_records_are_not_cut() {
+        let cuts: Cuts = [cut(3, false), cut(4, false), cut(5, true)].map(Some).into_iter().collect();
+        assert_eq!(
+            (cuts.records(), cuts.open_transactions(), cuts.aborted_records()),
+            (Some(7), Some(1), Some(2))
+        );
+        let told = "7 records (200 bytes), among them 4 records of 1 transaction without an end (oldest 4 s)";
+        assert_eq!(cuts.rows(5_000)[0].1, told);
+    }
+
+    #[test]
+    fn what_nobody_has_counted_is_never_nothing() {
+        for (told, words) in
+            [(None, "not known for 1 partition"), (Some(cut(-1, false)), "at most 9 records")]
+        {
+            let cuts: Cuts = [told].into_iter().collect();
+            assert_eq!((cuts.records(), cuts.open_transactions()), (None, None));
+            assert!(cuts.rows(0)[0].1.starts_with(words), "{:?}", cuts.rows(0));
+        }
+    }
+}

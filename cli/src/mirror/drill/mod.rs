@@ -1,0 +1,261 @@
+//! `kagami mirror drill`: a real failover, time for a test, the undo, a comparison, and a report.
+//!
+//! Only this command has a timer. Its undo names the drill, and the controller refuses that undo after a real
+//! failover (ADR 38).
+
+mod groups;
+mod report;
+
+use std::collections::{BTreeSet, HashSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use common::mirror_state::MirrorState;
+use common::process::clock::{Clock, SystemClock};
+use protocol::mirror::mirror_commands::Drill;
+use serde_json::json;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use self::report::Report;
+use super::choice::MirrorChoice;
+use super::gather::{DescribedPartition, describe_all};
+use super::history::{self, Command, Ended, milliseconds};
+use super::pause::{check_drill, length};
+use super::{Selection, failover, rejoin};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::target::ServerTarget;
+use crate::terminal::{self, Consent};
+use crate::{interrupt, output, verify, words};
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Rehearse a failover: fail over, give you time for a test, undo the failover, compare, and report.
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror drill --cluster berlin --for 15m --dry-run",
+    "kagami mirror drill --cluster berlin --topic 'orders-.*' --for 15m --report drill.txt"
+))]
+pub struct DrillArguments {
+    #[command(flatten)]
+    target: ServerTarget,
+    #[command(flatten)]
+    mirror: MirrorChoice,
+    /// A topic, or a regular expression over whole names; may be repeated. Without it: all topics that are copied.
+    #[arg(long, value_name = "REGEX", num_args = 1..)]
+    topic: Vec<String>,
+    /// How long the topics stay writable, such as 15m. A drill that runs already keeps its own topics and its end.
+    #[arg(long = "for", value_name = "DURATION", value_parser = length)]
+    length: Duration,
+    /// Also write the report to this file.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+struct Run {
+    session: Session,
+    mirror: String,
+    id: Uuid,
+    topics: Selection,
+    partitions: Vec<(String, i32)>,
+    /// `None`: this run joins a drill that another run has begun.
+    failover: Option<Command>,
+    undo: Command,
+    report: Report,
+}
+
+pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
+    arguments.consent.require()?;
+    let selection =
+        if arguments.topic.is_empty() { Selection::all() } else { Selection::new(&arguments.topic)? };
+    let mut session = arguments.target.session()?;
+    let mirror = arguments.mirror.name(&mut session).await?;
+    let running = check_drill(&mut session, &mirror).await?;
+    let described = describe_all(&mut session, Some(&mirror)).await?;
+    let partitions = choose(&described, &selection, running.as_ref())?;
+    let topics = Selection::Exactly(partitions.iter().map(|(topic, _)| topic.clone()).collect());
+    output::fields(json!({ "partitions": partitions.len(), "joined": running.is_some() }));
+
+    if let Some(drill) = &running {
+        let (since, until) = (words::rfc3339(drill.since_ms), words::rfc3339(drill.until_ms));
+        println!("A drill runs since {since}, and should end at {until}. This command joins that drill.");
+    } else {
+        let preview = Box::pin(failover::preview(&mut session, &mirror, &topics)).await?;
+        let count = words::count(partitions.len(), "partition");
+        println!("The drill makes {count} writable here for {}.", words::duration(arguments.length));
+        // In a drill the clients of the source should go on.
+        for (name, text) in preview.rows(&preview.source()).iter().filter(|(name, _)| *name != "not stopped")
+        {
+            println!("  {name:<16}{text}");
+        }
+    }
+    println!("What you write here is saved and cut at the end.");
+    println!("Give the consumers of your test their own group ids.");
+    println!("If the source is lost during the drill, the data of that time is lost too.");
+    if arguments.consent.dry_run {
+        return output::done("Dry run: nothing was changed.", json!({}));
+    }
+    arguments.consent.ask("the mirror's name", &mirror).await?;
+    // A wrong path must not show only at the end.
+    write_report(arguments.report.as_deref(), "The drill has not ended.")?;
+
+    let failover = Command::drill(arguments.length);
+    let (id, began_ms, left_ms) = match &running {
+        Some(drill) => {
+            (drill.id, drill.since_ms, drill.until_ms.saturating_sub(now_ms().max(drill.since_ms)))
+        }
+        None => (failover.note().id, now_ms(), milliseconds(arguments.length)),
+    };
+    let report = Report {
+        mirror: mirror.clone(),
+        cluster: session.site().name().to_owned(),
+        began_ms,
+        partitions: partitions.len(),
+        ..Report::default()
+    };
+    let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill(id));
+    let mut run = Run { session, mirror, id, topics, partitions, failover, undo, report };
+    let result = Box::pin(run.steps(positive(left_ms))).await;
+    let text = Box::pin(run.conclude(Ended::of(&result))).await;
+    result.and(write_report(arguments.report.as_deref(), &text))
+}
+
+fn now_ms() -> i64 {
+    SystemClock::default().now_ms()
+}
+
+fn positive(milliseconds: i64) -> Duration {
+    Duration::from_millis(milliseconds.max(0).unsigned_abs())
+}
+
+fn write_report(file: Option<&Path>, text: &str) -> Result<(), Failure> {
+    let Some(file) = file else { return Ok(()) };
+    let written = std::fs::write(file, format!("{text}\n"));
+    written.map_err(|error| Failure::refused(format!("--report {}: {error}", file.display())))
+}
+
+/// A new drill leaves out topics that are failed over, and begins only where the undo can be expected to work.
+fn choose(
+    described: &[DescribedPartition],
+    selection: &Selection,
+    running: Option<&Drill>,
+) -> Result<Vec<(String, i32)>, Failure> {
+    let id = |partition: &DescribedPartition| (partition.topic.clone(), partition.partition);
+    if let Some(drill) = running {
+        let topics: HashSet<&Uuid> = drill.topics.iter().collect();
+        return Ok(described.iter().filter(|of| topics.contains(&of.topic_id)).map(id).collect());
+    }
+    let topics: BTreeSet<String> = selection.choose(described.iter().map(|of| &*of.topic));
+    let chosen =
+        described.iter().filter(|of| of.partition >= 0 && !of.writable && topics.contains(&of.topic));
+    if let Some(ill) = chosen.clone().find(|of| of.state != MirrorState::Mirroring.name() || of.source_silent)
+    {
+        let why = ill.reason.as_ref().unwrap_or(&ill.state);
+        return Err(Failure::refused(format!(
+            "a drill needs a healthy copy. {}-{}: {why}. Nothing was changed. `kagami status` tells more",
+            ill.topic, ill.partition
+        )));
+    }
+    let chosen: Vec<_> = chosen.map(id).collect();
+    if chosen.is_empty() { Err(Failure::refused("the mirror copies no such topic now")) } else { Ok(chosen) }
+}
+
+impl Run {
+    fn command_line(&self, verb: &str, rest: &str) -> String {
+        format!("kagami mirror {verb} {} --mirror {} {rest}", self.session.site().flags(), self.mirror)
+    }
+
+    async fn steps(&mut self, time: Duration) -> Result<(), Failure> {
+        let mut interrupts = interrupt::take_over();
+        if let Some(command) = &self.failover {
+            self.session.renew();
+            let done =
+                failover::fail_over(&mut self.session, &self.mirror, &self.topics, command, &mut |_| {})
+                    .await?;
+            self.report.missing = Some(done.before.missing.sentence(&done.before.source()));
+            done.standing.check()?;
+            self.report.writable_after = Some(done.took);
+        }
+        eprintln!(
+            "The topics are writable: test now. The drill ends in {}, or with Enter or Ctrl-C.",
+            words::duration(time)
+        );
+        eprintln!(
+            "In a real disaster, this command makes the failover final: {}",
+            self.command_line("failover", "--all")
+        );
+        let mut watching = self.session.site().session(LOOK_INTERVAL * 4)?;
+        tokio::select! {
+            () = sleep(time) => {}
+            () = interrupts.pressed() => {}
+            Some(_) = terminal::read_line(), if terminal::is_attended() => {}
+            () = ended_elsewhere(&mut watching, &self.mirror, self.id) => {}
+        }
+        drop(interrupts);
+        interrupt::last_line(format!(
+            "The drill may not be over. Look: kagami status {}",
+            self.session.site().flags()
+        ));
+        self.report.tested = Some(positive(now_ms().saturating_sub(self.report.began_ms)));
+
+        self.session.renew();
+        if !runs(&mut self.session, &self.mirror, self.id).await? {
+            let why = "another command has ended the drill, or has made its failover final. This command undid nothing";
+            return Err(Failure::refused(why));
+        }
+        let back =
+            rejoin::undo(&mut self.session, &self.mirror, &self.topics, &self.undo, &mut |_| {}).await?;
+        let checked = back.standing.check();
+        if checked.is_ok() {
+            (self.report.mirroring_after, self.report.cut_records) = (Some(back.took), back.cuts.records());
+        }
+        if self.failover.is_some() {
+            self.undo.ended(&mut self.session, &self.mirror, Ended::of(&checked), back.took, "").await;
+        }
+        checked?;
+        let undone = tokio::time::Instant::now();
+        let partitions = std::mem::take(&mut self.partitions);
+        self.report.verified =
+            Some(verify::totals::compare(&mut self.session, &self.mirror, partitions).await?);
+        self.report.groups = Box::pin(groups::after_undo(&mut self.session, &self.mirror, undone)).await;
+        self.report.verdict()
+    }
+
+    /// Prints the report, gives the report to the history, and returns its text.
+    async fn conclude(mut self, how: Ended) -> String {
+        self.session.go_on_until(tokio::time::Instant::now() + LOOK_INTERVAL * 20);
+        let entries = history::read(&mut self.session, Some(&self.mirror)).await.unwrap_or_default();
+        self.report.principal = entries.iter().find_map(|entry| entry.author_of(self.id));
+        let text = self.report.text();
+        println!("{text}");
+        output::fields(self.report.as_value());
+        if how != Ended::Done && runs(&mut self.session, &self.mirror, self.id).await.unwrap_or(true) {
+            println!("The drill is not over: its topics are not copied, and what you wrote here stays.");
+            println!("To end the drill:       {}", output::next(self.command_line("failover", "--undo")));
+            println!("If the source is lost:  {}", output::next(self.command_line("failover", "--all")));
+        }
+        let (command, took) = match self.failover {
+            Some(failover) => (failover, self.report.writable_after),
+            None => (self.undo, self.report.mirroring_after),
+        };
+        let missing = self.report.missing.unwrap_or_default();
+        command.with_report(text.clone()).ended(&mut self.session, &self.mirror, how, took, &missing).await;
+        text
+    }
+}
+
+async fn runs(session: &mut Session, mirror: &str, id: Uuid) -> Result<bool, Failure> {
+    Ok(check_drill(session, mirror).await?.is_some_and(|drill| drill.id == id))
+}
+
+/// An error does not count: a test may well stop nodes of this cluster.
+async fn ended_elsewhere(session: &mut Session, mirror: &str, id: Uuid) {
+    while runs(session, mirror, id).await.unwrap_or(true) {
+        sleep(LOOK_INTERVAL).await;
+        session.renew();
+    }
+}

@@ -1,0 +1,90 @@
+//! PURE: what a drill has measured. A step that was not measured is shown as such. The text names no topic, because
+//! everybody who may see the mirror can read the text in the history.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::mirror::history::milliseconds;
+use crate::verify::totals::Totals;
+use crate::words;
+
+#[derive(Debug, Default)]
+pub struct Report {
+    pub mirror: String,
+    pub cluster: String,
+    pub began_ms: i64,
+    /// As the history has recorded the user.
+    pub principal: Option<String>,
+    pub partitions: usize,
+    pub writable_after: Option<Duration>,
+    pub missing: Option<String>,
+    pub tested: Option<Duration>,
+    pub mirroring_after: Option<Duration>,
+    pub cut_records: Option<i64>,
+    pub verified: Option<Totals>,
+    pub groups: Option<String>,
+}
+
+impl Report {
+    pub fn verdict(&self) -> Result<(), Failure> {
+        match self.verified {
+            Some(Totals { differing: 0, partitions_not_compared: 0, .. }) => Ok(()),
+            _ => Err(Failure::refused(
+                "the copy is not shown to equal the source. `kagami mirror verify` tells more",
+            )),
+        }
+    }
+
+    pub fn text(&self) -> String {
+        let partitions = words::count(self.partitions, "partition");
+        let after =
+            |state: &str, took: Duration| format!("{partitions} {state} after {}", words::duration(took));
+        let verified = self.verified.map(|totals| {
+            let differ = format!(
+                "{} of {} differ",
+                words::number(totals.differing),
+                words::count(totals.records, "record")
+            );
+            match totals.partitions_not_compared {
+                0 => differ,
+                left => format!("{differ}; {} could not be compared", words::count(left, "partition")),
+            }
+        });
+        let rows = [
+            ("failover", self.writable_after.map(|took| after("writable", took))),
+            ("missing here", self.missing.clone()),
+            ("test", self.tested.map(words::duration)),
+            ("undo", self.mirroring_after.map(|took| after("MIRRORING", took))),
+            ("cut here", self.cut_records.map(|records| words::count(records, "record"))),
+            ("verify", verified),
+            ("offsets", self.groups.clone()),
+            ("result", Some(if self.verdict().is_ok() { "passed" } else { "NOT PASSED" }.to_owned())),
+        ];
+        let by = self.principal.as_ref().map(|principal| format!(", {principal}")).unwrap_or_default();
+        let head = format!(
+            "Drill of mirror {} at {}, {}{by}",
+            self.mirror,
+            self.cluster,
+            words::rfc3339(self.began_ms)
+        );
+        let rows =
+            rows.map(|(name, value)| format!("  {name:<14}{}", value.as_deref().unwrap_or("not measured")));
+        format!("{head}\n{}", rows.join("\n"))
+    }
+
+    pub fn as_value(&self) -> Value {
+        let verify = self.verified.map(|totals| {
+            json!({
+                "records": totals.records, "differing": totals.differing,
+                "partitions_not_compared": totals.partitions_not_compared,
+            })
+        });
+        json!({
+            "began": words::rfc3339(self.began_ms), "failover_ms": self.writable_after.map(milliseconds),
+            "test_ms": self.tested.map(milliseconds), "undo_ms": self.mirroring_after.map(milliseconds),
+            "cut_records": self.cut_records, "verify": verify, "report": self.text(),
+        })
+    }
+}

@@ -1,0 +1,214 @@
+//! The failover: its preview, its request, and the wait for its end. Only `verb` prints. A failover may be repeated,
+//! and several may run at the same time.
+
+mod fence;
+mod request;
+pub mod verb;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use common::process::fault;
+use protocol::mirror::cut_detail::{FAILOVER_CUTS, FAILOVER_PREVIEW, NO_CUTS};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::cuts::Cuts;
+use super::gather::{MirrorLook, look_at};
+use super::history::Command;
+use super::missing::Missing;
+use super::selection::Selection;
+use super::wait::{OnProgress, Standing, Wanted, topics_of, watch};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::site::Site;
+use crate::words::{self, count};
+
+pub struct Preview {
+    pub topics: Vec<String>,
+    pub partitions: usize,
+    /// The partitions that take writes already.
+    pub writable: usize,
+    pub missing: Missing,
+    pub cuts: Cuts,
+    is_all: bool,
+    /// Holds only the chosen topics.
+    look: MirrorLook,
+}
+
+pub struct FailedOver {
+    /// Its `cuts` tell what the failover has cut.
+    pub before: Preview,
+    pub standing: Standing,
+    pub took: Duration,
+}
+
+impl Preview {
+    async fn ask(
+        session: &mut Session,
+        mirror: &str,
+        selection: &Selection,
+        cuts: i8,
+    ) -> Result<Preview, Failure> {
+        let mut look = look_at(session, mirror, cuts).await?;
+        // What an expression means is settled once: a topic that comes while the command runs was not asked for.
+        let chosen = selection.choose(look.partitions.iter().map(|partition| &*partition.topic));
+        if chosen.is_empty() && !(selection.is_all() && look.head.patterns_active) {
+            return Err(Failure::refused(format!("no topic of mirror {mirror} matches")));
+        }
+        look.partitions.retain(|partition| chosen.contains(&partition.topic));
+        let copies: Vec<_> =
+            look.partitions.iter().filter(|partition| !partition.writable).cloned().collect();
+        Ok(Preview {
+            partitions: look.partitions.iter().filter(|partition| partition.partition >= 0).count(),
+            writable: look.partitions.len() - copies.len(),
+            missing: Missing::of(&copies, look.at_ms),
+            cuts: Cuts::of(&copies),
+            topics: chosen.into_iter().collect(),
+            is_all: selection.is_all(),
+            look,
+        })
+    }
+
+    /// The name of the source, if a cluster's file has its address.
+    pub fn source(&self) -> String {
+        let site = self.look.head.source_bootstrap.as_deref().and_then(Site::known_at);
+        site.as_ref().map_or("the source", Site::name).to_owned()
+    }
+
+    fn is_done(&self) -> bool {
+        self.writable == self.look.partitions.len()
+    }
+
+    pub(super) fn wanted(&self) -> Wanted {
+        if self.is_all && self.look.head.patterns_active { Wanted::AllWritable } else { Wanted::Writable }
+    }
+
+    fn drill_row(&self) -> Option<String> {
+        let drilled: BTreeSet<_> = self.look.head.drill.as_ref()?.topics.iter().collect();
+        let topics = count(drilled.len(), "topic");
+        Some(match self.is_all || self.look.partitions.iter().any(|one| drilled.contains(&one.topic_id)) {
+            true => format!(
+                "the whole drill ({topics}) becomes a real failover. What its tests wrote here stays. A group that \
+                 a test has used skips what the test has read"
+            ),
+            false => format!(
+                "the drill of other topics ({topics}) goes on. Its end cuts what clients write to them"
+            ),
+        })
+    }
+
+    pub fn headline(&self, source: &str) -> String {
+        let all = format!("{} of {}", count(self.partitions, "partition"), count(self.topics.len(), "topic"));
+        match self.is_done() {
+            true => format!("Writable here already: {all}."),
+            false => format!("The failover makes {all} writable here. Copying from {source} ends."),
+        }
+    }
+
+    /// Rows of a page: a label and its text.
+    pub fn rows(&self, source: &str) -> Vec<(&'static str, String)> {
+        let mut rows = self.rows_without_cuts(source);
+        if !self.is_done() {
+            rows.extend(self.cuts.rows(self.look.at_ms));
+        }
+        rows
+    }
+
+    fn rows_without_cuts(&self, source: &str) -> Vec<(&'static str, String)> {
+        let mut rows = self.missing.rows(source);
+        let pending = self.look.partitions.iter().filter(|partition| partition.partition < 0);
+        let pending = words::some_of(pending.map(|partition| &partition.topic));
+        if !pending.is_empty() {
+            rows.push(("not copied", format!("topics that do not exist here yet: {pending}")));
+        }
+        // The reason of a partition whose leader hangs is the operator's only hint.
+        let mut untold: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for one in self.look.partitions.iter().filter(|one| one.partition >= 0 && one.destination_offset < 0)
+        {
+            let why = one.reason.as_deref().unwrap_or("no leader has reported");
+            untold.entry(why).or_default().push(format!("{}-{}", one.topic, one.partition));
+        }
+        rows.extend(
+            untold.iter().map(|(why, names)| ("no answer", format!("{}: {why}", words::some_of(names)))),
+        );
+        rows.extend(self.drill_row().map(|text| ("drill", text)));
+        let groups = words::some_of(self.look.groups_in_use());
+        if !groups.is_empty() {
+            let text =
+                format!("groups that were in use here can skip records that they have not read at {source}");
+            rows.push(("own offsets", format!("{text}: {groups}")));
+        }
+        rows.push((
+            "not stopped",
+            format!("clients that still reach {source}. This command cannot stop them"),
+        ));
+        rows
+    }
+
+    pub fn missing_value(&self) -> Value {
+        json!({
+            "records_at_most": self.missing.records_at_most(),
+            "unknown_since": self.missing.unknown_since_ms().map(words::rfc3339),
+            "cut_records": self.cuts.records(),
+            "open_transactions": self.cuts.open_transactions(),
+        })
+    }
+}
+
+/// Changes nothing.
+pub async fn preview(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Preview, Failure> {
+    let seen = Preview::ask(session, mirror, selection, FAILOVER_PREVIEW).await?;
+    if seen.is_done() && seen.look.head.drill.is_none() {
+        fence::require_none(session, &seen.topics).await?;
+    }
+    Ok(seen)
+}
+
+/// Ends when the controllers have accepted the failover. No leader reads its log for a preview before that.
+pub(super) async fn begin(
+    session: &mut Session,
+    mirror: &str,
+    selection: &Selection,
+    command: &Command,
+) -> Result<Preview, Failure> {
+    // Afterwards nobody knows any more how far the source was ahead.
+    let before = Preview::ask(session, mirror, selection, NO_CUTS).await?;
+    fault::point("failover.request", mirror).await;
+    request::remove(session, mirror, &before.look, selection.is_all(), command).await?;
+    Ok(before)
+}
+
+async fn finish(
+    session: &mut Session,
+    mirror: &str,
+    mut before: Preview,
+    began: Instant,
+    progress: OnProgress<'_>,
+) -> Result<FailedOver, Failure> {
+    let (standing, partitions) =
+        watch(session, mirror, &before.topics, before.wanted(), FAILOVER_CUTS, progress).await?;
+    if !partitions.is_empty() {
+        before.cuts = Cuts::of(&partitions);
+    }
+    if standing.partitions > before.partitions {
+        (before.topics, before.partitions) = (topics_of(&partitions), standing.partitions);
+    }
+    if before.writable > 0 && standing.left.is_empty() {
+        fence::require_none(session, &before.topics).await?;
+    }
+    Ok(FailedOver { before, standing, took: began.elapsed() })
+}
+
+/// After a time-out `standing` names the partitions that are left.
+pub async fn fail_over(
+    session: &mut Session,
+    mirror: &str,
+    selection: &Selection,
+    command: &Command,
+    progress: OnProgress<'_>,
+) -> Result<FailedOver, Failure> {
+    let began = Instant::now();
+    let before = begin(session, mirror, selection, command).await?;
+    finish(session, mirror, before, began, progress).await
+}

@@ -1,0 +1,89 @@
+//! RemoveTopicsFromMirror for the topics that do not take writes yet.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::messages::TopicName;
+use protocol::mirror::cut_detail::NO_CUTS;
+use protocol::mirror::remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest, TopicState};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use crate::failure::Failure;
+use crate::mirror::change::{check_topics, text};
+use crate::mirror::gather::{MirrorLook, look_at};
+use crate::mirror::history::Command;
+use crate::session::Session;
+
+/// How long a refusal may turn out to be of topics that are done: a controller knows of a release before
+/// the partition's leader does.
+const SETTLES_WITHIN: Duration = Duration::from_secs(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+type Topics = BTreeMap<String, Uuid>;
+
+/// A topic of a drill takes writes already, but only the request makes its failover final.
+fn not_done(look: &MirrorLook) -> Topics {
+    let is_drilled = |id: &Uuid| look.head.drill.as_ref().is_some_and(|drill| drill.topics.contains(id));
+    let left = look.partitions.iter().filter(|one| !one.writable || is_drilled(&one.topic_id));
+    left.map(|one| (one.topic.clone(), one.topic_id)).collect()
+}
+
+pub async fn remove(
+    session: &mut Session,
+    mirror: &str,
+    look: &MirrorLook,
+    all: bool,
+    command: &Command,
+) -> Result<(), Failure> {
+    let what = format!("mirror {mirror}");
+    let mut left = not_done(look);
+    while !left.is_empty() || (all && look.head.patterns_active) {
+        let topic =
+            |(name, id): (&String, &Uuid)| TopicState { topic_id: *id, topic_name: TopicName(text(name)) };
+        let topics = left.iter().map(topic).collect();
+        let request =
+            RemoveTopicsFromMirrorRequest { mirror_name: text(mirror), topics, all, command: command.note() };
+        let response = session.change(&what, request).await?.response;
+        match check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics) {
+            // One topic that is stopped already refuses the whole call, and another command, or this one's
+            // unanswered first try, may have stopped it: the rest is still to be done.
+            Err(Failure::Refused(why)) => left = fewer(session, mirror, left, why).await?,
+            result => return result,
+        }
+    }
+    Ok(())
+}
+
+/// What is left of a refused removal, once that is less than before; else the refusal stands.
+async fn fewer(session: &mut Session, mirror: &str, left: Topics, why: String) -> Result<Topics, Failure> {
+    let until = session.deadline().min(Instant::now() + SETTLES_WITHIN);
+    loop {
+        let mut now = not_done(&look_at(session, mirror, NO_CUTS).await?);
+        // What came meanwhile was not asked for.
+        now.retain(|topic, topic_id| left.get(topic) == Some(&*topic_id));
+        if now.len() < left.len() {
+            return Ok(now);
+        }
+        if Instant::now() >= until {
+            return Err(Failure::refused(why));
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::gather::DescribedPartition;
+
+    #[test]
+    fn a_topic_is_left_while_one_partition_is_not_writable() {
+        let partitions =
+            [("done", true), ("done", true), ("half", true), ("half", false)].map(|(topic, writable)| {
+                DescribedPartition { topic: topic.to_owned(), writable, ..Default::default() }
+            });
+        let look = MirrorLook { partitions: partitions.to_vec(), head: Default::default(), at_ms: 0 };
+        assert_eq!(not_done(&look).keys().collect::<Vec<_>>(), ["half"]);
+    }
+}

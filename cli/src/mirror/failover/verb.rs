@@ -1,0 +1,139 @@
+//! `kagami mirror failover`.
+
+use clap::Args;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{FailedOver, Preview, begin, finish, preview};
+use crate::failure::Failure;
+use crate::mirror::choice::MirrorChoice;
+use crate::mirror::cuts::lines;
+use crate::mirror::history::{self, Command};
+use crate::mirror::rejoin;
+use crate::mirror::selection::Selection;
+use crate::mirror::wait::Standing;
+use crate::session::Session;
+use crate::target::AnyTarget;
+use crate::terminal::{Consent, Progress};
+use crate::{interrupt, output, words};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror failover --cluster berlin --mirror dr --all --dry-run",
+    "kagami mirror failover --cluster berlin --mirror dr --topic 'orders-.*' --undo"
+))]
+pub struct FailoverArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    #[command(flatten)]
+    mirror: MirrorChoice,
+    /// A topic of the mirror, or a regular expression over whole names; may be repeated.
+    #[arg(long, value_name = "REGEX", num_args = 1.., required_unless_present_any = ["all", "undo"])]
+    topic: Vec<String>,
+    /// All topics of the mirror.
+    #[arg(long, conflicts_with = "topic")]
+    all: bool,
+    /// Take a failover back: save and cut what clients wrote here since then, and copy from the same source again.
+    #[arg(long, conflicts_with = "bootstrap_controller")]
+    undo: bool,
+    /// With --undo: if a broker cannot save the records, it cuts them all the same.
+    #[arg(long, requires = "undo")]
+    no_salvage: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
+    let FailoverArguments { target, mirror, topic, all, undo, no_salvage, consent } = arguments;
+    let selection = if all || topic.is_empty() { Selection::all() } else { Selection::new(&topic)? };
+    if undo {
+        consent.require()?;
+    }
+    let mut began = Instant::now();
+    let mut session = target.session()?;
+    interrupt::last_line("interrupted. Nothing was changed".to_owned());
+    let mirror = mirror.name(&mut session).await?;
+    output::fields(json!({ "undo": undo }));
+    if undo {
+        return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, consent).await;
+    }
+    if consent.dry_run || consent.will_ask() {
+        let seen = preview(&mut session, &mirror, &selection).await?;
+        show(&page(&seen, &seen.rows(&seen.source())), consent);
+        note(&seen, seen.writable);
+        if consent.dry_run {
+            println!("This was a dry run. Nothing was changed.");
+            return Ok(());
+        }
+        if !seen.is_done() || seen.look.head.drill.is_some() {
+            consent.ask("the mirror's name", &mirror).await?;
+        }
+        session.renew();
+        began = Instant::now();
+    }
+    let (command, flags) = (Command::new("failover"), session.site().flags());
+    interrupt::last_line(format!(
+        "If the cluster has accepted the failover, it goes on. Look: kagami status {flags}"
+    ));
+    let before = begin(&mut session, &mirror, &selection, &command).await?;
+    interrupt::last_line(format!("The failover goes on. Look: kagami status {flags}"));
+    note(&before, before.writable);
+    if !consent.will_ask() {
+        println!("{}", page(&before, &before.rows_without_cuts(&before.source())));
+    }
+    let mut progress = Progress::begin();
+    let mut on_progress = |standing: &Standing| progress.show(&standing.line("writable"));
+    let over = finish(&mut session, &mirror, before, began, &mut on_progress).await?;
+    drop(progress);
+    report(&mut session, &mirror, &over).await;
+    let missing = over.before.missing.sentence(&over.before.source());
+    command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
+    over.standing.check()
+}
+
+/// A person must see the page before the question, even if standard output goes to a program.
+pub fn show(page: &str, consent: Consent) {
+    if consent.will_ask() { eprintln!("{page}") } else { println!("{page}") }
+}
+
+fn page(preview: &Preview, rows: &[(&str, String)]) -> String {
+    let source = preview.source();
+    let alive =
+        preview.missing.source_answers().then(|| format!("{source} is alive. `switchover` loses nothing.\n"));
+    format!("{}{}\n{}", alive.unwrap_or_default(), preview.headline(&source), lines(rows))
+}
+
+fn note(preview: &Preview, writable: usize) {
+    output::fields(json!({
+        "topics": preview.topics, "partitions": preview.partitions, "writable": writable, "took_ms": null,
+        "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
+    }));
+}
+
+async fn report(session: &mut Session, mirror: &str, FailedOver { before, standing, took }: &FailedOver) {
+    note(before, standing.done);
+    output::fields(json!({ "left": standing.left }));
+    println!("{}", lines(&before.cuts.rows(before.look.at_ms)));
+    let flags = session.site().flags();
+    if !standing.left.is_empty() {
+        let status = output::next(format!("kagami status {flags}"));
+        return println!("{} writable. The failover goes on. Look: {status}", standing.share());
+    }
+    if before.is_done() {
+        let when =
+            last_failover_ms(session, mirror).await.map(|at_ms| words::clock(at_ms, before.look.at_ms));
+        println!("The failover was done {}.", when.map_or("earlier".to_owned(), |when| format!("at {when}")));
+    } else {
+        output::fields(json!({ "took_ms": took.as_millis() as u64 }));
+        println!("{} writable after {}.", standing.share(), words::duration(*took));
+    }
+    if !session.are_controllers() {
+        println!("Clients: bootstrap.servers={}", session.site().bootstrap());
+    }
+    println!("Look back: {}", output::next(format!("kagami mirror history {flags}")));
+}
+
+async fn last_failover_ms(session: &mut Session, mirror: &str) -> Option<i64> {
+    let entries = history::read(session, Some(mirror)).await.ok()?;
+    entries.into_iter().rfind(history::is_release).map(|entry| entry.told.at_ms)
+}

@@ -1,0 +1,210 @@
+//! `kagami mirror history`, and how a verb tells the history its name and its end.
+
+use std::time::Duration;
+
+use clap::Args;
+use protocol::mirror::mirror_commands::{HistoryEntry, action};
+use protocol::mirror::{CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::change::text;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::target::AnyTarget;
+use crate::{output, words};
+
+/// The work is done by then, so the history may hold up the exit only for a moment.
+const REPORT_PATIENCE: Duration = Duration::from_secs(2);
+
+pub const COLUMNS: [&str; 7] = ["when", "who", "from", "command", "result", "took", "missing here"];
+
+/// One run of a verb.
+#[derive(Clone, Debug)]
+pub struct Command {
+    note: CommandNote,
+    report: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    Done,
+    Failed,
+    TimedOut,
+}
+
+impl Ended {
+    pub fn of<T>(result: &Result<T, Failure>) -> Ended {
+        match result {
+            Ok(_) => Ended::Done,
+            Err(Failure::TimedOut(_)) => Ended::TimedOut,
+            Err(_) => Ended::Failed,
+        }
+    }
+}
+
+impl Command {
+    pub fn new(verb: &str) -> Command {
+        let note = CommandNote { id: Uuid::new_v4(), verb: text(verb), ..Default::default() };
+        Command { note, report: String::new() }
+    }
+
+    #[allow(clippy::wrong_self_convention, reason = "names the origin of the command, and converts nothing")]
+    pub fn from_console(mut self) -> Command {
+        self.note.from_console = true;
+        self
+    }
+
+    /// The failover of this command begins a drill.
+    pub(super) fn drill(length: Duration) -> Command {
+        let mut command = Command::new("drill");
+        command.note.drill_ms = milliseconds(length);
+        command
+    }
+
+    /// An undo that the controller accepts only while that drill runs.
+    pub(super) fn end_of_drill(drill: Uuid) -> Command {
+        let mut command = Command::new("undo");
+        command.note.ends_drill = drill;
+        command
+    }
+
+    pub(super) fn with_report(self, report: String) -> Command {
+        Command { report, ..self }
+    }
+
+    pub fn note(&self) -> CommandNote {
+        self.note.clone()
+    }
+
+    /// Cannot fail. If the cluster does not hear the end, the entry stays "accepted", which is true.
+    pub async fn ended(
+        &self,
+        session: &mut Session,
+        mirror: &str,
+        how: Ended,
+        took: impl Into<Option<Duration>>,
+        missing: &str,
+    ) {
+        let result = match how {
+            Ended::Done => "done",
+            Ended::Failed => "failed",
+            Ended::TimedOut => "timed out",
+        };
+        let request = ControlMirrorRequest {
+            mirror_name: text(mirror),
+            action: action::REPORT_END,
+            validate_only: false,
+            command: self.note(),
+            duration_ms: took.into().map_or(-1, milliseconds),
+            result: text(result),
+            missing: text(missing),
+            report: text(&self.report),
+        };
+        // The verb's time may be over. A new session could first meet a node that hangs.
+        let deadline = session.deadline();
+        session.go_on_until(tokio::time::Instant::now() + REPORT_PATIENCE);
+        let _ = tokio::time::timeout(REPORT_PATIENCE, Box::pin(session.call(request))).await;
+        session.go_on_until(deadline);
+    }
+}
+
+pub(super) fn milliseconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub number: i64,
+    /// The report of a drill, as plain text.
+    pub report: Option<String>,
+    pub(super) told: HistoryEntry,
+}
+
+impl From<HistoryEntry> for Entry {
+    fn from(told: HistoryEntry) -> Entry {
+        Entry { number: told.number, report: given(&told.report).map(str::to_owned), told }
+    }
+}
+
+fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+impl Entry {
+    /// The principal, if the entry belongs to that command.
+    pub(super) fn author_of(&self, command: Uuid) -> Option<String> {
+        (self.told.command_id == command).then(|| self.told.principal.to_string())
+    }
+
+    pub fn cells(&self) -> [String; 7] {
+        let told = &self.told;
+        let detail = given(&told.detail).map(|detail| format!(", {detail}")).unwrap_or_default();
+        [
+            words::rfc3339(told.at_ms),
+            told.principal.to_string(),
+            given(&told.address).unwrap_or("-").to_owned()
+                + if told.from_console { " (console)" } else { "" },
+            format!("{} {}{detail}", &*told.verb, &*told.mirror_name),
+            told.result.to_string(),
+            if told.took_ms < 0 { "-".to_owned() } else { words::duration_ms(told.took_ms) },
+            given(&told.missing).unwrap_or("-").to_owned(),
+        ]
+    }
+
+    fn as_value(&self) -> Value {
+        let told = &self.told;
+        json!({
+            "number": self.number, "at": words::rfc3339(told.at_ms), "principal": &*told.principal,
+            "address": given(&told.address), "console": told.from_console, "mirror": &*told.mirror_name,
+            "verb": &*told.verb, "detail": given(&told.detail), "result": told.result.replace(' ', "_"),
+            "first_topics": told.topics.iter().map(|topic| topic.as_str()).collect::<Vec<_>>(),
+            "took_ms": (told.took_ms >= 0).then_some(told.took_ms), "missing": given(&told.missing),
+            "report": self.report,
+        })
+    }
+}
+
+/// Oldest first.
+pub async fn read(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
+    let response = session.call(DescribeMirrorHistoryRequest { mirror_name: mirror.map(text) }).await?;
+    Failure::check("history", response.error_code, response.error_message.as_deref())?;
+    Ok(response.entries.into_iter().map(Entry::from).collect())
+}
+
+/// Whether the command has made topics writable.
+pub(super) fn is_release(entry: &Entry) -> bool {
+    matches!(&*entry.told.verb, "failover" | "remove" | "switchover" | "drill")
+}
+
+/// Who has changed a mirror, when, and with which result. The cluster keeps the newest 1,000 commands.
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror history --cluster berlin",
+    "kagami mirror history --cluster berlin --mirror dr --reports"
+))]
+pub struct HistoryArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    /// Only this mirror, which may be deleted.
+    #[arg(long, value_name = "NAME")]
+    mirror: Option<String>,
+    /// Also print the reports of drills.
+    #[arg(long)]
+    reports: bool,
+}
+
+pub async fn run(arguments: HistoryArguments) -> Result<(), Failure> {
+    let entries = read(&mut arguments.target.session()?, arguments.mirror.as_deref()).await?;
+    if output::is_json() {
+        return output::print_json(&entries.iter().map(Entry::as_value).collect());
+    }
+    output::print_table(&COLUMNS, entries.iter().map(|entry| entry.cells().into()).collect());
+    if entries.iter().any(|entry| &*entry.told.result == "accepted") {
+        println!("accepted: the cluster has taken the command, and the client has not told its end.");
+    }
+    for report in entries.iter().filter_map(|entry| entry.report.as_ref()).filter(|_| arguments.reports) {
+        println!("\n{report}");
+    }
+    Ok(())
+}

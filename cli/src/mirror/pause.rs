@@ -1,0 +1,138 @@
+//! `kagami mirror pause` and `resume`, and the other uses of their request.
+
+use std::time::Duration;
+
+use clap::Args;
+use protocol::mirror::mirror_commands::{Drill, action};
+use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
+use serde_json::json;
+
+use super::change::text;
+use super::choice::MirrorChoice;
+use super::history::{Command, milliseconds};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::target::AnyTarget;
+use crate::{output, words};
+
+/// Stop copying for a while. Nothing is cut, and the topics stay read-only.
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror pause --cluster berlin --for 2h",
+    "kagami mirror pause --cluster berlin --mirror dr"
+))]
+pub struct PauseArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    #[command(flatten)]
+    mirror: MirrorChoice,
+    /// The mirror resumes by itself after this time, such as 90s or 2h.
+    #[arg(long = "for", value_name = "DURATION", value_parser = length)]
+    length: Option<Duration>,
+    /// Make the same checks, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// End a pause. The copy goes on where it stopped.
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror resume --cluster berlin",
+    "kagami mirror resume --cluster berlin --mirror dr --dry-run"
+))]
+pub struct ResumeArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    #[command(flatten)]
+    mirror: MirrorChoice,
+    /// Make the same checks, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The value of `--for`.
+pub(super) fn length(text: &str) -> Result<Duration, &'static str> {
+    let allowed = Duration::from_millis(1)..=Duration::from_secs(366 * 24 * 3_600);
+    let length = humantime::parse_duration(text).ok().filter(|length| allowed.contains(length));
+    length.ok_or("give a time with its unit, such as 90s, 15m or 2h: above 0, and at most 366 days")
+}
+
+fn request(mirror: &str, action: i8, length: Option<Duration>) -> ControlMirrorRequest {
+    let duration_ms = length.map_or(-1, milliseconds);
+    ControlMirrorRequest { mirror_name: text(mirror), action, duration_ms, ..Default::default() }
+}
+
+/// Each action may be repeated.
+async fn send(
+    session: &mut Session,
+    request: ControlMirrorRequest,
+) -> Result<ControlMirrorResponse, Failure> {
+    let what = format!("mirror {}", &*request.mirror_name);
+    let response = session.change(&what, request).await?.response;
+    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+    Ok(response)
+}
+
+pub async fn pause(
+    session: &mut Session,
+    mirror: &str,
+    length: Option<Duration>,
+    command: &Command,
+) -> Result<(), Failure> {
+    let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::PAUSE, length) };
+    send(session, request).await.map(drop)
+}
+
+pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> Result<(), Failure> {
+    let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::RESUME, None) };
+    send(session, request).await.map(drop)
+}
+
+/// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
+pub async fn check_delete(session: &mut Session, mirror: &str) -> Result<(), Failure> {
+    send(session, request(mirror, action::CHECK_DELETE, None)).await.map(drop)
+}
+
+/// The drill that runs, as the active controller knows it. An error: no drill can begin.
+pub(super) async fn check_drill(session: &mut Session, mirror: &str) -> Result<Option<Drill>, Failure> {
+    Ok(send(session, request(mirror, action::CHECK_DRILL, None)).await?.drill)
+}
+
+pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
+    let mut session = arguments.target.session()?;
+    let mirror = arguments.mirror.name(&mut session).await?;
+    let request = request(&mirror, action::PAUSE, arguments.length);
+    let response =
+        send(&mut session, ControlMirrorRequest { validate_only: arguments.dry_run, ..request }).await?;
+    let pause = response.pause.ok_or_else(|| Failure::not_told("the pause"))?;
+    let (since, until) =
+        (words::rfc3339(pause.since_ms), (pause.until_ms >= 0).then(|| words::rfc3339(pause.until_ms)));
+    let is = if arguments.dry_run { "would be" } else { "is" };
+    println!(
+        "Mirror {mirror} {is} paused from {since} until {}.",
+        until.as_deref().unwrap_or("you resume it")
+    );
+    println!(
+        "The topics stay read-only. If the source is lost in a pause, the data of that time is lost too."
+    );
+    let next = output::next(format!("kagami mirror resume {} --mirror {mirror}", session.site().flags()));
+    output::done(
+        &format!("To go on: {next}"),
+        json!({ "changed": response.changed, "since": since, "until": until }),
+    )
+}
+
+pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
+    let mut session = arguments.target.session()?;
+    let mirror = arguments.mirror.name(&mut session).await?;
+    let request =
+        ControlMirrorRequest { validate_only: arguments.dry_run, ..request(&mirror, action::RESUME, None) };
+    let changed = send(&mut session, request).await?.changed;
+    let does = match (changed, arguments.dry_run) {
+        (false, _) => "is not paused",
+        (true, true) => "would copy again",
+        (true, false) => "copies again",
+    };
+    let next = output::next(format!("kagami status {}", session.site().flags()));
+    output::done(&format!("Mirror {mirror} {does}. Look: {next}"), json!({ "changed": changed }))
+}

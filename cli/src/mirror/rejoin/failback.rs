@@ -1,0 +1,213 @@
+//! `kagami mirror failback`: the old source is back, and becomes a copy of the cluster that took over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use protocol::messages::MetadataRequest;
+use protocol::mirror::list_mirrors::ListedMirror;
+use uuid::Uuid;
+
+use super::direction::{Past, check_failback};
+use super::{MayCut, Rejoin};
+use crate::failure::Failure;
+use crate::mirror::choice::list_mirrors;
+use crate::mirror::reverse::Filters;
+use crate::mirror::selection::Selection;
+use crate::session::Session;
+use crate::site::Site;
+use crate::target::{FromTarget, ServerTarget};
+use crate::terminal::Consent;
+use crate::topic::key_values;
+use crate::{interrupt, output, words};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror failback --cluster paris --from berlin --dry-run",
+    "kagami mirror failback --cluster paris --from berlin --topic 'orders-.*' --yes"
+))]
+pub struct FailbackArguments {
+    #[command(flatten)]
+    target: ServerTarget,
+    #[command(flatten)]
+    from: FromTarget,
+    /// The mirror here [default: the mirror that copies from the other cluster, or a new mirror from-NAME].
+    #[arg(long, value_name = "NAME")]
+    mirror: Option<String>,
+    /// A topic of the other cluster, or a regular expression over whole names; may be repeated [default: the topics
+    /// that the other cluster has copied from here].
+    #[arg(long, value_name = "REGEX", num_args = 1..)]
+    topic: Vec<String>,
+    /// A config of the mirror, if this command creates the mirror; may be repeated.
+    #[arg(long = "config", value_name = "KEY=VALUE")]
+    configs: Vec<String>,
+    /// If a broker cannot save the records, it cuts them all the same.
+    #[arg(long)]
+    no_salvage: bool,
+    /// Go on even if this cluster seems to have taken over last, or the other cluster is in a drill.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// What Metadata tells of a cluster.
+struct Contents {
+    cluster_id: String,
+    topics: BTreeMap<String, Uuid>,
+}
+
+async fn contents(session: &mut Session) -> Result<Contents, Failure> {
+    let response = session.call(MetadataRequest::default().with_topics(None)).await?;
+    let cluster_id =
+        response.cluster_id.as_deref().ok_or_else(|| Failure::not_told("the cluster id"))?.to_owned();
+    let topics = response.topics.iter().filter(|topic| !topic.is_internal);
+    let topics = topics.filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic.topic_id)));
+    Ok(Contents { cluster_id, topics: topics.collect() })
+}
+
+pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
+    let FailbackArguments { target, from, mirror, topic, configs, no_salvage, force, consent } = arguments;
+    let (site, from, configs) = (target.site()?, from.site()?, key_values(&configs)?);
+    let selection = (!topic.is_empty()).then(|| Selection::new(&topic)).transpose()?;
+    consent.require()?;
+    interrupt::last_line("interrupted. Nothing was changed".to_owned());
+    let (mut here, mut there) = (target.session()?, from.session(target.common.timeout())?);
+    let (ours, theirs) = (contents(&mut here).await?, contents(&mut there).await?);
+    if ours.cluster_id == theirs.cluster_id {
+        return Err(Failure::refused("--from names this cluster. Name the cluster that took over"));
+    }
+    let mirrors = list_mirrors(&mut here).await.map_err(|failure| match failure {
+        Failure::Refused(why) => Failure::refused(format!(
+            "{why}. A failback needs Kagami at {}: Apache Kafka cannot copy",
+            site.name()
+        )),
+        failure => failure,
+    })?;
+    let their_past = match Box::pin(Past::read(&mut there, &ours.cluster_id)).await {
+        // With --topic the other cluster may be Apache Kafka.
+        Err(Failure::Refused(why)) if selection.is_some() => {
+            eprintln!("warning: the mirrors of {} are not known: {why}", from.name());
+            Past::default()
+        }
+        past => past?,
+    };
+    let topics = match &selection {
+        Some(selection) => selection.choose(theirs.topics.keys().map(String::as_str)),
+        None => failed_over(&there, &their_past)?,
+    };
+    if !force && (selection.is_none() || !topics.is_empty()) {
+        let our_past = Box::pin(Past::read(&mut here, &theirs.cluster_id)).await?;
+        check_failback((&here, &our_past), (&there, &their_past), &topics)?;
+    }
+    check_ids(&topics, &ours, &theirs, from.name())?;
+    let new = theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
+    let new = words::some_of(new);
+    if selection.is_none() && !new.is_empty() {
+        println!(
+            "Only {} has these topics, and only --topic or a pattern of the mirror copies them: {new}",
+            from.name()
+        );
+    }
+    let name = mirror_name(mirror, &mirrors, &from, &theirs.cluster_id)?;
+    let first =
+        their_past.mirrors.iter().find(|look| look.partitions.iter().any(|one| topics.contains(&one.topic)));
+    let filters = match first {
+        Some(look) => Filters::of(&mut there, &look.head.mirror_name).await?,
+        None => Filters::default(),
+    };
+    let topics = topics.into_iter().collect();
+    let mut rejoin = Rejoin { no_salvage, filters, ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks) };
+    if mirrors.iter().any(|mirror| *mirror.mirror_name == *name) {
+        rejoin.filters.compare(&mut here, &name).await?;
+        if !configs.is_empty() {
+            eprintln!("warning: mirror {name} exists, so --config has no effect. Use `kagami mirror alter`");
+        }
+    } else {
+        rejoin.configs = from.mirror_configs()?.into_iter().chain(configs).collect();
+        rejoin.filters.announce(&name, &rejoin.configs);
+    }
+    rejoin.run(&mut here, "failback", consent, ("this cluster's name", site.name())).await?;
+    if !consent.dry_run {
+        let has_others = mirrors.iter().any(|mirror| *mirror.mirror_name != *name);
+        let choice = if has_others { format!(" --mirror {name}") } else { String::new() };
+        let home =
+            output::next(format!("kagami mirror switchover {} {}{choice}", site.flags(), from.as_from()));
+        println!("Production still runs at {}. To bring it home: {home}", from.name());
+    }
+    Ok(())
+}
+
+/// The topics that the other cluster has copied from this cluster.
+fn failed_over(there: &Session, past: &Past) -> Result<BTreeSet<String>, Failure> {
+    let mut topics = BTreeSet::new();
+    for partitions in past.mirrors.iter().map(|look| &look.partitions) {
+        let read_only: BTreeSet<_> =
+            partitions.iter().filter(|one| !one.writable).map(|one| &one.topic).collect();
+        if !read_only.is_empty() {
+            return Err(Failure::refused(format!(
+                "still read-only at {}: {}. Nothing was changed. A failback follows a failover there. With --topic \
+                 you can choose other topics",
+                there.site().name(),
+                words::some_of(read_only)
+            )));
+        }
+        topics.extend(partitions.iter().map(|one| one.topic.clone()));
+    }
+    Ok(topics)
+}
+
+fn check_ids(
+    topics: &BTreeSet<String>,
+    ours: &Contents,
+    theirs: &Contents,
+    other: &str,
+) -> Result<(), Failure> {
+    if topics.is_empty() {
+        return Err(Failure::refused(format!(
+            "found no topic to fail back. Name topics of {other} with --topic"
+        )));
+    }
+    let differs =
+        |name: &&String| ours.topics.get(*name).is_some_and(|id| theirs.topics.get(*name) != Some(id));
+    match words::some_of(topics.iter().filter(differs)) {
+        names if names.is_empty() => Ok(()),
+        names => Err(Failure::refused(format!(
+            "other topic ids here than at {other}: {names}. Such topics are never merged. Nothing was changed. With \
+             --topic you can choose other topics"
+        ))),
+    }
+}
+
+fn mirror_name(
+    given: Option<String>,
+    mirrors: &[ListedMirror],
+    from: &Site,
+    source_id: &str,
+) -> Result<String, Failure> {
+    let leads_there = |mirror: &&ListedMirror| match mirror.source_cluster_id.as_deref() {
+        Some(id) => id == source_id,
+        None => *mirror.source_bootstrap == *from.bootstrap(),
+    };
+    let fitting: Vec<&str> = mirrors.iter().filter(leads_there).map(|mirror| &*mirror.mirror_name).collect();
+    let name = match (given, &fitting[..]) {
+        (Some(name), _) => name,
+        (None, [only]) => (*only).to_owned(),
+        (None, []) if from.name().contains(':') => "back".to_owned(),
+        (None, []) => format!("from-{}", from.name()),
+        (None, several) => {
+            let (names, from) = (several.join(", "), from.name());
+            return Err(Failure::usage(format!(
+                "the mirrors {names} copy from {from}. Choose with --mirror"
+            )));
+        }
+    };
+    // Before its first contact a mirror may know the same cluster by other addresses.
+    let has_source =
+        |mirror: &ListedMirror| *mirror.mirror_name == *name && mirror.source_cluster_id.is_some();
+    if mirrors.iter().any(has_source) && !fitting.contains(&&*name) {
+        return Err(Failure::refused(format!(
+            "mirror {name} has another source. Give a new name with --mirror"
+        )));
+    }
+    Ok(name)
+}

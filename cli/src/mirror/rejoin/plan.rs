@@ -1,0 +1,118 @@
+//! The preview of an undo or a failback. If one partition would not be copied afterwards, the whole command is refused.
+
+use std::time::Duration;
+
+use protocol::ErrorCode;
+use protocol::messages::TopicName;
+use protocol::mirror::create_mirror::MirrorConfig;
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedPartition, PlannedTopic, TopicToPlan};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::{MayCut, Rejoin};
+use crate::failure::Failure;
+use crate::mirror::change::text;
+use crate::mirror::cuts::{Cut, Cuts};
+use crate::session::Session;
+use crate::{output, words};
+
+/// A cluster that has just come back needs a moment until all partitions have leaders.
+const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
+
+pub struct Plan(Vec<PlannedTopic>);
+
+impl Rejoin {
+    pub(super) async fn plan(&self, session: &mut Session) -> Result<Plan, Failure> {
+        let topic = |name: &String| TopicToPlan { topic_id: Uuid::nil(), name: TopicName(text(name)) };
+        let config =
+            |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
+        let request = PlanMirrorRequest {
+            mirror_name: text(&self.mirror),
+            topics: self.topics.iter().map(topic).collect(),
+            config: self.configs.iter().map(config).collect(),
+            undo: self.may_cut == MayCut::SinceTheFailover,
+            include_cuts: true,
+            ..Default::default()
+        };
+        let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
+        loop {
+            let response = session.call(request.clone()).await?;
+            let what = format!("mirror {}", self.mirror);
+            Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+            let obstacles: Vec<(i16, String)> = response.topics.iter().flat_map(obstacles).collect();
+            let may_pass = |code: i16| ErrorCode::from_code(code).is_some_and(|code| code.retriable());
+            let lasting = obstacles.iter().find(|(code, _)| !may_pass(*code));
+            let Some((_, why)) = lasting.or(obstacles.first()) else { return Ok(Plan(response.topics)) };
+            if lasting.is_some() || Instant::now() >= until {
+                let more = (obstacles.len() > 1).then(|| format!(" (and {} more)", obstacles.len() - 1));
+                return Err(Failure::refused(format!(
+                    "{why}{}. Nothing was changed. With --topic you can choose other topics",
+                    more.unwrap_or_default()
+                )));
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+}
+
+/// Error codes with their texts.
+fn obstacles(topic: &PlannedTopic) -> Vec<(i16, String)> {
+    let name = topic.name.as_str();
+    if topic.error_code != 0 {
+        return vec![(
+            topic.error_code,
+            format!("{name}: {}", topic.error_message.as_deref().unwrap_or_default()),
+        )];
+    }
+    let obstacle = |one: &PlannedPartition| {
+        let why = match one.records_to_delete {
+            0 => return None,
+            ..0 => one.error_message.as_deref().unwrap_or_default(),
+            _ if one.cut.is_none() => {
+                "its leader cannot save records. Upgrade all nodes, then `kagami quorum upgrade`"
+            }
+            _ => return None,
+        };
+        Some((one.error_code, format!("{name}-{}: {why}", one.partition_index)))
+    };
+    topic.partitions.iter().filter_map(obstacle).collect()
+}
+
+fn cuts_of(topic: &PlannedTopic) -> impl Iterator<Item = Option<Cut>> {
+    topic.partitions.iter().map(|one| {
+        let detail = one.cut.clone().unwrap_or_default();
+        Some(Cut { topic: topic.name.to_string(), partition: one.partition_index, broker: None, detail })
+    })
+}
+
+impl Plan {
+    pub fn cuts(&self) -> Cuts {
+        self.0.iter().flat_map(cuts_of).collect()
+    }
+
+    pub fn partitions(&self) -> usize {
+        self.0.iter().map(|topic| topic.partitions.len()).sum()
+    }
+
+    pub fn table(&self, now_ms: i64) -> String {
+        let row = |topic: &PlannedTopic| {
+            let cuts: Cuts = cuts_of(topic).collect();
+            let to_copy =
+                topic.partitions.iter().map(|one| (one.records_to_copy >= 0).then_some(one.records_to_copy));
+            let to_copy = to_copy.sum::<Option<i64>>().map_or("unknown".to_owned(), words::number);
+            vec![
+                topic.name.to_string(),
+                words::number(topic.partitions.len()),
+                cuts.records()
+                    .map_or_else(|| format!("at most {}", words::number(cuts.offsets())), words::number),
+                cuts.written(now_ms).unwrap_or_else(|| "-".to_owned()),
+                if topic.partitions.is_empty() { "all".to_owned() } else { to_copy },
+            ]
+        };
+        output::table(
+            &["topic", "partitions", "cut here", "written here", "to copy"],
+            self.0.iter().map(row).collect(),
+        )
+    }
+}

@@ -1,0 +1,99 @@
+//! What `failover --undo` and `failback` print and ask.
+
+use common::process::clock::{Clock, SystemClock};
+use serde_json::json;
+
+use super::direction::check_undo;
+use super::{Rejoin, Rejoined};
+use crate::failure::Failure;
+use crate::mirror::cuts::lines;
+use crate::mirror::failover::verb::show;
+use crate::mirror::history::Command;
+use crate::mirror::selection::Selection;
+use crate::mirror::wait::Standing;
+use crate::session::Session;
+use crate::terminal::{Consent, Progress};
+use crate::{interrupt, output, words};
+
+pub async fn undo(
+    session: &mut Session,
+    mirror: &str,
+    selection: &Selection,
+    no_salvage: bool,
+    consent: Consent,
+) -> Result<(), Failure> {
+    let rejoin = Rejoin { no_salvage, ..Rejoin::undo(session, mirror, selection).await? };
+    Box::pin(check_undo(session, mirror, &rejoin.topics, selection.is_all())).await?;
+    rejoin.run(session, "undo", consent, ("the mirror's name", mirror)).await?;
+    if !consent.dry_run {
+        let verify =
+            format!("kagami mirror verify {} --mirror {}", session.site().flags(), words::quoted(mirror));
+        println!("The topics are read-only copies again. Compare both sides: {}", output::next(verify));
+    }
+    Ok(())
+}
+
+impl Rejoin {
+    /// `question`: what a person must type, and that text.
+    pub(super) async fn run(
+        self,
+        session: &mut Session,
+        verb: &'static str,
+        consent: Consent,
+        question: (&str, &str),
+    ) -> Result<(), Failure> {
+        let (mirror, now_ms) = (self.mirror.clone(), SystemClock::new().now_ms());
+        let plan = self.plan(session).await?;
+        let seen = plan.cuts();
+        let mut rows = seen.rows(now_ms);
+        if self.no_salvage {
+            rows.push(("--no-salvage", "records that cannot be saved are lost".to_owned()));
+        }
+        let headline = format!("These topics become read-only copies at {}.", session.site().name());
+        show(&format!("{}\n{headline}\n{}", plan.table(now_ms), lines(&rows)), consent);
+        output::fields(json!({
+            "mirror": mirror, "topics": self.topics, "partitions": plan.partitions(), "mirroring": null,
+            "took_ms": null, "left": [], "cut": seen.as_value(),
+        }));
+        if consent.dry_run {
+            println!("This was a dry run. Nothing was changed.");
+            return Ok(());
+        }
+        if consent.will_ask() {
+            consent.ask(question.0, question.1).await?;
+            session.renew();
+            // The person has agreed to a number, and may have taken minutes for that.
+            let now = self.plan(session).await?.cuts();
+            if now.offsets() > seen.offsets() {
+                return Err(Failure::refused(format!(
+                    "clients still write here: now {} would be cut. Nothing was changed. Stop these clients, or give \
+                     --yes",
+                    now.amount()
+                )));
+            }
+        }
+        let status = format!("kagami status {}", session.site().flags());
+        interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
+        let (command, mut progress) = (Command::new(verb), Progress::begin());
+        let mut on_progress = |standing: &Standing| progress.show(&standing.line("MIRRORING"));
+        let Rejoined { topics, standing, cuts, took } =
+            self.carry_out(session, &command, &mut on_progress).await?;
+        drop(progress);
+        output::fields(json!({
+            "topics": topics, "partitions": standing.partitions, "mirroring": standing.done, "left": standing.left,
+            "took_ms": standing.left.is_empty().then_some(took.as_millis() as u64), "cut": cuts.as_value(),
+        }));
+        println!(
+            "{} MIRRORING after {}.\n{}",
+            standing.share(),
+            words::duration(took),
+            lines(&cuts.rows(now_ms))
+        );
+        if !standing.left.is_empty() {
+            println!("The {verb} goes on. Look: {}", output::next(status));
+        }
+        let cut = if cuts.offsets() > 0 { format!("cut: {}", cuts.amount()) } else { String::new() };
+        command.ended(session, &mirror, standing.ended(), took, &cut).await;
+        standing.check()
+    }
+}

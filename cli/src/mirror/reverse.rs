@@ -1,0 +1,90 @@
+//! The mirror that a switchover or a failback uses for the other direction. That mirror must choose the same topics,
+//! groups and ACLs as the first mirror. Otherwise new topics have no copy, and unwanted ACLs are copied.
+
+use std::collections::BTreeMap;
+
+use common::config::mirror::{acls, topics};
+
+use super::change::visible_configs;
+use super::create::create_mirror;
+use super::wish::in_force;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::words;
+
+const KEYS: [&str; 6] = [
+    topics::INCLUDE,
+    topics::EXCLUDE,
+    acls::INCLUDE,
+    "mirror.groups.include",
+    "mirror.groups.exclude",
+    "mirror.topic.properties.exclude",
+];
+
+/// The configs with which a mirror chooses what to copy.
+#[derive(Default)]
+pub struct Filters(BTreeMap<String, String>);
+
+impl Filters {
+    pub async fn of(session: &mut Session, mirror: &str) -> Result<Filters, Failure> {
+        let Some(stored) = visible_configs(session, mirror).await? else {
+            eprintln!(
+                "warning: could not read the filters of mirror {mirror}. A new mirror back copies no ACLs"
+            );
+            return Ok(Filters([(acls::INCLUDE.to_owned(), "NONE".to_owned())].into()));
+        };
+        let set = stored.into_iter().filter(|(key, _)| KEYS.contains(&key.as_str()));
+        Ok(Filters(set.filter_map(|(key, value)| Some((key, value?))).collect()))
+    }
+
+    /// Tells what a new mirror inherits. The operator's own configs win.
+    pub fn announce(&self, mirror: &str, configs: &BTreeMap<String, String>) {
+        for (key, value) in self.0.iter().filter(|(key, _)| !configs.contains_key(*key)) {
+            println!("The new mirror {mirror} inherits {key}={value}");
+        }
+    }
+
+    /// Patterns and ACL rules need more rights than a mirror. Without these rights the records still get their copy.
+    pub async fn create(
+        &self,
+        session: &mut Session,
+        mirror: &str,
+        configs: &BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
+        let mut modest = self.0.clone();
+        modest.retain(|key, _| ![topics::INCLUDE, topics::EXCLUDE].contains(&key.as_str()));
+        modest.entry(acls::INCLUDE.to_owned()).and_modify(|rules| *rules = "NONE".to_owned());
+        modest.extend(configs.clone());
+        let mut all = self.0.clone();
+        all.extend(configs.clone());
+        match Box::pin(create_mirror(session, mirror, &all)).await {
+            Err(Failure::Refused(why)) if modest != all => {
+                Box::pin(create_mirror(session, mirror, &modest)).await?;
+                eprintln!("warning: {why}");
+                self.warn(session, mirror, |key| modest.get(key).cloned());
+                Ok(())
+            }
+            created => created.map(drop),
+        }
+    }
+
+    /// A mirror that exists keeps its configs, because the operator may want the difference.
+    pub async fn compare(&self, session: &mut Session, mirror: &str) -> Result<(), Failure> {
+        if let Some(stored) = visible_configs(session, mirror).await? {
+            self.warn(session, mirror, |key| in_force(&stored, key));
+        }
+        Ok(())
+    }
+
+    fn warn(&self, session: &Session, mirror: &str, found: impl Fn(&str) -> Option<String>) {
+        let (name, flags) = (session.site().name(), session.site().flags());
+        for (key, value) in self.0.iter().filter(|(key, value)| found(key.as_str()).as_ref() != Some(*value))
+        {
+            let config = words::quoted(&format!("{key}={value}"));
+            eprintln!(
+                "warning: mirror {mirror} at {name} differs from the other direction in {key}. To copy the same: \
+                 kagami mirror alter {flags} --mirror {mirror} --config {config}"
+            );
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Step 1: all that can be found out before the writes stop.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use common::mirror_state::MirrorState;
+use common::switchover::Side;
+use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::{AddTopicsToMirrorRequest, DescribeMirrorsRequest};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::pair::{Pair, all_topics, and, partition_count, pause_since, topic_names};
+use super::survey::{Progress, survey};
+use super::{DONE_BEFORE, show_step, step_done};
+use crate::failure::Failure;
+use crate::mirror::change::{configs_of, text};
+use crate::mirror::check::check_source;
+use crate::mirror::choice::list_mirrors;
+use crate::mirror::describe_all;
+use crate::mirror::gather::{DescribedPartition, describe_with_reports};
+use crate::mirror::reverse::Filters;
+use crate::session::Session;
+use crate::{output, words};
+
+/// After an election or a restart, a healthy mirror needs a moment until it shows its state.
+const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+
+/// The mirror with which the old source will copy.
+pub struct WayBack {
+    pub mirror: String,
+    pub exists: bool,
+    pub filters: Filters,
+}
+
+pub async fn check(
+    pair: &mut Pair,
+    progress: Progress,
+    topics: &[TopicStanding],
+) -> Result<WayBack, Failure> {
+    let (source, _) = pair.names();
+    output::fields(json!({ "topics": topic_names(topics), "partitions": partition_count(topics) }));
+    let way_back = way_back(pair).await?;
+    output::fields(json!({ "reverse_mirror": way_back.mirror }));
+    if progress != Progress::NotBegun {
+        step_done(1, DONE_BEFORE).await;
+        return Ok(way_back);
+    }
+    let configs = if way_back.exists {
+        require_normal_mode(&mut pair.source, &way_back.mirror).await?;
+        None
+    } else {
+        Some(pair.copy.site().mirror_configs()?)
+    };
+    let checks = Box::pin(check_source(&mut pair.source, &way_back.mirror, configs.as_ref(), &[])).await?;
+    // An Add without topics changes nothing, but is refused where no state of a mirror can be recorded.
+    let added = pair.source.change(&source, AddTopicsToMirrorRequest::default()).await?.response;
+    let verdict =
+        checks.verdict().and(Failure::check(&source, added.error_code, added.error_message.as_deref()));
+    verdict.map_err(|failure| and(failure, &format!("So {source} could not copy back")))?;
+    pair.renew();
+    let way = if checks.topics.is_some() {
+        " and can copy back"
+    } else {
+        "; whether it can copy back is not known"
+    };
+    let detail = match Box::pin(copy_is_healthy(pair, topics)).await {
+        Ok(lag) => format!("lag {}; {source} is Kagami{way}", words::count(lag, "record")),
+        Err(failure) => match Box::pin(survey(pair)).await {
+            Ok((Progress::TakenOver | Progress::Reversed, _)) => DONE_BEFORE.to_owned(),
+            _ => return Err(failure),
+        },
+    };
+    step_done(1, &detail).await;
+    Ok(way_back)
+}
+
+pub async fn require_normal_mode(session: &mut Session, mirror: &str) -> Result<(), Failure> {
+    let mirror_names = Some(vec![text(mirror)]);
+    let response = session
+        .call(DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() })
+        .await?;
+    let (state, verb) = match response.mirrors.first() {
+        Some(told) if told.pause.is_some() => ("is paused", "resume"),
+        Some(told) if told.drill.is_some() => ("is in a drill", "failover --all --undo"),
+        _ => return Ok(()),
+    };
+    // The other cluster may have chosen this name.
+    let mirror = words::quoted(mirror);
+    let next = output::next(format!("kagami mirror {verb} {} --mirror {mirror}", session.site().flags()));
+    Err(Failure::refused(format!("mirror {mirror} at {} {state}. First: {next}", session.site().name())))
+}
+
+async fn way_back(pair: &mut Pair) -> Result<WayBack, Failure> {
+    let bootstrap = pair.copy.site().bootstrap();
+    let filters = Filters::of(&mut pair.copy, &pair.mirror).await?;
+    let (fitting, others): (Vec<_>, Vec<_>) =
+        list_mirrors(&mut pair.source).await?.into_iter().partition(|listed| {
+            match &listed.source_cluster_id {
+                Some(id) => *id == pair.copy_id,
+                None => *listed.source_bootstrap == *bootstrap,
+            }
+        });
+    if let Some(found) = fitting.iter().find(|listed| *listed.mirror_name == *pair.mirror).or(fitting.first())
+    {
+        filters.compare(&mut pair.source, &found.mirror_name).await?;
+        return Ok(WayBack { mirror: found.mirror_name.to_string(), exists: true, filters });
+    }
+    let mut mirror = pair.mirror.clone();
+    while others.iter().any(|listed| *listed.mirror_name == *mirror) {
+        mirror.push_str("-back");
+    }
+    filters.announce(&mirror, &BTreeMap::new());
+    Ok(WayBack { mirror, exists: false, filters })
+}
+
+/// An empty list of groups turns the copying off. An empty value means the default.
+pub async fn copies_groups(pair: &mut Pair) -> Result<bool, Failure> {
+    let configs = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
+    let list = configs.get("mirror.groups.include").and_then(Option::as_deref).unwrap_or_default().trim();
+    Ok(list.is_empty() || list.split(',').any(|item| !item.trim().is_empty()))
+}
+
+/// Gives the lag in records.
+pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Result<i64, Failure> {
+    let (names, began) = (BTreeSet::from_iter(topic_names(topics)), Instant::now());
+    let mut has_offsets = !copies_groups(pair).await?;
+    let lag = loop {
+        has_offsets = has_offsets || pair.has_copied_offsets(began).await?;
+        let mut partitions = describe_all(&mut pair.copy, Some(&pair.mirror)).await?;
+        partitions.retain(|partition| names.contains(&partition.topic));
+        // A release needs enough replicas. Without this check the writes would stop in vain.
+        let led = pair.ends(Side::Copy, topics).await?.partitions.len() as i64;
+        let why = match partitions.iter().find_map(trouble) {
+            None if led < partition_count(topics) => {
+                "some partitions of the copy have too few replicas in sync".to_owned()
+            }
+            None if has_offsets => break partitions.iter().map(|partition| partition.lag).sum::<i64>(),
+            None => "no full round of group offsets ends".to_owned(),
+            Some(why) => why,
+        };
+        if began.elapsed() > SETTLES_WITHIN || partitions.iter().any(|partition| partition.writable) {
+            let flags = pair.copy.site().flags();
+            let next = output::next(format!("kagami mirror describe {flags} --mirror {}", pair.mirror));
+            return Err(Failure::refused(format!("{why}. Nothing was changed. Look: {next}")));
+        }
+        pause_since(began).await;
+    };
+    warn_of_what_stays(pair, &names).await?;
+    Ok(lag)
+}
+
+fn trouble(told: &DescribedPartition) -> Option<String> {
+    (told.state != MirrorState::Mirroring.name() || told.lag < 0).then(|| {
+        let reason = told.reason.as_deref().unwrap_or("its lag is not known");
+        format!("{}-{} is {}: {reason}", told.topic, told.partition, told.state)
+    })
+}
+
+async fn warn_of_what_stays(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
+    let listed = all_topics(&mut pair.source).await?.topics.into_iter().filter(|topic| !topic.is_internal);
+    let names = listed.filter_map(|topic| Some(topic.name?.to_string()));
+    let staying: Vec<String> = names.filter(|name| !moved.contains(name)).collect();
+    if !staying.is_empty() {
+        eprintln!(
+            "warning: the mirror does not copy these topics, so they stay at {source}: {}",
+            words::some_of(&staying)
+        );
+    }
+    let (_, reports) = describe_with_reports(&mut pair.copy, Some(&pair.mirror)).await?;
+    let left_alone = reports.group_offsets.into_values().flat_map(|told| told.left_alone);
+    let groups: Vec<String> = left_alone
+        .filter(|group| group.cause.as_str() != "excluded")
+        .map(|group| group.group_id.to_string())
+        .collect();
+    if !groups.is_empty() {
+        eprintln!(
+            "warning: these groups are in use at {copy}, and keep their offsets there: {}",
+            words::some_of(&groups)
+        );
+    }
+    output::fields(json!({ "topics_that_stay": staying, "groups_left_alone": groups }));
+    Ok(())
+}
+
+pub fn show_steps(pair: &Pair, progress: Progress, topics: &[TopicStanding]) {
+    let (source, copy) = pair.names();
+    let (count, longest) = (words::count(topics.len(), "topic"), words::duration(pair.arguments.max_pause));
+    let ends = words::count(partition_count(topics), "log end");
+    let steps = [
+        (Progress::Fenced, format!("{source} would refuse writes to {count}; producers wait and try again")),
+        (Progress::Sealed, format!("would wait up to {longest} for {ends} and the group offsets")),
+        (Progress::TakenOver, format!("{copy} would take writes")),
+        (Progress::Reversed, format!("{source} would copy from {copy}")),
+    ];
+    for (number, (done_at, detail)) in (2..).zip(steps) {
+        if progress >= done_at {
+            show_step(number, "ok", DONE_BEFORE)
+        } else {
+            show_step(number, "-", &detail)
+        }
+    }
+    println!("Nothing was changed. To do it: {}", pair.again());
+}

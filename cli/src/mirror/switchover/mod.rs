@@ -1,0 +1,105 @@
+//! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/switchover.md).
+
+mod cancel;
+mod check;
+mod fenced;
+mod finish;
+mod notice;
+mod pair;
+mod survey;
+mod writers_stopped;
+
+use std::time::Duration;
+
+use clap::Args;
+use common::process::fault;
+use serde_json::json;
+
+pub use self::cancel::{UnfenceArguments, unfence};
+pub use self::notice::notice;
+use self::pair::Pair;
+use self::survey::Progress;
+use super::choice::MirrorChoice;
+use crate::failure::Failure;
+use crate::target::{FromTarget, ServerTarget};
+use crate::{interrupt, output};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror switchover --cluster berlin --from paris --dry-run",
+    "kagami mirror switchover --cluster berlin --from paris --max-pause 10s --move-clients"
+))]
+pub struct SwitchoverArguments {
+    #[command(flatten)]
+    target: ServerTarget,
+    #[command(flatten)]
+    source: FromTarget,
+    #[command(flatten)]
+    choice: MirrorChoice,
+    /// If the copy has not caught up after this time, the source takes writes again.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = max_pause)]
+    max_pause: Duration,
+    /// For 10 minutes the old source tells its clients to look up their bootstrap address again.
+    #[arg(long)]
+    move_clients: bool,
+    /// You have stopped all writers. For a source without a fence, such as Apache Kafka.
+    #[arg(long, conflicts_with = "move_clients")]
+    writers_stopped: bool,
+    /// Give up an interrupted switchover: the source takes writes again, and this cluster stays the copy.
+    #[arg(long, conflicts_with_all = ["move_clients", "writers_stopped"])]
+    cancel: bool,
+    /// Make the checks, show the steps, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn max_pause(text: &str) -> Result<Duration, String> {
+    let pause = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(3_600);
+    if allowed.contains(&pause) { Ok(pause) } else { Err("give a time between 1s and 1h".to_owned()) }
+}
+
+pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
+    output::fields(json!({ "steps_done": 0, "pause_ms": null, "reverse_mirror": null }));
+    let mut pair = Box::pin(Pair::open(arguments)).await?;
+    if pair.arguments.cancel {
+        return Box::pin(cancel::cancel(&mut pair)).await;
+    }
+    if pair.arguments.writers_stopped {
+        return Box::pin(writers_stopped::switch(&mut pair)).await;
+    }
+    // The survey takes a drill for a failover, and would advise a failback.
+    check::require_normal_mode(&mut pair.copy, &pair.mirror).await?;
+    let (progress, topics) = Box::pin(survey::survey(&mut pair)).await?;
+    let way_back = Box::pin(check::check(&mut pair, progress, &topics)).await?;
+    if pair.arguments.dry_run {
+        check::show_steps(&pair, progress, &topics);
+        return Ok(());
+    }
+    let mut interrupts = interrupt::take_over();
+    let mut paused_at = None;
+    if progress < Progress::TakenOver {
+        paused_at = Box::pin(fenced::hand_over(&mut pair, progress, &topics, &mut interrupts)).await?;
+    } else {
+        step_done(2, DONE_BEFORE).await;
+        step_done(3, DONE_BEFORE).await;
+    }
+    let finished = Box::pin(async {
+        let pause = finish::await_release(&mut pair, &topics, paused_at).await?;
+        Box::pin(finish::reverse(&mut pair, &topics, &way_back, pause)).await
+    });
+    fenced::despite(&mut interrupts, finished).await
+}
+
+const DONE_BEFORE: &str = "an earlier command has done this";
+
+fn show_step(number: usize, result: &str, detail: &str) {
+    let name = ["check", "fence", "drain", "hand over", "reverse"][number - 1];
+    println!("{number} {name:<10} {result:<3} {detail}");
+}
+
+async fn step_done(number: usize, detail: &str) {
+    show_step(number, "ok", detail);
+    output::fields(json!({ "steps_done": number }));
+    fault::point("switchover.step", number).await;
+}

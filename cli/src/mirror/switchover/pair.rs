@@ -1,0 +1,233 @@
+//! The two clusters of a switchover, and the questions to them.
+
+use std::time::Duration;
+
+use common::config::HostPort;
+use common::switchover::{Ends, Side};
+use futures::future::join_all;
+use protocol::messages::metadata_response::MetadataResponseBroker;
+use protocol::messages::{MetadataRequest, MetadataResponse};
+use protocol::mirror::alter_fence::{TopicStanding, TopicToFence};
+use protocol::mirror::{AlterFenceRequest, DescribeDrainRequest, DescribeDrainResponse};
+use protocol::{ErrorCode, StrBytes};
+use tokio::time::{Instant, sleep};
+
+use super::SwitchoverArguments;
+use crate::failure::Failure;
+use crate::mirror::change::text;
+use crate::mirror::choice::list_mirrors;
+use crate::mirror::history::Command;
+use crate::output;
+use crate::session::Session;
+use crate::topic::brokers;
+
+const BROKER_PATIENCE: Duration = Duration::from_secs(3);
+const MOVE_CLIENTS_MS: i64 = 600_000;
+
+pub struct Pair {
+    pub arguments: SwitchoverArguments,
+    pub source: Session,
+    pub copy: Session,
+    pub source_id: StrBytes,
+    pub copy_id: StrBytes,
+    pub mirror: String,
+    pub command: Command,
+}
+
+/// Why a step was not done.
+pub enum Stop {
+    /// Another command, or the end of the fence's time, has changed what the step was decided on.
+    Outdated(String),
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Failed(failure)
+    }
+}
+
+impl From<Stop> for Failure {
+    fn from(stop: Stop) -> Failure {
+        match stop {
+            Stop::Outdated(why) => Failure::refused(why),
+            Stop::Failed(failure) => failure,
+        }
+    }
+}
+
+impl Pair {
+    pub async fn open(arguments: SwitchoverArguments) -> Result<Pair, Failure> {
+        let mut copy = arguments.target.session()?;
+        let mut source = arguments.source.site()?.session(arguments.target.common.timeout())?;
+        let mirror = arguments.choice.name(&mut copy).await?;
+        let listed = list_mirrors(&mut copy).await?.into_iter().find(|listed| *listed.mirror_name == *mirror);
+        let listed = listed
+            .ok_or_else(|| Failure::refused(format!("{} has no mirror {mirror}", copy.site().name())))?;
+        let copy_id = cluster_id(&mut copy).await?;
+        let source_id = cluster_id(&mut source).await.map_err(|failure| {
+            let flags = copy.site().flags();
+            let next =
+                output::next(format!("kagami mirror failover {flags} --mirror {mirror} --all --dry-run"));
+            and(failure, &format!("A switchover needs both clusters. If the source is lost: {next}"))
+        })?;
+        if listed.source_cluster_id.as_ref() != Some(&source_id) {
+            return Err(Failure::refused(format!(
+                "mirror {mirror} has copied nothing from {}. Its source is {}. Check --from and --mirror",
+                source.site().name(),
+                listed.source_bootstrap.as_str()
+            )));
+        }
+        Ok(Pair { arguments, source, copy, source_id, copy_id, mirror, command: Command::new("switchover") })
+    }
+
+    /// Of the source and of the copy.
+    pub fn names(&self) -> (String, String) {
+        (self.source.site().name().to_owned(), self.copy.site().name().to_owned())
+    }
+
+    /// This command, for the operator to repeat.
+    pub fn again(&self) -> String {
+        let (flags, from) = (self.copy.site().flags(), self.source.site().as_from());
+        let flag = match &self.arguments {
+            SwitchoverArguments { move_clients: true, .. } => " --move-clients",
+            SwitchoverArguments { writers_stopped: true, .. } => " --writers-stopped",
+            _ => "",
+        };
+        output::next(format!("kagami mirror switchover {flags} {from} --mirror {}{flag}", self.mirror))
+    }
+
+    pub fn failback(&self) -> String {
+        let (flags, from) = (self.source.site().flags(), self.copy.site().as_from());
+        output::next(format!("kagami mirror failback {flags} {from} --dry-run"))
+    }
+
+    pub fn move_clients_ms(&self) -> i64 {
+        if self.arguments.move_clients { MOVE_CLIENTS_MS } else { 0 }
+    }
+
+    pub fn go_on_for(&mut self, time: Duration) {
+        let deadline = Instant::now() + time;
+        self.source.go_on_until(deadline);
+        self.copy.go_on_until(deadline);
+    }
+
+    pub fn renew(&mut self) {
+        self.go_on_for(self.arguments.target.common.timeout());
+    }
+
+    pub async fn alter(
+        &mut self,
+        side: Side,
+        request: AlterFenceRequest,
+    ) -> Result<Vec<TopicStanding>, Stop> {
+        let (session, id, peer, peer_id) = match side {
+            Side::Source => (&mut self.source, &self.source_id, &self.copy, &self.copy_id),
+            Side::Copy => (&mut self.copy, &self.copy_id, &self.source, &self.source_id),
+        };
+        let request = AlterFenceRequest {
+            mirror_name: text(&self.mirror),
+            peer_cluster_id: peer_id.clone(),
+            peer_name: text(peer.site().name()),
+            command: self.command.note(),
+            ..request
+        };
+        let what = session.site().name().to_owned();
+        let response = Box::pin(session.change(&what, request)).await?.response;
+        let message = response.error_message.as_deref();
+        if response.error_code == ErrorCode::InvalidUpdateVersion.code() {
+            return Err(Stop::Outdated(format!("{what}: {}", message.unwrap_or_default())));
+        }
+        Failure::check(&what, response.error_code, message)?;
+        // The DNS name of the clients changes during a switchover.
+        if response.cluster_id != *id {
+            return Err(
+                Failure::refused(format!("another cluster answers at the address of {what} now")).into()
+            );
+        }
+        Ok(response.topics)
+    }
+
+    pub async fn look(
+        &mut self,
+        side: Side,
+        topics: Vec<TopicToFence>,
+    ) -> Result<Vec<TopicStanding>, Failure> {
+        Ok(self.alter(side, AlterFenceRequest { topics, ..Default::default() }).await?)
+    }
+
+    /// The partitions of a broker that does not answer are missing.
+    pub async fn ends(&mut self, side: Side, topics: &[TopicStanding]) -> Result<Ends, Failure> {
+        let topics = topics.iter().map(|topic| topic.name.clone()).collect();
+        let answers =
+            Box::pin(self.ask_brokers(side, DescribeDrainRequest { topics, ..Default::default() })).await?;
+        let mut ends = Ends::default();
+        answers.into_iter().for_each(|answer| ends.add(answer));
+        Ok(ends)
+    }
+
+    /// Whether a full round of group offsets has begun since that moment. If not, the next round begins soon.
+    pub async fn has_copied_offsets(&mut self, since: Instant) -> Result<bool, Failure> {
+        let passed_ms = since.elapsed().as_millis() as i64;
+        let request = DescribeDrainRequest { hurry_group_offsets: true, ..Default::default() };
+        let answers = Box::pin(self.ask_brokers(Side::Copy, request)).await?;
+        let mut reports = answers.iter().filter_map(|answer| answer.group_offsets.as_ref());
+        Ok(reports.any(|report| (0..passed_ms).contains(&report.full_round_began_ms_ago)))
+    }
+
+    async fn ask_brokers(
+        &mut self,
+        side: Side,
+        request: DescribeDrainRequest,
+    ) -> Result<Vec<DescribeDrainResponse>, Failure> {
+        let request = DescribeDrainRequest { mirror_name: text(&self.mirror), ..request };
+        let session = if side == Side::Source { &mut self.source } else { &mut self.copy };
+        let addresses: Vec<String> = brokers(session).await?.iter().map(address_of).collect();
+        let session = &*session;
+        let mut calls = Vec::new();
+        for address in &addresses {
+            calls.push(session.call_at(address, request.clone(), BROKER_PATIENCE));
+        }
+        let answers: Vec<DescribeDrainResponse> = join_all(calls).await.into_iter().flatten().collect();
+        for answer in &answers {
+            Failure::check(session.site().name(), answer.error_code, answer.error_message.as_deref())?;
+        }
+        Ok(answers)
+    }
+}
+
+async fn cluster_id(session: &mut Session) -> Result<StrBytes, Failure> {
+    let response = session.call(MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
+    response.cluster_id.ok_or_else(|| Failure::not_told("the cluster id"))
+}
+
+pub async fn all_topics(session: &mut Session) -> Result<MetadataResponse, Failure> {
+    session.call(MetadataRequest::default().with_topics(None)).await
+}
+
+pub fn address_of(broker: &MetadataResponseBroker) -> String {
+    HostPort::new(broker.host.to_string(), u16::try_from(broker.port).unwrap_or_default()).to_string()
+}
+
+/// Adds a sentence, and keeps the exit code.
+pub fn and(failure: Failure, sentence: &str) -> Failure {
+    match failure {
+        Failure::TimedOut(why) => Failure::TimedOut(format!("{why}. {sentence}")),
+        Failure::Interrupted(why) => Failure::Interrupted(format!("{why}. {sentence}")),
+        Failure::Refused(why) => Failure::Refused(format!("{why}. {sentence}")),
+        other => other,
+    }
+}
+
+/// Between two looks. The pause grows with the time that the wait has taken.
+pub async fn pause_since(began: Instant) {
+    sleep((began.elapsed() / 20).clamp(Duration::from_millis(5), Duration::from_millis(200))).await;
+}
+
+pub fn partition_count(topics: &[TopicStanding]) -> i64 {
+    topics.iter().map(|topic| i64::from(topic.partitions)).sum()
+}
+
+pub fn topic_names(topics: &[TopicStanding]) -> Vec<String> {
+    topics.iter().map(|topic| topic.name.to_string()).collect()
+}

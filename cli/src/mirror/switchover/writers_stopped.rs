@@ -1,0 +1,182 @@
+//! `--writers-stopped`: a switchover from a source that has no fence. The command can only watch the log ends.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::client::QUICK;
+use common::switchover::{Ends, Side, named};
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{BrokerId, ListOffsetsRequest};
+use protocol::mirror::AlterFenceRequest;
+use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
+use protocol::mirror::describe_drain::PartitionEnd;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::check::{copies_groups, copy_is_healthy, require_normal_mode};
+use super::fenced::{copy_offsets, despite, drained_text};
+use super::finish::await_release;
+use super::pair::{Pair, address_of, all_topics, and, partition_count, pause_since, topic_names};
+use super::survey::mirrored_topics;
+use super::{DONE_BEFORE, show_step, step_done};
+use crate::failure::Failure;
+use crate::mirror::history::Ended;
+use crate::{interrupt, output, words};
+
+const STILL_FOR: Duration = Duration::from_secs(5);
+const LATEST: i64 = -1;
+
+pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
+    require_normal_mode(&mut pair.copy, &pair.mirror).await?;
+    let topics = mirrored_topics(pair).await?;
+    let mut topics = pair.look(Side::Copy, topics).await?;
+    if topics.is_empty() {
+        return Err(Failure::refused(format!("mirror {} has no topic", pair.mirror)));
+    }
+    let is_copying = topics.iter().any(|topic| topic.copied_from.is_some());
+    topics.retain(|topic| topic.copied_from.is_some() == is_copying);
+    output::fields(json!({ "topics": topic_names(&topics), "partitions": partition_count(&topics) }));
+    if is_copying {
+        interrupt::last_line("interrupted. Nothing was changed".to_owned());
+        Box::pin(drain(pair, &topics)).await?;
+    } else {
+        for number in 1..=3 {
+            step_done(number, DONE_BEFORE).await;
+        }
+    }
+    if pair.arguments.dry_run {
+        show_step(4, "-", &format!("{copy} would take writes"));
+    } else {
+        despite(&mut interrupt::take_over(), Box::pin(hand_over(pair, &topics, is_copying))).await?;
+    }
+    show_step(5, "-", &format!("left out. {source} still takes writes: keep its writers stopped"));
+    Ok(())
+}
+
+async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure> {
+    let (source, _) = pair.names();
+    let lag = words::count(Box::pin(copy_is_healthy(pair, topics)).await?, "record");
+    let (first, began) = (source_ends(pair, topics).await?, Instant::now());
+    step_done(1, &format!("lag {lag}; you have stopped the writers at {source}")).await;
+    pair.go_on_for(STILL_FOR + pair.arguments.max_pause + pair.arguments.target.common.timeout());
+    while began.elapsed() < STILL_FOR {
+        sleep(STILL_FOR / 20).await;
+        require_still(pair, topics, &first).await?;
+    }
+    step_done(
+        2,
+        &format!("no fence; the log ends at {source} stood still for {}", words::duration(STILL_FOR)),
+    )
+    .await;
+    while let Err(hindrance) = pair.ends(Side::Copy, topics).await?.equal(&first, topics) {
+        require_still(pair, topics, &first).await?;
+        if began.elapsed() > STILL_FOR + pair.arguments.max_pause {
+            return Err(Failure::timed_out(format!(
+                "{hindrance}. A transaction may be open. Nothing was changed"
+            )));
+        }
+        pause_since(began).await;
+    }
+    let with_groups = copies_groups(pair).await?;
+    if with_groups {
+        copy_offsets(pair, topics).await?;
+    }
+    require_still(pair, topics, &first).await?;
+    step_done(3, &drained_text(topics, with_groups)).await;
+    Ok(())
+}
+
+async fn hand_over(pair: &mut Pair, topics: &[TopicStanding], is_copying: bool) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
+    if is_copying {
+        let request = |action, ticket| AlterFenceRequest {
+            action,
+            ticket,
+            topics: named(topics),
+            ..Default::default()
+        };
+        let marked = pair.alter(Side::Copy, request(FenceAction::Expect, -1)).await?;
+        let ticket = marked.first().and_then(|topic| topic.fence.as_ref()).map_or(-1, |mark| mark.version);
+        pair.alter(Side::Copy, request(FenceAction::TakeOver, ticket)).await?;
+    }
+    let took = await_release(pair, topics, None).await?;
+    // Nothing holds a writer back, so a record may have come at the last moment.
+    let unknown =
+        |failure| and(failure, &format!("{copy} takes writes. Whether {source} took more is not known"));
+    let there = source_ends(pair, topics).await.map_err(unknown)?;
+    let began = Instant::now();
+    let missing = loop {
+        let here = pair.ends(Side::Copy, topics).await.map_err(unknown)?.partitions;
+        let lacking = there.partitions.iter().map(|(key, end)| {
+            let released_at = here.get(key).map(|end| end.release_offset).filter(|offset| *offset >= 0)?;
+            Some((end.log_end_offset - released_at).max(0))
+        });
+        if let Some(missing) = lacking.sum::<Option<i64>>() {
+            break missing;
+        }
+        pause_since(began).await;
+    };
+    let (records, ended) =
+        (words::count(missing, "record"), if missing == 0 { Ended::Done } else { Ended::Failed });
+    let told = format!("{records}, and what {source} takes later");
+    pair.command.ended(&mut pair.copy, &pair.mirror, ended, took, &told).await;
+    if missing == 0 {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "{copy} takes writes, but lacks {records} of {source}. Stop the writers at {source}"
+    )))
+}
+
+async fn require_still(pair: &mut Pair, topics: &[TopicStanding], first: &Ends) -> Result<(), Failure> {
+    let now = source_ends(pair, topics).await?;
+    let moved = now.partitions.iter().find(|(key, end)| first.partitions.get(*key) != Some(*end));
+    let Some(((id, index), _)) = moved else { return Ok(()) };
+    let name = topics.iter().find(|topic| topic.topic_id == *id).map_or("", |topic| topic.name.as_str());
+    Err(Failure::refused(format!(
+        "a writer still writes to {name}-{index}. Nothing was changed. Stop that writer, then: {}",
+        pair.again()
+    )))
+}
+
+/// The high watermarks. A client cannot ask Apache Kafka for more.
+async fn source_ends(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, Failure> {
+    let metadata = all_topics(&mut pair.source).await?;
+    let ids: BTreeMap<_, _> = topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
+    let mut listed = metadata.topics;
+    listed.retain(|topic| topic.name.as_ref().is_some_and(|name| ids.contains_key(name)));
+    let mut ends = Ends::default();
+    for broker in &metadata.brokers {
+        let asked = listed.iter().map(|topic| {
+            let led = topic.partitions.iter().filter(|partition| partition.leader_id == broker.node_id);
+            let latest = ListOffsetsPartition::default().with_timestamp(LATEST);
+            let partitions =
+                led.map(|partition| latest.clone().with_partition_index(partition.partition_index));
+            let name = topic.name.clone().unwrap_or_default();
+            ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect())
+        });
+        let request =
+            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(asked.collect());
+        for topic in pair.source.call_at(&address_of(broker), request, QUICK).await?.topics {
+            let Some(id) = ids.get(&topic.name) else { continue };
+            for told in topic.partitions {
+                Failure::check(
+                    &format!("{}-{}", topic.name.as_str(), told.partition_index),
+                    told.error_code,
+                    None,
+                )?;
+                let end = PartitionEnd { log_end_offset: told.offset, ..Default::default() };
+                ends.partitions.insert((*id, told.partition_index), end);
+            }
+        }
+    }
+    let (told, here) = (ends.partitions.len(), partition_count(topics));
+    let there: usize = listed.iter().map(|topic| topic.partitions.len()).sum();
+    if told == there && there as i64 == here {
+        return Ok(ends);
+    }
+    Err(Failure::refused(format!(
+        "the copy has {here} partitions. The source has {there}, and told the ends of {told}"
+    )))
+}

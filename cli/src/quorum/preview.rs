@@ -1,0 +1,107 @@
+//! The dry runs of changes to the quorum. They judge by what the active controller describes.
+
+use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::describe;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::{dry_run, words};
+
+/// A controller counts as silent if the leader has not heard it for so long.
+const SILENCE_MS: i64 = 3_000;
+
+#[derive(Clone, Copy)]
+pub enum Change {
+    Add(Uuid),
+    Remove(Uuid),
+    Lead,
+}
+
+pub async fn voters(session: &mut Session, node_id: i32, change: Change) -> Result<(), Failure> {
+    dry_run::require_alter(session, false).await?;
+    let outcome = judge(&describe::ask(session).await?, node_id, change);
+    tell(format!("controller {node_id} {}", outcome.as_ref().unwrap_or_else(|why| why)), outcome.is_ok())
+}
+
+fn tell(line: String, is_possible: bool) -> Result<(), Failure> {
+    if is_possible {
+        dry_run::done(&format!("{line}."), json!({ "would": line }))
+    } else {
+        Err(Failure::refused(line))
+    }
+}
+
+/// Both texts go on after the controller's name.
+fn judge(quorum: &PartitionData, node_id: i32, change: Change) -> Result<String, String> {
+    let now_ms =
+        quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or_default();
+    let answers = |node: &ReplicaState| {
+        node.replica_id == quorum.leader_id
+            || node.last_fetch_timestamp > now_ms.saturating_sub(SILENCE_MS).max(0)
+    };
+    let is_named = |node: &&ReplicaState| node.replica_id.0 == node_id;
+    let mut voters: Vec<&ReplicaState> =
+        quorum.current_voters.iter().filter(|voter| !is_named(voter)).collect();
+    let done = match (change, quorum.current_voters.iter().find(is_named)) {
+        (Change::Lead, Some(voter)) if answers(voter) => return Ok("would lead".to_owned()),
+        (Change::Lead, Some(_)) => return Err("does not answer".to_owned()),
+        (Change::Remove(_), Some(_)) if voters.is_empty() => return Err("is the last voter".to_owned()),
+        (Change::Remove(directory), Some(voter)) if voter.replica_directory_id == directory => "removed",
+        (Change::Lead | Change::Remove(_), _) => return Err("is not a voter".to_owned()),
+        (Change::Add(directory), Some(voter))
+            if voter.replica_directory_id == directory || answers(voter) =>
+        {
+            return Err("is a voter already".to_owned());
+        }
+        (Change::Add(directory), _) => {
+            let observer =
+                quorum.observers.iter().filter(is_named).find(|node| node.replica_directory_id == directory);
+            voters.push(observer.ok_or("does not observe the quorum")?);
+            "added"
+        }
+    };
+    let answering = voters.iter().filter(|voter| answers(voter)).count();
+    let ids = words::some_of(voters.iter().map(|voter| voter.replica_id.0));
+    let after = format!("the voters would be {ids}, and {answering} of {} answer", voters.len());
+    if answering * 2 > voters.len() {
+        Ok(format!("would be {done}: {after}"))
+    } else {
+        Err(format!("cannot be {done}: {after}"))
+    }
+}
+
+pub async fn unregister(session: &mut Session, node_id: i32) -> Result<(), Failure> {
+    if session.are_controllers() {
+        return Err(Failure::usage("--dry-run: only brokers list the brokers; give --bootstrap-server"));
+    }
+    let brokers = dry_run::require_alter(session, true).await?.brokers;
+    let broker = brokers.iter().find(|broker| broker.broker_id.0 == node_id);
+    let fate = match broker {
+        None => "is not registered",
+        Some(broker) if broker.is_fenced => "would be unregistered",
+        Some(_) => "is running. If it has a certificate, it would be barred. If not, stop it first",
+    };
+    tell(format!("broker {node_id} {fate}"), broker.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_that_would_lose_the_majority_is_refused() {
+        let node = |id: i32, heard| {
+            ReplicaState::default().with_replica_id(id.into()).with_last_fetch_timestamp(heard)
+        };
+        let quorum = PartitionData::default()
+            .with_leader_id(1.into())
+            .with_current_voters(vec![node(1, 9_000), node(2, 8_900), node(3, 100)])
+            .with_observers(vec![node(4, 8_900), node(5, -1)]);
+        let possible = |change| (1..=6).filter(|id| judge(&quorum, *id, change).is_ok()).collect::<Vec<_>>();
+        assert_eq!(possible(Change::Remove(Uuid::nil())), [3]);
+        assert_eq!(possible(Change::Add(Uuid::nil())), [4]);
+        assert_eq!(possible(Change::Lead), [1, 2]);
+    }
+}

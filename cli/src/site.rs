@@ -1,0 +1,169 @@
+//! A cluster as the operator knows it: a name, addresses, and a file with client properties.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use common::client::Security;
+use common::process::properties_file;
+
+use crate::command_config::{self, BOOTSTRAP_SERVERS};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::target::{self, Addresses};
+use crate::words::quoted;
+
+const CLIENT_ID: &str = "kagami";
+
+#[derive(Clone, Debug)]
+pub struct Site {
+    /// The name and the path of the cluster's file.
+    named: Option<(String, PathBuf)>,
+    addresses: Addresses,
+    /// Whether the addresses stood on the command line.
+    are_given: bool,
+    /// A file of the command line. It takes the place of the cluster's file.
+    client_file: Option<PathBuf>,
+}
+
+impl Site {
+    /// The cluster of the file `NAME.properties`.
+    pub fn named(name: &str) -> Result<Site, Failure> {
+        if name.is_empty() || name.contains(['/', ':']) {
+            return Err(Failure::usage(format!(
+                "{name:?} is not the name of a cluster. The cluster of the file NAME.properties is called NAME"
+            )));
+        }
+        let mut paths =
+            directories().into_iter().map(|directory| directory.join(format!("{name}.properties")));
+        let path = paths.find(|path| path.exists()).ok_or_else(|| unknown(name))?;
+        let properties = properties_file::load(&path)
+            .map_err(|error| Failure::usage(format!("cluster {name}: {error}")))?;
+        let key = format!("{BOOTSTRAP_SERVERS} of {}", path.display());
+        let addresses = target::parse(properties.get(BOOTSTRAP_SERVERS).unwrap_or_default(), &key, false)?;
+        Ok(Site { named: Some((name.to_owned(), path)), addresses, are_given: false, client_file: None })
+    }
+
+    pub fn at(addresses: Addresses) -> Site {
+        Site { named: None, addresses, are_given: true, client_file: None }
+    }
+
+    /// A cluster's name, or its brokers. `flag` is where the text comes from.
+    pub fn parse(text: &str, flag: &str) -> Result<Site, Failure> {
+        if text.contains(':') {
+            return Ok(Site::at(target::parse(text, flag, false)?));
+        }
+        Site::named(text)
+            .map_err(|failure| Failure::usage(format!("{flag} takes NAME or HOST:PORT: {failure}")))
+    }
+
+    /// The cluster whose file names one of these brokers. A mirror knows only the addresses of its source.
+    pub fn known_at(bootstrap_servers: &str) -> Option<Site> {
+        let is_listed = |address: &String| bootstrap_servers.split(',').any(|other| other.trim() == address);
+        let mut sites = names().into_iter().filter_map(|name| Site::named(&name).ok());
+        sites.find(|site| site.addresses.addresses.iter().any(is_listed))
+    }
+
+    pub fn through(self, addresses: Addresses) -> Site {
+        Site { addresses, are_given: true, ..self }
+    }
+
+    pub fn with_client_file(self, path: Option<&Path>) -> Site {
+        Site { client_file: path.map(Path::to_owned), ..self }
+    }
+
+    /// For texts. A cluster without a file is called by its first address.
+    pub fn name(&self) -> &str {
+        let name = self.named.as_ref().map(|(name, _)| name);
+        name.or(self.addresses.addresses.first()).map_or("", String::as_str)
+    }
+
+    pub fn addresses(&self) -> &Addresses {
+        &self.addresses
+    }
+
+    pub fn bootstrap(&self) -> String {
+        self.addresses.addresses.join(",")
+    }
+
+    /// The flags that name this cluster in a command to copy.
+    pub fn flags(&self) -> String {
+        let kind = if self.addresses.are_controllers { "controller" } else { "server" };
+        let flags = [
+            self.named.as_ref().map(|(name, _)| format!("--cluster {}", quoted(name))),
+            self.are_given.then(|| format!("--bootstrap-{kind} {}", quoted(&self.bootstrap()))),
+            self.client_file
+                .as_ref()
+                .map(|path| format!("--command-config {}", quoted(&path.to_string_lossy()))),
+        ];
+        flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    }
+
+    /// The flags that name this cluster as the other cluster of a command.
+    pub fn as_from(&self) -> String {
+        let from = quoted(&self.named.as_ref().map_or_else(|| self.bootstrap(), |(name, _)| name.clone()));
+        match &self.client_file {
+            Some(path) => format!("--from {from} --from-config {}", quoted(&path.to_string_lossy())),
+            None => format!("--from {from}"),
+        }
+    }
+
+    pub fn session(&self, timeout: Duration) -> Result<Session, Failure> {
+        Session::new(self, timeout, CLIENT_ID)
+    }
+
+    /// Without a file the command speaks PLAINTEXT.
+    pub fn security(&self) -> Result<Security, Failure> {
+        self.file()
+            .map_or_else(|| Ok(Security::default()), |(path, what)| command_config::security(path, &what))
+    }
+
+    /// The configs of a mirror that has this cluster as its source.
+    pub fn mirror_configs(&self) -> Result<BTreeMap<String, String>, Failure> {
+        let mut configs = match self.file() {
+            Some((path, what)) => command_config::login(path, &what)?,
+            None => BTreeMap::new(),
+        };
+        configs.insert(BOOTSTRAP_SERVERS.to_owned(), self.bootstrap());
+        Ok(configs)
+    }
+
+    /// The file with the client properties, and what a message calls it.
+    fn file(&self) -> Option<(&Path, String)> {
+        let given = self.client_file.as_deref().map(|path| (path, "--command-config".to_owned()));
+        given.or_else(|| self.named.as_ref().map(|(name, path)| (path.as_path(), format!("cluster {name}"))))
+    }
+}
+
+/// `KAGAMI_CLUSTERS` hides the other directories: a rehearsal must not find the file of a cluster in production.
+fn directories() -> Vec<PathBuf> {
+    let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
+    if let Some(list) = variable("KAGAMI_CLUSTERS") {
+        return std::env::split_paths(&list).collect();
+    }
+    let own = variable("HOME").map(|home| Path::new(&home).join(".config/kagami"));
+    own.into_iter().chain([PathBuf::from("/etc/kagami/clusters")]).collect()
+}
+
+fn names() -> Vec<String> {
+    let entries =
+        directories().into_iter().filter_map(|path| std::fs::read_dir(path).ok()).flatten().flatten();
+    let mut names: Vec<String> = entries
+        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".properties")?.to_owned()))
+        .collect();
+    names.sort();
+    names.dedup();
+    names
+}
+
+fn unknown(name: &str) -> Failure {
+    let searched: Vec<String> = directories().iter().map(|path| path.display().to_string()).collect();
+    let advice = match names().join(", ") {
+        known if known.is_empty() => format!("Write that file, with the line {BOOTSTRAP_SERVERS}=HOST:PORT"),
+        known => format!("Known clusters: {known}"),
+    };
+    Failure::usage(format!(
+        "this user finds no file {name}.properties in {}. {advice}",
+        searched.join(" or ")
+    ))
+}

@@ -1,0 +1,189 @@
+//! PURE: nodes, disks and partitions of a cluster, and what is wrong with them.
+
+use std::collections::BTreeSet;
+
+use super::model::{Finding, Names, Next, Tone};
+use crate::words::{bytes, clock, count, number, some_of};
+
+const FILLING_PERCENT: u64 = 85;
+const FULL_PERCENT: u64 = 98;
+const CERTIFICATE_WARNING_MS: i64 = 14 * 86_400_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Broker,
+    Controller,
+    ActiveController,
+}
+
+impl Role {
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Broker => "broker",
+            Role::Controller => "controller",
+            Role::ActiveController => "active controller",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Program {
+    pub version: Option<String>,
+    /// The cluster's metadata level, as this node knows the level.
+    pub level: Option<i16>,
+    pub highest_level: Option<i16>,
+    /// Of the listener that the command is connected to.
+    pub certificate_ends_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Disk {
+    pub path: String,
+    pub is_online: bool,
+    pub size_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
+}
+
+impl Disk {
+    pub fn used_percent(&self) -> Option<u64> {
+        let size = self.size_bytes?;
+        size.saturating_sub(self.free_bytes?).saturating_mul(100).checked_div(size)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Node {
+    pub id: i32,
+    pub role: Role,
+    pub address: String,
+    /// Why the node does not count as answering.
+    pub trouble: Option<String>,
+    pub program: Program,
+    /// Empty: not known.
+    pub disks: Vec<Disk>,
+}
+
+impl Node {
+    pub fn new(id: i32, role: Role, address: String) -> Node {
+        Node { id, role, address, trouble: None, program: Program::default(), disks: Vec::new() }
+    }
+
+    fn findings(&self, now_ms: i64) -> Vec<Finding> {
+        let node = format!("{} {}", self.role.name(), self.id);
+        let mut found = Vec::new();
+        if let Some(why) = &self.trouble {
+            found.push(
+                Finding::new(Tone::Bad, format!("NO ANSWER from {node}: {why}."))
+                    .then(Next::runbook("node-down")),
+            );
+        }
+        for disk in &self.disks {
+            let path = &disk.path;
+            if !disk.is_online {
+                found.push(Finding::new(Tone::Bad, format!("Log directory {path} of {node} is OFFLINE.")));
+            } else if let (Some(used @ FILLING_PERCENT..), Some(free)) =
+                (disk.used_percent(), disk.free_bytes)
+            {
+                let tone = if used >= FULL_PERCENT { Tone::Bad } else { Tone::Note };
+                let text =
+                    format!("The disk of {path} on {node} is {used} % full, with {} free.", bytes(free));
+                found.push(Finding::new(tone, text).then(Next::runbook("disk-full")));
+            }
+        }
+        if let Some(ends_ms) =
+            self.program.certificate_ends_ms.filter(|at| *at < now_ms + CERTIFICATE_WARNING_MS)
+        {
+            let text = format!("The certificate of {node} ends at {}.", clock(ends_ms, now_ms));
+            found.push(Finding::new(Tone::Warning, text).then(Next::runbook("certificate-expired")));
+        }
+        found
+    }
+}
+
+/// Of the topics that the user may see.
+#[derive(Clone, Debug, Default)]
+pub struct Partitions {
+    pub all: usize,
+    pub without_leader: Vec<String>,
+    pub small_isr: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub struct ClusterFacts {
+    pub id: String,
+    pub nodes: Vec<Node>,
+    /// Why the controllers are not among the nodes.
+    pub quorum_error: Option<String>,
+    pub partitions: Option<Partitions>,
+}
+
+impl ClusterFacts {
+    pub fn level(&self) -> Option<i16> {
+        self.nodes.iter().filter_map(|node| node.program.level).max()
+    }
+
+    fn answering(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.trouble.is_none())
+    }
+
+    pub fn summary(&self) -> Vec<String> {
+        let kind = if self.quorum_error.is_some() { "brokers" } else { "nodes" };
+        let nodes = format!("{} of {} {kind} answer", self.answering().count(), self.nodes.len());
+        let partitions = self.partitions.as_ref().map_or("partitions not known".to_owned(), |partitions| {
+            let led = partitions.all - partitions.without_leader.len();
+            format!("{} of {} led", number(led), count(partitions.all, "partition"))
+        });
+        let fullest = self.nodes.iter().flat_map(|node| &node.disks).filter_map(Disk::used_percent).max();
+        let disks = fullest.map_or("disks not known".to_owned(), |used| format!("fullest disk {used} %"));
+        let level = self.level().map(|level| format!(", level {level}")).unwrap_or_default();
+        vec![nodes, partitions, disks, format!("version {}{level}", self.versions())]
+    }
+
+    fn versions(&self) -> String {
+        let known: BTreeSet<&str> =
+            self.answering().filter_map(|node| node.program.version.as_deref()).collect();
+        let known = Vec::from_iter(known).join(" and ");
+        match self.answering().filter(|node| node.program.version.is_none()).count() {
+            _ if known.is_empty() => "not known".to_owned(),
+            0 => known,
+            others => format!("{known} (not known of {})", count(others, "node")),
+        }
+    }
+
+    pub fn findings(&self, names: &Names, now_ms: i64) -> Vec<Finding> {
+        let mut found = Vec::new();
+        if let Some(why) = &self.quorum_error {
+            let text =
+                format!("The QUORUM could not be asked: {why}. A failover needs an active controller.");
+            let look = Next::new(format!("quorum describe {}", names.flags), "asks for longer");
+            found.push(Finding::new(Tone::Bad, text).then(look).then(Next::runbook("quorum-lost")));
+        }
+        found.extend(self.nodes.iter().flat_map(|node| node.findings(now_ms)));
+        let untold = self.answering().filter(|node| node.role == Role::Broker && node.disks.is_empty());
+        found.extend(untold.map(|node| {
+            Finding::new(Tone::Warning, format!("The disks of broker {} are not known.", node.id))
+        }));
+        match &self.partitions {
+            None => found.push(Finding::new(Tone::Warning, "The partitions are not known.".to_owned())),
+            Some(Partitions { without_leader, small_isr, .. }) => {
+                let kinds = [
+                    (Tone::Bad, without_leader, "WITHOUT LEADER"),
+                    (Tone::Warning, small_isr, "with a SMALL ISR"),
+                ];
+                for (tone, list, what) in kinds.into_iter().filter(|(_, list, _)| !list.is_empty()) {
+                    let text = format!("{} {what}: {}.", count(list.len(), "partition"), some_of(list));
+                    found.push(Finding::new(tone, text));
+                }
+            }
+        }
+        let known_to_all = self.nodes.iter().map(|node| node.program.highest_level).min().flatten();
+        if let Some(level) =
+            known_to_all.filter(|level| Some(*level) > self.level() && self.quorum_error.is_none())
+        {
+            let next =
+                Next::new(format!("quorum upgrade {} --dry-run", names.flags), "what the new level means");
+            found.push(Finding::new(Tone::Note, format!("All nodes can work at level {level}.")).then(next));
+        }
+        found
+    }
+}

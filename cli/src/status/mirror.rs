@@ -1,0 +1,308 @@
+//! PURE: one mirror, put together from the summaries of all brokers that answered.
+
+use common::mirror_state::MirrorState;
+use common::mirror_summary::{self, NAMED};
+use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup};
+
+use super::model::{Names, Tone};
+use crate::mirror::gather::not_negative;
+
+/// The alert rules have the same limit.
+const BEHIND_MS: i64 = 60_000;
+
+/// What one broker told of a mirror.
+pub struct Told {
+    pub broker: i32,
+    /// When the answer came. Its ages count from then.
+    pub at_ms: i64,
+    pub mirror: DescribedMirror,
+}
+
+/// How partitions stand. What needs a person most comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Failed,
+    Unknown,
+    Silent,
+    Stopping,
+    Preparing,
+    Paused,
+    FirstCopy,
+    Copying,
+    Writable,
+}
+
+impl Kind {
+    pub const ALL: [Kind; 9] = {
+        use Kind::*;
+        [Failed, Unknown, Silent, Stopping, Preparing, Paused, FirstCopy, Copying, Writable]
+    };
+
+    /// For programs, and for people.
+    pub fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Kind::Failed => ("failed", "FAILED"),
+            Kind::Unknown => ("unknown", "not known"),
+            Kind::Silent => ("source_silent", "waiting for the source"),
+            Kind::Stopping => ("stopping", "STOPPING"),
+            Kind::Preparing => ("preparing", "PREPARING"),
+            Kind::Paused => ("paused", "paused"),
+            Kind::FirstCopy => ("first_copy", "catching up, age not known"),
+            Kind::Copying => ("copying", "copying"),
+            Kind::Writable => ("writable", "writable here"),
+        }
+    }
+
+    fn of(group: &PartitionGroup, mirror: &DescribedMirror) -> Kind {
+        let like = &group.like;
+        let is = |state: MirrorState| *like.state == *state.name();
+        let is_new = is(MirrorState::Preparing) || like.partition_index < 0;
+        match () {
+            () if like.writable => Kind::Writable,
+            () if is(MirrorState::Failed) => Kind::Failed,
+            () if is(MirrorState::Stopping) || is(MirrorState::Stopped) => Kind::Stopping,
+            () if is_new => Kind::Preparing,
+            () if !is(MirrorState::Mirroring) || like.leader_id.0 < 0 => Kind::Unknown,
+            () if mirror.pause.is_some() => Kind::Paused,
+            () if like.source_silent => Kind::Silent,
+            () if like.lag < 0 => Kind::Unknown,
+            () if like.complete_ms_ago < 0 => Kind::FirstCopy,
+            () => Kind::Copying,
+        }
+    }
+}
+
+/// Partitions of one kind with one reason. Times are of the wall clock; `None` is not known.
+#[derive(Clone, Debug)]
+pub struct Group {
+    pub kind: Kind,
+    pub count: i64,
+    pub names: Vec<String>,
+    pub reason: Option<String>,
+    pub since_ms: Option<i64>,
+    pub attempt: i32,
+    pub next_retry_ms: Option<i64>,
+    pub missing_records: Option<i64>,
+    pub complete_ms: Option<i64>,
+    /// As the broker measured it. The wait for other brokers must not look like lag.
+    pub behind_ms: Option<i64>,
+    pub oldest_answer_ms: Option<i64>,
+    pub newest_answer_ms: Option<i64>,
+}
+
+impl Group {
+    fn of(group: &PartitionGroup, told: &Told) -> Group {
+        let like = &group.like;
+        let at = |ms_ago: i64| not_negative(ms_ago).map(|ago| told.at_ms - ago);
+        let reason = match like.leader_id.0 {
+            leader if leader >= 0 && leader != told.broker => {
+                Some(format!("broker {leader} is the leader and did not answer"))
+            }
+            _ => like.reason.as_deref().map(str::to_owned),
+        };
+        Group {
+            kind: Kind::of(group, &told.mirror),
+            count: group.count.into(),
+            names: group.names.iter().map(|name| name.to_string()).collect(),
+            reason,
+            since_ms: not_negative(like.since_ms),
+            attempt: like.attempt,
+            next_retry_ms: not_negative(like.next_retry_ms),
+            missing_records: not_negative(group.missing_records),
+            complete_ms: at(like.complete_ms_ago),
+            behind_ms: not_negative(like.complete_ms_ago),
+            oldest_answer_ms: at(like.source_answered_ms_ago),
+            newest_answer_ms: at(group.newest_answer_ms_ago),
+        }
+    }
+}
+
+/// The one word for a mirror.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    SourceSilent,
+    Drill,
+    Paused,
+    Failed,
+    Unknown,
+    FailingOver,
+    Preparing,
+    Behind,
+    FirstCopy,
+    Copying,
+    FailedOver,
+    Empty,
+}
+
+impl Condition {
+    pub fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    pub fn tone(self) -> Tone {
+        self.row().1
+    }
+
+    fn row(self) -> (&'static str, Tone) {
+        match self {
+            Condition::SourceSilent => ("source_silent", Tone::Bad),
+            Condition::Drill => ("drill", Tone::Warning),
+            Condition::Paused => ("paused", Tone::Warning),
+            Condition::Failed => ("failed", Tone::Bad),
+            Condition::Unknown => ("unknown", Tone::Warning),
+            Condition::FailingOver => ("failing_over", Tone::Warning),
+            Condition::Preparing => ("preparing", Tone::Warning),
+            Condition::Behind => ("behind", Tone::Warning),
+            Condition::FirstCopy => ("first_copy", Tone::Note),
+            Condition::Copying => ("copying", Tone::Good),
+            Condition::FailedOver => ("failed_over", Tone::Note),
+            Condition::Empty => ("empty", Tone::Note),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct MirrorStatus {
+    pub name: String,
+    pub at_ms: i64,
+    /// `None`: no cluster file names the source.
+    pub source: Option<Names>,
+    /// Without the partitions.
+    pub described: DescribedMirror,
+    pub groups: Vec<Group>,
+    /// The brokers that do not hear the source, each with its error if the broker has an error yet.
+    pub deaf_brokers: Vec<(i32, Option<String>)>,
+}
+
+impl MirrorStatus {
+    /// Each leader speaks for its own partitions. The first broker speaks for all other partitions.
+    pub fn of(all: &[Told], source: Option<Names>, at_ms: i64) -> Option<MirrorStatus> {
+        let first = all.first()?;
+        let (mut groups, mut deaf_brokers, mut total) = (Vec::new(), Vec::new(), 0);
+        let summaries: Vec<Vec<PartitionGroup>> = all
+            .iter()
+            .map(|told| [told.mirror.summary.clone(), mirror_summary::groups(&told.mirror.topics)].concat())
+            .collect();
+        // Every broker lists the topics that wait to be created. At most one broker knows why they wait.
+        let is_explained =
+            |group: &PartitionGroup| group.like.partition_index < 0 && group.like.leader_id.0 >= 0;
+        let explaining = all.iter().zip(&summaries).find(|(_, summary)| summary.iter().any(is_explained));
+        let explaining = explaining.map_or(first.broker, |(told, _)| told.broker);
+        let speaker = |group: &PartitionGroup| match group.like.leader_id.0 {
+            _ if group.like.partition_index < 0 => explaining,
+            leader if all.iter().any(|told| told.broker == leader) => leader,
+            _ => first.broker,
+        };
+        for (told, summary) in all.iter().zip(&summaries) {
+            total = total.max(summary.iter().map(|group| i64::from(group.count)).sum());
+            let own = summary.iter().filter(|group| speaker(group) == told.broker);
+            let own: Vec<Group> = own.map(|group| Group::of(group, told)).collect();
+            if own.iter().any(|group| group.kind == Kind::Silent) {
+                deaf_brokers.push((told.broker, told.mirror.source_error.as_deref().map(str::to_owned)));
+            }
+            groups.extend(own);
+        }
+        if let count @ 1.. = total - groups.iter().map(|group| group.count).sum::<i64>() {
+            let reason = Some("the leader changes at this moment".to_owned());
+            groups.push(Group { count, reason, ..Group::of(&PartitionGroup::default(), first) });
+        }
+        groups.sort_by(|one, other| (one.kind, &one.reason).cmp(&(other.kind, &other.reason)));
+        let group_offsets = all.iter().find_map(|told| told.mirror.group_offsets.clone());
+        let described = DescribedMirror {
+            group_offsets,
+            topics: Vec::new(),
+            summary: Vec::new(),
+            ..first.mirror.clone()
+        };
+        let name = described.mirror_name.to_string();
+        Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers })
+    }
+
+    pub fn source_name(&self) -> &str {
+        self.source.as_ref().map_or("the source", |source| &source.name)
+    }
+
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(move |group| group.kind == kind)
+    }
+
+    pub fn count(&self, kind: Kind) -> i64 {
+        self.of_kind(kind).map(|group| group.count).sum()
+    }
+
+    pub fn read_only(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| group.kind != Kind::Writable)
+    }
+
+    /// A value of each read-only group. `None` if one value is not known, or if no such group exists.
+    fn all_of(&self, value: impl Fn(&Group) -> Option<i64>, skips_first_copy: bool) -> Option<Vec<i64>> {
+        let counted = self.read_only().filter(|group| !(skips_first_copy && group.kind == Kind::FirstCopy));
+        let values: Vec<i64> = counted.map(value).collect::<Option<_>>()?;
+        (!values.is_empty() && self.described.hidden_topics == 0).then_some(values)
+    }
+
+    pub fn complete_ms(&self) -> Option<i64> {
+        self.all_of(|group| group.complete_ms, true)?.into_iter().min()
+    }
+
+    pub fn behind_ms(&self) -> Option<i64> {
+        self.all_of(|group| group.behind_ms, true)?.into_iter().max()
+    }
+
+    /// Only of what the source has reported.
+    pub fn missing_records(&self) -> Option<i64> {
+        self.all_of(|group| group.missing_records, false)?.into_iter().reduce(i64::saturating_add)
+    }
+
+    /// What the source took after this time is not known.
+    pub fn reported_ms(&self) -> Option<i64> {
+        self.all_of(|group| group.oldest_answer_ms, false)?.into_iter().min()
+    }
+
+    pub fn silent_since_ms(&self) -> Option<i64> {
+        self.of_kind(Kind::Silent).filter_map(|group| group.newest_answer_ms).max()
+    }
+
+    pub fn hears_source(&self) -> bool {
+        self.count(Kind::Copying) + self.count(Kind::FirstCopy) > 0
+    }
+
+    pub fn condition(&self) -> Condition {
+        let has = |kind| self.count(kind) > 0;
+        let is_behind = self.read_only().any(|group| group.behind_ms > Some(BEHIND_MS));
+        let by_weight = [
+            (has(Kind::Silent), Condition::SourceSilent),
+            (self.described.drill.is_some(), Condition::Drill),
+            (self.described.pause.is_some(), Condition::Paused),
+            (has(Kind::Failed), Condition::Failed),
+            (has(Kind::Unknown) || self.described.hidden_topics > 0, Condition::Unknown),
+            (has(Kind::Stopping), Condition::FailingOver),
+            (has(Kind::Preparing), Condition::Preparing),
+            (is_behind, Condition::Behind),
+            (has(Kind::FirstCopy), Condition::FirstCopy),
+            (has(Kind::Copying), Condition::Copying),
+            (has(Kind::Writable), Condition::FailedOver),
+        ];
+        by_weight.into_iter().find(|(holds, _)| *holds).map_or(Condition::Empty, |(_, condition)| condition)
+    }
+
+    /// The groups whose reason the headline does not tell. Equal groups of several leaders become one group.
+    pub fn remarkable(&self) -> Vec<Group> {
+        let is_told = |group: &Group| match group.kind {
+            Kind::Paused => true,
+            Kind::Silent => {
+                !self.hears_source() && self.deaf_brokers.iter().any(|(_, error)| error.is_some())
+            }
+            kind => kind > Kind::Unknown && group.reason.is_none(),
+        };
+        let alike = self.groups.chunk_by(|one, next| (one.kind, &one.reason) == (next.kind, &next.reason));
+        let joined = alike.filter_map(|groups| {
+            Some(Group {
+                count: groups.iter().map(|group| group.count).sum(),
+                names: groups.iter().flat_map(|group| group.names.clone()).take(NAMED).collect(),
+                ..groups.first().filter(|group| !is_told(group))?.clone()
+            })
+        });
+        joined.collect()
+    }
+}

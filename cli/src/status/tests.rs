@@ -1,0 +1,145 @@
+use common::mirror_summary;
+use protocol::messages::{BrokerId, TopicName};
+use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
+
+use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, Role};
+use super::mirror::{Condition, Kind, MirrorStatus, Told};
+use super::model::{Names, Status};
+use super::page;
+
+/// 08:44:15 UTC.
+const NOW_MS: i64 = 1_797_497_055_000;
+
+fn copying() -> PartitionDetail {
+    let times = PartitionDetail { source_answered_ms_ago: 2, complete_ms_ago: 4, ..elsewhere(1) };
+    PartitionDetail { state: "MIRRORING".into(), source_offset: 9, destination_offset: 9, lag: 0, ..times }
+}
+
+fn silent() -> PartitionDetail {
+    let times = PartitionDetail { source_answered_ms_ago: 500_000, complete_ms_ago: 501_000, ..copying() };
+    PartitionDetail { lag: -1, source_silent: true, ..times }
+}
+
+fn failed(reason: String) -> PartitionDetail {
+    let times = PartitionDetail {
+        since_ms: NOW_MS - 500_000,
+        attempt: 14,
+        next_retry_ms: NOW_MS + 41_000,
+        ..silent()
+    };
+    PartitionDetail { state: "FAILED".into(), reason: Some(reason.into()), source_silent: false, ..times }
+}
+
+fn elsewhere(leader: i32) -> PartitionDetail {
+    PartitionDetail { state: "UNKNOWN".into(), leader_id: BrokerId(leader), ..Default::default() }
+}
+
+fn told(broker: i32, details: Vec<PartitionDetail>) -> Told {
+    let partitions =
+        (0..).zip(details).map(|(partition_index, detail)| PartitionDetail { partition_index, ..detail });
+    let topic_name = TopicName("orders".into());
+    let topics = vec![TopicPartitions { topic_name, partitions: partitions.collect(), ..Default::default() }];
+    let source_error = Some("timed out".into());
+    let mirror = DescribedMirror { mirror_name: "dr".into(), topics, source_error, ..Default::default() };
+    Told { broker, at_ms: NOW_MS, mirror }
+}
+
+pub fn names(name: &str) -> Names {
+    Names { name: name.to_owned(), flags: format!("--cluster {name}") }
+}
+
+fn mirror(told: &[Told]) -> MirrorStatus {
+    MirrorStatus::of(told, Some(names("paris")), NOW_MS).unwrap()
+}
+
+fn status(details: Vec<PartitionDetail>, change: impl Fn(&mut ClusterFacts)) -> Status {
+    let version = Some("0.4".to_owned());
+    let program = Program { version, level: Some(3), highest_level: Some(3), certificate_ends_ms: None };
+    let disks =
+        vec![Disk { path: "/data".into(), is_online: true, size_bytes: Some(100), free_bytes: Some(59) }];
+    let nodes = vec![Node { program, disks, ..Node::new(1, Role::Broker, "berlin-1:9092".into()) }];
+    let partitions = Some(Partitions { all: details.len(), ..Default::default() });
+    let mut facts = ClusterFacts { id: "b".into(), nodes, quorum_error: None, partitions };
+    change(&mut facts);
+    Status::of(names("berlin"), NOW_MS, facts, vec![mirror(&[told(1, details)])], Vec::new())
+}
+
+/// The source is silent, and one partition is FAILED for that reason.
+pub fn disaster(reason: &str) -> Status {
+    status(vec![silent(), failed(reason.to_owned()), silent()], |_| {})
+}
+
+#[test]
+fn the_page_of_a_disaster() {
+    let expected = "\
+berlin     1 of 1 nodes answer · 3 of 3 partitions led · fullest disk 41 % · version 0.4, level 3
+mirror dr  SOURCE SILENT since 08:35:55 UTC, for 8 min 20 s.
+           Broker 1 here gets nothing from paris: timed out.
+           This copy has everything that paris had at 08:35:54 UTC.
+           What paris took later is not known. Clients may still reach paris.
+           Partitions: 1 FAILED · 2 waiting for the source
+             orders-1   FAILED since 08:35:55 UTC: too short (attempt 14, next in 41 s)
+Next       kagami mirror failover --cluster berlin --mirror dr --all --dry-run";
+    let page = page::text(&disaster("too\x1bshort"));
+    assert!(page.starts_with(expected), "{page}");
+}
+
+#[test]
+fn case_04_ten_thousand_partitions_fit_on_one_screen() {
+    let healthy = status(vec![copying(); 10_000], |_| {});
+    assert_eq!((healthy.is_healthy(), page::text(&healthy).lines().count()), (true, 4));
+    let broken: Vec<_> = (0..10_000).map(|offset| failed(format!("ends at {offset}"))).collect();
+    let summary = mirror_summary::groups(&told(1, broken.clone()).mirror.topics);
+    assert_eq!((summary.len(), summary.iter().map(|group| group.count).sum::<i32>()), (17, 10_000));
+    assert!(page::text(&status(broken, |_| {})).lines().count() < 15);
+}
+
+#[test]
+fn one_partition_decides_the_condition() {
+    let rows = [
+        (copying(), Condition::Copying, Some(4)),
+        (PartitionDetail { complete_ms_ago: -1, ..copying() }, Condition::FirstCopy, Some(4)),
+        (PartitionDetail { complete_ms_ago: 60_001, ..copying() }, Condition::Behind, Some(60_001)),
+        (PartitionDetail { lag: -1, complete_ms_ago: -1, ..copying() }, Condition::Unknown, None),
+        (PartitionDetail { writable: true, ..silent() }, Condition::Copying, Some(4)),
+        (silent(), Condition::SourceSilent, Some(501_000)),
+        (elsewhere(2), Condition::Unknown, None),
+        (elsewhere(-1), Condition::Unknown, None),
+    ];
+    for (detail, condition, behind_ms) in rows {
+        let mirror = mirror(&[told(1, vec![copying(), detail.clone()])]);
+        assert_eq!((mirror.condition(), mirror.behind_ms()), (condition, behind_ms), "{detail:?}");
+    }
+}
+
+#[test]
+fn a_partition_that_each_broker_leaves_to_the_other_is_not_lost() {
+    let mirror = mirror(&[told(1, vec![copying(), elsewhere(2)]), told(2, vec![elsewhere(1), elsewhere(1)])]);
+    assert_eq!(
+        (mirror.count(Kind::Copying), mirror.count(Kind::Unknown), mirror.missing_records()),
+        (1, 1, None)
+    );
+}
+
+#[test]
+fn what_is_wrong_or_not_known_of_the_cluster_needs_a_person() {
+    type Change = fn(&mut ClusterFacts);
+    let rows: [(Change, &str, bool); 9] = [
+        (|facts| facts.quorum_error = Some("denied".into()), "QUORUM", false),
+        (|facts| facts.partitions = None, "partitions not known", false),
+        (|facts| facts.partitions.as_mut().unwrap().small_isr.push("t-0".into()), "SMALL ISR: t-0", false),
+        (|facts| facts.nodes[0].disks.clear(), "disks not known", false),
+        (|facts| facts.nodes[0].disks[0].is_online = false, "OFFLINE", false),
+        (|facts| facts.nodes[0].disks[0].free_bytes = Some(1), "99 % full", false),
+        (|facts| facts.nodes[0].program.certificate_ends_ms = Some(NOW_MS + 1), "certificate-expired", false),
+        (|facts| facts.nodes[0].program.version = None, "version not known", true),
+        (|facts| facts.nodes[0].program.level = Some(1), "quorum upgrade", true),
+    ];
+    for (change, words, is_healthy) in rows {
+        let status = status(vec![copying()], change);
+        assert!(
+            page::text(&status).contains(words) && status.is_healthy() == is_healthy,
+            "{words}: {status:?}"
+        );
+    }
+}

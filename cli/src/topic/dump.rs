@@ -1,0 +1,161 @@
+//! `kagami topic dump`: the records of segment files and salvage files as JSON lines. No cluster is asked.
+
+use std::fs::{self, File};
+use std::io::{BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use protocol::record_batch::{
+    Batch, BatchError, BatchHeader, HEADER_BYTES, Record, Records, TimestampType, check_crc,
+    read_end_txn_marker,
+};
+use serde_json::{Value, json};
+
+use crate::failure::Failure;
+use crate::{output, words};
+
+/// Of one batch, packed or unpacked. A damaged length must not use up the memory.
+const MOST_BYTES: usize = 512 << 20;
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami topic dump /var/lib/kagami/salvage",
+    "kagami topic dump orders-0/00000000000000000000.log"
+))]
+pub struct DumpArguments {
+    /// A file of record batches, the directory of a partition, or a directory with such directories.
+    #[arg(value_name = "FILE", required = true)]
+    paths: Vec<PathBuf>,
+}
+
+type Damage = Box<dyn std::error::Error>;
+
+pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
+    output::prints_own_json();
+    let mut damage = Vec::new();
+    for path in &arguments.paths {
+        let files =
+            files_in(path, 2).map_err(|error| Failure::refused(format!("{}: {error}", path.display())))?;
+        if files.is_empty() {
+            damage.push(format!("{} holds no file whose name ends with .log", path.display()));
+        }
+        for file in files {
+            damage.extend(dump(&file).err().map(|why| format!("{}: {why}", file.display())));
+        }
+    }
+    if damage.is_empty() { Ok(()) } else { Err(Failure::refused(words::some_of(damage))) }
+}
+
+fn files_in(path: &Path, depth: u8) -> std::io::Result<Vec<PathBuf>> {
+    if !fs::metadata(path)?.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let path = entry?.path();
+        if path.is_dir() && depth > 1 {
+            files.extend(files_in(&path, depth - 1)?);
+        } else if path.extension().is_some_and(|extension| extension == "log") {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Goes on behind a damaged batch as long as the next header can be found. Returns the first damage.
+fn dump(path: &Path) -> Result<(), Damage> {
+    let (mut file, place) = (BufReader::new(File::open(path)?), place_of(path));
+    let (mut bytes, mut position, mut result) = (Vec::new(), 0, Ok(()));
+    while !output::has_ended() {
+        let at = |why: Damage| Damage::from(format!("at byte {position}: {why}"));
+        match read_batch(&mut file, &mut bytes) {
+            Ok(Some(header)) => {
+                result =
+                    result.and(print_batch(&Batch { position, header, bytes: &bytes }, &place).map_err(at));
+            }
+            Ok(None) => break,
+            Err(why) => return result.and(Err(at(why))),
+        }
+        position += bytes.len();
+    }
+    result
+}
+
+/// Only the name of the directory tells topic and partition.
+fn place_of(path: &Path) -> Value {
+    let path = std::path::absolute(path).unwrap_or_default();
+    let directory = path.parent().and_then(|parent| parent.file_name()?.to_str()?.rsplit_once('-'));
+    let (topic, partition) =
+        directory.and_then(|(topic, index)| Some((topic, index.parse::<i32>().ok()?))).unzip();
+    json!({ "topic": topic, "partition": partition })
+}
+
+fn read_batch(file: &mut impl Read, bytes: &mut Vec<u8>) -> Result<Option<BatchHeader>, Damage> {
+    bytes.clear();
+    if file.take(HEADER_BYTES as u64).read_to_end(bytes)? == 0 {
+        return Ok(None);
+    }
+    let header = BatchHeader::parse(bytes)?;
+    let needed = header.size_bytes();
+    if needed > MOST_BYTES {
+        return Err(BatchError::Length(header.length).into());
+    }
+    file.take((needed - HEADER_BYTES) as u64).read_to_end(bytes)?;
+    if bytes.len() < needed {
+        return Err(BatchError::Incomplete { needed, available: bytes.len() }.into());
+    }
+    Ok(Some(header))
+}
+
+fn print_batch(batch: &Batch<'_>, place: &Value) -> Result<(), Damage> {
+    check_crc(batch.bytes)?;
+    let header = &batch.header;
+    // A cleaner leaves batches without records.
+    if header.records_count == 0 {
+        return Ok(());
+    }
+    let marker = header.is_control().then(|| read_end_txn_marker(batch)).transpose()?;
+    let mut shared = place.clone();
+    shared["producer_id"] = json!(header.has_producer_id().then_some(header.producer_id));
+    shared["transactional"] = json!(header.is_transactional());
+    shared["marker"] =
+        json!(marker.map(|end| end.map_or("other", |end| if end.committed { "commit" } else { "abort" })));
+    let body = broker::log::unpacked(header.compression()?, batch.body(), MOST_BYTES)?;
+    for record in Records::new(&body, header.records_count) {
+        let record = record?;
+        print_line(&line_of(shared.clone(), header, &record), &record);
+    }
+    Ok(())
+}
+
+fn line_of(mut line: Value, header: &BatchHeader, record: &Record<'_>) -> Value {
+    let at_ms = match header.timestamp_type() {
+        TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
+        TimestampType::LogAppendTime => header.max_timestamp,
+    };
+    let content = |bytes| if header.is_control() { Value::Null } else { text_or_base64(bytes) };
+    line["offset"] = json!(header.base_offset.wrapping_add(record.offset_delta.into()));
+    line["timestamp"] = json!((at_ms >= 0).then(|| words::rfc3339(at_ms)));
+    line["key"] = content(record.key);
+    line["value"] = content(record.value);
+    line
+}
+
+/// Prints one header after the other. A small batch can hold millions of headers, and their tree would need gigabytes.
+fn print_line(fields: &Value, record: &Record<'_>) {
+    let fields = fields.to_string();
+    output::write(format_args!("{},\"headers\":[", fields.strip_suffix('}').unwrap_or(&fields)));
+    for (index, (key, value)) in record.headers().enumerate() {
+        let header = json!({ "key": text_or_base64(Some(key)), "value": text_or_base64(value) });
+        output::write(format_args!("{}{header}", if index == 0 { "" } else { "," }));
+    }
+    output::write(format_args!("]}}\n"));
+}
+
+fn text_or_base64(bytes: Option<&[u8]>) -> Value {
+    let Some(bytes) = bytes else { return Value::Null };
+    std::str::from_utf8(bytes).map_or_else(|_| json!({ "base64": STANDARD.encode(bytes) }), Value::from)
+}

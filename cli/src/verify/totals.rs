@@ -1,0 +1,35 @@
+//! A comparison as a few sums, for the report of a drill.
+
+use tokio::time::Instant;
+
+use super::comparison::{Comparison, Id};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::terminal::Progress;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub records: i64,
+    /// A record that one side lacks without a reason counts too.
+    pub differing: i64,
+    pub partitions_not_compared: usize,
+}
+
+/// Takes the time that the comparison needs.
+pub async fn compare(session: &mut Session, mirror: &str, partitions: Vec<Id>) -> Result<Totals, Failure> {
+    let (begin, mut progress) = (Instant::now(), Progress::begin());
+    let mut comparison = Comparison::new(partitions.into_iter());
+    while !comparison.is_done() {
+        session.renew();
+        super::round(session, mirror, &mut comparison, begin, None).await?;
+        progress.show(&comparison.progress());
+    }
+    let mut totals = Totals::default();
+    for compared in comparison.into_results().into_values() {
+        let differing = compared.result.differing + compared.result.missing;
+        totals.records += compared.result.equal + differing;
+        totals.differing += differing;
+        totals.partitions_not_compared += usize::from(compared.failure.is_some());
+    }
+    Ok(totals)
+}

@@ -1,0 +1,59 @@
+//! PURE: who a mirror is at its source. The secrets among the values must be open.
+
+use std::collections::BTreeMap;
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::{BOOTSTRAP_SERVERS, MIRROR_CONFIGS, client_properties};
+use crate::config::Properties;
+use crate::security::sasl::Credentials;
+use crate::security::tls::Certificate;
+
+const JAAS: &str = "sasl.jaas.config";
+
+/// Has no `Debug`, because it holds secrets.
+pub struct Login(Properties);
+
+impl Login {
+    pub fn of(values: &BTreeMap<String, String>) -> Login {
+        Login(client_properties(values))
+    }
+
+    fn protocol(&self) -> &str {
+        self.0.get("security.protocol").unwrap_or_default().trim()
+    }
+
+    pub fn is_secured(&self) -> bool {
+        self.protocol() != "PLAINTEXT"
+    }
+
+    /// As a source without mapping rules calls the mirror.
+    pub fn principal(&self) -> String {
+        let subject = |chain: &str| {
+            Some(Certificate::parse(&CertificateDer::from_pem_slice(chain.as_bytes()).ok()?)?.subject)
+        };
+        let name = match self.protocol() {
+            "PLAINTEXT" => None,
+            "SSL" => self.0.get("ssl.keystore.certificate.chain").and_then(subject),
+            _ => self.0.get(JAAS).and_then(|jaas| Some(Credentials::of_jaas(jaas).ok()?.user().to_owned())),
+        };
+        format!("User:{}", name.as_deref().unwrap_or("ANONYMOUS"))
+    }
+
+    /// Whether both logins show the same secrets to the same addresses. A password that the protocol does not use is
+    /// not compared: no source would stop a client that guesses such a password.
+    pub fn is_same(&self, other: &Login) -> bool {
+        let counts = |key: &&str| match key.split('.').next() {
+            Some("sasl") => self.protocol().starts_with("SASL_"),
+            Some("ssl") => self.protocol().ends_with("SSL"),
+            first => first == Some("security") || *key == BOOTSTRAP_SERVERS,
+        };
+        // The addresses come first, so the time of a comparison tells another source nothing about a secret.
+        MIRROR_CONFIGS
+            .iter()
+            .map(|def| def.name)
+            .filter(counts)
+            .all(|key| self.0.get(key) == other.0.get(key))
+    }
+}

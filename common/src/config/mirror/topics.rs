@@ -1,0 +1,71 @@
+//! The standing patterns of a mirror: which new topics of the source are copied without a command (ADR 38).
+
+use super::Patterns;
+use crate::config::definition::{ConfigDef, ValueType, split_list};
+use crate::ids::TopicId;
+use crate::metadata::MetadataImage;
+use crate::metadata::record::ConfigResourceType;
+
+pub const INCLUDE: &str = "mirror.topics.include";
+pub const EXCLUDE: &str = "mirror.topics.exclude";
+
+pub(super) const INCLUDE_KEY: ConfigDef = ConfigDef::new(
+    INCLUDE,
+    ValueType::List,
+    Some(""),
+    "Topics of the source that the mirror adds by itself: regular expressions that must match a whole name.",
+);
+pub(super) const EXCLUDE_KEY: ConfigDef = ConfigDef::new(
+    EXCLUDE,
+    ValueType::List,
+    Some(""),
+    "Exceptions from mirror.topics.include: regular expressions that must match a whole name.",
+);
+
+/// The single expressions of a key's value.
+pub fn expressions(value: &str) -> impl Iterator<Item = &str> {
+    split_list(value)
+}
+
+fn value<'a>(image: &'a MetadataImage, mirror: &str, key: &str) -> &'a str {
+    let values = image.config(ConfigResourceType::Mirror, mirror);
+    values.and_then(|values| values.get(key)).map_or("", |value| value.trim())
+}
+
+/// The mirror has patterns, and no failover has stopped them.
+pub fn has_active_patterns(image: &MetadataImage, mirror: &str) -> bool {
+    image.mirrors.get(mirror).is_some_and(|known| !known.mode.patterns_stopped)
+        && expressions(value(image, mirror, INCLUDE)).next().is_some()
+}
+
+#[derive(Clone, Debug)]
+pub struct StandingPatterns {
+    include: Patterns,
+    exclude: Patterns,
+}
+
+impl StandingPatterns {
+    /// `None`: the mirror adds no topic by itself now.
+    pub fn in_force(image: &MetadataImage, mirror: &str) -> Option<StandingPatterns> {
+        if !has_active_patterns(image, mirror) || image.is_paused(mirror) {
+            return None;
+        }
+        let parse = |key| Patterns::parse(key, value(image, mirror, key)).ok();
+        Some(StandingPatterns { include: parse(INCLUDE)?, exclude: parse(EXCLUDE)? })
+    }
+
+    /// Names that begin with two underscores belong to the brokers of the source.
+    pub fn fits(&self, name: &str) -> bool {
+        !name.starts_with("__") && self.include.is_match(name) && !self.exclude.is_match(name)
+    }
+
+    /// A pattern only creates a topic that this cluster has never had. So a pattern cuts nothing and takes back no
+    /// failover. A pattern makes no circle either, because a copy of a local topic has that topic's id.
+    pub fn takes(&self, image: &MetadataImage, name: &str, id: TopicId) -> bool {
+        image.topic(name).is_none()
+            && image.topic_by_id(id).is_none()
+            && !image.deleted_topics.contains(id)
+            && !image.pending_mirror_topics.contains_key(name)
+            && self.fits(name)
+    }
+}

@@ -1,0 +1,144 @@
+//! PURE: what operators have ordered for a whole mirror, and which topics a pattern must not bring back (ADR 38).
+
+use std::sync::Arc;
+
+use protocol::mirror::mirror_commands as wire;
+use uuid::Uuid;
+
+use crate::ids::TopicId;
+
+use super::delta::MetadataDelta;
+use super::fields::fields;
+use super::image::MetadataImage;
+use super::record::MetadataRecord;
+
+/// The first metadata level with pauses, drills, patterns and the history.
+pub const OPERATIONS_LEVEL: i16 = 2;
+const REMEMBERED_DELETIONS: usize = 100_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorMode {
+    pub pause: Option<Pause>,
+    pub drill: Option<Drill>,
+    /// The whole mirror was failed over, so `mirror.topics.include` adds no topic.
+    pub patterns_stopped: bool,
+}
+
+fields!(MirrorMode { pause, drill, patterns_stopped });
+
+/// The times are those of the active controller's wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pause {
+    pub since_ms: i64,
+    pub until_ms: Option<i64>,
+}
+
+fields!(Pause { since_ms, until_ms });
+
+impl Pause {
+    pub fn described(self) -> wire::Pause {
+        wire::Pause { since_ms: self.since_ms, until_ms: self.until_ms.unwrap_or(-1) }
+    }
+}
+
+/// A failover that its operator means to undo.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Drill {
+    pub id: Uuid,
+    pub since_ms: i64,
+    /// The planned end. No node acts at this time.
+    pub until_ms: i64,
+    /// These topics are still failed over.
+    pub topics: Vec<TopicId>,
+}
+
+fields!(Drill { id, since_ms, until_ms, topics });
+
+impl Drill {
+    /// `sees`: whether the client may see the topic with this name.
+    pub fn described(&self, image: &MetadataImage, sees: impl Fn(&str) -> bool) -> wire::Drill {
+        let topics = self.topics.iter().filter_map(|id| image.topic_by_id(*id));
+        let topics = topics.filter(|topic| sees(&topic.name)).map(|topic| topic.id.0).collect();
+        wire::Drill { id: self.id, since_ms: self.since_ms, until_ms: self.until_ms, topics }
+    }
+}
+
+/// The newest topics that were deleted here while the cluster had a mirror.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DeletedTopics {
+    oldest_first: imbl::Vector<TopicId>,
+    ids: imbl::OrdSet<TopicId>,
+}
+
+impl DeletedTopics {
+    pub fn contains(&self, id: TopicId) -> bool {
+        self.ids.contains(&id)
+    }
+
+    pub(super) fn add(&mut self, id: TopicId) {
+        if self.ids.insert(id).is_none() {
+            self.oldest_first.push_back(id);
+        }
+        if self.ids.len() > REMEMBERED_DELETIONS
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.ids.remove(&oldest);
+        }
+    }
+
+    pub(super) fn restate(&self, out: &mut Vec<MetadataRecord>) {
+        out.extend(self.oldest_first.iter().map(|id| MetadataRecord::DeletedTopic { topic_id: *id }));
+    }
+}
+
+impl MetadataImage {
+    pub fn is_paused(&self, mirror: &str) -> bool {
+        self.mirrors.get(mirror).is_some_and(|mirror| mirror.mode.pause.is_some())
+    }
+
+    pub(super) fn set_mirror_mode(
+        &mut self,
+        name: &Arc<str>,
+        mode: &MirrorMode,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        let mirror = self.mirrors.get_mut(name).ok_or_else(|| format!("no mirror {name}"))?;
+        if mirror.mode.pause.is_some() != mode.pause.is_some() {
+            let topics = self.topics.by_id.values();
+            let own = topics.filter(|topic| topic.mirror.as_ref().is_some_and(|of| of.mirror == *name));
+            delta.topics_mirror.extend(own.map(|topic| topic.id));
+        }
+        Arc::make_mut(mirror).mode = mode.clone();
+        delta.mirrors.insert(name.clone());
+        Ok(())
+    }
+
+    /// A deleted topic also leaves its drill, and a drill without topics is over.
+    pub(super) fn note_deleted_topic(
+        &mut self,
+        id: TopicId,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        if self.metadata_level() < OPERATIONS_LEVEL || self.mirrors.is_empty() {
+            return Ok(());
+        }
+        self.deleted_topics.add(id);
+        let is_drilled =
+            |mode: &MirrorMode| mode.drill.as_ref().is_some_and(|drill| drill.topics.contains(&id));
+        let Some(mirror) = self.mirrors.values().find(|mirror| is_drilled(&mirror.mode)).cloned() else {
+            return Ok(());
+        };
+        let mut mode = mirror.mode.clone();
+        mode.leave_drill(|topic| topic == id);
+        self.set_mirror_mode(&mirror.name, &mode, delta)
+    }
+}
+
+impl MirrorMode {
+    pub fn leave_drill(&mut self, leaves: impl Fn(TopicId) -> bool) {
+        self.drill.take_if(|drill| {
+            drill.topics.retain(|topic| !leaves(*topic));
+            drill.topics.is_empty()
+        });
+    }
+}

@@ -1,0 +1,73 @@
+//! PURE: the partitions of a mirror, taken together into groups of partitions that stand alike.
+//!
+//! A node makes the groups for "summary only" of DescribeMirrors. An older node ignores that flag, and then the client
+//! makes the same groups.
+
+use std::collections::BTreeMap;
+
+use protocol::mirror::describe_mirrors::{PartitionDetail, PartitionGroup, TopicPartitions};
+
+/// A group names so many of its partitions.
+pub const NAMED: usize = 3;
+/// Reasons can hold offsets, so each partition may have its own reason. This limit keeps the summary small.
+const MOST_REASONS: usize = 16;
+const OTHER_REASONS: &str = "other reasons, which `kagami mirror describe` shows";
+
+pub fn groups(topics: &[TopicPartitions]) -> Vec<PartitionGroup> {
+    let mut alike: BTreeMap<_, Vec<PartitionGroup>> = BTreeMap::new();
+    for topic in topics {
+        for detail in &topic.partitions {
+            let numbers =
+                [detail.lag, detail.complete_ms_ago, detail.source_answered_ms_ago, missing(detail)];
+            let flags = [detail.writable, detail.source_silent, detail.partition_index < 0];
+            let key = (detail.leader_id.0, &*detail.state, flags, numbers.map(|number| number >= 0));
+            let by_reason = alike.entry(key).or_default();
+            let found = by_reason.iter().position(|group| group.like.reason == detail.reason);
+            let index = found.unwrap_or(by_reason.len().min(MOST_REASONS));
+            if index == by_reason.len() {
+                by_reason.push(empty_group(detail, index == MOST_REASONS));
+            }
+            if let Some(group) = by_reason.get_mut(index) {
+                add(group, &topic.topic_name, detail);
+            }
+        }
+    }
+    alike.into_values().flatten().collect()
+}
+
+/// -1: not known.
+fn missing(detail: &PartitionDetail) -> i64 {
+    let known = detail.source_offset >= 0 && detail.destination_offset >= 0;
+    if known { (detail.source_offset - detail.destination_offset).max(0) } else { -1 }
+}
+
+fn empty_group(first: &PartitionDetail, takes_other_reasons: bool) -> PartitionGroup {
+    let mut like = first.clone();
+    if takes_other_reasons {
+        like.reason = Some(OTHER_REASONS.into());
+    }
+    PartitionGroup {
+        count: 0,
+        names: Vec::new(),
+        missing_records: missing(first).min(0),
+        newest_answer_ms_ago: first.source_answered_ms_ago,
+        like,
+    }
+}
+
+fn add(group: &mut PartitionGroup, topic: &str, detail: &PartitionDetail) {
+    group.count += 1;
+    if group.names.len() < NAMED {
+        let index = detail.partition_index;
+        group.names.push(if index < 0 { topic.to_owned() } else { format!("{topic}-{index}") }.into());
+    }
+    group.missing_records = group.missing_records.saturating_add(missing(detail).max(0));
+    group.newest_answer_ms_ago = group.newest_answer_ms_ago.min(detail.source_answered_ms_ago);
+    let like = &mut group.like;
+    like.lag = like.lag.max(detail.lag);
+    like.complete_ms_ago = like.complete_ms_ago.max(detail.complete_ms_ago);
+    like.source_answered_ms_ago = like.source_answered_ms_ago.max(detail.source_answered_ms_ago);
+    like.since_ms = like.since_ms.min(detail.since_ms);
+    like.attempt = like.attempt.max(detail.attempt);
+    like.next_retry_ms = like.next_retry_ms.min(detail.next_retry_ms);
+}

@@ -1,0 +1,116 @@
+//! PURE: whether the copy has all that the source will ever have (rules.md#switchover-loses-nothing).
+
+use std::collections::BTreeMap;
+
+use protocol::mirror::DescribeDrainResponse;
+use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::describe_drain::PartitionEnd;
+use thiserror::Error;
+use uuid::Uuid;
+
+use crate::ids::*;
+use crate::metadata::MetadataImage;
+
+/// The texts are partitions, as `topic-index`.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum Hindrance {
+    #[error("no leader of {0} at the source has confirmed the fence, or too few replicas follow that leader")]
+    Unconfirmed(String),
+    #[error("a transaction is open in {0}")]
+    OpenTransaction(String),
+    #[error("a transaction that writes to the topics has not ended")]
+    Coordinated,
+    #[error("the last records of {0} are not replicated at the source")]
+    NotReplicated(String),
+    #[error("no leader at the copy says that it copies {0}, or too few replicas follow that leader")]
+    NotCopied(String),
+    #[error("the copy of {0} lacks {1} records")]
+    Behind(String, i64),
+    #[error("the copy of {0} ends with other records than the source")]
+    Differs(String),
+}
+
+/// Completes what a leader has read of its log. The broker must have acted on `image` before it read the log.
+/// `None`: the broker leads under another epoch than that image has.
+pub fn partition_end(image: &MetadataImage, id: TopicIdPartition, log: PartitionEnd) -> Option<PartitionEnd> {
+    let partition =
+        image.partition(id).filter(|known| known.registration.leader_epoch.0 == log.leader_epoch)?;
+    let release = partition.mirror.release.as_ref().and_then(|release| release.offset);
+    Some(PartitionEnd {
+        topic_id: id.topic_id.0,
+        partition_index: id.partition,
+        fence_version: image.fences.get(&id.topic_id).map_or(-1, |fence| fence.version.0),
+        is_prepared: partition.mirror.preparing_cut.is_some(),
+        release_offset: release.map_or(-1, |offset| offset.0),
+        ..log
+    })
+}
+
+/// What the brokers of one cluster have answered.
+#[derive(Clone, Debug, Default)]
+pub struct Ends {
+    pub partitions: BTreeMap<(Uuid, i32), PartitionEnd>,
+    has_transactions: bool,
+}
+
+impl Ends {
+    /// If two brokers say that they lead a partition, the newer leader counts.
+    pub fn add(&mut self, answer: DescribeDrainResponse) {
+        self.has_transactions |= answer.has_transactions;
+        for end in answer.partitions {
+            let key = (end.topic_id, end.partition_index);
+            if self.partitions.get(&key).is_none_or(|known| known.leader_epoch <= end.leader_epoch) {
+                self.partitions.insert(key, end);
+            }
+        }
+    }
+
+    pub(super) fn transactions_have_ended(
+        &self,
+        topics: &[TopicStanding],
+        version: i64,
+    ) -> Result<(), Hindrance> {
+        self.stand_still(topics, version)?;
+        if self.has_transactions { Err(Hindrance::Coordinated) } else { Ok(()) }
+    }
+
+    /// The log end counts, because records with acks=1 may lie above the high watermark.
+    pub(super) fn stand_still(&self, topics: &[TopicStanding], version: i64) -> Result<(), Hindrance> {
+        each(topics, |key, name| match self.partitions.get(&key).filter(|end| end.fence_version == version) {
+            None => Err(Hindrance::Unconfirmed(name())),
+            Some(end) if end.high_watermark < end.log_end_offset => Err(Hindrance::NotReplicated(name())),
+            Some(end) if end.last_stable_offset < end.log_end_offset => {
+                Err(Hindrance::OpenTransaction(name()))
+            }
+            Some(_) => Ok(()),
+        })
+    }
+
+    /// `self` is the copy. A release keeps all records below the last stable offset.
+    pub fn equal(&self, source: &Ends, topics: &[TopicStanding]) -> Result<(), Hindrance> {
+        each(topics, |key, name| {
+            let there = source.partitions.get(&key).ok_or_else(|| Hindrance::Unconfirmed(name()))?;
+            let here = self.partitions.get(&key).filter(|end| end.is_prepared);
+            let here = here.ok_or_else(|| Hindrance::NotCopied(name()))?;
+            if let lacking @ 1.. = there.log_end_offset.saturating_sub(here.last_stable_offset) {
+                return Err(Hindrance::Behind(name(), lacking));
+            }
+            let epochs = [here.last_batch_epoch, there.last_batch_epoch];
+            let is_same = here.log_end_offset == there.log_end_offset
+                && (epochs[0] == epochs[1] || epochs.contains(&-1));
+            if is_same { Ok(()) } else { Err(Hindrance::Differs(name())) }
+        })
+    }
+}
+
+fn each(
+    topics: &[TopicStanding],
+    check: impl Fn((Uuid, i32), &dyn Fn() -> String) -> Result<(), Hindrance>,
+) -> Result<(), Hindrance> {
+    for topic in topics {
+        for index in 0..topic.partitions {
+            check((topic.topic_id, index), &|| format!("{}-{index}", topic.name.as_str()))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! ControlMirror and DescribeMirrorHistory.
+
+use common::metadata::commands::MirrorCommand;
+use common::security::acl::{Operation, Resource};
+use common::service::Call;
+use common::service::gate::Denied;
+use protocol::ErrorCode;
+use protocol::mirror::mirror_commands::{HistoryEntry, action};
+use protocol::mirror::{
+    CommandNote, ControlMirrorRequest, ControlMirrorResponse, DescribeMirrorHistoryRequest,
+    DescribeMirrorHistoryResponse,
+};
+use protocol::rights::{Kind, Verb};
+
+use super::{failure, text};
+use crate::api::ApiContext;
+use crate::control::mirror::delete::delete_mirror;
+use crate::control::mirror::history::{self, Asker};
+use crate::control::mirror::mode;
+use crate::control::{ControlError, ControllerResult};
+use crate::quorum::WriteError;
+
+/// If a broker has sent the request on, the asker is still the broker's client.
+pub fn asker(call: &Call) -> Asker {
+    let caller = &call.session.caller;
+    let address = caller.address.ip().to_canonical().to_string();
+    Asker { principal: caller.principal.to_string(), address, note: CommandNote::default() }
+}
+
+pub fn noted_asker(call: &Call, note: &CommandNote) -> Asker {
+    Asker { note: note.clone(), ..asker(call) }
+}
+
+/// The client's rights, for a decision on the draft.
+pub fn rights(call: &Call) -> impl Fn(Operation, Resource<'_>) -> bool + Send + use<> {
+    let call = call.clone();
+    move |operation, resource| call.may(operation, resource)
+}
+
+fn denial(denied: Denied) -> ControlError {
+    ControlError::new(denied.code(), denied.to_string())
+}
+
+fn require_rights(call: &Call, request: &ControlMirrorRequest) -> Result<(), Denied> {
+    let mirror = request.mirror_name.as_str();
+    let verb = if request.action == action::CHECK_DELETE { Verb::Delete } else { Verb::Alter };
+    call.require(verb, Kind::Mirror, mirror)?;
+    if matches!(request.action, action::PAUSE | action::RESUME) {
+        for topic in mode::copied(&call.image, mirror) {
+            call.require(Verb::AlterConfigs, Kind::Topic, &topic.name)?;
+        }
+    }
+    Ok(())
+}
+
+pub async fn control(
+    call: &Call,
+    context: &ApiContext,
+    request: ControlMirrorRequest,
+) -> ControlMirrorResponse {
+    let (allowed, asker) = (require_rights(call, &request), noted_asker(call, &request.command));
+    let call = call.clone();
+    let written = context.controller.write("ControlMirror", move |op| {
+        allowed.map_err(denial)?;
+        let (mirror, mut response) = (request.mirror_name.as_str(), ControlMirrorResponse::default());
+        let records = match request.action {
+            action::PAUSE => {
+                let duration_ms = Some(request.duration_ms).filter(|ms| *ms != -1);
+                let paused = mode::pause(op.image, &asker, op.wall_ms, mirror, duration_ms)?;
+                response.pause = Some(paused.response.described());
+                paused.records
+            }
+            action::RESUME => mode::resume(op.image, &asker, op.wall_ms, mirror)?,
+            action::REPORT_END => history::ended(op.image, &asker, &request)?,
+            action::CHECK_DELETE => delete_mirror(op.image, mirror).map(|_| Vec::new())?,
+            action::CHECK_DRILL => {
+                let sees = |topic: &str| call.sees(Resource::Topic(topic));
+                response.drill =
+                    mode::check_drill(op.image, mirror)?.map(|drill| drill.described(op.image, sees));
+                Vec::new()
+            }
+            other => {
+                return Err(ControlError::new(ErrorCode::InvalidRequest, format!("{other} is no action")));
+            }
+        };
+        response.changed = !records.is_empty();
+        Ok(ControllerResult::new(if request.validate_only { Vec::new() } else { records }, response))
+    });
+    written.await.map(|committed| committed.response).unwrap_or_else(|error| {
+        let (error_code, error_message) = failure(&error);
+        ControlMirrorResponse { error_code, error_message, ..Default::default() }
+    })
+}
+
+pub fn describe(
+    call: &Call,
+    context: &ApiContext,
+    request: &DescribeMirrorHistoryRequest,
+) -> DescribeMirrorHistoryResponse {
+    let mut response = DescribeMirrorHistoryResponse::default();
+    match entries(call, context, request.mirror_name.as_deref()) {
+        Ok(entries) => response.entries = entries,
+        Err(error) => (response.error_code, response.error_message) = failure(&error),
+    }
+    response
+}
+
+fn entries(call: &Call, context: &ApiContext, mirror: Option<&str>) -> Result<Vec<HistoryEntry>, WriteError> {
+    if let Some(mirror) = mirror {
+        call.require(Verb::Describe, Kind::Mirror, mirror).map_err(denial)?;
+    }
+    if !context.controller.is_active() {
+        return Err(WriteError::NotController);
+    }
+    let image = context.image();
+    history::require_level(&image, "the history")?;
+    let chosen = image.commands.iter().filter(|command| mirror.is_none_or(|name| command.mirror == name));
+    let seen = chosen.filter(|command| call.sees(Resource::Mirror(&command.mirror)));
+    let entries: Vec<HistoryEntry> = seen.map(|command| entry(call, command)).collect();
+    if entries.is_empty() && mirror.is_some_and(|name| !image.mirrors.contains_key(name)) {
+        let why = "no mirror has this name, and no entry of the history has it";
+        return Err(ControlError::new(ErrorCode::UnknownMirror, why).into());
+    }
+    Ok(entries)
+}
+
+fn entry(call: &Call, command: &MirrorCommand) -> HistoryEntry {
+    HistoryEntry {
+        number: command.number,
+        command_id: command.id,
+        at_ms: command.at_ms,
+        principal: text(&command.principal),
+        address: text(&command.address),
+        from_console: command.from_console,
+        mirror_name: text(&command.mirror),
+        verb: text(&command.verb),
+        detail: text(&command.detail),
+        topics: command.topics.iter().filter(|name| call.sees(Resource::Topic(name))).map(text).collect(),
+        result: text(command.result.word()),
+        took_ms: command.took_ms.unwrap_or(-1),
+        missing: text(&command.missing),
+        report: text(&command.report),
+    }
+}

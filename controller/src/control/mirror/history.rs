@@ -1,0 +1,164 @@
+//! PURE: the entries of the history. An entry stands in the same batch as its change, so it needs no commit of its
+//! own, and no change is without its entry (ADR 38).
+
+use std::collections::BTreeMap;
+
+use common::metadata::commands::{CommandResult, MirrorCommand};
+use common::metadata::mirror_mode::OPERATIONS_LEVEL;
+use common::metadata::record::ConfigResourceType;
+use common::metadata::{MetadataImage, MetadataRecord};
+use protocol::ErrorCode;
+use protocol::mirror::{CommandNote, ControlMirrorRequest};
+
+use crate::control::result::{ControlError, refuse};
+
+const NAMED_TOPICS: usize = 10;
+const LINE_BYTES: usize = 400;
+const REPORT_BYTES: usize = 2_000;
+
+/// The connection proves `principal` and `address`. The client only claims `note`.
+#[derive(Clone, Debug, Default)]
+pub struct Asker {
+    pub principal: String,
+    pub address: String,
+    pub note: CommandNote,
+}
+
+pub fn require_level(image: &MetadataImage, what: &str) -> Result<(), ControlError> {
+    if image.metadata_level() >= OPERATIONS_LEVEL {
+        return Ok(());
+    }
+    let why = format!(
+        "{what} needs metadata level {OPERATIONS_LEVEL}. When all nodes run the new version, run \
+         `kagami quorum upgrade`"
+    );
+    refuse(ErrorCode::UnsupportedVersion, why)
+}
+
+fn beginning(text: &str, most_bytes: usize) -> &str {
+    (0..=most_bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}
+
+/// Terminals and logs show the text, so the text loses its control characters.
+fn line(text: &str) -> String {
+    beginning(text, LINE_BYTES).replace(char::is_control, " ")
+}
+
+/// `None`: nodes of the version before could not read the entry.
+fn entry(
+    image: &MetadataImage,
+    asker: &Asker,
+    at_ms: i64,
+    mirror: &str,
+    verb: &str,
+) -> Option<MirrorCommand> {
+    (image.metadata_level() >= OPERATIONS_LEVEL).then(|| MirrorCommand {
+        number: image.commands.next_number(),
+        id: asker.note.id,
+        at_ms,
+        principal: line(&asker.principal),
+        address: asker.address.clone(),
+        from_console: asker.note.from_console,
+        mirror: line(mirror),
+        verb: verb.to_owned(),
+        ..MirrorCommand::default()
+    })
+}
+
+/// The entry of a change that is complete when it is committed.
+pub fn done(
+    image: &MetadataImage,
+    asker: &Asker,
+    at_ms: i64,
+    mirror: &str,
+    verb: &str,
+    detail: impl AsRef<str>,
+) -> Option<MetadataRecord> {
+    let entry = entry(image, asker, at_ms, mirror, verb)?;
+    let command = MirrorCommand { detail: line(detail.as_ref()), result: CommandResult::Done, ..entry };
+    Some(MetadataRecord::MirrorCommand { command })
+}
+
+/// A change of topics, which the brokers still have to carry out.
+pub struct Accepted<'a> {
+    pub mirror: &'a str,
+    pub verb: &'a str,
+    pub topics: Vec<&'a str>,
+    pub remark: &'a str,
+}
+
+pub fn accepted(
+    image: &MetadataImage,
+    asker: &Asker,
+    at_ms: i64,
+    change: &Accepted<'_>,
+) -> Option<MetadataRecord> {
+    let count = change.topics.len();
+    let command = MirrorCommand {
+        detail: format!("{count} topic{}{}", if count == 1 { "" } else { "s" }, change.remark),
+        topics: change.topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
+        ..entry(image, asker, at_ms, change.mirror, change.verb)?
+    };
+    Some(MetadataRecord::MirrorCommand { command })
+}
+
+/// One request can change several mirrors. Their entries were all made on the same image.
+pub fn renumber(image: &MetadataImage, records: &mut [MetadataRecord]) {
+    let mut number = image.commands.next_number();
+    for record in records {
+        if let MetadataRecord::MirrorCommand { command } = record {
+            command.number = number;
+            number += 1;
+        }
+    }
+}
+
+/// Adds an entry for each mirror whose configs the records change. The entry names the keys, and never a value.
+pub fn note_alterations(image: &MetadataImage, asker: &Asker, at_ms: i64, records: &mut Vec<MetadataRecord>) {
+    let mut keys: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for record in records.iter() {
+        if let MetadataRecord::Config { resource, key, value } = record
+            && resource.resource_type == ConfigResourceType::Mirror
+            && image.configs.get(resource).and_then(|values| values.get(key)) != value.as_ref()
+        {
+            keys.entry(resource.name.to_string()).or_default().push(key.clone());
+        }
+    }
+    for (mirror, keys) in keys {
+        records.extend(done(image, asker, at_ms, &mirror, "alter", keys.join(", ")));
+    }
+    renumber(image, records);
+}
+
+/// Only the principal of an entry can tell its end, and only once. If a command has made several entries, each entry
+/// gets the result, and the first entry gets the rest.
+pub fn ended(
+    image: &MetadataImage,
+    asker: &Asker,
+    end: &ControlMirrorRequest,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let results = [CommandResult::Done, CommandResult::Failed, CommandResult::TimedOut];
+    let Some(result) = results.into_iter().find(|result| result.word() == end.result.as_str()) else {
+        return refuse(
+            ErrorCode::InvalidRequest,
+            "the result of a command is 'done', 'failed' or 'timed out'",
+        );
+    };
+    let principal = line(&asker.principal);
+    let open = image.commands.iter().filter(|command| {
+        !command.id.is_nil()
+            && command.id == asker.note.id
+            && command.principal == principal
+            && command.mirror == end.mirror_name.as_str()
+            && command.result == CommandResult::Accepted
+    });
+    let mut commands: Vec<MirrorCommand> =
+        open.map(|open| MirrorCommand { result, ..open.clone() }).collect();
+    if let Some(first) = commands.first_mut() {
+        let lines: Vec<String> = beginning(&end.report, REPORT_BYTES).lines().map(line).collect();
+        first.report = lines.join("\n");
+        first.missing = line(&end.missing);
+        first.took_ms = (end.duration_ms >= 0).then_some(end.duration_ms);
+    }
+    Ok(commands.into_iter().map(|command| MetadataRecord::MirrorCommand { command }).collect())
+}

@@ -1,0 +1,243 @@
+//! PURE: pauses and drills, and what an Add or a Remove means for them and for the patterns (ADR 38).
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use common::config::mirror::topics::has_active_patterns;
+use common::ids::TopicId;
+use common::metadata::image::{MirrorImage, TopicImage};
+use common::metadata::mirror_mode::{Drill, MirrorMode, Pause};
+use common::metadata::{MetadataImage, MetadataRecord};
+use protocol::ErrorCode;
+
+use super::history::{self, Accepted, Asker, require_level};
+use super::topics::{TopicResults, TopicState};
+use super::validate_mirror_name;
+use crate::control::result::{ControlError, ControllerResult, refuse};
+
+const LONGEST_MS: i64 = 366 * 24 * 3_600_000;
+
+fn known<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a MirrorImage, ControlError> {
+    match image.mirrors.get(validate_mirror_name(Some(name))?) {
+        Some(mirror) => Ok(mirror),
+        None => refuse(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'")),
+    }
+}
+
+pub(super) fn changed(mirror: &MirrorImage, mode: MirrorMode) -> Option<MetadataRecord> {
+    (mode != mirror.mode).then(|| MetadataRecord::MirrorMode { name: mirror.name.clone(), mode })
+}
+
+fn end_of(now_ms: i64, duration_ms: i64) -> Result<i64, ControlError> {
+    match duration_ms {
+        1..=LONGEST_MS => Ok(now_ms.saturating_add(duration_ms)),
+        _ => refuse(ErrorCode::InvalidRequest, "give a duration between 1 ms and 366 days"),
+    }
+}
+
+/// The topics that the mirror copies now.
+pub fn copied<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
+    image.topics.by_id.values().map(|topic| &**topic).filter(move |topic| is_copied(topic, mirror))
+}
+
+fn is_copied(topic: &TopicImage, mirror: &str) -> bool {
+    topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed)
+}
+
+pub(super) fn require_no_drill(mirror: &MirrorImage) -> Result<(), ControlError> {
+    if mirror.mode.drill.is_none() {
+        return Ok(());
+    }
+    let name = &mirror.name;
+    let why = format!(
+        "a drill of mirror '{name}' runs. To end it: `kagami mirror failover --mirror {name} --undo`"
+    );
+    refuse(ErrorCode::InvalidRequest, why)
+}
+
+fn require_no_pause(mirror: &MirrorImage) -> Result<(), ControlError> {
+    if mirror.mode.pause.is_none() {
+        return Ok(());
+    }
+    let name = &mirror.name;
+    let why = format!("mirror '{name}' is paused. First run `kagami mirror resume --mirror {name}`");
+    refuse(ErrorCode::InvalidRequest, why)
+}
+
+/// The drill that runs. An error: no drill can begin.
+pub fn check_drill<'a>(image: &'a MetadataImage, name: &str) -> Result<Option<&'a Drill>, ControlError> {
+    let mirror = known(image, name)?;
+    require_level(image, "a drill")?;
+    require_no_pause(mirror)?;
+    Ok(mirror.mode.drill.as_ref())
+}
+
+/// A second pause keeps the beginning of the first pause, and replaces its end.
+pub fn pause(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    name: &str,
+    duration_ms: Option<i64>,
+) -> Result<ControllerResult<Pause>, ControlError> {
+    let mirror = known(image, name)?;
+    require_level(image, "a pause")?;
+    require_no_drill(mirror)?;
+    let pause = Pause {
+        since_ms: mirror.mode.pause.map_or(now_ms, |pause| pause.since_ms.min(now_ms)),
+        until_ms: duration_ms.map(|ms| end_of(now_ms, ms)).transpose()?,
+    };
+    let mut records =
+        Vec::from_iter(changed(mirror, MirrorMode { pause: Some(pause), ..mirror.mode.clone() }));
+    if !records.is_empty() {
+        let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
+        records.extend(history::done(image, asker, now_ms, name, "pause", length.unwrap_or_default()));
+    }
+    Ok(ControllerResult::new(records, pause))
+}
+
+pub fn resume(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    name: &str,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let mirror = known(image, name)?;
+    let mut records = Vec::from_iter(changed(mirror, MirrorMode { pause: None, ..mirror.mode.clone() }));
+    if !records.is_empty() {
+        records.extend(history::done(image, asker, now_ms, name, "resume", ""));
+    }
+    Ok(records)
+}
+
+/// If the clock was set back by more than the length of a pause, that pause ends too (rules.md#steady-time).
+pub fn resume_lapsed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> {
+    let is_over = |pause: Pause| {
+        pause.until_ms.is_some_and(|until| now_ms.abs_diff(pause.since_ms) >= until.abs_diff(pause.since_ms))
+    };
+    let mut records = Vec::new();
+    for mirror in image.mirrors.values().filter(|mirror| mirror.mode.pause.is_some_and(is_over)) {
+        let timer = Asker { principal: "(timer)".to_owned(), ..Asker::default() };
+        records.extend(resume(image, &timer, now_ms, &mirror.name).unwrap_or_default());
+    }
+    history::renumber(image, &mut records);
+    records
+}
+
+/// A client may name its verb, but only a verb that sends this kind of request. The first verb is the default.
+fn verb<'a>(asker: &Asker, verbs: &[&'a str]) -> &'a str {
+    verbs.iter().find(|verb| **verb == asker.note.verb.as_str()).unwrap_or(&verbs[0])
+}
+
+/// A pattern can create a topic after the client has listed the topics for its failover of the whole mirror.
+pub fn not_listed(image: &MetadataImage, mirror: &str, listed: &[TopicState]) -> Vec<TopicState> {
+    if !has_active_patterns(image, mirror) {
+        return Vec::new();
+    }
+    let listed: HashSet<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
+    let late = copied(image, mirror).filter(|topic| !listed.contains(&*topic.name));
+    late.map(|topic| TopicState { topic_id: topic.id, name: topic.name.to_string(), mirror: None }).collect()
+}
+
+/// Completes a Remove. Only the Remove of a drill can be refused here.
+pub fn after_removal(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    (name, topics, all): (&str, &[TopicState], bool),
+    mut decided: ControllerResult<TopicResults>,
+) -> Result<ControllerResult<TopicResults>, ControlError> {
+    if decided.response.iter().any(Result::is_err) {
+        return Ok(decided);
+    }
+    let (mirror, note) = (known(image, name)?, &asker.note);
+    let existing = || topics.iter().filter_map(|topic| image.topic(&topic.name));
+    let ids: HashSet<TopicId> = existing().map(|topic| topic.id).collect();
+    let mut mode = mirror.mode.clone();
+    let (mut word, mut remark) = (verb(asker, &["remove", "failover", "switchover"]), "");
+    if note.drill_ms != 0 {
+        if mode.drill.as_ref().is_some_and(|drill| drill.id == note.id) && decided.records.is_empty() {
+            return Ok(decided);
+        }
+        check_drill(image, name)?;
+        require_no_drill(mirror)?;
+        // Otherwise the end of the drill would undo a real failover.
+        let drilled: Vec<TopicId> =
+            existing().filter(|topic| is_copied(topic, name)).map(|topic| topic.id).collect();
+        if note.id.is_nil() || drilled.is_empty() || drilled.len() < topics.len() {
+            return refuse(
+                ErrorCode::InvalidRequest,
+                "a drill needs an id, and takes only topics that are copied",
+            );
+        }
+        let until_ms = end_of(now_ms, note.drill_ms)?;
+        mode.drill = Some(Drill { id: note.id, since_ms: now_ms, until_ms, topics: drilled });
+        word = "drill";
+    } else if mode.drill.take_if(|drill| all || drill.topics.iter().any(|id| ids.contains(id))).is_some() {
+        remark = ", makes the drill final";
+    }
+    if all || (!ids.is_empty() && copied(image, name).all(|topic| ids.contains(&topic.id))) {
+        mode.patterns_stopped |= has_active_patterns(image, name);
+        mode.pause = None;
+    }
+    decided.records.extend(changed(mirror, mode));
+    if !decided.records.is_empty() {
+        let topics = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let change = Accepted { mirror: name, verb: word, topics, remark };
+        decided.records.extend(history::accepted(image, asker, now_ms, &change));
+    }
+    Ok(decided)
+}
+
+/// Completes an Add, or refuses it. `deletes`: the Add may delete records here.
+pub fn after_addition(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    (topics, deletes): (&[TopicState], bool),
+    mut decided: ControllerResult<TopicResults>,
+) -> Result<ControllerResult<TopicResults>, ControlError> {
+    if decided.records.is_empty() {
+        return Ok(decided);
+    }
+    let returns = |name: &str| {
+        image
+            .topic(name)
+            .filter(|topic| topic.mirror.as_ref().is_some_and(|of| of.removed))
+            .map(|topic| topic.id)
+    };
+    let returning: HashSet<TopicId> = topics.iter().filter_map(|topic| returns(&topic.name)).collect();
+    if !asker.note.ends_drill.is_nil() {
+        let drills = image.mirrors.values().filter_map(|mirror| mirror.mode.drill.as_ref());
+        let own = drills.filter(|drill| drill.id == asker.note.ends_drill).flat_map(|drill| &drill.topics);
+        let own: HashSet<TopicId> = own.copied().collect();
+        if own.is_empty() || !returning.is_subset(&own) {
+            let why =
+                "another command has ended the drill, or has made its failover final. Nothing was undone";
+            return refuse(ErrorCode::InvalidRequest, why);
+        }
+    }
+    let mut by_mirror: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for topic in topics {
+        by_mirror.entry(topic.mirror.as_deref().unwrap_or_default()).or_default().push(&topic.name);
+    }
+    let verb = verb(asker, &["add", "undo", "failback", "switchover"]);
+    let remark = if deletes { ", may cut records" } else { "" };
+    for mirror in image.mirrors.values() {
+        let mut mode = mirror.mode.clone();
+        mode.leave_drill(|topic| returning.contains(&topic));
+        if let Some(topics) = by_mirror.remove(&*mirror.name) {
+            require_no_pause(mirror)?;
+            mode.patterns_stopped &= topics.iter().all(|name| returns(name).is_none());
+            let change = Accepted { mirror: &mirror.name, verb, topics, remark };
+            decided.records.extend(history::accepted(image, asker, now_ms, &change));
+        }
+        decided.records.extend(changed(mirror, mode));
+    }
+    history::renumber(image, &mut decided.records);
+    Ok(decided)
+}
+
+#[cfg(test)]
+#[path = "mode_tests.rs"]
+mod tests;

@@ -1,0 +1,205 @@
+//! Pauses, drills, patterns and the history, as the controller decides them.
+
+use common::config::mirror::topics::{INCLUDE, StandingPatterns};
+use common::ids::Offset;
+use common::metadata::commands::{CommandResult, KEPT_COMMANDS};
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::record::{ConfigResource, ConfigResourceType};
+use common::metadata::snapshot;
+use common::security::acl::{Acl, Operation, Origin, Resource};
+use protocol::mirror::{CommandNote, ControlMirrorRequest};
+use uuid::Uuid;
+
+use super::*;
+use crate::control::mirror::delete::delete_mirror;
+use crate::control::mirror::patterns;
+use crate::control::mirror::topics::{AddPermissions, add_topics, remove_topics};
+use crate::control::testing::*;
+
+const ID: Uuid = Uuid::from_u128(77);
+
+/// Mirror `m` copies the topics `a` and `b`.
+fn mirrored(level: i16) -> MetadataImage {
+    let mut image = with_brokers(&[1]);
+    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
+    add_mirror(&mut image, "m", Some("source"));
+    for (id, name) in [(1, "a"), (2, "b")] {
+        add_topic(&mut image, name, topic_id(id), vec![registration(&[1], &[1], Some(1))]);
+        set_mirror_name(&mut image, name, "m");
+    }
+    image
+}
+
+fn anna(drill_ms: i64, ends_drill: Uuid) -> Asker {
+    let note = CommandNote { id: ID, drill_ms, ends_drill, ..Default::default() };
+    Asker { principal: "User:anna".into(), address: "10.0.3.7".into(), note }
+}
+
+fn named(name: &str) -> [TopicState; 1] {
+    [TopicState { topic_id: TopicId::ZERO, name: name.into(), mirror: Some("m".into()) }]
+}
+
+fn fail_over(image: &mut MetadataImage, name: &str, drill_ms: i64) -> Result<(), ControlError> {
+    let decided = remove_topics(image, "m", &named(name))?;
+    let mut decided =
+        after_removal(image, &anna(drill_ms, Uuid::nil()), 5, ("m", &named(name), false), decided)?;
+    decided.response.remove(0)?;
+    let topic = image.topic(name).unwrap();
+    decided.records.push(MetadataRecord::Release {
+        topic_id: topic.id,
+        partition: 0,
+        association: topic.mirror.as_ref().unwrap().association,
+        offset: Offset(0),
+        source_cluster_id: "source".into(),
+        checked_cut_id: -1,
+    });
+    replay(image, decided.records);
+    Ok(())
+}
+
+fn undo(image: &mut MetadataImage, name: &str, ends_drill: Uuid) -> Result<(), ControlError> {
+    let decided = add_topics(image, &named(name), AddPermissions::default());
+    let decided = after_addition(image, &anna(0, ends_drill), 6, (&named(name), true), decided)?;
+    replay(image, decided.records);
+    Ok(())
+}
+
+fn config(key: &str, value: &str) -> Vec<MetadataRecord> {
+    let resource = ConfigResource { resource_type: ConfigResourceType::Mirror, name: "m".into() };
+    vec![MetadataRecord::Config { resource, key: key.into(), value: Some(value.into()) }]
+}
+
+#[test]
+fn the_end_of_a_drill_never_undoes_a_real_failover() {
+    let mut image = mirrored(2);
+    fail_over(&mut image, "a", 1_000).unwrap();
+    fail_over(&mut image, "b", 0).unwrap();
+    assert!(undo(&mut image, "b", ID).is_err(), "b is no topic of the drill");
+    assert!(delete_mirror(&image, "m").unwrap_err().message.contains("drill"));
+    let mut rehearsed = image.clone();
+    undo(&mut rehearsed, "a", ID).unwrap();
+    assert_eq!(rehearsed.mirrors["m"].mode.drill, None);
+
+    fail_over(&mut image, "a", 0).unwrap();
+    assert!(undo(&mut image, "a", ID).unwrap_err().message.contains("final"));
+    assert!(fail_over(&mut image, "a", 1_000).is_err(), "a late request of the drill");
+    undo(&mut image, "a", Uuid::nil()).unwrap();
+}
+
+#[test]
+fn level_1_fails_over_without_history_and_refuses_the_rest() {
+    let mut image = mirrored(1);
+    let refusals = [
+        fail_over(&mut image, "a", 1_000).unwrap_err(),
+        pause(&image, &Asker::default(), 0, "m", None).unwrap_err(),
+        patterns::check(&image, "m", &config(INCLUDE, "a"), &|_, _| true).unwrap_err(),
+    ];
+    assert!(refusals.iter().all(|refusal| refusal.message.contains("kagami quorum upgrade")), "{refusals:?}");
+    fail_over(&mut image, "a", 0).unwrap();
+    fail_over(&mut image, "b", 0).unwrap();
+    replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(1) }]);
+    assert_eq!((image.commands.iter().count(), &image.mirrors["m"].mode), (0, &MirrorMode::default()));
+    assert!(!image.deleted_topics.contains(topic_id(1)));
+}
+
+#[test]
+fn a_pause_refuses_bad_input_and_ends_in_time() {
+    let mut image = mirrored(2);
+    for (name, ms) in [("m", 0), ("m", -2), ("m", i64::MAX), ("m", i64::MIN), ("other", 1), ("", 1)] {
+        assert!(pause(&image, &Asker::default(), 0, name, Some(ms)).is_err(), "{name} {ms}");
+    }
+    let records = pause(&image, &Asker::default(), 10_000, "m", Some(1_000)).unwrap().records;
+    replay(&mut image, records);
+    for (now_ms, ends) in [(10_999, false), (11_000, true), (9_900, false), (0, true)] {
+        assert_eq!(!resume_lapsed(&image, now_ms).is_empty(), ends, "{now_ms}");
+    }
+}
+
+#[test]
+fn only_the_author_ends_an_entry_and_only_once() {
+    let mut image = mirrored(2);
+    fail_over(&mut image, "a", 0).unwrap();
+    assert_eq!(image.commands.iter().next().unwrap().result, CommandResult::Accepted);
+    let text = "\u{1b}é\n".repeat(100_000);
+    let end = ControlMirrorRequest {
+        mirror_name: "m".into(),
+        result: "done".into(),
+        duration_ms: 310,
+        missing: text.clone().into(),
+        report: text.into(),
+        ..Default::default()
+    };
+    let author = anna(0, Uuid::nil());
+    assert_eq!(
+        history::ended(&image, &Asker { principal: "User:eve".into(), ..author.clone() }, &end),
+        Ok(vec![])
+    );
+    assert!(history::ended(&image, &author, &ControlMirrorRequest::default()).is_err());
+    let records = history::ended(&image, &author, &end).unwrap();
+    replay(&mut image, records);
+    assert_eq!(history::ended(&image, &author, &end), Ok(vec![]));
+    assert_eq!(image.commands.last_failover_ms("m"), Some(310));
+    let entry = image.commands.iter().next().unwrap();
+    let kept = entry.missing.clone() + &entry.report;
+    assert!(kept.len() <= 2_400 && !kept.contains('\u{1b}'));
+}
+
+#[test]
+fn the_history_is_bounded_holds_no_value_and_survives_a_snapshot() {
+    let mut image = mirrored(2);
+    fail_over(&mut image, "a", 1_000).unwrap();
+    replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(2) }]);
+    for round in 0..KEPT_COMMANDS {
+        let mut records = config("ssl.key.password", &format!("hidden-{round}"));
+        history::note_alterations(&image, &Asker::default(), 0, &mut records);
+        replay(&mut image, records);
+    }
+    assert!(image.commands.iter().map(|command| command.number).eq(2..=1_001));
+    assert!(!format!("{:?}", image.commands).contains("hidden"));
+    assert_eq!(snapshot::read(&snapshot::write(&image)).unwrap(), image);
+}
+
+#[test]
+fn a_pattern_takes_only_what_this_cluster_never_had_and_stops_with_the_last_topic() {
+    let mut image = mirrored(2);
+    replay(&mut image, config(INCLUDE, ".*"));
+    replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(2) }]);
+    let patterns = StandingPatterns::in_force(&image, "m").unwrap();
+    let table = [
+        ("c", 3, true),
+        ("a", 3, false),
+        ("c", 1, false),
+        ("b", 2, false),
+        ("b", 3, true),
+        ("__x", 3, false),
+    ];
+    for (name, id, taken) in table {
+        assert_eq!(patterns.takes(&image, name, topic_id(id)), taken, "{name} {id}");
+    }
+    fail_over(&mut image, "a", 0).unwrap();
+    assert!(StandingPatterns::in_force(&image, "m").is_none());
+    undo(&mut image, "a", Uuid::nil()).unwrap();
+    assert!(StandingPatterns::in_force(&image, "m").is_some());
+}
+
+#[test]
+fn a_pattern_needs_the_rights_of_an_add_for_every_name_that_it_can_fit() {
+    let mut image = mirrored(2);
+    let acl = Acl::deny("User:anna", Operation::AlterConfigs, Resource::Topic("shop.pay"));
+    replay(&mut image, vec![MetadataRecord::Acl { acl, origin: Origin::operator() }]);
+    let may = |_: Operation, resource: Resource<'_>| match resource {
+        Resource::Topic(name) => name == "one" || (name.starts_with("shop.") && name != "shop.pay"),
+        _ => true,
+    };
+    let check = |value: &str| patterns::check(&image, "m", &config(INCLUDE, value), &may);
+    for allowed in ["one", r"shop\.o.*", r"one, shop\.orders-[0-9]+"] {
+        assert_eq!(check(allowed), Ok(true), "{allowed}");
+    }
+    for denied in [".*", "one.*", "one,two", "(?i)one", "shop.o", r"shop\..*", r"shop\.o?.*", r"shop\.o.*|x"]
+    {
+        assert_eq!(check(denied).unwrap_err().code, ErrorCode::TopicAuthorizationFailed, "{denied}");
+    }
+    assert!(
+        patterns::check(&image, "m", &config(INCLUDE, "one"), &|asked, _| asked != Operation::Alter).is_err()
+    );
+}

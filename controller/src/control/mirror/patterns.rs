@@ -1,0 +1,120 @@
+//! PURE: who may give a mirror standing patterns. An Add needs ALTER on the mirror and ALTER_CONFIGS on its topics.
+//! A pattern adds topics later, so its author needs these rights for every name that the pattern can fit (ADR 38).
+
+use std::collections::BTreeSet;
+
+use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
+use common::metadata::mirror_mode::MirrorMode;
+use common::metadata::record::ConfigResourceType;
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::security::acl::{Operation, Resource, ResourceType};
+use protocol::ErrorCode;
+
+use super::acls::change_of;
+use super::history::require_level;
+use super::mode;
+use crate::control::config::{AlterResource, AlterResults};
+use crate::control::result::{ControlError, ControllerResult, refuse};
+
+/// The rights of the client.
+pub type May<'a> = &'a dyn Fn(Operation, Resource<'_>) -> bool;
+
+/// The text with which every fitting name begins, and whether only that text fits.
+fn literal_start(expression: &str) -> (String, bool) {
+    let mut start = String::new();
+    if expression.contains('|') {
+        return (start, false);
+    }
+    let mut letters = expression.chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            'a'..='z' | 'A'..='Z' | '0'..='9' | '_' | '-' => start.push(letter),
+            '\\' if matches!(letters.peek(), Some('.' | '-')) => start.extend(letters.next()),
+            '.' | '[' | '(' => return (start, false),
+            '\\' if letters.peek() != Some(&'Q') => return (start, false),
+            // A repetition can leave out the letter before it, also from behind an empty `\Q\E`.
+            _ => {
+                start.pop();
+                return (start, false);
+            }
+        }
+    }
+    (start, true)
+}
+
+/// Rights can differ only at the names of ACLs. So these names, and one longer name behind each, stand for all names.
+fn may_add_all(acl_names: &BTreeSet<&str>, start: &str, may: May<'_>) -> bool {
+    let below = acl_names.range(start..).copied().take_while(|name| name.starts_with(start));
+    below.chain([start]).all(|name| {
+        let mut longer = format!("{name}*");
+        while longer == "*" || acl_names.contains(longer.as_str()) {
+            longer.push('*');
+        }
+        [name, longer.as_str()].into_iter().all(|name| may(Operation::AlterConfigs, Resource::Topic(name)))
+    })
+}
+
+/// Checks what the records do to the patterns of a mirror. True: the patterns change.
+pub fn check(
+    image: &MetadataImage,
+    mirror: &str,
+    records: &[MetadataRecord],
+    may: May<'_>,
+) -> Result<bool, ControlError> {
+    let before =
+        |key: &str| image.config(ConfigResourceType::Mirror, mirror).and_then(|values| values.get(key));
+    let (mut include, mut changes) = (before(INCLUDE), false);
+    for (key, value) in records.iter().filter_map(|record| change_of(record, mirror)) {
+        include = if key == INCLUDE { value } else { include };
+        changes |= [INCLUDE, EXCLUDE].contains(&key) && value != before(key);
+    }
+    if !changes {
+        return Ok(false);
+    }
+    require_level(image, INCLUDE)?;
+    if !may(Operation::Alter, Resource::Mirror(mirror)) {
+        return refuse(ErrorCode::MirrorAuthorizationFailed, format!("{INCLUDE} needs ALTER on the mirror"));
+    }
+    let acls = image.acls.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic);
+    let acl_names: BTreeSet<&str> = acls.map(|(acl, _)| &*acl.name).collect();
+    let starts: BTreeSet<_> =
+        include.into_iter().flat_map(|value| expressions(value)).map(literal_start).collect();
+    for (start, is_whole) in starts {
+        let lacking = match is_whole {
+            true if may(Operation::AlterConfigs, Resource::Topic(&start)) => continue,
+            true => format!("the topic '{start}'"),
+            false if may_add_all(&acl_names, &start, may) => continue,
+            false if start.is_empty() => "all topics".to_owned(),
+            false => format!("all topics whose name begins with '{start}'"),
+        };
+        let why = format!("this value of {INCLUDE} needs ALTER_CONFIGS on {lacking}");
+        return refuse(ErrorCode::TopicAuthorizationFailed, why);
+    }
+    Ok(true)
+}
+
+/// Takes out the changes that `check` refuses. If the operator removes the patterns, their stop goes with them.
+pub fn guard_change<C>(
+    image: &MetadataImage,
+    resources: &[AlterResource<C>],
+    mut decided: ControllerResult<AlterResults>,
+    may: May<'_>,
+) -> ControllerResult<AlterResults> {
+    for (resource, result) in resources.iter().zip(&mut decided.response) {
+        let is_mirror = resource.resource_type == ConfigResourceType::Mirror.code() && result.is_ok();
+        let Some(mirror) = image.mirrors.get(resource.name.as_str()).filter(|_| is_mirror) else { continue };
+        let removes = |record: &MetadataRecord| change_of(record, &mirror.name) == Some((INCLUDE, None));
+        match check(image, &mirror.name, &decided.records, may) {
+            Ok(true) if decided.records.iter().any(removes) => {
+                let without = MirrorMode { patterns_stopped: false, ..mirror.mode.clone() };
+                decided.records.extend(mode::changed(mirror, without));
+            }
+            Ok(_) => {}
+            Err(refusal) => {
+                decided.records.retain(|record| change_of(record, &mirror.name).is_none());
+                *result = Err(refusal);
+            }
+        }
+    }
+    decided
+}

@@ -1,0 +1,163 @@
+//! PURE: the metadata with which a restored quorum begins (ADR 41).
+//!
+//! A backup is older than the brokers' logs. With the backup alone, a newer topic would be unknown, a topic that was
+//! failed over would be a copy again, and a replica that has left the ISR could lead. So each broker's own snapshot
+//! takes part, and the newest snapshot counts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::ids::{BrokerId, PartitionEpoch, ProducerId, Term};
+use common::metadata::{History, MetadataImage};
+use thiserror::Error;
+
+use super::feature;
+
+// The lost quorum may have handed out numbers that no snapshot shows. The new quorum must not use these numbers again.
+/// Offsets are the epochs of brokers, and the ids of cuts and associations.
+const SKIPPED_OFFSETS: i64 = 100_000_000;
+const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
+const SKIPPED_PARTITION_EPOCHS: i32 = 100_000;
+
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum Refusal {
+    #[error("the backup holds no cluster")]
+    Empty,
+    #[error("the snapshot of broker {0} belongs to another cluster than the backup")]
+    OtherCluster(BrokerId),
+    #[error(
+        "{0} and {1} have different histories, because a restore or a recovery lies between them. Give only files \
+         of the history that is to go on. A broker's snapshot can stand in place of the backup"
+    )]
+    OtherHistory(String, String),
+    #[error("broker {0} is named twice")]
+    Twice(BrokerId),
+    #[error(
+        "these brokers may know newer metadata than the given files: {0}. Copy metadata.snapshot from the first log \
+         directory of each broker, and add --broker ID=FILE. If a broker's disks are gone, add --lost-broker ID"
+    )]
+    NotNamed(String),
+    #[error("{0}")]
+    Unsupported(String),
+}
+
+/// Everything that is left of the metadata.
+#[derive(Debug, Default)]
+pub struct Remains {
+    pub backup: MetadataImage,
+    pub brokers: Vec<(BrokerId, MetadataImage)>,
+    pub lost_brokers: Vec<BrokerId>,
+}
+
+/// The snapshot that contains all other snapshots.
+#[derive(Debug)]
+pub struct Newest<'a> {
+    pub cluster_id: &'a str,
+    /// `None`: the backup.
+    pub broker: Option<BrokerId>,
+    pub image: &'a MetadataImage,
+}
+
+impl Remains {
+    pub fn newest(&self) -> Result<Newest<'_>, Refusal> {
+        let cluster_id = self.backup.cluster_id.as_deref().ok_or(Refusal::Empty)?;
+        let mut newest = Newest { cluster_id, broker: None, image: &self.backup };
+        for (id, image) in &self.brokers {
+            if image.cluster_id != self.backup.cluster_id {
+                return Err(Refusal::OtherCluster(*id));
+            }
+            if image.offset > newest.image.offset {
+                newest = Newest { cluster_id, broker: Some(*id), image };
+            }
+        }
+        let of_brokers = self.brokers.iter().map(|(id, image)| (Some(*id), image));
+        for (broker, image) in of_brokers.chain([(None, &self.backup)]) {
+            // A term that the newest snapshot has forgotten is only very old.
+            if let History::Other(Some(_)) = newest.image.history(image.offset, image.term) {
+                return Err(Refusal::OtherHistory(name(broker), name(newest.broker)));
+            }
+        }
+        self.check_named(newest.image)?;
+        feature::unsupported(newest.image).map_or(Ok(newest), |reason| Err(Refusal::Unsupported(reason)))
+    }
+
+    fn check_named(&self, image: &MetadataImage) -> Result<(), Refusal> {
+        let mut named = BTreeSet::new();
+        for id in self.brokers.iter().map(|(id, _)| id).chain(&self.lost_brokers) {
+            if !named.insert(*id) {
+                return Err(Refusal::Twice(*id));
+            }
+        }
+        let missing: Vec<String> =
+            image.brokers.keys().filter(|id| !named.contains(*id)).map(BrokerId::to_string).collect();
+        if missing.is_empty() { Ok(()) } else { Err(Refusal::NotNamed(missing.join(", "))) }
+    }
+}
+
+fn name(broker: Option<BrokerId>) -> String {
+    broker.map_or_else(|| "the backup".to_owned(), |id| format!("the snapshot of broker {id}"))
+}
+
+impl Newest<'_> {
+    /// The first image of the new quorum. The first active controller raises the leader epochs, as after a recovery.
+    pub fn restored(&self, random: u64) -> MetadataImage {
+        let mut image = self.image.clone();
+        let term = (image.term.number() + 1).saturating_mul(Term::STEP).saturating_add(random % Term::STEP);
+        image.skip_offsets(SKIPPED_OFFSETS, Term(term));
+        let next = super::producer_id::next(&image, self.cluster_id);
+        image.next_producer_id = Some(ProducerId(next.saturating_add(SKIPPED_PRODUCER_IDS)));
+        for (_, topic) in image.topics.by_id.iter_mut() {
+            for partition in Arc::make_mut(topic).partitions.iter_mut() {
+                let epoch = &mut Arc::make_mut(partition).registration.partition_epoch;
+                *epoch = PartitionEpoch(epoch.0.saturating_add(SKIPPED_PARTITION_EPOCHS));
+            }
+        }
+        image
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::producer_id;
+    use crate::control::testing::with_brokers;
+
+    fn after(batches: i64, term: u64) -> MetadataImage {
+        let mut image = with_brokers(&[1, 2]);
+        image.cluster_id = Some("here".into());
+        image.skip_offsets(batches, Term(term));
+        image
+    }
+
+    #[test]
+    fn the_newest_snapshot_counts_if_all_brokers_are_named_and_share_its_history() {
+        let foreign = MetadataImage { cluster_id: Some("there".into()), ..after(9, 7) };
+        let other_history = Refusal::OtherHistory(name(None), name(Some(BrokerId(1))));
+        for (brokers, lost, expected) in [
+            (vec![(1, after(6, 7)), (2, after(9, 7))], vec![], Ok(Some(BrokerId(2)))),
+            (vec![(1, after(2, 7))], vec![2], Ok(None)),
+            (vec![], vec![1, 2], Ok(None)),
+            (vec![(1, after(9, 7))], vec![], Err(Refusal::NotNamed("2".into()))),
+            (vec![(1, after(9, 7))], vec![1, 2], Err(Refusal::Twice(BrokerId(1)))),
+            (vec![(1, foreign)], vec![2], Err(Refusal::OtherCluster(BrokerId(1)))),
+            (vec![(1, after(9, 8))], vec![2], Err(other_history)),
+        ] {
+            let remains = Remains {
+                backup: after(5, 7),
+                brokers: brokers.into_iter().map(|(id, image)| (BrokerId(id), image)).collect(),
+                lost_brokers: lost.into_iter().map(BrokerId).collect(),
+            };
+            assert_eq!(remains.newest().map(|newest| newest.broker), expected);
+        }
+        assert_eq!(Remains::default().newest().unwrap_err(), Refusal::Empty);
+    }
+
+    #[test]
+    fn numbers_of_the_lost_quorum_do_not_come_again() {
+        let (kept, lost) = (after(5, 7), after(500, 7));
+        let restored = Newest { cluster_id: "here", broker: None, image: &kept }.restored(3);
+        assert_eq!(restored.history(kept.offset, kept.term), History::Shared);
+        assert_eq!(restored.history(lost.offset, lost.term), History::Other(Some(restored.term)));
+        assert!(producer_id::next(&restored, "here") > producer_id::next(&kept, "here") + 1_000_000);
+    }
+}

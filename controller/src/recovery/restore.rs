@@ -1,0 +1,64 @@
+//! `kagami storage format --restore`: an unformatted controller becomes the only voter of a cluster that has lost all
+//! its controllers.
+
+use std::path::{Path, PathBuf};
+
+use common::config::{ConfigError, ControllerConfig};
+use common::metadata::snapshot;
+use common::network::grpc::{Transport, TransportError};
+use common::process::properties_file::{self, PropertiesFileError};
+use common::process::storage::{self, DirectoryLock, MetaProperties, StorageError};
+use raft_log::recovery::{self, Beginning, RecoveryError};
+use thiserror::Error;
+
+use crate::control::restore::Newest;
+use crate::server::{announced_address, configured_voters, voter_id};
+
+#[derive(Debug, Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Properties(#[from] PropertiesFileError),
+    #[error("--restore needs the properties file of a controller: {0}")]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Quorum(#[from] RecoveryError),
+    #[error(
+        "{} is formatted already. If a restore has made that directory, start the controller. If the directory has \
+         survived, use `kagami quorum recover`. Otherwise move the directory away",
+        .0.display()
+    )]
+    Formatted(PathBuf),
+    #[error("list this controller in controller.quorum.voters, so that the other nodes can reach it")]
+    NoAddress,
+}
+
+/// Gives the controller's directory. A dry run makes the same checks and writes nothing.
+pub async fn restore(file: &Path, newest: &Newest<'_>, dry_run: bool) -> Result<PathBuf, RestoreError> {
+    let (config, _) = ControllerConfig::from_properties(&properties_file::load(file)?)?;
+    let directory = config.log_dir.clone();
+    match storage::load(&directory) {
+        Err(StorageError::NotFormatted(_)) => {}
+        Err(error) => return Err(error.into()),
+        Ok(_) => return Err(RestoreError::Formatted(directory)),
+    }
+    let address = announced_address(&config).ok_or(RestoreError::NoAddress)?;
+    let transport = Transport::open(&config.security.quorum, newest.cluster_id, None)?;
+    recovery::check_all_lost(&transport, &directory, newest.cluster_id, &configured_voters(&config)).await?;
+    if dry_run {
+        return Ok(directory);
+    }
+    storage::create_dir_durably(&directory)?;
+    let _lock = DirectoryLock::acquire(&directory)?;
+    let (cluster_id, directory_id) = (newest.cluster_id.to_owned(), storage::random_uuid());
+    let meta = MetaProperties { cluster_id: cluster_id.clone(), node_id: config.node_id.0, directory_id };
+    let image = newest.restored(directory_id.0.as_u64_pair().1);
+    let (voter, state, term) = (voter_id(&meta), snapshot::write(&image), image.term.0);
+    recovery::restore(&directory, Beginning { cluster_id, voter, address, state, term }).await?;
+    // Last: a formatted directory without a store would found an empty cluster.
+    storage::write(&directory, &meta)?;
+    Ok(directory)
+}

@@ -1,0 +1,78 @@
+//! CheckMirrorSource (ours): a broker tries a source, and tells what it has found. The broker stores nothing and asks
+//! no other broker here. The client judges the facts.
+
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::protocol::StrBytes;
+
+use super::create_mirror::MirrorConfig;
+use crate::wire::structure;
+
+structure! {
+    pub struct CheckMirrorSourceRequest {
+        mirror_name: StrBytes,
+        /// Null: the stored configs. A broker never mixes given configs with stored configs.
+        config: Option<Vec<MirrorConfig>>,
+        /// As in ListSourceTopics.
+        patterns: Vec<StrBytes>,
+        /// One survey is enough for a cluster.
+        with_survey: bool,
+    }
+
+    pub struct CheckMirrorSourceResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        broker_id: i32 = -1,
+        /// Of all log directories of this broker. -1: not known, or the client may not describe the cluster.
+        disk_bytes: i64 = -1,
+        free_bytes: i64 = -1,
+        /// Without nodes: why no bootstrap server was of use. With nodes: why the survey is missing.
+        source_error_code: i16,
+        source_error_message: Option<StrBytes>,
+        nodes: Vec<TriedNode>,
+        /// The source has accepted the given login, and the mirror has stored the same login and addresses.
+        has_same_login: bool,
+        survey: Option<SourceSurvey>,
+    }
+
+    /// A broker of the source, at the address that the source advertises.
+    pub struct TriedNode {
+        node_id: i32,
+        address: StrBytes,
+        /// Null: the node has answered.
+        failure: Option<StrBytes>,
+        round_trip_ms: i32 = -1,
+    }
+
+    pub struct SourceSurvey {
+        cluster_id: StrBytes,
+        /// The source serves the APIs of mirrors.
+        is_kagami: bool,
+        /// The source's mirrors of this cluster. Null: not known.
+        mirrors_of_this_cluster: Option<Vec<StrBytes>>,
+        /// The mirror's user, if the source does not map names.
+        principal: StrBytes,
+        is_secured: bool,
+        /// As in DescribeCluster.
+        cluster_operations: i32 = i32::MIN,
+        hides_offsets_topic: bool,
+        topics: Vec<SurveyedTopic>,
+    }
+
+    pub struct SurveyedTopic {
+        name: TopicName,
+        /// -1: the mirror's user may not describe the topic.
+        partitions: i32 = -1,
+        /// As in Metadata.
+        operations: i32 = i32::MIN,
+        /// Of the leaders' logs. -1: not known.
+        size_bytes: i64 = -1,
+        /// How far the latest timestamp is ahead of this broker's clock, at least 0. -1: not known.
+        ahead_ms: i64 = -1,
+        exists_here: bool,
+        /// The topic takes writes here, and a mirror would end that.
+        is_writable_here: bool,
+        /// Why the client cannot add the topic.
+        obstacle: Option<StrBytes>,
+    }
+}

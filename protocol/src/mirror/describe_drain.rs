@@ -1,0 +1,44 @@
+//! DescribeDrain (ours): where the logs end that a broker leads, and which fence that broker has acted on.
+
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::wire::structure;
+
+structure! {
+    pub struct DescribeDrainRequest {
+        mirror_name: StrBytes,
+        topics: Vec<TopicName>,
+        /// If this broker copies the mirror's group offsets, the next round begins without a pause.
+        hurry_group_offsets: bool,
+    }
+
+    pub struct DescribeDrainResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// This broker coordinates a transaction that has a partition of the topics, or cannot tell yet.
+        has_transactions: bool,
+        partitions: Vec<PartitionEnd>,
+        /// Only the broker that copies the mirror's group offsets tells this.
+        group_offsets: Option<super::describe_mirrors::GroupOffsets>,
+    }
+
+    pub struct PartitionEnd {
+        topic_id: Uuid,
+        partition_index: i32,
+        leader_epoch: i32 = -1,
+        /// The leader has read the offsets after it had acted on this fence.
+        fence_version: i64 = -1,
+        /// A mirror has made its PREPARING cut, so the log holds only records of the source.
+        is_prepared: bool,
+        log_end_offset: i64 = -1,
+        high_watermark: i64 = -1,
+        last_stable_offset: i64 = -1,
+        /// -1: the log is empty.
+        last_batch_epoch: i32 = -1,
+        /// Where the copy was released.
+        release_offset: i64 = -1,
+    }
+}

@@ -1,0 +1,102 @@
+//! ControlMirror and DescribeMirrorHistory (ours), and what other messages tell about commands, pauses and drills.
+
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use crate::wire::structure;
+
+/// The values of `ControlMirrorRequest::action`.
+pub mod action {
+    pub const PAUSE: i8 = 0;
+    pub const RESUME: i8 = 1;
+    /// Tells the history how a command has ended.
+    pub const REPORT_END: i8 = 2;
+    /// Answers as DeleteMirror would, and changes nothing.
+    pub const CHECK_DELETE: i8 = 3;
+    /// Refuses if no drill can begin, and tells the drill that runs. A broker could tell an older state.
+    pub const CHECK_DRILL: i8 = 4;
+}
+
+structure! {
+    /// What a client says about the command to which a request belongs.
+    pub struct CommandNote {
+        /// The same for all requests of a command, and for its REPORT_END. Zero: no id.
+        id: Uuid,
+        verb: StrBytes,
+        from_console: bool,
+        /// RemoveTopicsFromMirror: above 0, the failover begins a drill of this length. The drill gets `id`.
+        drill_ms: i64,
+        /// AddTopicsToMirror: the request is refused unless this drill still runs. Zero: no condition.
+        ends_drill: Uuid,
+    }
+
+    pub struct ControlMirrorRequest {
+        mirror_name: StrBytes,
+        action: i8,
+        validate_only: bool,
+        command: CommandNote,
+        /// PAUSE: how long, or -1 for no end. REPORT_END: how long the command took.
+        duration_ms: i64 = -1,
+        /// This field and the next two belong to REPORT_END.
+        result: StrBytes,
+        missing: StrBytes,
+        report: StrBytes,
+    }
+
+    pub struct ControlMirrorResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// False: nothing was left to do.
+        changed: bool,
+        /// The answer to PAUSE.
+        pause: Option<Pause>,
+        /// The answer to CHECK_DRILL.
+        drill: Option<Drill>,
+    }
+
+    pub struct Pause {
+        since_ms: i64,
+        /// -1: until an operator resumes the mirror.
+        until_ms: i64 = -1,
+    }
+
+    pub struct Drill {
+        id: Uuid,
+        since_ms: i64,
+        /// The planned end. No node acts at this time.
+        until_ms: i64,
+        topics: Vec<Uuid>,
+    }
+
+    pub struct DescribeMirrorHistoryRequest {
+        /// Null: all mirrors, also deleted mirrors.
+        mirror_name: Option<StrBytes>,
+    }
+
+    pub struct DescribeMirrorHistoryResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// Oldest first.
+        entries: Vec<HistoryEntry>,
+    }
+
+    pub struct HistoryEntry {
+        number: i64,
+        command_id: Uuid,
+        at_ms: i64,
+        principal: StrBytes,
+        address: StrBytes,
+        from_console: bool,
+        mirror_name: StrBytes,
+        verb: StrBytes,
+        detail: StrBytes,
+        /// The first topics of the command, as far as the client may see them.
+        topics: Vec<StrBytes>,
+        result: StrBytes,
+        took_ms: i64 = -1,
+        missing: StrBytes,
+        report: StrBytes,
+    }
+}

@@ -1,0 +1,347 @@
+# promtool test rules alerts.test.yml
+# Each alert has a case that fires, and a case that stays quiet.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: KagamiSourceSilent fires
+    interval: 5s
+    input_series:
+      - series: kagami_mirror_source_up{cluster="berlin",mirror="dr",instance="a"}
+        values: 1 0x30
+      - series: kagami_mirror_source_up{cluster="berlin",mirror="dr",instance="b"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KagamiSourceSilent
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: >-
+                The source of mirror dr has been silent for 30 s. What the source took since then is not at berlin.
+              next: kagami status --cluster berlin
+              runbook: source-lost
+  - name: KagamiSourceSilent is quiet if the source stands still for a moment
+    interval: 5s
+    input_series:
+      - series: kagami_mirror_source_up{cluster="berlin",mirror="dr",instance="a"}
+        values: 1x22 0 0 1x9
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KagamiSourceSilent
+        exp_alerts: []
+
+  - name: KagamiCopyBehind fires
+    interval: 10s
+    input_series:
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: 0x20
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="b"}
+        values: NaN NaN NaN NaN NaN NaN
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiCopyBehind
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: Mirror dr at berlin is more than a minute behind. A failover would lose that much.
+              next: kagami status --cluster berlin
+              runbook: source-lost
+  - name: KagamiCopyBehind is quiet if the copy keeps up, or the mirror is paused
+    interval: 10s
+    input_series:
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="dr",instance="a"}
+        values: 0+10x20
+      - series: kagami_mirror_complete_timestamp_seconds{cluster="berlin",mirror="p",instance="a"}
+        values: 0x20
+      - series: kagami_mirror_paused{cluster="berlin",mirror="p",instance="b"}
+        values: 1x20
+      - series: kagami_quorum_has_leader{cluster="berlin",instance="b"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiCopyBehind
+        exp_alerts: []
+
+  - name: KagamiPartitionWithoutLeader fires
+    interval: 10s
+    input_series:
+      - series: kagami_cluster_partitions_without_leader{cluster="berlin",instance="a"}
+        values: 2x9
+      - series: kagami_quorum_has_leader{cluster="berlin",instance="a"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiPartitionWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin}
+            exp_annotations:
+              summary: Partitions at berlin have no leader. Clients cannot use these partitions.
+              next: kagami status --cluster berlin
+              runbook: node-down
+  - name: KagamiPartitionWithoutLeader is quiet if only a controller that is cut off says so
+    interval: 10s
+    input_series:
+      - series: kagami_cluster_partitions_without_leader{cluster="berlin",instance="a"}
+        values: 2x9
+      - series: kagami_quorum_has_leader{cluster="berlin",instance="a"}
+        values: 0x9
+      - series: kagami_cluster_partitions_without_leader{cluster="berlin",instance="b"}
+        values: 0x9
+      - series: kagami_quorum_has_leader{cluster="berlin",instance="b"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiPartitionWithoutLeader
+        exp_alerts: []
+
+  - name: KagamiQuorumWithoutLeader fires
+    interval: 10s
+    input_series:
+      - series: kagami_node_info{cluster="berlin",instance="a"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiQuorumWithoutLeader
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin}
+            exp_annotations:
+              summary: berlin has no active controller. No leader can change, and no failover is possible.
+              next: kagami status --cluster berlin
+              runbook: quorum-lost
+  - name: KagamiQuorumWithoutLeader is quiet if one controller is active
+    interval: 10s
+    input_series:
+      - series: kagami_node_info{cluster="berlin",instance="a"}
+        values: 1x9
+      - series: kagami_controller_active{cluster="berlin",instance="a"}
+        values: 0x9
+      - series: kagami_controller_active{cluster="berlin",instance="b"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiQuorumWithoutLeader
+        exp_alerts: []
+
+  - name: KagamiLogDirectoryOffline fires
+    interval: 10s
+    input_series:
+      - series: kagami_log_directory_online{cluster="berlin",instance="a",directory="/d"}
+        values: 1 0x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiLogDirectoryOffline
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, instance: a, directory: /d}
+            exp_annotations:
+              summary: a has lost /d, and serves no replica from that directory.
+              next: kagami status --cluster berlin
+              runbook: disk-full
+  - name: KagamiLogDirectoryOffline is quiet if the directory is online
+    interval: 10s
+    input_series:
+      - series: kagami_log_directory_online{cluster="berlin",instance="a",directory="/d"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiLogDirectoryOffline
+        exp_alerts: []
+
+  - name: KagamiNodeDown fires
+    interval: 10s
+    input_series:
+      - series: up{cluster="berlin",instance="a",job="kagami"}
+        values: 0x20
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KagamiNodeDown
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, instance: a, job: kagami}
+            exp_annotations:
+              summary: a of berlin has not answered for a minute.
+              next: kagami status --cluster berlin
+              runbook: node-down
+  - name: KagamiNodeDown is quiet if the node restarts
+    interval: 10s
+    input_series:
+      - series: up{cluster="berlin",instance="a",job="kagami"}
+        values: 1x9 0x3 1x9
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KagamiNodeDown
+        exp_alerts: []
+
+  - name: KagamiMirrorPartitionFailed fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_partitions{cluster="berlin",mirror="dr",state="FAILED"}
+        values: 1x9
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KagamiMirrorPartitionFailed
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: Partitions of mirror dr have been FAILED for 5 minutes, and copy nothing.
+              next: kagami status --cluster berlin
+              runbook: partition-failed
+  - name: KagamiMirrorPartitionFailed is quiet if a retry succeeds
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_partitions{cluster="berlin",mirror="dr",state="FAILED"}
+        values: 1x3 stale
+      - series: kagami_mirror_partitions{cluster="berlin",mirror="dr",state="MIRRORING"}
+        values: 7x9
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KagamiMirrorPartitionFailed
+        exp_alerts: []
+
+  - name: KagamiSmallIsr fires
+    interval: 1m
+    input_series:
+      - series: kagami_broker_under_replicated_partitions{cluster="berlin",instance="a"}
+        values: 3x20
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: KagamiSmallIsr
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: Partitions at berlin have lacked replicas for 10 minutes. The next failure can stop writes.
+              next: kagami status --cluster berlin
+              runbook: node-down
+  - name: KagamiSmallIsr is quiet if the follower catches up
+    interval: 1m
+    input_series:
+      - series: kagami_broker_under_replicated_partitions{cluster="berlin",instance="a"}
+        values: 3x8 0x9
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: KagamiSmallIsr
+        exp_alerts: []
+
+  - name: KagamiDiskFillsUp fires
+    interval: 5m
+    input_series:
+      - series: kagami_log_directory_free_bytes{cluster="berlin",instance="a",directory="/d"}
+        values: 1000-5x20
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: KagamiDiskFillsUp
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, instance: a, directory: /d}
+            exp_annotations:
+              summary: /d of a will be full within a day. A full disk takes no writes.
+              next: kagami status --cluster berlin
+              runbook: disk-full
+  - name: KagamiDiskFillsUp is quiet if the space lasts for days
+    interval: 5m
+    input_series:
+      - series: kagami_log_directory_free_bytes{cluster="berlin",instance="a",directory="/d"}
+        values: 1000-1x20
+      - series: kagami_log_directory_size_bytes{cluster="berlin",instance="a",directory="/d"}
+        values: 2000x20
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: KagamiDiskFillsUp
+        exp_alerts: []
+
+  - name: KagamiCertificateExpires fires
+    interval: 1m
+    input_series:
+      - series: kagami_certificate_expiry_timestamp_seconds{cluster="berlin",instance="a",listener="SSL"}
+        values: 1123200x2
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, instance: a, listener: SSL}
+            exp_annotations:
+              summary: The certificate of SSL at a expires within 14 days.
+              next: kagami runbook certificate-expired
+              runbook: certificate-expired
+  - name: KagamiCertificateExpires is quiet if 15 days are left
+    interval: 1m
+    input_series:
+      - series: kagami_certificate_expiry_timestamp_seconds{cluster="berlin",instance="a",listener="SSL"}
+        values: 1296000x2
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KagamiCertificateExpires
+        exp_alerts: []
+
+  - name: KagamiLongDrill fires
+    interval: 5m
+    input_series:
+      - series: kagami_mirror_drill_active{cluster="berlin",mirror="dr"}
+        values: 1x30
+    alert_rule_test:
+      - eval_time: 125m
+        alertname: KagamiLongDrill
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: A drill of mirror dr has lasted 2 hours. The topics of the drill are not copied.
+              next: kagami status --cluster berlin
+              runbook: drill
+  - name: KagamiLongDrill is quiet if the drill has lasted one hour
+    interval: 5m
+    input_series:
+      - series: kagami_mirror_drill_active{cluster="berlin",mirror="dr"}
+        values: 0x12 1x20
+    alert_rule_test:
+      - eval_time: 125m
+        alertname: KagamiLongDrill
+        exp_alerts: []
+
+  - name: KagamiLongPause fires
+    interval: 5m
+    input_series:
+      - series: kagami_mirror_paused{cluster="berlin",mirror="dr"}
+        values: 1x30
+    alert_rule_test:
+      - eval_time: 125m
+        alertname: KagamiLongPause
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: Mirror dr has been paused for 2 hours, and copies nothing.
+              next: kagami mirror resume --cluster berlin --mirror dr
+              runbook: drill
+  - name: KagamiLongPause is quiet if the pause has lasted one hour
+    interval: 5m
+    input_series:
+      - series: kagami_mirror_paused{cluster="berlin",mirror="dr"}
+        values: 0x12 1x20
+    alert_rule_test:
+      - eval_time: 125m
+        alertname: KagamiLongPause
+        exp_alerts: []
+
+  - name: KagamiMixedVersions fires
+    interval: 5m
+    input_series:
+      - series: kagami_node_info{cluster="berlin",instance="a",version="1"}
+        values: 1x310
+      - series: kagami_node_info{cluster="berlin",instance="b",version="2"}
+        values: 1x310
+    alert_rule_test:
+      - eval_time: 25h
+        alertname: KagamiMixedVersions
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin}
+            exp_annotations:
+              summary: The nodes of berlin have run different versions for a day.
+              next: kagami status --cluster berlin
+              runbook: upgrade
+  - name: KagamiMixedVersions is quiet if all nodes run one version
+    interval: 5m
+    input_series:
+      - series: kagami_node_info{cluster="berlin",instance="a",version="2"}
+        values: 1x310
+      - series: kagami_node_info{cluster="berlin",instance="b",version="2"}
+        values: 1x310
+    alert_rule_test:
+      - eval_time: 25h
+        alertname: KagamiMixedVersions
+        exp_alerts: []

@@ -1,0 +1,145 @@
+# Alert rules for Prometheus (docs/run/monitor.md). The scrape job must be called `kagami` and set the label `cluster`.
+# `severity: page` wakes somebody. `severity: ticket` can wait for the morning.
+# `kagami runbook NAME` prints the runbook that an alert names.
+groups:
+  - name: kagami
+    rules:
+      # A broker calls its source silent after about 5 s without an answer.
+      - alert: KagamiSourceSilent
+        expr: min by (cluster, mirror) (kagami_mirror_source_up) == 0
+        for: 25s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            The source of mirror {{ $labels.mirror }} has been silent for 30 s. What the source took since then is not
+            at {{ $labels.cluster }}.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: source-lost
+
+      # A pause has an alert of its own.
+      - alert: KagamiCopyBehind
+        expr: >-
+          time() - min by (cluster, mirror) (kagami_mirror_complete_timestamp_seconds) > 60
+          unless on (cluster, mirror)
+          (kagami_mirror_paused == 1 and on (cluster, instance) kagami_quorum_has_leader == 1)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} at {{ $labels.cluster }} is more than a minute behind. A failover would lose
+            that much.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: source-lost
+
+      # A controller that knows no leader may have old metadata.
+      - alert: KagamiPartitionWithoutLeader
+        expr: max by (cluster) (kagami_cluster_partitions_without_leader and kagami_quorum_has_leader == 1) > 0
+        for: 15s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Partitions at {{ $labels.cluster }} have no leader. Clients cannot use these partitions.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: node-down
+
+      # Also fires if brokers answer and all controllers are down.
+      - alert: KagamiQuorumWithoutLeader
+        expr: count by (cluster) (kagami_node_info) unless on (cluster) kagami_controller_active == 1
+        for: 15s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} has no active controller. No leader can change, and no failover is possible.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: quorum-lost
+
+      - alert: KagamiLogDirectoryOffline
+        expr: kagami_log_directory_online == 0
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has lost {{ $labels.directory }}, and serves no replica from that directory.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: disk-full
+
+      - alert: KagamiNodeDown
+        expr: up{job="kagami"} == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} of {{ $labels.cluster }} has not answered for a minute.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: node-down
+
+      - alert: KagamiMirrorPartitionFailed
+        expr: sum by (cluster, mirror) (kagami_mirror_partitions{state="FAILED"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Partitions of mirror {{ $labels.mirror }} have been FAILED for 5 minutes, and copy nothing.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: partition-failed
+
+      - alert: KagamiSmallIsr
+        expr: sum by (cluster) (kagami_broker_under_replicated_partitions) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Partitions at {{ $labels.cluster }} have lacked replicas for 10 minutes. The next failure can stop writes.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: node-down
+
+      # The second condition is for a disk that is full already.
+      - alert: KagamiDiskFillsUp
+        expr: >-
+          predict_linear(kagami_log_directory_free_bytes[6h], 24 * 3600) < 0
+          or kagami_log_directory_free_bytes / kagami_log_directory_size_bytes < 0.02
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.directory }} of {{ $labels.instance }} will be full within a day. A full disk takes no writes.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: disk-full
+
+      - alert: KagamiCertificateExpires
+        expr: kagami_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The certificate of {{ $labels.listener }} at {{ $labels.instance }} expires within 14 days.
+          next: kagami runbook certificate-expired
+          runbook: certificate-expired
+
+      - alert: KagamiLongDrill
+        expr: max by (cluster, mirror) (kagami_mirror_drill_active) == 1
+        for: 2h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            A drill of mirror {{ $labels.mirror }} has lasted 2 hours. The topics of the drill are not copied.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: drill
+
+      - alert: KagamiLongPause
+        expr: max by (cluster, mirror) (kagami_mirror_paused) == 1
+        for: 2h
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} has been paused for 2 hours, and copies nothing.
+          next: kagami mirror resume --cluster {{ $labels.cluster }} --mirror {{ $labels.mirror }}
+          runbook: drill
+
+      - alert: KagamiMixedVersions
+        expr: count by (cluster) (count by (cluster, version) (kagami_node_info)) > 1
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The nodes of {{ $labels.cluster }} have run different versions for a day.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: upgrade

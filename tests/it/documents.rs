@@ -1,0 +1,112 @@
+//! The form of the documents: each link has a target, the index lists each page, and lines of prose are short.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use regex::Regex;
+
+const WIDTH: usize = 120;
+/// A page with this mark may have longer lines.
+const GENERATED: &str = "<!-- The rest is made from the code";
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
+}
+
+fn pages_in(folder: &Path) -> Vec<PathBuf> {
+    let mut pages = Vec::new();
+    for entry in fs::read_dir(folder).expect("a folder of pages") {
+        let path = entry.expect("an entry of the folder").path();
+        if path.is_dir() {
+            pages.extend(pages_in(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.push(path);
+        }
+    }
+    pages
+}
+
+fn all_pages() -> Vec<PathBuf> {
+    let mut pages = pages_in(&root().join("docs"));
+    pages.extend([root().join("README.md"), root().join("CONTRIBUTING.md")]);
+    pages
+}
+
+/// The lines outside code blocks, with their numbers.
+fn lines(page: &Path) -> Vec<(usize, String)> {
+    let text = fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()));
+    let mut fenced = false;
+    let mut found = Vec::new();
+    for (index, line) in text.lines().enumerate() {
+        if line.trim_start().starts_with("```") {
+            fenced = !fenced;
+        } else if !fenced && !line.starts_with("    ") {
+            found.push((index + 1, line.to_owned()));
+        }
+    }
+    found
+}
+
+fn relative_links(page: &Path) -> Vec<String> {
+    let text: String = lines(page).into_iter().map(|(_, line)| line + "\n").collect();
+    // The first alternative skips inline code.
+    let pattern = Regex::new(r"`[^`]*`|\]\(([^)\s]+)\)").expect("a valid expression");
+    let targets = pattern.captures_iter(&text).filter_map(|found| found.get(1));
+    targets.map(|target| target.as_str().to_owned()).filter(|target| !target.contains(':')).collect()
+}
+
+fn anchor_of(heading: &str) -> String {
+    let mut anchor = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    anchor.retain(|character| character.is_alphanumeric() || matches!(character, '-' | '_'));
+    anchor
+}
+
+fn has_anchor(page: &Path, anchor: &str) -> bool {
+    page.is_file() && lines(page).iter().any(|(_, line)| line.starts_with('#') && anchor_of(line) == anchor)
+}
+
+#[test]
+fn each_relative_link_has_a_target() {
+    let mut seen = 0;
+    let mut wrong = Vec::new();
+    for page in all_pages() {
+        for link in relative_links(&page) {
+            seen += 1;
+            let (file, anchor) = link.split_once('#').unwrap_or((link.as_str(), ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let exists = if anchor.is_empty() { target.exists() } else { has_anchor(&target, anchor) };
+            if !exists {
+                wrong.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(seen > 100, "only {seen} links found: did the pages move?");
+    assert!(wrong.is_empty(), "links without a target:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_index_lists_each_page() {
+    let docs = root().join("docs");
+    let (index, decisions) = (docs.join("README.md"), docs.join("adr"));
+    let listed: Vec<PathBuf> = relative_links(&index).iter().map(|link| docs.join(link)).collect();
+    let mut missing = pages_in(&docs);
+    missing.retain(|page| *page != index && !page.starts_with(&decisions) && !listed.contains(page));
+    assert!(missing.is_empty(), "docs/README.md does not list {missing:#?}");
+}
+
+#[test]
+fn lines_of_prose_are_short() {
+    let mut wrong = Vec::new();
+    for page in all_pages() {
+        let numbered = lines(&page);
+        if numbered.iter().any(|(_, line)| line.starts_with(GENERATED)) {
+            continue;
+        }
+        for (number, line) in numbered {
+            if line.chars().count() > WIDTH && !line.trim_start().starts_with('|') {
+                wrong.push(format!("{}:{number}", page.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "lines of more than {WIDTH} characters:\n{}", wrong.join("\n"));
+}

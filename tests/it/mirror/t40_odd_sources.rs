@@ -1,0 +1,115 @@
+//! Sources that send bad answers, slow answers or no answers.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use protocol::ErrorCode;
+
+use super::relay::{PIECE_BYTES, Relay};
+use super::set;
+use crate::support::{LIMIT, MIRROR_RESOURCE, Pair, Partition, TOPIC_RESOURCE, Wanted, batch};
+
+/// This mirror copies `orders` through the relay.
+const RELAYED: &str = "relayed";
+
+async fn relayed(here: ClusterSpec, partitions: usize) -> Result<(Pair, Relay)> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), here).await?;
+    let relay = Relay::start(pair.source.cluster.host(), pair.source.bootstrap()).await?;
+    pair.source.client.create_topic("orders", partitions as i32, 1, &[]).await?;
+    pair.here.create_mirror(RELAYED, &relay.address.to_string()).await?;
+    pair.here.add(RELAYED, "orders").await?;
+    pair.here.await_partitions(RELAYED, "orders", partitions, Wanted::State("MIRRORING")).await?;
+    Ok((pair, relay))
+}
+
+#[tokio::test]
+async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partitions() -> Result<()> {
+    let here = ClusterSpec::new(1, 1).with("mirror.num.replica.fetchers", "2");
+    let (mut pair, relay) = relayed(here, 4).await?;
+    relay.script().change_partition = Some(|partition| {
+        let mut records = partition.records.clone().unwrap_or_default().to_vec();
+        match (partition.partition_index, records.last_mut()) {
+            (0, Some(byte)) => *byte ^= 1,
+            (1, Some(_)) => partition.error_code = ErrorCode::OffsetMovedToTieredStorage.code(),
+            _ => {}
+        }
+        partition.records = Some(records.into());
+    });
+    let failed = |all: &[Partition], index: usize, why: &str| {
+        let says_why = |one: &Partition| one.reason.as_ref().is_some_and(|reason| reason.contains(why));
+        all.get(index).is_some_and(|one| one.state == "FAILED" && says_why(one))
+    };
+    for restarts in [false, true] {
+        if restarts {
+            pair.here.stop(1)?;
+            pair.here.restart(1)?;
+        }
+        for partition in 0..4 {
+            pair.source.write("orders", partition, batch(&["a"])).await?;
+        }
+        // Each fetcher has one of the bad partitions, and one of the good partitions.
+        for (bad, why) in [(0, "corrupt batch"), (1, "offset moved to tiered storage")] {
+            pair.here.await_described(RELAYED, why, |all| failed(all, bad as usize, why)).await?;
+            pair.caught_up("orders", bad + 2).await?;
+            assert_eq!(pair.here.end("orders", bad).await?, 0);
+        }
+    }
+    let fetchers = [0, 1].map(|number| format!("broker-1-fetcher-{number}-mirror-{RELAYED}"));
+    assert_eq!(relay.script().fetchers, fetchers.into());
+    Ok(())
+}
+
+#[tokio::test]
+async fn case_59_a_slow_source_is_waited_for_and_holds_up_no_neighbour() -> Result<()> {
+    let (mut pair, relay) = relayed(ClusterSpec::new(1, 2), 1).await?;
+    set(&mut pair.here, MIRROR_RESOURCE, RELAYED, "request.timeout.ms", "1500").await?;
+    relay.script().pause_between_pieces = Duration::from_millis(100);
+    // The answer takes twice as long as the time-out allows.
+    pair.source.write("orders", 0, batch(&["x".repeat(40 * PIECE_BYTES)])).await?;
+    pair.here.client.create_topic("local", 1, 2, &[("min.insync.replicas", "2")]).await?;
+    let neighbours: Vec<String> = (0..8).map(|number| format!("neighbour-{number}")).collect();
+    for name in &neighbours {
+        pair.source.client.create_topic(name, 1, 1, &[]).await?;
+        pair.here.create_mirror(name, &pair.source.bootstrap()).await?;
+        pair.here.add(name, name).await?;
+    }
+    pair.caught_up("orders", 0).await?;
+
+    // The next answer stops in its middle, for good.
+    relay.script().pause_between_pieces = Duration::from_secs(3_600);
+    pair.source.write("orders", 0, batch(&["x".repeat(2 * PIECE_BYTES)])).await?;
+    for name in &neighbours {
+        pair.source.write(name, 0, batch(&[name])).await?;
+        pair.here.await_partitions(name, name, 1, Wanted::State("MIRRORING")).await?;
+        pair.caught_up(name, 0).await?;
+        pair.here.write("local", 0, batch(&[name])).await?;
+    }
+    assert_eq!(pair.here.end("orders", 0).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn case_26_the_last_topic_of_a_source_is_deleted_but_a_blank_broker_proves_nothing() -> Result<()> {
+    let here = ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "100");
+    let (mut pair, relay) = relayed(here, 1).await?;
+    pair.source.write("orders", 0, batch(&["a", "b"])).await?;
+    pair.caught_up("orders", 0).await?;
+    relay.script().knows_nothing = true;
+    eventually("four blank listings", LIMIT, || async {
+        Ok((relay.script().blank_listings >= 4).then_some(()))
+    })
+    .await?;
+    let name = pair.here.configs(TOPIC_RESOURCE, "orders", Some(&["mirror.name"])).await?;
+    assert_eq!(name["mirror.name"].as_deref(), Some(RELAYED));
+
+    relay.script().knows_nothing = false;
+    pair.source.delete_topic("orders").await?;
+    pair.here.await_partitions(RELAYED, "orders", 1, Wanted::Writable).await?;
+    let stopped = pair.here.await_partitions(RELAYED, "orders", 1, Wanted::State("STOPPED")).await?;
+    assert_eq!((stopped[0].last_mirrored_offset, pair.here.end("orders", 0).await?), (2, 2));
+    let listed = pair.source.client.metadata(None).await?.topics;
+    ensure!(listed.is_empty(), "{listed:?}");
+    Ok(())
+}

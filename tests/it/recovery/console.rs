@@ -1,0 +1,111 @@
+//! `kagami console` as a client without JavaScript sees it. The scenario `console` uses a browser.
+
+use anyhow::{Context, Result};
+use kagami_tests::eventually::eventually;
+use kagami_tests::http::{self, Answer};
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::Running;
+
+use super::Stage;
+use super::status::steady_stage;
+use crate::support::LIMIT;
+
+fn between<'a>(text: &'a str, before: &str, after: &str) -> Result<&'a str> {
+    let found = text.split_once(before).and_then(|(_, rest)| rest.split_once(after));
+    Ok(found.with_context(|| format!("no {before:?} in {text}"))?.0)
+}
+
+struct Visitor {
+    _console: Running,
+    address: String,
+    host: String,
+    cookie: String,
+}
+
+impl Visitor {
+    async fn of(stage: &Stage, flags: &str) -> Result<Visitor> {
+        let mut console =
+            stage.sites.spawn(&format!("console --cluster berlin --listen 127.0.0.1:0 {flags}"))?;
+        let said = console.await_text("Ctrl-C").await?;
+        let address = between(&said, "http://", "/")?.to_owned();
+        let Answer { head, .. } = http::get(&address, between(&said, &address, "\n")?).await?;
+        assert!(head.contains("HttpOnly; SameSite=Strict") && head.contains("location: /\r\n"), "{head}");
+        assert!(head.contains("content-security-policy: default-src 'none'"), "{head}");
+        let cookie = format!("Cookie: {}", between(&head, "set-cookie: ", ";")?);
+        Ok(Visitor { _console: console, host: format!("Host: {address}"), address, cookie })
+    }
+
+    async fn get(&self, path: &str) -> Result<Answer> {
+        http::send(&self.address, &format!("GET {path}"), &[&self.host, &self.cookie], "", LIMIT).await
+    }
+
+    async fn await_page(&self, path: &str, text: &str) -> Result<String> {
+        let probe = || async { Ok(Some(self.get(path).await?.body).filter(|body| body.contains(text))) };
+        eventually(text, LIMIT, probe).await
+    }
+
+    async fn post_with(&self, headers: &[&str], form: &str) -> Result<u16> {
+        let headers = [headers, &["Content-Type: application/x-www-form-urlencoded"]].concat();
+        let form = format!("cluster=berlin&mirror=dr&{form}");
+        Ok(http::send(&self.address, "POST /act", &headers, &form, LIMIT).await?.status)
+    }
+
+    async fn post(&self, form: &str) -> Result<u16> {
+        self.post_with(&[&self.host, &self.cookie], form).await
+    }
+}
+
+async fn strangers_change_nothing(stage: &Stage, visitor: &Visitor, token: &str) -> Result<()> {
+    let (host, cookie) = (visitor.host.as_str(), visitor.cookie.as_str());
+    let right = format!("verb=failover&typed=dr&token={token}");
+    assert_eq!(visitor.post("verb=failover&typed=dr").await?, 403);
+    for headers in
+        [&[host][..], &[host, cookie, "Origin: http://evil.example"], &["Host: evil.example", cookie]]
+    {
+        assert_eq!(visitor.post_with(headers, &right).await?, 403, "{headers:?}");
+    }
+    assert_eq!(visitor.post(&format!("verb=failover&typed=d&token={token}")).await?, 409);
+    for path in ["/", "/?token=", "/partitions"] {
+        assert_eq!(http::get(&visitor.address, path).await?.status, 403, "{path}");
+    }
+    for (path, status) in
+        [("/x", 404), ("/partitions?page=-1", 400), ("/runbook?name=../x", 404), ("/progress", 404)]
+    {
+        assert_eq!(visitor.get(path).await?.status, status, "{path}");
+    }
+    for flags in
+        ["--listen 0.0.0.0:0 --host h", "--listen 0.0.0.0", "--password-file /dev/null", "--cluster rome"]
+    {
+        assert_eq!(stage.sites.run(&format!("console --cluster berlin {flags}")).await?.code, 2, "{flags}");
+    }
+    let reader = Visitor::of(stage, "--read-only").await?;
+    assert!(!reader.await_page("/", "2 copying").await?.contains("<form"));
+    assert_eq!(reader.post(&right).await?, 403);
+    Ok(())
+}
+
+#[tokio::test]
+async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    stage.mirror(&[("orders", 2)]).await?;
+    let visitor = Visitor::of(&stage, "--cluster paris").await?;
+    let page = visitor.await_page("/", "2 copying").await?;
+    assert!(page.contains(r#"<noscript><meta http-equiv="refresh" content="5">"#), "{page}");
+    let token = between(&page, r#"name="token" value=""#, "\"")?;
+    strangers_change_nothing(&stage, &visitor, token).await?;
+
+    assert_eq!(visitor.post(&format!("verb=pause&minutes=15&token={token}")).await?, 303);
+    visitor.await_page("/", "PAUSED").await?;
+    assert_eq!(visitor.post(&format!("verb=resume&token={token}")).await?, 303);
+    visitor.await_page("/", "2 copying").await?;
+
+    stage.sites.set_link(Link::Silent);
+    visitor.await_page("/clusters", "NO BROKER ANSWERS").await?;
+    assert!(visitor.await_page("/partitions", "orders-1").await?.contains("Nothing is known of paris"));
+    visitor.await_page("/failover?cluster=berlin&mirror=dr", "2 partitions").await?;
+    assert_eq!(visitor.post(&format!("verb=failover&typed=dr&token={token}")).await?, 303);
+    visitor.await_page("/progress?cluster=berlin&mirror=dr", "2 of 2 partitions writable").await?;
+    visitor.await_page("/history", "failover dr").await?;
+    assert!(stage.sites.kagami("mirror history --cluster berlin").await?.contains("console"));
+    Ok(())
+}

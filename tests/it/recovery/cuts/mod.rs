@@ -1,0 +1,62 @@
+//! Nothing is cut unseen: `failover`, `failover --undo`, `failback`, their salvage files, and `topic dump`.
+
+mod dump;
+mod failback;
+mod failover;
+mod undo;
+mod wrong_side;
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use kagami_tests::sites::salvage_directory;
+use kagami_tests::{json_schema, salvage};
+use serde_json::Value;
+
+use super::Stage;
+use crate::storage::d01_full_disk::Mounted;
+use crate::support::Side;
+
+/// The JSON output of `kagami mirror VERB ...`, which must end with `code`.
+async fn action(stage: &Stage, line: &str, code: i32) -> Result<Value> {
+    let (found, value) = stage.sites.json(&format!("mirror {line}")).await?;
+    ensure!(found == code, "{line}: exit code {found}: {value:#}");
+    json_schema::check(&format!("mirror {}", line.split(' ').next().unwrap_or_default()), &value);
+    Ok(value)
+}
+
+async fn ensure_refused(stage: &Stage, line: &str, code: i32, words: &str) -> Result<()> {
+    let outcome = stage.sites.run(&format!("mirror {line}")).await?;
+    ensure!(outcome.code == code && outcome.errors.contains(words), "{line}: {outcome:?}");
+    Ok(())
+}
+
+fn saved(side: &Side, broker: i32, topic: &str, partition: i32) -> Result<Vec<u8>> {
+    Ok(salvage::batches(&salvage_directory(&side.cluster, broker), topic, partition)?)
+}
+
+/// Broker 1 cannot save partition 0 of a topic. Without the right to mount a small file system, a file stands where
+/// the directory belongs.
+struct FullDisk {
+    ballast: PathBuf,
+    _mounted: Option<Mounted>,
+}
+
+impl FullDisk {
+    fn under(side: &Side, topic: &str) -> Result<FullDisk> {
+        let directory = salvage_directory(&side.cluster, 1).join(format!("{topic}-0"));
+        fs::create_dir(&directory)?;
+        let mounted = Mounted::tmpfs(&directory, "256k");
+        let ballast = match mounted {
+            Some(_) => directory.join("ballast"),
+            None => fs::remove_dir(&directory).map(|()| directory)?,
+        };
+        fs::write(&ballast, vec![1; 256 << 10])?;
+        Ok(FullDisk { ballast, _mounted: mounted })
+    }
+
+    fn make_room(&self) -> Result<()> {
+        Ok(fs::remove_file(&self.ballast)?)
+    }
+}

@@ -1,0 +1,86 @@
+//! A tired operator gives a command at the wrong cluster, or once too often.
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+
+use super::{action, ensure_refused};
+use crate::recovery::{DR, Stage};
+use crate::support::{Wanted, batch};
+
+const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-pause 80s";
+const AT_PARIS: &str = "failback --cluster paris --from berlin --yes";
+const AT_BERLIN: &str = "failback --cluster berlin --from paris --yes";
+
+async fn stage() -> Result<Stage> {
+    let spec = || ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
+    let mut stage = Stage::start(spec(), spec()).await?;
+    let create = "mirror create --cluster berlin --mirror dr --source paris --topic new-.+";
+    stage.sites.kagami(&format!("{create} --config mirror.acl.include=NONE")).await?;
+    for topic in ["orders", "payments"] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+        stage.paris.write(topic, 0, batch(&["shared"])).await?;
+        stage.berlin.add(DR, topic).await?;
+        stage.berlin.await_partitions(DR, topic, 1, Wanted::State("MIRRORING")).await?;
+        stage.caught_up(topic, 0).await?;
+    }
+    Ok(stage)
+}
+
+async fn await_copy_of_new_topic(stage: &mut Stage, mirror: &str) -> Result<()> {
+    stage.berlin.client.create_topic("new-1", 1, 1, &[]).await?;
+    stage.paris.await_partitions(mirror, "new-1", 1, Wanted::State("MIRRORING")).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_failback_or_a_repeated_undo_does_not_cut_production() -> Result<()> {
+    let mut stage = stage().await?;
+    action(&stage, "failover --cluster berlin --topic payments", 0).await?;
+    let mut drill = stage.sites.spawn("mirror drill --cluster berlin --for 1h --yes")?;
+    drill.await_text("test now").await?;
+    drill.signal("KILL")?;
+    drill.finish().await?;
+    ensure_refused(&stage, AT_PARIS, 1, "berlin is only in a drill").await?;
+    ensure_refused(&stage, "switchover --cluster berlin --from paris", 1, "is in a drill").await?;
+    let undo = "failover --cluster berlin --undo --yes";
+    action(&stage, undo, 0).await?;
+    ensure_refused(&stage, undo, 1, "real failover before the drill: payments").await?;
+
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    for flags in ["", " --topic orders"] {
+        ensure_refused(&stage, &format!("{AT_BERLIN}{flags}"), 1, "made berlin writable").await?;
+    }
+    action(&stage, &format!("{AT_BERLIN} --topic orders --force --dry-run"), 0).await?;
+    action(&stage, AT_PARIS, 0).await?;
+    await_copy_of_new_topic(&mut stage, "from-berlin").await?;
+
+    // Now each cluster has taken over once.
+    action(&stage, "failover --cluster paris --all", 0).await?;
+    ensure_refused(&stage, AT_PARIS, 1, "made paris writable").await?;
+    action(&stage, AT_BERLIN, 0).await.map(drop)
+}
+
+#[tokio::test]
+async fn unfence_asks_the_other_cluster_and_the_mirror_back_inherits_the_filters() -> Result<()> {
+    let mut stage = stage().await?;
+    let (faults, taken_over) = (stage.sites.faults(), "switchover.step@4");
+    faults.hold(taken_over)?;
+    let running = stage.sites.spawn(TO_BERLIN)?;
+    faults.reached(taken_over).await?;
+    // On a busy machine berlin can answer too late for one try.
+    let unfence = "mirror unfence --cluster paris --dry-run";
+    stage.sites.run_until(unfence, |told| told.code == 1 && told.errors.contains("has taken over")).await?;
+    stage.sites.kagami(&format!("{unfence} --force")).await?;
+    faults.release(taken_over)?;
+    let outcome = running.finish().await?;
+    ensure!(outcome.code == 0 && outcome.output.contains("inherits mirror.acl.include=NONE"), "{outcome:?}");
+    await_copy_of_new_topic(&mut stage, DR).await?;
+
+    let sealed = "switchover.before@TakeOver";
+    faults.hold(sealed)?;
+    let running = stage.sites.spawn("mirror switchover --cluster paris --from berlin --max-pause 80s")?;
+    faults.reached(sealed).await?;
+    let failover = "mirror failover --cluster berlin --all";
+    stage.sites.run_until(failover, |told| told.code == 1 && told.errors.contains("lifts no fence")).await?;
+    running.signal("KILL")?;
+    running.finish().await.map(drop)
+}

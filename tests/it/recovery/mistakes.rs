@@ -1,0 +1,102 @@
+//! Right commands at the wrong moment, and files in the wrong place.
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::group_offset::GroupOffset;
+use kagami_tests::salvage;
+
+use super::{DR, Stage};
+use crate::support::{LIMIT, MIRROR_RESOURCE, Wanted, batch, values, values_of};
+
+const UNDO: &str = "mirror failover --cluster berlin --undo --yes";
+
+async fn says(stage: &Stage, line: &str, code: i32, words: &str) -> Result<()> {
+    let told = stage.sites.run(line).await?;
+    ensure!(
+        told.code == code && (told.output.contains(words) || told.errors.contains(words)),
+        "{line}: {told:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_command_mistakes_a_drill_for_a_real_failover() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("drilled", 1), ("moved", 1)]).await?;
+    stage.paris.write("drilled", 0, batch(&values("shared", 10))).await?;
+    let group = GroupOffset { group: "billing", topic: "drilled" };
+    group.commit(stage.paris.client.another(), 4, -1).await?;
+    group.becomes(stage.berlin.client.another(), 4).await?;
+    stage.caught_up("drilled", 0).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --topic moved").await?;
+    stage.berlin.write("moved", 0, batch(&["production"])).await?;
+
+    let mut drill = stage.sites.spawn("mirror drill --cluster berlin --for 1h --yes")?;
+    drill.await_text("test now").await?;
+    drill.signal("KILL")?;
+    group.commit(stage.berlin.client.another(), 10, -1).await?;
+    for flags in ["", "--topic drilled"] {
+        let failback = format!("mirror failback --cluster paris --from berlin --yes {flags}");
+        says(&stage, &failback, 1, "only in a drill").await?;
+    }
+    says(&stage, "mirror failover --cluster berlin --topic moved --dry-run", 0, "(1 topic) goes on").await?;
+    says(&stage, "mirror failover --cluster berlin --all --dry-run", 0, "becomes a real failover").await?;
+    stage.sites.kagami(UNDO).await?;
+    says(&stage, UNDO, 1, "before the drill: moved").await?;
+    assert_eq!(stage.berlin.write("moved", 0, batch(&["production"])).await?, 1);
+
+    // The source's offset returns. Then a consumer of the test commits once more.
+    group.becomes(stage.berlin.client.another(), 4).await?;
+    group.commit(stage.berlin.client.another(), 10, -1).await?;
+    let preview = "mirror failover --cluster berlin --all --dry-run";
+    stage
+        .sites
+        .run_until(preview, |told| told.output.contains("own offsets") && told.output.contains("billing"))
+        .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_failover_takes_the_topic_that_a_pattern_brings_at_the_last_moment() -> Result<()> {
+    let spec = ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "100");
+    let mut stage = Stage::start(spec.clone(), spec).await?;
+    stage.mirror(&[]).await?;
+    stage.berlin.set_config(MIRROR_RESOURCE, DR, "mirror.topics.include", ".*").await?;
+    stage.paris.client.create_topic("early", 1, 1, &[]).await?;
+    stage.berlin.await_partitions(DR, "early", 1, Wanted::State("MIRRORING")).await?;
+    let (faults, place) = (stage.sites.faults(), "failover.request");
+    faults.hold(place)?;
+    let failover = stage.sites.spawn("mirror failover --cluster berlin --all")?;
+    faults.reached(place).await?;
+    stage.paris.client.create_topic("late", 1, 1, &[]).await?;
+    stage.berlin.await_partitions(DR, "late", 1, Wanted::State("MIRRORING")).await?;
+    faults.release(place)?;
+    let page = failover.finish().await?.success("the failover")?;
+    ensure!(page.contains("2 of 2 partitions writable"), "{page}");
+    stage.berlin.write("late", 0, batch(&["ours"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_released_log_is_flushed_and_never_holds_a_salvage_file() -> Result<()> {
+    let spec = ClusterSpec::new(1, 1).with("replica.high.watermark.checkpoint.interval.ms", "100");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), spec).await?;
+    let data = stage.berlin.cluster.data_directory(1);
+    stage.berlin.stop(1)?;
+    stage.berlin.cluster.set_properties(1, &[("mirror.salvage.dir", &*data.to_string_lossy())])?;
+    stage.berlin.restart(1)?;
+    stage.berlin.await_start().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&values("shared", 10))).await?;
+    stage.caught_up("orders", 0).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    eventually("the recovery point", LIMIT, || async {
+        let points = std::fs::read_to_string(data.join("recovery-point-offset-checkpoint"))?;
+        Ok(points.contains("orders 0 10").then_some(()))
+    })
+    .await?;
+    stage.berlin.write("orders", 0, batch(&["test"])).await?;
+    stage.sites.kagami(UNDO).await?;
+    assert_eq!(values_of(&salvage::batches(&data.join("salvage"), "orders", 0)?)?, ["test"]);
+    Ok(())
+}

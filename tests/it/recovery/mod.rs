@@ -1,0 +1,71 @@
+//! Disaster recovery as an operator does it: the `kagami` command against two sites. The numbers of the cases are
+//! those of docs/development/product-cases.md.
+
+mod console;
+mod cuts;
+mod mistakes;
+mod monitoring;
+mod operations;
+mod restore;
+mod runbooks;
+mod setup;
+mod status;
+mod switchover;
+mod verbs;
+
+use anyhow::Result;
+use kagami_tests::client::Client;
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::sites::{PARIS, Sites};
+
+use crate::support::{Side, Wanted, slots};
+
+/// The mirror at berlin that copies from paris.
+pub const DR: &str = "dr";
+
+pub struct Stage {
+    pub sites: Sites,
+    // Paris goes before berlin, which holds the room of both clusters.
+    pub paris: Side,
+    pub berlin: Side,
+}
+
+impl Stage {
+    /// Both clusters serve. No topic and no mirror exists.
+    pub async fn start(paris: ClusterSpec, berlin: ClusterSpec) -> Result<Stage> {
+        let room = slots::take(&[&paris, &berlin]).await?;
+        let (sites, paris, berlin) = Box::pin(Sites::start(paris, berlin)).await?;
+        let (paris, mut berlin) = (Side::of(paris), Side::of(berlin));
+        berlin.hold(room);
+        Ok(Stage { sites, paris, berlin })
+    }
+
+    /// One controller and one broker at each site.
+    pub async fn small() -> Result<Stage> {
+        Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await
+    }
+
+    /// Creates the mirror `dr` over the link, and topics at paris with so many partitions each. Waits until all
+    /// partitions are MIRRORING.
+    pub async fn mirror(&mut self, topics: &[(&str, i32)]) -> Result<()> {
+        self.berlin.create_mirror(DR, &self.sites.far_address(PARIS)).await?;
+        let replicas = self.paris.cluster.brokers().len().min(3) as i16;
+        for &(topic, partitions) in topics {
+            self.paris.client.create_topic(topic, partitions, replicas, &[]).await?;
+            // Berlin may ask any broker of paris for the topic.
+            for id in self.paris.awake_brokers() {
+                Client::new(&self.paris.cluster.broker_address(id)).await_leaders(topic, partitions).await?;
+            }
+            self.berlin.add(DR, topic).await?;
+            self.berlin.await_partitions(DR, topic, partitions as usize, Wanted::State("MIRRORING")).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a partition at berlin ends where it ends at paris now. Returns that offset.
+    pub async fn caught_up(&mut self, topic: &str, partition: i32) -> Result<i64> {
+        let end = self.paris.end(topic, partition).await?;
+        self.berlin.await_end(topic, partition, end).await?;
+        Ok(end)
+    }
+}

@@ -1,0 +1,216 @@
+//! The pages of docs/runbooks as they are written. A shell runs each command, with the test's paths in place of the
+//! package's paths. Each line below a command must be in its output; `...` stands for any text. The comments
+//! `<!-- step: ... -->` cause the trouble, and check what no command shows.
+
+mod steps;
+
+use anyhow::{Context, Result, bail, ensure};
+use kagami_tests::cluster::{ClusterSpec, binary};
+use kagami_tests::eventually::eventually;
+use kagami_tests::sites::{BERLIN, PARIS, salvage_directory};
+use kagami_tests::{http, json_schema, process};
+use tokio::process::Command;
+
+use super::Stage;
+use crate::failover::t02_documented::{Entry, entries, words};
+use crate::storage::d01_full_disk::Mounted;
+use crate::support::{LIMIT, Side, batch, values};
+
+const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbooks");
+const TOPIC: &str = "orders";
+/// Lines and columns.
+const SCREEN: (usize, usize) = (40, 124);
+
+struct Operator {
+    stage: Stage,
+    /// The machine on which the operator types.
+    site: &'static str,
+    node: i32,
+    expected_code: i32,
+}
+
+impl Operator {
+    async fn start(berlin: ClusterSpec) -> Result<Operator> {
+        let stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+        Ok(Operator { stage, site: BERLIN, node: 1, expected_code: 0 })
+    }
+
+    async fn with_mirror(berlin: ClusterSpec) -> Result<Operator> {
+        let mut operator = Operator::start(berlin).await?;
+        operator.stage.mirror(&[(TOPIC, 1)]).await?;
+        operator.stage.paris.write(TOPIC, 0, batch(&values("first", 10))).await?;
+        operator.stage.caught_up(TOPIC, 0).await?;
+        Ok(operator)
+    }
+
+    fn side(&mut self, site: &str) -> &mut Side {
+        if site == PARIS { &mut self.stage.paris } else { &mut self.stage.berlin }
+    }
+
+    async fn follow(&mut self, name: &str) -> Result<()> {
+        let page = std::fs::read_to_string(format!("{PAGES}/{name}.md"))?.replace("\\\n", "");
+        ensure!(
+            page.matches("```").count() == 2 * page.matches("```console\n$ ").count(),
+            "a block does not run"
+        );
+        let page = page.replace("CLUSTER_ID", self.stage.berlin.cluster.cluster_id());
+        (self.site, self.node) = (BERLIN, 1);
+        for entry in entries(&page) {
+            let done = match &entry {
+                Entry::Step(step) => Box::pin(self.step(step)).await,
+                Entry::Command { line, prints } => Box::pin(self.command(line, prints)).await,
+            };
+            done.with_context(|| format!("runbook {name}: {entry:?}"))?;
+        }
+        Ok(())
+    }
+
+    async fn command(&mut self, line: &str, prints: &[String]) -> Result<()> {
+        let line = line.trim_start_matches("sudo ").trim_start_matches("-u kagami ");
+        if let Some((verb, unit)) = line.strip_prefix("systemctl ").and_then(|rest| rest.split_once(' ')) {
+            return self.systemctl(verb, unit).await;
+        }
+        let (line, code) = (self.localized(line), std::mem::take(&mut self.expected_code));
+        // An operator looks again.
+        if (line.contains(" status ") || line.contains(" describe ")) && !line.contains("--wait") {
+            let this = &*self;
+            return eventually(&line, LIMIT, || async { this.shell(&line, code, prints).await.map(Some) })
+                .await;
+        }
+        self.shell(&line, code, prints).await
+    }
+
+    fn localized(&mut self, line: &str) -> String {
+        let (site, node, own) = (self.site, self.node, self.stage.sites.directory().to_owned());
+        let cluster = &self.side(site).cluster;
+        let line = line.replace("--for 15m", "--for 1s").replace("berlin-1.example.org", cluster.host());
+        let paths = [
+            ("/etc/kagami/controller.properties", cluster.properties(node).to_owned()),
+            ("/etc/kagami/broker.properties", cluster.properties(node).to_owned()),
+            ("/var/lib/kagami/broker", cluster.data_directory(node)),
+            ("/var/lib/kagami/salvage", salvage_directory(cluster, node)),
+            ("/etc/kagami", own.clone()),
+            ("/var/backups/kagami", own.clone()),
+            ("/mnt/spare", own),
+        ];
+        paths.iter().fold(line, |line, (packaged, here)| line.replace(packaged, &here.to_string_lossy()))
+    }
+
+    async fn shell(&self, line: &str, code: i32, prints: &[String]) -> Result<()> {
+        let site = if line.contains("--cluster paris") { PARIS } else { BERLIN };
+        let mut shell = Command::new("bash");
+        shell
+            .args(["-c", &format!("PATH=$PROGRAMS:$PATH; {line}")])
+            .env("PROGRAMS", binary("kagami")?.with_file_name(""))
+            .env("KAGAMI_CLUSTERS", self.stage.sites.cluster_files(site))
+            .current_dir(self.stage.sites.directory());
+        let outcome = process::run(line, shell, 3 * LIMIT).await?;
+        ensure!(outcome.code == code, "exit code {}:\n{}{}", outcome.code, outcome.output, outcome.errors);
+        for shown in prints {
+            let fits = |printed: &str| {
+                let printed = words(printed);
+                let mut parts = shown.split("...").map(str::trim);
+                parts.try_fold(printed.as_str(), |rest, part| Some(rest.split_once(part)?.1)).is_some()
+            };
+            ensure!(outcome.output.lines().any(fits), "the page shows {shown:?}, but:\n{}", outcome.output);
+        }
+        Ok(())
+    }
+
+    /// As with systemd, a start returns when the node is ready.
+    async fn systemctl(&mut self, verb: &str, unit: &str) -> Result<()> {
+        let (site, node) = (self.site, self.node);
+        let cluster = &mut self.side(site).cluster;
+        let daemon = if cluster.brokers().contains(&node) { "kagami-broker" } else { "kagami-controller" };
+        ensure!(unit == daemon, "node {node} has no unit {unit}");
+        match verb {
+            "stop" => return cluster.stop(node),
+            "restart" => cluster.stop(node)?,
+            "start" => {}
+            _ => bail!("systemctl {verb} is not known"),
+        }
+        if !cluster.is_running(node) {
+            cluster.start_node(node)?;
+        }
+        let address = cluster.metrics_address(node);
+        let is_ready = || async { Ok(http::get(&address, "/readyz").await?.is_ok().then_some(())) };
+        eventually("the node is ready", LIMIT, is_ready).await.with_context(|| cluster.log(node))
+    }
+}
+
+#[tokio::test]
+async fn case_40_runbooks_drill_source_lost_and_failback() -> Result<()> {
+    let mut operator = Operator::with_mirror(ClusterSpec::new(1, 1)).await?;
+    for name in ["drill", "source-lost", "failback"] {
+        operator.follow(name).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn case_40_runbook_partition_failed() -> Result<()> {
+    Operator::with_mirror(ClusterSpec::new(1, 1)).await?.follow("partition-failed").await
+}
+
+#[tokio::test]
+async fn case_40_runbook_node_down() -> Result<()> {
+    let mut operator = Operator::start(ClusterSpec::new(1, 2)).await?;
+    operator.stage.berlin.client.create_topic(TOPIC, 1, 2, &[]).await?;
+    operator.follow("node-down").await
+}
+
+#[tokio::test]
+async fn case_40_runbook_quorum_lost() -> Result<()> {
+    Operator::with_mirror(ClusterSpec::new(3, 1)).await?.follow("quorum-lost").await
+}
+
+#[tokio::test]
+async fn case_40_runbooks_upgrade_and_certificate_expired() -> Result<()> {
+    let mut operator = Operator::start(ClusterSpec::new(1, 1)).await?;
+    operator.follow("upgrade").await?;
+    json_schema::check(
+        "quorum upgrade",
+        &operator.stage.sites.json("quorum upgrade --cluster berlin").await?.1,
+    );
+    operator.follow("certificate-expired").await
+}
+
+#[tokio::test]
+#[allow(clippy::print_stderr)] // a test that does not run says so
+async fn case_40_runbook_disk_full() -> Result<()> {
+    let mut operator = Operator::start(ClusterSpec::new(1, 1)).await?;
+    let berlin = &mut operator.stage.berlin;
+    berlin.stop(1)?;
+    let data = berlin.cluster.data_directory(1);
+    let identity = std::fs::read(data.join("meta.properties"))?;
+    let Some(_mounted) = Mounted::tmpfs(&data, "4m") else {
+        eprintln!("no right to mount a file system: not run");
+        return Ok(());
+    };
+    std::fs::write(data.join("meta.properties"), identity)?;
+    operator.systemctl("start", "kagami-broker").await?;
+    operator.stage.berlin.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    operator.follow("disk-full").await
+}
+
+#[tokio::test]
+async fn the_program_holds_each_runbook_on_one_screen() -> Result<()> {
+    let mut command = Command::new(binary("kagami")?);
+    command.args(["runbook", "-o", "json"]);
+    let listed = serde_json::from_str(&process::run("runbook", command, LIMIT).await?.success("runbook")?)?;
+    json_schema::check("runbook", &listed);
+    let runbooks = serde_json::Value::as_array(&listed).context("a list")?;
+    assert_eq!(runbooks.len(), std::fs::read_dir(PAGES)?.count());
+    for runbook in runbooks {
+        let (name, text) = (&runbook["name"], runbook["text"].as_str().context("a text")?);
+        ensure!(include_str!("mod.rs").contains(&name.to_string()), "no test follows {name}");
+        ensure!(
+            text.lines().count() <= SCREEN.0 && text.lines().all(|line| line.len() <= SCREEN.1),
+            "{text}"
+        );
+        for heading in ["YOU SEE", "IT MEANS", "DO", "DONE WHEN"] {
+            ensure!(text.lines().any(|line| line == heading), "{name} lacks {heading}");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,134 @@
+//! What happens between the commands of a runbook.
+
+use std::fs;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Result, bail, ensure};
+use common::metadata::features::METADATA_FEATURE;
+use common::security::authority::{Authority, Holder};
+use common::security::node_name::NodeName;
+use kagami_tests::client::text;
+use kagami_tests::eventually::eventually;
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::{BERLIN, PARIS};
+use protocol::ErrorCode;
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::outcome::first_error;
+
+use super::{Operator, TOPIC};
+use crate::recovery::restore::{copy_snapshot, lose_controller};
+use crate::recovery::{DR, Stage};
+use crate::support::{LIMIT, Wanted, batch, values};
+
+const LOST_RECORD: &str = "at one site only";
+const UNSAFE_DOWNGRADE: i8 = 3;
+
+impl Operator {
+    pub(super) async fn step(&mut self, step: &str) -> Result<()> {
+        let Stage { sites, paris, berlin } = &mut self.stage;
+        match step.split_whitespace().collect::<Vec<_>>()[..] {
+            ["on", "node", node, "of", site] => {
+                (self.site, self.node) = (if site == PARIS { PARIS } else { BERLIN }, node.parse()?);
+            }
+            ["the", "next", "command", "ends", "with", code] => self.expected_code = code.parse()?,
+            [site, "takes", "writes"] => {
+                self.side(site).write(TOPIC, 0, batch(&values(site, 3))).await?;
+            }
+            ["berlin", "copies"] => {
+                berlin.await_partitions(DR, TOPIC, 1, Wanted::State("MIRRORING")).await?;
+                berlin.await_end(TOPIC, 0, paris.end(TOPIC, 0).await?).await?;
+                ensure!(berlin.consume(TOPIC, 0).await? == paris.consume(TOPIC, 0).await?, "the logs differ");
+            }
+            ["berlin", "creates", "a", "topic"] => {
+                berlin.client.create_topic("new", 1, 1, &[]).await?;
+            }
+            ["paris", "is", "lost"] => {
+                sites.set_link(Link::Refused);
+                paris.write(TOPIC, 0, batch(&[LOST_RECORD])).await?;
+                paris.stop(1)?;
+            }
+            ["paris", "is", "there", "again"] => {
+                paris.restart(1)?;
+                sites.set_link(Link::Open);
+            }
+            ["paris", "loses", "its", "newest", "records"] => {
+                let segment = paris.cluster.data_directory(1).join(format!("{TOPIC}-0/{:020}.log", 0));
+                let before = fs::read(&segment)?;
+                let offset = paris.write(TOPIC, 0, batch(&[LOST_RECORD])).await?;
+                berlin.await_end(TOPIC, 0, offset + 1).await?;
+                paris.kill(1)?;
+                fs::write(segment, before)?;
+                paris.restart(1)?;
+            }
+            [file, "holds", "the", "lost", "record"] => {
+                let records = fs::read_to_string(sites.directory().join(file))?;
+                ensure!(records.contains(LOST_RECORD), "{file} holds: {records}");
+            }
+            ["a", "drill", "dies"] => {
+                let drill = sites.spawn("mirror drill --cluster berlin --for 10m --yes")?;
+                berlin.await_partitions(DR, TOPIC, 1, Wanted::Writable).await?;
+                drill.signal("KILL")?;
+            }
+            ["broker", node, "crashes"] => berlin.kill(node.parse()?)?,
+            // A follower may lack the newest entries, and then the broker would know more than the survivor.
+            ["controller", node, "leads"] => {
+                let transfer = format!("quorum transfer-leader --cluster berlin --node-id {node}");
+                sites.run_until(&transfer, |outcome| outcome.code == 0).await?;
+            }
+            ["controller", node, "is", "lost"] => lose_controller(berlin, node.parse()?)?,
+            ["the", "broker's", "snapshot", "is", "copied"] => copy_snapshot(&self.stage, 1).await?,
+            ["berlin", "is", "at", "level", "1"] => {
+                let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
+                let update = update.with_max_version_level(1).with_upgrade_type(UNSAFE_DOWNGRADE);
+                let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+                berlin
+                    .call(request.into(), |response| first_error(response).map_or(0, |error| error.0))
+                    .await?;
+            }
+            ["the", "disk", "fills", "up"] => {
+                berlin.write(TOPIC, 0, batch(&["before"])).await?;
+                let stray = berlin.cluster.data_directory(1).join("old-0.1-stray");
+                fs::create_dir(&stray)?;
+                ensure!(fs::write(stray.join("0.log"), vec![1; 8 << 20]).is_err(), "the disk is too large");
+                let refusal = berlin.refusal(TOPIC, 0, batch(&["x".repeat(200_000)])).await?;
+                assert_eq!(refusal, ErrorCode::KafkaStorageError);
+            }
+            ["the", "broker's", "certificate", "has", "expired"] => expire(&mut self.stage).await?,
+            _ => bail!("no such step"),
+        }
+        Ok(())
+    }
+}
+
+/// Berlin starts again with TLS on the quorum's channel, and the controller refuses the broker's certificate.
+async fn expire(Stage { sites, berlin, .. }: &mut Stage) -> Result<()> {
+    sites.kagami("certificate ca --dir ca").await?;
+    let ca = sites.directory().join("ca");
+    let authority =
+        Authority::open(&fs::read_to_string(ca.join("ca.pem"))?, &fs::read_to_string(ca.join("ca.key"))?)?;
+    let days_ago = |days: u64| SystemTime::now() - Duration::from_secs(days * 86_400);
+    for (node, name) in [(1, NodeName::Broker(1)), (101, NodeName::Controller(101))] {
+        berlin.stop(node)?;
+        let mut holder = Holder::node(berlin.cluster.cluster_id(), name, &[berlin.cluster.host()]);
+        if node == 1 {
+            (holder.not_before, holder.not_after) = (days_ago(366), days_ago(1));
+        }
+        let keystore = sites.directory().join(format!("{name}.pem"));
+        fs::write(&keystore, authority.issue(&holder)?.keystore())?;
+        fs::copy(&keystore, ca.join(format!("{name}.pem")))?;
+        berlin.cluster.set_properties(
+            node,
+            &[
+                ("quorum.ssl.keystore.location", &keystore.to_string_lossy()),
+                ("quorum.ssl.truststore.location", &ca.join("ca.pem").to_string_lossy()),
+                ("quorum.ssl.reload.interval.ms", "200"),
+            ],
+        )?;
+    }
+    berlin.restart(101)?;
+    berlin.restart(1)?;
+    let cluster = &berlin.cluster;
+    let is_refused = || async { Ok(cluster.log(101).contains("expired").then_some(())) };
+    eventually("the controller refuses the certificate", LIMIT, is_refused).await
+}

@@ -1,0 +1,117 @@
+//! A mirror is set up: the checks of `create`, and `apply`.
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::json_schema;
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::PARIS;
+use protocol::record_batch::BatchBuilder;
+use serde_json::{Value, json};
+
+use super::{DR, Stage};
+use crate::support::{MIRROR_RESOURCE, Wanted, batch, now_ms};
+
+const CREATE: &str = "mirror create --cluster berlin --mirror dr";
+const APPLY: &str = "mirror apply --cluster berlin -f mirrors.toml";
+
+/// Repeats a command that changes nothing, until the brokers have heard what the test has done before.
+async fn comes_to(stage: &Stage, line: &str, code: i32, words: &[&str]) -> Result<()> {
+    let outcome = stage.sites.run_until(line, |outcome| {
+        let said =
+            [&*outcome.output, &outcome.errors].concat().split_whitespace().collect::<Vec<_>>().join(" ");
+        outcome.code == code && words.iter().all(|word| said.contains(word))
+    });
+    outcome.await.map(drop)
+}
+
+#[tokio::test]
+async fn cases_01_03_create_checks_the_source_and_may_be_repeated() -> Result<()> {
+    let mut stage = Stage::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 2)).await?;
+    stage.paris.client.create_topic("orders", 2, 1, &[]).await?;
+    stage.paris.client.create_topic("taken", 1, 1, &[]).await?;
+    stage.berlin.client.create_topic("taken", 1, 1, &[]).await?;
+    let create = format!("{CREATE} --source paris --topic 'ord.*'");
+    let dry_run = format!("{create} --dry-run");
+    let good = [
+        "ok 2 of 2 brokers here reach 2 of 2",
+        "rights ok",
+        "ok 1 topic, 2 partitions",
+        "% left",
+        "clock ok",
+    ];
+    comes_to(&stage, &dry_run, 0, &good).await?;
+
+    let mut early = BatchBuilder::new();
+    early.push(now_ms() + 1_800_000, None, Some(b"from a clock that is fast"), &[]);
+    stage.paris.write("orders", 1, early.build()).await?;
+    comes_to(&stage, &dry_run, 0, &["clock warn a record of orders"]).await?;
+    comes_to(&stage, &format!("{dry_run} --topic taken"), 1, &["topics FAILED taken (the name exists here"])
+        .await?;
+    comes_to(&stage, &format!("{CREATE} --source berlin"), 1, &["identity FAILED"]).await?;
+    comes_to(&stage, &format!("{CREATE} --source 169.254.169.254:80"), 1, &["mirror.source.allowed.hosts"])
+        .await?;
+
+    stage.sites.set_link_to(PARIS, 2, Link::Refused);
+    let broken =
+        ["reachable FAILED broker 1 here does not reach broker 2", "broker 2 here does not reach broker 2"];
+    comes_to(&stage, &dry_run, 1, &broken).await?;
+    comes_to(&stage, &create, 1, &broken).await?;
+    assert_eq!(stage.sites.json("mirror list --cluster berlin").await?, (0, json!([])));
+
+    let (code, first) = stage.sites.json(&format!("{create} --force")).await?;
+    ensure!(code == 0 && first["created"] == true, "{first}");
+    comes_to(&stage, "mirror add --cluster berlin --topic orders --dry-run", 1, &broken).await?;
+    stage.sites.set_link(Link::Open);
+    stage.berlin.await_partitions(DR, "orders", 2, Wanted::State("MIRRORING")).await?;
+    let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
+    comes_to(&stage, &create, 0, &["exists already"]).await?;
+    for end in ["", "--dry-run", "--force"] {
+        comes_to(&stage, &format!("{CREATE} --source other:9092 {end}"), 1, &["use mirror alter"]).await?;
+    }
+    assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
+    Ok(())
+}
+
+async fn apply(stage: &Stage) -> Result<Value> {
+    let (code, applied) = stage.sites.json(APPLY).await?;
+    json_schema::check("mirror apply", &applied);
+    ensure!(code == 0, "{applied}");
+    Ok(applied["changed"].clone())
+}
+
+#[tokio::test]
+async fn case_30_apply_finds_drift_and_leaves_alone_what_the_file_does_not_name() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    for topic in ["orders-eu", "orders-test", "payments"] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+    }
+    let path = stage.sites.directory().join("mirrors.toml");
+    let config = "{ 'request.timeout.ms' = 20000, 'mirror.topics.exclude' = '.*-test' }";
+    let write = |topics| {
+        std::fs::write(&path, format!("[dr]\nsource = 'paris'\ntopics = {topics}\nconfig = {config}"))
+    };
+    let dry_run = &format!("{APPLY} --dry-run");
+    write("['orders-.*', 'payments']")?;
+    comes_to(&stage, dry_run, 4, &["mirror dr - - create", "orders-eu - - add", "payments - - add"]).await?;
+    assert_eq!(apply(&stage).await?, 3);
+    for topic in ["orders-eu", "payments"] {
+        stage.berlin.await_partitions(DR, topic, 1, Wanted::State("MIRRORING")).await?;
+    }
+    assert_eq!(stage.sites.kagami(dry_run).await?, "Nothing to change.\n");
+
+    let by_hand = "--config request.timeout.ms=25000 --config mirror.fetch.min.bytes=2";
+    stage.sites.kagami(&format!("mirror alter --cluster berlin {by_hand}")).await?;
+    comes_to(&stage, dry_run, 4, &["request.timeout.ms 25000 20000 set", "min.bytes 2 - left alone"]).await?;
+    write("['orders-.*']")?;
+    assert_eq!(apply(&stage).await?, 2);
+    comes_to(&stage, dry_run, 0, &["payments copied - left alone"]).await?;
+    stage.paris.write("payments", 0, batch(&["still copied"])).await?;
+    assert_eq!(stage.caught_up("payments", 0).await?, 1);
+
+    // A nightly job must not take production away from the site that has taken over.
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    comes_to(&stage, dry_run, 0, &["orders-eu writable - left alone"]).await?;
+    assert_eq!(apply(&stage).await?, 0);
+    stage.sites.kagami(&format!("{CREATE} --source paris --topic 'orders-.*'")).await?;
+    stage.berlin.write("orders-eu", 0, batch(&["written here"])).await.map(drop)
+}

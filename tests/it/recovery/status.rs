@@ -1,0 +1,151 @@
+//! `kagami status`. The scenario `status-times` checks how fast it is; no test here has an upper limit of time.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use common::client::{Dialer, NodeIdentity};
+use kagami_tests::client::topic_name;
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::json_schema;
+use kagami_tests::status::{STATUS, await_condition, time_ms};
+use protocol::mirror::read_mirror_states::{PartitionState, ReadMirrorStatesRequest, TopicState};
+use tokio::time::sleep;
+
+use super::{DR, Stage};
+use crate::support::{LIMIT, batch, now_ms};
+
+const WAIT: &str = "status --cluster berlin --wait";
+
+/// A loaded machine must not fence the broker here: a fenced broker forgets what it has heard.
+pub async fn steady_stage() -> Result<Stage> {
+    let spec = || ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
+    Stage::start(spec(), spec()).await
+}
+
+async fn await_recorded_silence(stage: &Stage) -> Result<()> {
+    let probe = || async {
+        let partitions =
+            [0, 1].map(|partition_index| PartitionState { partition_index, ..Default::default() });
+        let topics = vec![TopicState { name: topic_name("orders"), partitions: partitions.into() }];
+        let request = ReadMirrorStatesRequest { mirror_name: DR.into(), topics, ..Default::default() };
+        let node = NodeIdentity { cluster_id: stage.berlin.cluster.cluster_id().into(), node_id: 1 };
+        let mut connection = Dialer::new("test").connect_to_node(&stage.berlin.bootstrap(), node).await?;
+        let answer = connection.ask(request).await?;
+        let states = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        Ok((states.filter(|state| state.last_heard.is_some()).count() == 2).then_some(()))
+    };
+    eventually("the silence is recorded", LIMIT, probe).await
+}
+
+async fn await_event(stage: &Stage, event: &str) -> Result<()> {
+    eventually(event, LIMIT, || async { Ok(stage.berlin.cluster.log(1).contains(event).then_some(())) }).await
+}
+
+async fn run_next_commands(stage: &Stage, page: &str) -> Result<()> {
+    for line in page.split_once("\nNext ").context("no command to type next")?.1.lines() {
+        stage.sites.kagami(line.trim().strip_prefix("kagami ").context("not a command")?).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    stage.mirror(&[("orders", 2)]).await?;
+    let page = stage.sites.kagami(WAIT).await?;
+    assert!(page.contains("2 of 2 nodes answer") && page.contains(env!("CARGO_PKG_VERSION")), "{page}");
+    let alive_ms = now_ms();
+    stage.paris.write("orders", 0, batch(&["last"])).await?;
+    let end = stage.caught_up("orders", 0).await?;
+    stage.paris.kill(1)?;
+
+    let silent = await_condition(&stage.sites, "source_silent").await?;
+    assert!(time_ms(&silent["silent_since"])? >= alive_ms - 1_000, "{silent}");
+    let outcome =
+        stage.sites.run_until(STATUS, |outcome| outcome.output.contains("2 waiting for the source")).await?;
+    let page = outcome.output;
+    assert!(
+        outcome.code == 1 && page.contains("SOURCE SILENT since") && page.contains("is not known"),
+        "{page}"
+    );
+    assert!(!page.contains(" lost") && !page.contains(" 0 records"), "{page}");
+    run_next_commands(&stage, &page).await?;
+    let of_paris = stage.sites.json("status --cluster paris").await?;
+    assert!(of_paris.0 == 1 && of_paris.1["mirrors"].is_null(), "{of_paris:?}");
+    json_schema::check("status", &of_paris.1);
+
+    await_recorded_silence(&stage).await?;
+    await_event(&stage, "mirror.source_silent").await?;
+    let before = await_condition(&stage.sites, "source_silent").await?;
+    let restart = Instant::now();
+    stage.berlin.kill(1)?;
+    stage.berlin.restart(1)?;
+    stage.sites.run_until(STATUS, |outcome| outcome.output.contains("2 waiting for the source")).await?;
+    let least_growth = restart.elapsed().as_millis() as i64 - 1_000;
+    let after = await_condition(&stage.sites, "source_silent").await?;
+    let growth =
+        after["behind_ms"].as_i64().zip(before["behind_ms"].as_i64()).map(|(after, before)| after - before);
+    assert!(growth >= Some(least_growth), "{before} {after}");
+    let (_, rows) = stage.sites.json("mirror describe --cluster berlin").await?;
+    json_schema::check("mirror describe", &rows);
+    assert!(
+        rows[0]["source_offset"] == end && rows[0]["destination_offset"] == end && rows[0]["lag"] == -1,
+        "{rows}"
+    );
+    assert_eq!(stage.sites.run(&format!("{WAIT} --timeout 1")).await?.code, 3);
+
+    let is_logged_again = |_: &_| stage.berlin.cluster.log(1).matches("mirror.source_silent").count() > 1;
+    stage.sites.run_until(STATUS, is_logged_again).await?;
+    stage.paris.restart(1)?;
+    stage.sites.kagami(WAIT).await?;
+    await_event(&stage, "mirror.source_back").await
+}
+
+#[tokio::test]
+async fn case_07_a_short_stall_of_the_source_raises_no_alarm() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.sites.kagami(WAIT).await?;
+    let stall = Instant::now();
+    stage.paris.write("orders", 0, batch(&["last"])).await?;
+    stage.caught_up("orders", 0).await?;
+    stage.paris.pause(1)?;
+    sleep(Duration::from_secs(3)).await;
+    let outcome = stage.sites.run(STATUS).await?;
+    // On a loaded machine the stall can become a real silence.
+    assert!(outcome.code == 0 || stall.elapsed() > Duration::from_secs(5), "{outcome:?}");
+    stage.paris.resume(1)?;
+    stage.sites.kagami(WAIT).await?;
+    for wrong in ["status", "status --cluster rome", "status --cluster berlin --watch --wait"] {
+        assert_eq!(stage.sites.run(wrong).await?.code, 2, "{wrong}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn case_08_the_partitions_of_a_broker_that_hangs_are_shown_with_that_reason() -> Result<()> {
+    let never_fences = ClusterSpec::new(1, 2).with("broker.session.timeout.ms", "300000");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), never_fences).await?;
+    stage.mirror(&[("orders", 4)]).await?;
+    stage.sites.kagami(WAIT).await?;
+    // The cluster's file names this broker first.
+    stage.berlin.pause(1)?;
+    let (status, preview) = tokio::try_join!(
+        stage
+            .sites
+            .run_until(STATUS, |outcome| outcome.output.contains("Partitions: 2 not known · 2 copying")),
+        stage.sites.kagami("mirror failover --cluster berlin --all --dry-run"),
+    )?;
+    assert!(
+        status.code == 1 && status.output.contains("broker 1 is the leader and did not answer"),
+        "{status:?}"
+    );
+    assert!(status.output.contains("For the others no time is known"), "{status:?}");
+    assert!(
+        preview.contains("4 partitions") && preview.contains("broker 1 leads it and did not answer"),
+        "{preview}"
+    );
+    stage.berlin.resume(1)?;
+    run_next_commands(&stage, &status.output).await
+}

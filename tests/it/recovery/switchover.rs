@@ -1,0 +1,280 @@
+//! `kagami mirror switchover` and `unfence`. The scenario `switchover` of `interop` has the cases 22 and 23.
+
+use anyhow::{Result, ensure};
+use kagami_tests::client::{text, topic_name};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::group_offset::GroupOffset;
+use kagami_tests::json_schema;
+use kagami_tests::process::Outcome;
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::{BERLIN, PARIS, Running};
+use kagami_tests::transactional::{Producer, Version, read_to_end};
+use protocol::ErrorCode;
+use protocol::messages::CreatePartitionsRequest;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::mirror::AlterFenceRequest;
+use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
+use protocol::outcome::first_error;
+
+use super::{DR, Stage};
+use crate::support::{Side, Writer, batch, values, values_of};
+
+const ORDERS: &str = "orders";
+const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-pause 80s";
+const TO_PARIS: &str = "mirror switchover --cluster paris --from berlin --max-pause 80s";
+const FENCED: &str = "switchover.step@2";
+const DRAINED: &str = "switchover.step@3";
+const SEALED: &str = "switchover.before@TakeOver";
+
+/// With a short session, a busy machine fences brokers, and step 1 refuses.
+async fn stage(brokers_at_paris: i32) -> Result<Stage> {
+    let spec = |brokers| ClusterSpec::new(1, brokers).with("broker.session.timeout.ms", "9000");
+    Stage::start(spec(brokers_at_paris), spec(1)).await
+}
+
+async fn held_at(stage: &Stage, place: &str, line: &str) -> Result<Running> {
+    stage.sites.faults().hold(place)?;
+    let running = stage.sites.spawn(line)?;
+    let reached = stage.sites.faults().reached(place).await;
+    ensure!(reached.is_ok(), "{line} has not come to {place}: {}{}", running.output(), running.errors());
+    Ok(running)
+}
+
+async fn killed_at(stage: &Stage, place: &str, line: &str) -> Result<()> {
+    let running = held_at(stage, place, line).await?;
+    running.signal("KILL")?;
+    running.finish().await?;
+    stage.sites.faults().release(place)
+}
+
+#[track_caller]
+fn assert_ends(outcome: &Outcome, code: i32, words: &str) {
+    let says = outcome.output.contains(words) || outcome.errors.contains(words);
+    assert!(outcome.code == code && says, "wanted {code} and {words:?}: {outcome:?}");
+}
+
+async fn refusal(side: &mut Side) -> Result<ErrorCode> {
+    side.refusal(ORDERS, 0, batch(&["refused"])).await
+}
+
+/// Each round goes the other way. Partition 1 stays empty.
+#[tokio::test]
+async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 2)]).await?;
+    let places = [
+        "switchover.step@1",
+        FENCED,
+        DRAINED,
+        "switchover.before@Seal",
+        SEALED,
+        "switchover.step@4",
+        "switchover.step@5",
+    ];
+    let mut written = Vec::new();
+    for (round, place) in places.into_iter().enumerate() {
+        let line = [TO_BERLIN, TO_PARIS][round % 2];
+        killed_at(&stage, place, line).await?;
+        let Stage { sites, paris, berlin } = &mut stage;
+        let (old, new) = if line == TO_BERLIN { (paris, berlin) } else { (berlin, paris) };
+        let mut takes = Vec::new();
+        for side in [&mut *old, &mut *new] {
+            takes.push(side.client.produce(ORDERS, 0, batch(&[place])).await?.error_code == 0);
+        }
+        // Right after step 2 the leader may not have heard of the fence yet.
+        assert!(place == FENCED || takes[0] == (round == 0), "{place}: {takes:?}");
+        assert!(round >= 5 || !takes[1], "{place}: {takes:?}");
+        written.extend(takes.contains(&true).then_some(place));
+        if place == SEALED {
+            for site in [PARIS, BERLIN] {
+                let says =
+                    |status: &Outcome| status.code == 1 && status.output.contains("run the switchover again");
+                sites.run_until(&format!("status --cluster {site}"), says).await?;
+            }
+        }
+        assert_ends(&sites.run(line).await?, 0, "2 of 2 MIRRORING");
+        assert_eq!(refusal(old).await?, ErrorCode::ReadOnlyTopic);
+        new.write(ORDERS, 0, batch(&["after"])).await?;
+        written.push("after");
+        assert_eq!(values_of(&new.consume(ORDERS, 0).await?)?, written);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let writer = Writer::start(&stage.paris.bootstrap(), ORDERS, 0);
+    writer.more(1).await?;
+    let running = held_at(&stage, FENCED, &TO_BERLIN.replace("80s", "5s")).await?;
+    stage.sites.set_link(Link::Refused);
+    stage.sites.faults().release(FENCED)?;
+    assert_ends(&running.finish().await?, 3, "lifts the fence by itself");
+    stage.paris.await_told("is lifted (its time is over)").await?;
+    writer.more(1).await?;
+    assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+    Writer::check(writer.finish().await?, &stage.paris.consume(ORDERS, 0).await?)
+}
+
+#[tokio::test]
+async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let (faults, controller) =
+        (stage.sites.faults(), stage.paris.faults(stage.paris.cluster.controllers()[0]));
+
+    let running = held_at(&stage, DRAINED, TO_BERLIN).await?;
+    assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
+    running.signal("INT")?;
+    assert_ends(&running.finish().await?, 130, "paris takes writes again");
+    faults.release(DRAINED)?;
+    stage.paris.write(ORDERS, 0, batch(&["Ctrl-C"])).await?;
+
+    // The controller's clock jumps, so the fence ends while the command believes in that fence.
+    let running = held_at(&stage, DRAINED, TO_BERLIN).await?;
+    controller.skew_clock(3_600_000)?;
+    stage.paris.write(ORDERS, 0, batch(&["expired"])).await?;
+    faults.release(DRAINED)?;
+    assert_ends(&running.finish().await?, 3, "the fence was lifted");
+
+    let running = held_at(&stage, SEALED, TO_BERLIN).await?;
+    stage.sites.kagami(&format!("{TO_BERLIN} --cancel")).await?;
+    stage.paris.write(ORDERS, 0, batch(&["cancelled"])).await?;
+    faults.release(SEALED)?;
+    assert_ends(&running.finish().await?, 3, "has cancelled");
+    assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+
+    killed_at(&stage, SEALED, TO_BERLIN).await?;
+    assert_ends(&stage.sites.run("mirror unfence --cluster paris").await?, 2, "--yes");
+    stage
+        .sites
+        .run_until("status --cluster paris", |status| status.output.contains("mirror unfence"))
+        .await?;
+    assert_ends(&stage.sites.run("mirror unfence --cluster paris --dry-run").await?, 0, "not known");
+    assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
+    json_schema::check("mirror unfence", &stage.sites.json("mirror unfence --cluster paris --yes").await?.1);
+    stage.paris.write(ORDERS, 0, batch(&["unfenced"])).await?;
+
+    let mut running = held_at(&stage, SEALED, TO_BERLIN).await?;
+    running.signal("INT")?;
+    running.await_text("the switchover goes on").await?;
+    faults.release(SEALED)?;
+    assert_ends(&running.finish().await?, 0, "1 of 1 MIRRORING");
+    assert_ends(&stage.sites.run(&format!("{TO_BERLIN} --cancel")).await?, 1, "has taken over already");
+    let found = values_of(&stage.berlin.consume(ORDERS, 0).await?)?;
+    assert_eq!(found, ["Ctrl-C", "expired", "cancelled", "unfenced"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_switchover_waits_for_transactions_and_goes_back() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 2)]).await?;
+    // Only a round that the command asks for can bring the offsets.
+    stage
+        .sites
+        .kagami("mirror alter --cluster berlin --config mirror.groups.sync.interval.ms=3600000")
+        .await?;
+    let mut producer = Producer::start(&stage.paris.bootstrap(), "teller", Version::Two, 300_000).await?;
+    let mut late = Producer::start(&stage.paris.bootstrap(), "late", Version::One, 300_000).await?;
+    producer.send(ORDERS, 0, &values("first", 3)).await?;
+
+    let mut running = stage.sites.spawn(TO_BERLIN)?;
+    running.await_text("a transaction is open in orders-0").await?;
+    let begun = late.client.call_any(late.add_request(&[(ORDERS, 0)]).into(), 3).await?;
+    assert_eq!(first_error(&begun).map(|error| error.0), Some(ErrorCode::ConcurrentTransactions.code()));
+    let more =
+        CreatePartitionsTopic::default().with_name(topic_name(ORDERS)).with_count(3).with_assignments(None);
+    let grown =
+        late.client.call_any(CreatePartitionsRequest::default().with_topics(vec![more]).into(), 3).await?;
+    assert!(format!("{grown:?}").contains("A switchover moves"), "{grown:?}");
+    producer.send(ORDERS, 1, &values("second", 2)).await?;
+    producer.send_offset(ORDERS, 0, 2).await?;
+    producer.end(true).await?;
+    assert_ends(&running.finish().await?, 0, "group offsets copied");
+    for (partition, records) in [(0, 3), (1, 2)] {
+        assert_eq!(read_to_end(&mut stage.berlin.client, ORDERS, partition).await?.len(), records);
+    }
+    let group = GroupOffset { group: "teller", topic: ORDERS };
+    let mut restarted = Producer::start(&stage.berlin.bootstrap(), "teller", Version::Two, 300_000).await?;
+    assert_eq!(restarted.stable_offset(ORDERS, 0).await?, Some(2));
+    assert_ends(&stage.sites.run("mirror history --cluster berlin").await?, 0, "switchover");
+
+    group.commit(&stage.berlin.bootstrap(), 3, -1).await?;
+    let (one, other) = tokio::try_join!(stage.sites.json(TO_PARIS), stage.sites.json(TO_PARIS))?;
+    for (code, told) in [one, other] {
+        assert!(code == 0 && told["steps_done"] == 5, "{told}");
+        json_schema::check("mirror switchover", &told);
+    }
+    assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+    assert_eq!(group.read(&stage.paris.bootstrap()).await?.0, 3);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_new_leader_at_the_source_keeps_the_fence() -> Result<()> {
+    let mut stage = stage(3).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    stage.paris.write(ORDERS, 0, batch(&["kept"])).await?;
+    stage.sites.kagami("mirror create --cluster paris --mirror back --source berlin").await?;
+    let running = held_at(&stage, FENCED, TO_BERLIN).await?;
+    let leader = stage.paris.leader(ORDERS, 0).await?;
+    stage.paris.kill(leader)?;
+    assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
+    stage.sites.faults().release(FENCED)?;
+    assert_ends(&running.finish().await?, 0, "1 of 1 MIRRORING");
+    assert_eq!(values_of(&stage.berlin.consume(ORDERS, 0).await?)?, ["kept"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn bad_input_and_a_dry_run_change_nothing() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    stage.paris.client.create_topic("local", 1, 1, &[]).await?;
+    let writer = Writer::start(&stage.paris.bootstrap(), ORDERS, 0);
+    writer.more(1).await?;
+    for (flags, code, words) in [
+        ("--from paris --dry-run", 0, "stay at paris: local"),
+        ("--from paris --max-pause 0s", 2, "between 1s and 1h"),
+        ("--from paris --move-clients --writers-stopped", 2, "cannot be used with"),
+        ("--from paris --mirror other", 1, "has no mirror other"),
+        ("--from berlin", 1, "Check --from"),
+        ("--from paris --writers-stopped", 1, "a writer still writes to orders-0"),
+    ] {
+        assert_ends(
+            &stage.sites.run(&format!("mirror switchover --cluster berlin {flags}")).await?,
+            code,
+            words,
+        );
+    }
+    writer.finish().await?;
+    stage.sites.kagami("mirror pause --cluster berlin").await?;
+    stage.sites.run_until("status --cluster berlin", |status| status.output.contains("PAUSED")).await?;
+    assert_ends(&stage.sites.run(TO_BERLIN).await?, 1, "is paused");
+
+    let topic_id = stage.paris.client.topic_id(ORDERS).await?;
+    let topic = |name| TopicToFence { name: topic_name(name), topic_id, leader_epoch: -1 };
+    let set = || AlterFenceRequest {
+        action: FenceAction::Set,
+        mirror_name: text(DR),
+        topics: vec![topic(ORDERS)],
+        ..Default::default()
+    };
+    for (request, code) in [
+        (AlterFenceRequest { duration_ms: i64::MAX, ..set() }, ErrorCode::InvalidRequest),
+        (AlterFenceRequest { peer_name: text("a\nb"), ..set() }, ErrorCode::InvalidRequest),
+        (AlterFenceRequest { topics: vec![topic(ORDERS); 2], ..set() }, ErrorCode::InvalidRequest),
+        (AlterFenceRequest { topics: vec![topic("__consumer_offsets")], ..set() }, ErrorCode::InvalidRequest),
+        (AlterFenceRequest { topics: vec![topic("local")], ..set() }, ErrorCode::UnknownTopicOrPartition),
+        (AlterFenceRequest { action: FenceAction::Seal, ..set() }, ErrorCode::InvalidUpdateVersion),
+        (AlterFenceRequest { action: FenceAction::TakeOver, ..set() }, ErrorCode::InvalidUpdateVersion),
+    ] {
+        let answer = stage.paris.client.call_any(request.clone().into(), 0).await?;
+        assert_eq!(first_error(&answer).map(|error| error.0), Some(code.code()), "{request:?}");
+    }
+    assert_eq!(stage.sites.json("mirror history --cluster paris").await?.1, serde_json::json!([]));
+    assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+    Ok(())
+}

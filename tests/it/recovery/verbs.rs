@@ -1,0 +1,167 @@
+//! What all verbs share: JSON, dry runs and questions. And the verbs of version 0.1, which scripts rely on.
+
+use anyhow::{Result, ensure};
+use kagami_tests::json_schema;
+use serde_json::{Value, json};
+
+use super::{DR, Stage};
+use crate::support::{MIRROR_RESOURCE, Wanted, batch, values};
+
+const ID: &str = "--cluster-id q1Sh-9_ISia_zwGINzRvyQ";
+
+/// Standard output must be one JSON value that fits the verb's schema. `@` stands for `--cluster berlin`.
+async fn run(stage: &Stage, verb: &str, rest: &str, expected: i32) -> Result<Value> {
+    let (code, value) =
+        stage.sites.json(&format!("{verb} {}", rest.replace('@', "--cluster berlin"))).await?;
+    ensure!(code == expected, "{verb} {rest}: exit code {code}: {value}");
+    json_schema::check(verb, &value);
+    ensure!(code == 0 || (value["command"] == verb && value["error"].is_string()), "{verb} {rest}: {value}");
+    Ok(value)
+}
+
+async fn shows(stage: &Stage, verb: &str, word: &str) -> Result<()> {
+    stage
+        .sites
+        .run_until(&format!("{verb} --cluster berlin"), |said| said.output.contains(word))
+        .await
+        .map(drop)
+}
+
+fn assert_fields(object: &Value, names: &str) {
+    names.split_whitespace().for_each(|name| assert!(object.get(name).is_some(), "no {name} in {object}"));
+}
+
+/// Each of these verbs would be refused if its dry run had done the work.
+async fn verbs_of_files(stage: &Stage) -> Result<()> {
+    let node = "node.id=1\nlisteners=PLAINTEXT://a:1\ncontroller.quorum.voters=9@a:2\nlog.dirs=data\n";
+    std::fs::write(stage.sites.directory().join("node.properties"), node)?;
+    for (verb, rest) in [
+        ("storage format", &*format!("--config node.properties {ID}")),
+        ("certificate ca", "--dir ca"),
+        ("certificate node", &format!("broker-1 --dir ca --host a {ID}")),
+        ("certificate client", "anna --dir ca"),
+    ] {
+        assert_eq!(run(stage, verb, &format!("{rest} --dry-run"), 0).await?["dry_run"], true);
+        run(stage, verb, rest, 0).await?;
+        run(stage, verb, &format!("{rest} --dry-run"), 1).await?;
+    }
+    for end in ["--dry-run", "", "--dry-run"] {
+        run(stage, "master-key new", &format!("--file keys {end}"), 0).await?;
+    }
+    assert_eq!(run(stage, "master-key list", "--file keys", 0).await?.as_array().map(Vec::len), Some(1));
+    run(stage, "storage separate", &format!("--config node.properties {ID} --confirm --dry-run"), 0).await?;
+    run(stage, "storage random-uuid", "", 0).await?;
+    run(stage, "quorum recover", "--config nowhere", 1).await?;
+    run(stage, "manual", "--to man", 0).await?;
+    assert!(stage.sites.directory().join("man/kagami-mirror-create.1").exists());
+    for shell in ["bash", "zsh", "fish"] {
+        assert!(run(stage, "completion", shell, 0).await?["script"].to_string().contains("failover"));
+    }
+    Ok(())
+}
+
+async fn verbs_of_the_cluster(stage: &Stage) -> Result<()> {
+    let controller = format!("@ --node-id {}", stage.berlin.cluster.controllers()[0]);
+    let acl = "@ --principal User:anna --cluster --operation describe";
+    for (verb, rest, code) in [
+        ("topic create", "@ --topic own --dry-run", 0),
+        ("topic create", "@ --topic own", 0),
+        ("topic create", "@ --topic own --dry-run", 1),
+        ("topic list", "@", 0),
+        ("topic list", "--cluster nowhere", 2),
+        ("topic list", "@ --nonsense", 2),
+        ("topic describe", "@ --topic orders", 0),
+        ("topic delete", "@ --topic absent --dry-run", 1),
+        ("quorum describe", "@", 0),
+        ("quorum transfer-leader", &format!("{controller} --dry-run"), 0),
+        ("quorum transfer-leader", &controller, 0),
+        ("quorum remove", &format!("{controller} --dry-run"), 1),
+        ("quorum add", "@ --node-id 77 --directory-id q1Sh-9_ISia_zwGINzRvyQ --dry-run", 1),
+        ("quorum unregister-broker", "@ --node-id 77 --dry-run", 1),
+        // This cluster checks no rights, so it takes no ACL.
+        ("acl add", &format!("{acl} --dry-run"), 1),
+        ("acl add", &format!("{acl} --topic orders"), 2),
+        ("mirror create", "@ --mirror second --source paris --dry-run", 0),
+        ("mirror alter", "@ --config request.timeout.ms=1 --dry-run", 0),
+        ("mirror alter", "@ --config request.timeout.ms=0 --dry-run", 1),
+        ("mirror add", "@ --topic orders --dry-run", 0),
+        ("mirror delete", "@ --dry-run", 1),
+        ("mirror verify", "@", 0),
+    ] {
+        run(stage, verb, rest, code).await?;
+    }
+    Ok(())
+}
+
+/// The command lines and the fields are those of version 0.1.
+async fn old_script(stage: &Stage) -> Result<()> {
+    let old = async |verb: &str, rest: &str| -> Result<Value> {
+        let line = format!("{verb} --bootstrap-server {} {rest} --json", stage.berlin.bootstrap());
+        let value = serde_json::from_str(&stage.sites.kagami(&line).await?)?;
+        json_schema::check(verb, &value);
+        Ok(value)
+    };
+    assert_fields(&old("mirror list", "").await?[0], "mirror topics source_bootstrap source_cluster_id");
+    assert_fields(
+        &old("mirror add", "--mirror dr --topic orders --wait").await?,
+        "mirror added there_already",
+    );
+    assert_fields(
+        &old("mirror describe", "--mirror dr").await?[0],
+        "mirror topic partition source_offset destination_offset lag state reason writable source_silent \
+         source_answered_ms_ago complete_ms_ago warning group_offsets",
+    );
+    assert_eq!(old("verify", "--mirror dr").await?[0]["result"], "equal");
+    let removed = old("mirror remove", "--mirror dr --all --wait").await?;
+    ensure!(removed["mirror"] == DR && removed["removed"] == json!(["orders"]), "{removed}");
+    ensure!(removed["missing"].is_array(), "{removed}");
+    Ok(())
+}
+
+/// After the refusals the last run still counts the same records.
+async fn asks_first(stage: &Stage, line: &str, count: &str, name: &str) -> Result<()> {
+    for (keys, code) in [("yes\n", 1), ("\x04", 1), ("\x03", 130), (&format!("{name}\n"), 0)] {
+        let mut running = stage.sites.spawn_on_terminal(line)?;
+        running.await_text("name to go on").await?;
+        running.type_keys(keys).await?;
+        let outcome = running.finish().await?;
+        ensure!(outcome.code == code && outcome.output.contains(count), "{line}, {keys:?}: {outcome:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_records_go() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&values("paris", 5))).await?;
+    stage.caught_up("orders", 0).await?;
+    let refused = stage.berlin.client.produce("orders", 0, batch(&["x"])).await?.message.unwrap_or_default();
+    assert!(refused.starts_with("orders is a read-only copy (mirror dr)."), "{refused}");
+    assert!(include_str!("../../../docs/use/read-only-topics.md").contains(&refused), "{refused}");
+
+    let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
+    verbs_of_files(&stage).await?;
+    verbs_of_the_cluster(&stage).await?;
+    old_script(&stage).await?;
+    assert_eq!(
+        stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?,
+        configs,
+        "a dry run has changed a config"
+    );
+    run(&stage, "mirror delete", "@ --dry-run", 0).await?;
+
+    stage.berlin.write("orders", 0, batch(&values("berlin", 3))).await?;
+    assert_eq!(run(&stage, "topic delete", "@ --topic orders --dry-run", 0).await?["records_at_most"], 8);
+    let add = "mirror add --cluster berlin --topic orders --delete-local-records";
+    asks_first(&stage, add, "deletes 3 records", DR).await?;
+    stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+    shows(&stage, "topic delete --topic orders --dry-run", "at most 5 records").await?;
+    asks_first(&stage, "topic delete --cluster berlin --topic orders", "at most 5 records", "orders").await?;
+    assert_eq!(
+        run(&stage, "topic delete", "@ --topic own", 0).await?["deleted"],
+        true,
+        "a script is not asked"
+    );
+    run(&stage, "mirror delete", "@", 0).await.map(drop)
+}

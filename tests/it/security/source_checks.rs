@@ -1,0 +1,57 @@
+//! The checks of `mirror create` at a source that asks for a login and for rights.
+
+use anyhow::{Result, ensure};
+use common::security::acl::{Operation, Resource};
+use kagami_tests::secured::mirror::SecuredMirror;
+use kagami_tests::secured::{Protocol, Secured, SecuredSpec, jaas};
+use kagami_tests::{acls, json_schema};
+
+use crate::support::slots;
+
+#[tokio::test]
+async fn case_02_a_missing_right_is_named_and_a_repeated_create_compares_the_password() -> Result<()> {
+    let (source, here) = (SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1));
+    let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    let mirror = SecuredMirror { source: &source, here: &here, name: "orders" };
+    let remedy = mirror.remedy_for_one_missing_right().await?;
+    assert!(
+        remedy.ends_with("--allow-principal User:alice --operation DescribeConfigs --topic orders"),
+        "{remedy}"
+    );
+    mirror.grant(&[(Operation::DescribeConfigs, Resource::Topic("orders"))]).await?;
+    mirror.await_check("ok", "User:alice").await?;
+    SecuredMirror { name: "hidden", ..mirror }.await_check("failed", "may not READ on hidden").await?;
+
+    mirror.create(Protocol::SaslSsl, "PLAIN").await?;
+    mirror.command(&["mirror", "describe"]).await?;
+    let address = source.bootstrap(Protocol::SaslSsl);
+    let login = |user| source.scram_settings(Protocol::SaslSsl, "PLAIN", user);
+    let mut wrong = login("alice")?;
+    wrong.insert("sasl.jaas.config".to_owned(), jaas("PLAIN", "alice", "a-guess"));
+    for (settings, code, says) in [
+        (login("alice")?, 0, "exists already"),
+        (login("bob")?, 1, "use mirror alter"),
+        (wrong, 1, "the password"),
+    ] {
+        let file = mirror.file(&settings)?;
+        let create =
+            ["mirror", "create", "--mirror", "orders", "--source", &address, "--mirror-config", &file];
+        let outcome = here.kagami("admin", &create).await?;
+        let said = format!("{outcome:?}");
+        ensure!(outcome.code == code && said.contains(says) && !said.contains("a-guess"), "{said}");
+    }
+
+    let acl = "--principal User:alice --cluster --operation describe";
+    for (verb, end) in
+        [("acl list", ""), ("acl remove", " --dry-run"), ("acl add", " --dry-run"), ("acl add", "")]
+    {
+        let printed = acls::kagami(&source, &format!("{verb} {acl} -o json{end}")).await?;
+        assert!(printed.contains("kafka-cluster"), "{printed}");
+        json_schema::check(verb, &serde_json::from_str(&printed)?);
+    }
+    let by_alice = format!("acl add {acl} --dry-run");
+    let refused = source.kagami("alice", &by_alice.split(' ').collect::<Vec<_>>()).await?;
+    ensure!(refused.errors.contains("lacks the right ALTER"), "{refused:?}");
+    Ok(())
+}

@@ -1,0 +1,161 @@
+//! The long dance: an operator moves production between two sites with the real command, while clients write at both
+//! sites, processes are killed and the link is cut. docs/development/dance.md lists what is checked.
+
+mod check;
+mod floor;
+mod load;
+mod plan;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use check::{Failover, GivenUp, Journal, Moment, Site};
+use floor::{Floor, NAMES};
+use load::Load;
+use plan::{Disaster, Figure, Round};
+
+use crate::chaos::Until;
+use crate::interop::note;
+
+/// For anything that should happen; far more than it needs.
+const LIMIT: Duration = Duration::from_secs(90);
+
+struct Dance {
+    floor: Floor,
+    load: Load,
+    journal: Journal,
+    /// Since when the copy must refuse all writes.
+    read_only_since: Moment,
+}
+
+/// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
+pub async fn run(seed: u64, until: Until) -> Result<String> {
+    let floor = Box::pin(Floor::start()).await?;
+    let load = Load::start(floor.bootstraps(), seed);
+    let mut dance = Dance { floor, load, journal: Journal::default(), read_only_since: Moment::ZERO };
+    let outcome = Box::pin(dance.all(seed, until)).await;
+    if outcome.is_err() {
+        dance.floor.show().await;
+    }
+    outcome
+}
+
+impl Dance {
+    async fn all(&mut self, seed: u64, until: Until) -> Result<String> {
+        self.settle().await?;
+        let mut rounds = 0;
+        for round in plan::rounds(seed) {
+            match until {
+                Until::Faults(most) if rounds >= most => break,
+                Until::Elapsed(time) if self.load.now() >= time => break,
+                _ => rounds += 1,
+            }
+            let (now, source) = (self.load.now(), NAMES[self.floor.source]);
+            note(&format!(
+                "round {rounds} at {now:.1?}, source {source}: {:?}, {:?}",
+                round.figure, round.trouble
+            ));
+            Box::pin(self.round(&round)).await.with_context(|| format!("round {rounds}, {round:?}"))?;
+        }
+        self.journal.acknowledged = self.load.finish().await?;
+        self.expect_writes_at_copy();
+        self.floor.settle().await?;
+        let verdict = check::judge(&self.journal, &self.floor.remains().await?)?;
+        let found = &verdict.violations;
+        found.iter().take(20).for_each(|violation| note(&format!("{violation:?}")));
+        ensure!(found.is_empty(), "{} violations", found.len());
+        Ok(format!(
+            "ok dance, seed {seed}: {rounds} rounds in {} s, {} commands given again, {} records acknowledged, \
+             {} of them cut and found in salvage files, {} records of open transactions likewise, logs equal",
+            self.load.now().as_secs(),
+            self.floor.repeated,
+            self.journal.acknowledged.len(),
+            verdict.salvaged,
+            verdict.salvaged_undecided,
+        ))
+    }
+
+    async fn round(&mut self, round: &Round) -> Result<()> {
+        let (source, copy) = (self.floor.source, 1 - self.floor.source);
+        let (first, second) = if round.meets_second { (None, Some(round)) } else { (Some(round), None) };
+        match round.figure {
+            Figure::Failback(disaster) => {
+                let offsets = self.fail_over(disaster, first).await?;
+                self.floor
+                    .command(source, "failback", &format!("--from {} --yes", NAMES[copy]), second)
+                    .await?;
+                self.became_copy(source, &offsets);
+            }
+            Figure::Undo(disaster) => {
+                let offsets = self.fail_over(disaster, first).await?;
+                self.floor.command(copy, "failover --undo", "--all --yes", second).await?;
+                self.became_copy(copy, &offsets);
+            }
+            Figure::Switchover => {
+                let began = self.expect_writes_at_copy();
+                // With a short pause, trouble can outlast the fence.
+                let (flags, pause) =
+                    (format!("--from {}", NAMES[source]), if first.is_some() { 1 } else { 10 });
+                let hurried = format!("{flags} --max-pause {pause}s");
+                if !self.floor.attempt(copy, "switchover", &hurried, Some(round)).await? {
+                    self.floor.command(copy, "switchover", &flags, None).await?;
+                }
+                self.became_copy(source, &[]);
+                self.load.await_writes(copy).await?;
+                self.journal.switchovers.push((source, began..self.load.now()));
+            }
+            Figure::Drill => {
+                let offsets = self.floor.ends(copy, true, &[]).await?;
+                self.expect_writes_at_copy();
+                self.floor.command(copy, "drill", "--for 1s --yes", Some(round)).await?;
+                self.became_copy(copy, &offsets);
+            }
+            Figure::Pause => {
+                self.floor.command(copy, "pause", "", first).await?;
+                self.load.await_writes(source).await?;
+                self.floor.command(copy, "resume", "", second).await?;
+            }
+        }
+        self.settle().await
+    }
+
+    /// Ends when both sites take writes. Returns the last mirrored offsets.
+    async fn fail_over(&mut self, disaster: Disaster, trouble: Option<&Round>) -> Result<Vec<i64>> {
+        let (source, copy) = (self.floor.source, 1 - self.floor.source);
+        self.floor.strike(disaster)?;
+        let readable = self.floor.ends(copy, true, &[]).await?;
+        let undecided = self.floor.read(copy, &readable).await?;
+        self.journal.undecided.extend(undecided.into_iter().map(|record| (copy, record)));
+        self.expect_writes_at_copy();
+        self.floor.command(copy, "failover", "--all", trouble).await?;
+        self.load.await_writes(copy).await?;
+        let offsets = self.floor.last_mirrored_offsets(copy).await?;
+        for (partition, (readable, &last_mirrored)) in readable.into_iter().zip(&offsets).enumerate() {
+            self.journal.failovers.push(Failover { partition, readable, last_mirrored });
+        }
+        self.floor.repair()?;
+        self.load.await_writes(source).await?;
+        Ok(offsets)
+    }
+
+    /// Ends the time in which the copy must refuse writes, and returns that end.
+    fn expect_writes_at_copy(&mut self) -> Moment {
+        let now = self.load.now();
+        self.journal.read_only.push((1 - self.floor.source, self.read_only_since..now));
+        now
+    }
+
+    /// The site may have lost its own records from these offsets on.
+    fn became_copy(&mut self, site: Site, offsets: &[i64]) {
+        let at = self.load.now();
+        (self.floor.source, self.read_only_since) = (1 - site, at);
+        let given_up =
+            offsets.iter().enumerate().map(|(partition, &from)| GivenUp { site, partition, from, at });
+        self.journal.given_up.extend(given_up);
+    }
+
+    async fn settle(&mut self) -> Result<()> {
+        self.load.await_writes(self.floor.source).await?;
+        self.floor.settle().await
+    }
+}

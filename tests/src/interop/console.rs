@@ -1,0 +1,120 @@
+//! The console in a real browser, and the times of `kagami status`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use common::process::clock::{Clock, SystemClock};
+use protocol::record_batch::BatchBuilder;
+use tokio::process::Command;
+use tokio::time::{interval, sleep};
+
+use super::note;
+use crate::client::Client;
+use crate::cluster::{Cluster, ClusterSpec};
+use crate::foreign::script;
+use crate::process;
+use crate::sites::{PARIS, Running, Sites};
+use crate::status::{STATUS, await_condition, time_ms};
+use crate::transactional::batch_of;
+
+const TOPIC: &str = "orders";
+const PASSWORD: &str = "only for this test";
+
+async fn mirrored(partitions: i32) -> Result<(Sites, Cluster, Cluster)> {
+    let (sites, paris, berlin) = Sites::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    sites
+        .kagami(&format!("mirror create --cluster berlin --mirror dr --source {}", sites.far_address(PARIS)))
+        .await?;
+    add(&sites, &paris, TOPIC, partitions).await?;
+    Ok((sites, paris, berlin))
+}
+
+async fn add(sites: &Sites, paris: &Cluster, topic: &str, partitions: i32) -> Result<()> {
+    Client::new(&paris.bootstrap()).create_topic(topic, partitions, 1, &[]).await?;
+    sites.kagami(&format!("mirror add --cluster berlin --mirror dr --topic {topic}")).await?;
+    await_condition(sites, "copying").await.map(drop)
+}
+
+/// Writes 2,000 records a second until the work ends.
+async fn under_load<T>(bootstrap: &str, work: impl Future<Output = T>) -> T {
+    let (mut client, values) = (Client::new(bootstrap), vec!["record".to_owned(); 20]);
+    let load = async {
+        let mut turns = interval(Duration::from_millis(10));
+        loop {
+            turns.tick().await;
+            // The work kills the source.
+            let _ = client.produce(TOPIC, 0, batch_of(BatchBuilder::new(), &values)).await;
+        }
+    };
+    tokio::select! {
+        result = work => result,
+        never = load => never,
+    }
+}
+
+async fn console(sites: &Sites, flags: &str) -> Result<(Running, String)> {
+    let mut console = sites.spawn(&format!("console --cluster berlin --listen 127.0.0.1:0 {flags}"))?;
+    let said = console.await_text("Ctrl-C").await?;
+    let address = said.split_whitespace().find(|word| word.starts_with("http")).context("no address")?;
+    Ok((console, address.to_owned()))
+}
+
+pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
+    let (sites, paris, berlin) = mirrored(6).await?;
+    sites.kagami("mirror drill --cluster berlin --for 1s --yes").await?;
+    sites.kagami("certificate ca --dir ca").await?;
+    let id = berlin.cluster_id();
+    sites.kagami(&format!("certificate node broker-1 --dir ca --cluster-id={id} --host 127.0.0.1")).await?;
+    std::fs::write(sites.directory().join("password"), PASSWORD)?;
+    let (_plain, plain) = console(&sites, "--cluster paris").await?;
+    let flags = "--certificate ca/broker-1.pem --key ca/broker-1.pem --password-file password --read-only";
+    let (_secured, secured) = console(&sites, flags).await?;
+    let mut browser = Command::new(script("interop/browser.sh"));
+    browser.args(["console.js", &plain, &secured, PASSWORD, &paris.pid(1)?.to_string()]);
+    browser.arg(script("../target/console-screenshots"));
+    let visit = process::run("the browser", browser, Duration::from_secs(360));
+    under_load(&paris.bootstrap(), visit).await?.success("the browser")?.lines().for_each(note);
+    await_condition(&sites, "failed_over").await.map(drop)
+}
+
+fn below(what: &str, measured_ms: u128, limit_ms: u128) -> Result<()> {
+    note(&format!("{what}: {measured_ms} ms"));
+    ensure!(measured_ms < limit_ms, "{what}: the limit is {limit_ms} ms");
+    Ok(())
+}
+
+async fn behind_ms(sites: &Sites) -> Result<u128> {
+    let (code, status) = sites.json(STATUS).await?;
+    ensure!(code == 0, "{status}");
+    Ok(status["mirrors"][0]["behind_ms"].as_u64().context("the age is not known")?.into())
+}
+
+async fn times_of_a_disaster(sites: &Sites, paris: &mut Cluster) -> Result<()> {
+    sleep(Duration::from_secs(1)).await;
+    below("age under load", behind_ms(sites).await?, 100)?;
+    paris.pause(1)?;
+    sleep(Duration::from_secs(3)).await;
+    ensure!(behind_ms(sites).await? >= 3_000, "the age does not grow in a stall");
+    paris.resume(1)?;
+    sleep(Duration::from_secs(2)).await;
+    below("age 2 s after a stall", behind_ms(sites).await?, 1_000)?;
+    let (killed, killed_ms) = (Instant::now(), SystemClock::new().now_ms());
+    paris.kill(1)?;
+    let silent = await_condition(sites, "source_silent").await?;
+    below("until SILENT", killed.elapsed().as_millis(), 10_000)?;
+    below("error of \"since\"", time_ms(&silent["silent_since"])?.abs_diff(killed_ms).into(), 1_000)
+}
+
+pub async fn cases_04_05_07_36_status_is_in_time() -> Result<()> {
+    let (sites, mut paris, _berlin) = mirrored(1_000).await?;
+    under_load(&paris.bootstrap(), times_of_a_disaster(&sites, &mut paris)).await?;
+    paris.start_node(1)?;
+    await_condition(&sites, "copying").await?;
+    for number in 1..10 {
+        add(&sites, &paris, &format!("more-{number}"), 1_000).await?;
+    }
+    let asked = Instant::now();
+    let page = sites.kagami(STATUS).await?;
+    ensure!(page.contains("10,000 copying") && page.lines().count() <= 10, "{page}");
+    below("status of 10,000 partitions", asked.elapsed().as_millis(), 1_000)
+}

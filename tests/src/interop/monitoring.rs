@@ -1,0 +1,129 @@
+//! The files of scripts/monitoring in a real Prometheus, which scrapes two clusters.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use protocol::record_batch::BatchBuilder;
+use regex::Regex;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::client::Client;
+use crate::cluster::{Cluster, ClusterSpec};
+use crate::eventually::eventually;
+use crate::foreign::script;
+use crate::http;
+use crate::process::{self, Conversation};
+use crate::sites::{BERLIN, PARIS, Sites};
+use crate::transactional::{Producer, Version, batch_of};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const PORT: u16 = 9900;
+/// Has data only after the failover.
+const LAST_FAILOVER: &str = "kagami_mirror_last_failover_duration_seconds";
+/// These clusters have no TLS.
+const CERTIFICATES: &str = "kagami_certificate_expiry_timestamp_seconds";
+
+pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {
+    promtool(&["test", "rules", &script("monitoring/alerts.test.yml").to_string_lossy()]).await?;
+    let (sites, mut paris, berlin) = Sites::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    let (address, queries) = (format!("{}:{PORT}", berlin.host()), dashboard_queries()?);
+    let _prometheus =
+        prometheus(sites.directory(), &address, &queries, [(PARIS, &paris), (BERLIN, &berlin)]).await?;
+
+    Client::new(&paris.bootstrap()).create_topic("orders", 1, 1, &[]).await?;
+    let source = sites.far_address(PARIS);
+    sites
+        .kagami(&format!("mirror create --cluster berlin --mirror dr --source {source} --topic orders"))
+        .await?;
+    await_data(&address, r#"count(up{job="kagami"} == 1) == 4"#).await?;
+    await_data(&address, "abs(time() - kagami_mirror_complete_timestamp_seconds) < 30").await?;
+    await_data(&address, r#"absent(ALERTS{severity="page"})"#).await?;
+
+    // An open transaction and a refused write give the remaining panels their data.
+    let values = ["a".to_owned()];
+    let mut producer =
+        Producer::start(Client::new(&paris.bootstrap()), "open", Version::Two, 600_000).await?;
+    producer.send("orders", 0, &values).await?;
+    Client::new(&berlin.bootstrap()).produce("orders", 0, batch_of(BatchBuilder::new(), &values)).await?;
+    let with_data = queries.iter().filter(|query| !query.contains(CERTIFICATES));
+    let (later, now): (Vec<_>, Vec<_>) = with_data.partition(|query| query.contains(LAST_FAILOVER));
+    for query in now {
+        await_data(&address, query).await?;
+    }
+
+    paris.kill(1)?;
+    for (alert, cluster) in [("NodeDown", PARIS), ("PartitionWithoutLeader", PARIS), ("SourceSilent", BERLIN)]
+    {
+        let firing =
+            format!(r#"ALERTS{{alertname="Kagami{alert}",cluster="{cluster}",alertstate="firing"}}"#);
+        await_data(&address, &firing).await?;
+    }
+    sites.kagami("mirror failover --cluster berlin --all").await?;
+    await_data(&address, later.first().context("no panel shows the last failover")?).await?;
+    await_data(&address, r#"absent(ALERTS{severity="page",cluster="berlin"})"#).await
+}
+
+/// With values in the place of Grafana's variables.
+fn dashboard_queries() -> Result<Vec<String>> {
+    let dashboard: Value = serde_json::from_str(&fs::read_to_string(script("monitoring/dashboard.json"))?)?;
+    let panels = dashboard["panels"].as_array().context("no panels")?;
+    let targets = panels.iter().filter_map(|panel| panel["targets"].as_array()).flatten();
+    let fill = |query: &str| {
+        query.replace("$__rate_interval", "5m").replace("$cluster", BERLIN).replace("$mirror", "dr")
+    };
+    targets.map(|target| target["expr"].as_str().map(fill).context("a target without a query")).collect()
+}
+
+/// Checks the rules, and starts the server. Its alerts wait one second, whatever alerts.yml says.
+async fn prometheus(
+    directory: &Path,
+    address: &str,
+    queries: &[String],
+    clusters: [(&str, &Cluster); 2],
+) -> Result<Conversation> {
+    // JSON is YAML too.
+    let record = |(index, query)| json!({"record": format!("panel:{index}"), "expr": query});
+    let rules: Vec<Value> = queries.iter().enumerate().map(record).collect();
+    let (panels, alerts) = (directory.join("panels.yml"), script("monitoring/alerts.yml"));
+    fs::write(&panels, json!({"groups": [{"name": "panels", "rules": rules}]}).to_string())?;
+    promtool(&["check", "rules", &panels.to_string_lossy(), &alerts.to_string_lossy()]).await?;
+
+    let alerts = fs::read_to_string(alerts)?;
+    fs::write(directory.join("alerts.yml"), &*Regex::new(r" for: \w+")?.replace_all(&alerts, " for: 1s"))?;
+    let targets = clusters.map(|(name, cluster)| {
+        json!({"labels": {"cluster": name}, "targets": [cluster.metrics_address(1), cluster.metrics_address(101)]})
+    });
+    let config = json!({
+        "global": {"scrape_interval": "1s", "evaluation_interval": "500ms"},
+        "rule_files": ["alerts.yml"],
+        "scrape_configs": [{"job_name": "kagami", "static_configs": targets}],
+    });
+    fs::write(directory.join("prometheus.yml"), config.to_string())?;
+    let mut command = Command::new("prometheus");
+    command.current_dir(directory).args(["--config.file=prometheus.yml", "--storage.tsdb.path=samples"]);
+    command.arg(format!("--web.listen-address={address}"));
+    Conversation::start("prometheus", command)
+}
+
+async fn promtool(arguments: &[&str]) -> Result<()> {
+    let mut command = Command::new("promtool");
+    command.args(arguments);
+    process::run("promtool", command, LIMIT)
+        .await?
+        .success(&format!("promtool {}", arguments.join(" ")))
+        .map(drop)
+}
+
+async fn await_data(address: &str, query: &str) -> Result<()> {
+    let path: String =
+        query.bytes().fold("/api/v1/query?query=".to_owned(), |path, byte| format!("{path}%{byte:02x}"));
+    eventually(query, LIMIT, || async {
+        let answer = http::get(address, &path).await?.body;
+        ensure!(answer.contains(r#""result":[{"#), "{answer}");
+        Ok(Some(()))
+    })
+    .await
+}
