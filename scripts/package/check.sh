@@ -1,0 +1,60 @@
+#!/usr/bin/env bash
+# check.sh [PROGRAMS]: makes the package, and tries it in a fresh Debian 12 (case 38 of product-cases.md).
+# PROGRAMS is the folder of the built programs (default: target/release).
+# Needs root, debootstrap, lintian and systemd-analyze. The packages come from the mirror that apt uses.
+set -euo pipefail
+here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
+programs=$(realpath "${1:-$here/../../target/release}")
+[ "$(id -u)" = 0 ] || exec sudo env PATH="$PATH:/usr/sbin" HOME="$HOME" "$here/check.sh" "$programs"
+
+# All files, mounts and processes exist only in new namespaces. The kernel removes them when this script ends.
+if [ -z "${KAGAMI_CHECK_DIRECTORY:-}" ]; then
+  work=$(mktemp -d)
+  trap 'rmdir "$work"' EXIT
+  KAGAMI_CHECK_DIRECTORY=$work setpriv --pdeathsig KILL \
+    unshare --mount --pid --kill-child --mount-proc "$here/check.sh" "$programs"
+  exit
+fi
+mount -t tmpfs -o mode=755 tmpfs "$KAGAMI_CHECK_DIRECTORY"
+cd "$KAGAMI_CHECK_DIRECTORY"
+mkdir tmp
+step() { echo "== $1 (after $SECONDS s)"; }
+
+mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 'Release: bookworm' | sed -n 1p)
+[ -n "$mirror" ] || { echo "check.sh: apt has no source for Debian 12 (bookworm)" >&2; exit 1; }
+eval "$(apt-config shell http_proxy Acquire::http::Proxy)"
+http_proxy=${http_proxy:-} debootstrap --variant=minbase --include=kcat bookworm root "$mirror" >debootstrap.log 2>&1 &
+bootstrapping=$!
+
+step "package and archives"
+TMPDIR=$PWD/tmp "$here/../package.sh" --fast "$programs" out
+for archive in out/*.tar.gz; do tar -xf "$archive" -C tmp; done
+tmp/kagami-*/bin/kagami --version
+nm tmp/kagami-*-symbols/kagami-broker.debug | grep ' main$'
+
+step "lintian"
+TMPDIR=$PWD/tmp lintian --allow-root --suppress-tags initial-upload-closes-no-bugs --fail-on error out/*.deb
+
+step "a fresh Debian"
+wait "$bootstrapping" || { tail -n 20 debootstrap.log >&2; exit 1; }
+# The package before the upgrade has the same programs and a lower version.
+dpkg-deb --raw-extract out/*.deb older
+sed -i '/^Version:/s/$/~older/' older/DEBIAN/control
+dpkg-deb -Znone --build older root/older.deb >/dev/null
+cp out/*.deb root/new.deb
+cp "$here/inside.sh" root
+
+step "systemd-analyze"
+# The units name systemd's own targets, and the shell.
+cp -rn /lib/systemd/system older/lib/systemd
+install -D /bin/sh older/bin/sh
+complaints=$(systemd-analyze verify --man=no --root="$PWD/older" "$PWD"/older/lib/systemd/system/kagami-* 2>&1) ||
+  { echo "$complaints" >&2; exit 1; }
+# An unknown key is only a warning for systemd-analyze.
+if grep kagami <<<"$complaints"; then exit 1; fi
+
+step "install, run, upgrade, purge"
+mount -t proc proc root/proc
+# In a network of its own, the ports of the shipped files are free.
+timeout 300 unshare --net sh -ec 'ip link set lo up; exec env -i PATH=/usr/sbin:/usr/bin chroot root /inside.sh'
+step "done"

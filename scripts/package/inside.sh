@@ -1,0 +1,63 @@
+#!/bin/bash
+# The part of check.sh that runs in the chroot. No systemd runs there. So this script takes the commands from the
+# units, and start-stop-daemon waits for the daemon's READY=1 as systemd does.
+set -Eeuo pipefail
+trap 'echo "failed in line $LINENO: $BASH_COMMAND" >&2; tail -n 15 /tmp/*.log >&2' ERR
+[ -f /older.deb ] || { echo "inside.sh: run check.sh instead" >&2; exit 1; }
+
+as_kagami() { setpriv --reuid kagami --regid kagami --clear-groups "$@"; }
+commands() { sed -n "s/^$2=-\?//p" "/lib/systemd/system/kagami-$1.service" | sed 's/%%/%/g; s/\$\$/$/g'; }
+run() { as_kagami sh -ec ". /etc/default/kagami; $(commands "$@")"; }
+start() {
+  local program arguments
+  run "$1" ExecStartPre >>"/tmp/$1.log" 2>&1
+  read -r program arguments <<<"$(commands "$1" ExecStart)"
+  start-stop-daemon --start --background --notify-await --notify-timeout 90 --chuid kagami --output "/tmp/$1.log" \
+    --make-pidfile --pidfile "/run/$1.pid" --startas "$program" -- $arguments
+}
+stop() { start-stop-daemon --stop --retry TERM/30 --remove-pidfile --pidfile "/run/$1.pid"; }
+produce() { seq "$1" "$2" | kcat -P -b 127.0.0.1:9092 -t orders; }
+
+dpkg --install /older.deb >/dev/null
+id=$(kagami storage random-uuid)
+for daemon in controller broker; do
+  code=0
+  run $daemon ExecStart 2>>/tmp/unformatted.log || code=$?
+  [ $code = 2 ]
+  as_kagami kagami storage format --config /etc/kagami/$daemon.properties --cluster-id "$id"
+  # The shipped file has no key that the daemon does not use.
+  checked=$(run $daemon ExecStartPre 2>&1)
+  if grep -E 'WARN|has no effect' <<<"$checked"; then false; fi
+  start $daemon
+done
+kagami topic create --cluster local --topic orders --partitions 1
+produce 1 100
+
+run backup ExecStart
+backups=(/var/backups/kagami/*.snapshot)
+[ ${#backups[@]} = 2 ]
+run console ExecStart >/tmp/console.log 2>&1 &
+until grep -qs 'http://127.0.0.1' /tmp/console.log; do kill -0 $!; sleep 0.1; done
+
+echo 'broker.rack=mine' >>/etc/kagami/broker.properties
+dpkg --install /new.deb >/dev/null
+grep -q '^broker.rack=mine' /etc/kagami/broker.properties
+[ "$(stat -c %G:%a /etc/kagami/broker.properties)" = kagami:640 ]
+# The upgrade has stopped nothing.
+produce 101 200
+for daemon in controller broker; do
+  stop $daemon
+  start $daemon
+  kagami status --cluster local --wait
+done
+kagami quorum upgrade --cluster local
+produce 201 300
+[ "$(kcat -C -b 127.0.0.1:9092 -t orders -e -q)" = "$(seq 1 300)" ]
+
+stop broker
+stop controller
+dpkg --remove kagami >/dev/null
+[[ ! -e /usr/bin/kagami && -f /etc/kagami/broker.properties ]]
+dpkg --purge kagami
+[ -z "$(find /etc /usr -name '*kagami*')" ]
+[ -s /var/lib/kagami/broker/orders-0/00000000000000000000.log ]
