@@ -1,0 +1,270 @@
+"""The measurements of neighbours.sh."""
+import argparse
+import collections
+import contextlib
+import fcntl
+import glob
+import json
+import multiprocessing
+import os
+import random
+import select
+import signal
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "..", "kafka"))
+import bench
+import kprobe
+
+PROGRAMS = os.environ.get("KAGAMI_BIN", os.path.join(HERE, "..", "..", "target", "release"))
+CLUSTER = os.path.join(HERE, "..", "cluster.sh")
+RECORD_BYTES = 100_000
+NEAR, FAR = "10.77.0.1", "10.77.0.2"
+
+
+def run(*words, **more):
+    done = subprocess.run(list(map(str, words)), capture_output=True, text=True, **more)
+    if done.returncode:
+        sys.exit(f"{words} failed: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+class Cluster:
+    """One controller and its brokers. The ports begin at `port` above the base."""
+
+    def __init__(self, stack, port, brokers=1, properties=""):
+        self.directory = tempfile.mkdtemp(dir=options.work)
+        self.pids = []
+        stack.callback(self.remove)
+        environment = dict(os.environ, KAGAMI_BROKER_PROPS=properties)
+        self.address = run(CLUSTER, "up", self.directory, options.port_base + port, brokers, env=environment).strip()
+        self.pids = [int(open(file).read()) for file in glob.glob(f"{self.directory}/*/pid")]
+
+    def remove(self):
+        # A clean stop would sync thousands of logs that nobody needs.
+        self.signal(signal.SIGKILL)
+        run(CLUSTER, "down", self.directory, "--wipe")
+
+    def signal(self, number):
+        for pid in self.pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def cpu_seconds(self):
+        return sum(map(bench.cpu, self.pids))
+
+    def resident_mib(self):
+        return sum(bench.status_kb(pid, "VmRSS") for pid in self.pids) / 1024
+
+    def kagami(self, *words):
+        return run(f"{PROGRAMS}/kagami", *words, "--bootstrap-server", self.address, "--timeout", 300)
+
+    def create(self, prefix, partitions):
+        """Topics of ten partitions each."""
+        names = [f"{prefix}-{number}" for number in range(partitions // 10)]
+        with kprobe.first_up(self.address, 300) as connection:
+            errors = connection.create_topics([(name, 10, 1, None) for name in names[1:]])
+        assert not any(errors.values()), errors
+        bench.fresh_topic(self.address, names[0], 10, 1)
+
+    def fill(self, topic, partitions, megabytes):
+        bench.fresh_topic(self.address, topic, partitions, 1)
+        batch = kprobe.record_batch([os.urandom(RECORD_BYTES)])
+        with kprobe.first_up(self.address, 30) as connection:
+            for number in range(megabytes * 10**6 // RECORD_BYTES):
+                connection.produce(topic, number % partitions, None, batch=batch)
+
+    def mirror(self, name, address, *flags):
+        """Mirrors the topics whose names begin with the mirror's name."""
+        self.kagami("mirror", "create", "--mirror", name, "--source", address)
+        self.kagami("mirror", "add", "--mirror", name, "--topic", f"{name}.*", *flags)
+
+    def described(self, name):
+        return json.loads(self.kagami("mirror", "describe", "--mirror", name, "--json"))
+
+    def stored_bytes(self, topic):
+        return sum(map(os.path.getsize, glob.glob(f"{self.directory}/broker-1/data/{topic}-*/*.log")))
+
+
+def sized(full, smoke):
+    return smoke if options.smoke else full
+
+
+def idle(stack):
+    source, here, partitions = Cluster(stack, 0), Cluster(stack, 1), sized(10_000, 200)
+    source.create("idle", partitions)
+    here.mirror("idle", source.address, "--wait")
+    clusters, seconds = (Cluster(stack, 2), here, source), sized(30, 3)
+    time.sleep(sized(6, 1))
+    before = [cluster.cpu_seconds() for cluster in clusters]
+    time.sleep(seconds)
+    empty, *shares = [100 * (cluster.cpu_seconds() - begun) / seconds for cluster, begun in zip(clusters, before)]
+    print(f"idle: a broker and a controller without topics take {empty:.2f} % of a core")
+    for name, share, goal in zip(("here", "at the source"), shares, (5, 1)):
+        print(f"idle: {partitions} mirrored partitions {name}: {share - empty:.2f} % more (goal: {goal})")
+
+
+def memory(stack):
+    here, count, partitions = Cluster(stack, 0), sized(10, 2), sized(1_000, 50)
+    before = here.resident_mib()
+    for number in range(count):
+        source = Cluster(stack, 1 + number)
+        source.create(f"source{number}", partitions)
+        here.mirror(f"source{number}", source.address, "--wait")
+    time.sleep(sized(6, 1))
+    more = here.resident_mib() - before
+    print(f"memory: {count} idle sources with {partitions} partitions each: {more:.0f} MiB more (goal: 200)")
+
+
+def latency(stack):
+    source, here = Cluster(stack, 0), Cluster(stack, 1, brokers=3)
+    bench.fresh_topic(here.address, "local", 3, 3)
+    bench.fresh_topic(source.address, "flood", 3, 1)
+    here.mirror("flood", source.address, "--wait")
+    batch = kprobe.record_batch([os.urandom(RECORD_BYTES)] * 5)
+
+    def p99():
+        load = f"e2e -b {here.address} -t local -r 1000 -d {sized(3, 1)} -w 1 -s 1000 -P acks=all -P linger.ms=0"
+        return bench.run_json([bench.rkperf(), *load.split()])["lat_ms"]["p99"]
+
+    def flood(topic, ended):
+        with kprobe.first_up(source.address, 30) as connection:
+            due = time.monotonic()
+            while not ended.wait(max(0, due - time.monotonic())):
+                connection.produce(topic, random.randrange(3), None, batch=batch)
+                due += len(batch) / (options.flood_mb * 10**6)
+
+    def p99_beside_flood(topic):
+        ended = threading.Event()
+        writer = threading.Thread(target=flood, args=(topic, ended), daemon=True)
+        writer.start()
+        found = p99()
+        ended.set()
+        writer.join()
+        return found
+
+    # The source shares this machine. So the flood is compared with the same writes to a topic that nobody mirrors.
+    bench.fresh_topic(source.address, "unmirrored", 3, 1)
+    rounds = []
+    for _ in range(sized(3, 1)):
+        quiet, busy, flooding = p99(), p99_beside_flood("unmirrored"), p99_beside_flood("flood")
+        here.kagami("mirror", "add", "--mirror", "flood", "--topic", "flood", "--wait")
+        source.signal(signal.SIGSTOP)
+        rounds.append((quiet, p99(), busy, flooding))
+        source.signal(signal.SIGCONT)
+    quiet, hung, busy, flooding = map(statistics.median, zip(*rounds))
+    for name, without, found in (("hangs", quiet, hung), (f"sends {options.flood_mb} MB/s", busy, flooding)):
+        change = 100 * (found / without - 1)
+        print(f"latency: the source {name}: p99 {found:.2f} ms, without {without:.2f} ms: {change:+.0f} % (goal: 10)")
+    print(f"latency: each round (quiet, hung, not mirrored, mirrored): {rounds}")
+
+
+def reflect(tun, one_way_seconds=0.05, loss=0.01, bytes_per_second=5e6, longest_queue_seconds=0.1):
+    """The link. Each packet for FAR comes back as a packet from FAR; swapped addresses leave all checksums right."""
+    under_way, free_at = collections.deque(), 0
+    while True:
+        if select.select([tun], [], [], max(0, under_way[0][0] - time.monotonic()) if under_way else None)[0]:
+            packet, now = os.read(tun, 2048), time.monotonic()
+            if packet[0] >> 4 == 4 and random.random() >= loss and free_at < now + longest_queue_seconds:
+                free_at = max(free_at, now) + len(packet) / bytes_per_second
+                under_way.append((free_at + one_way_seconds, packet[:12] + packet[16:20] + packet[12:16] + packet[20:]))
+        while under_way and under_way[0][0] <= time.monotonic():
+            os.write(tun, under_way.popleft()[1])
+
+
+def open_link(stack):
+    TUNSETIFF, IFF_TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
+    tun = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(tun, TUNSETIFF, struct.pack("16sH22x", b"lossy", IFF_TUN_WITHOUT_HEADER))
+    for line in ("link set lo up", f"address add {NEAR}/24 dev lossy", "link set lossy up txqueuelen 10000"):
+        run("ip", *line.split())
+    link = multiprocessing.get_context("fork").Process(target=reflect, args=(tun,))
+    link.start()
+    stack.callback(link.kill)
+
+
+def rate_of(count_bytes):
+    """Bytes a second after a warm-up. A mirror's log grows in steps, so the time runs from one step to another."""
+
+    def next_step():
+        before, deadline = count_bytes(), time.monotonic() + 120
+        while count_bytes() == before:
+            assert time.monotonic() < deadline, "nothing arrives"
+            time.sleep(0.01)
+        time.sleep(0.1)
+        return time.monotonic(), count_bytes()
+
+    time.sleep(sized(4, 1))
+    begin, first = next_step()
+    time.sleep(sized(15, 2))
+    end, last = next_step()
+    return (last - first) / (end - begin)
+
+
+def plain_tcp_rate():
+    received = 0
+
+    def send():
+        with contextlib.suppress(OSError):
+            while True:
+                sender.sendall(bytes(1 << 16))
+
+    def receive():
+        nonlocal received
+        with contextlib.suppress(OSError):
+            while piece := receiver.recv(1 << 20):
+                received += len(piece)
+
+    with socket.create_server((NEAR, 0)) as server:
+        with socket.create_connection((FAR, server.getsockname()[1])) as receiver, server.accept()[0] as sender:
+            for work in (send, receive):
+                threading.Thread(target=work, daemon=True).start()
+            return rate_of(lambda: received)
+
+
+def lossy(stack):
+    if not options.in_namespace:
+        flags = ["--in-namespace", "--work", options.work] + ["--smoke"] * options.smoke
+        subprocess.run(["unshare", "--map-root-user", "--net", sys.executable, __file__, *flags, "lossy"], check=True)
+        return
+    open_link(stack)
+    plain, port = plain_tcp_rate(), options.port_base
+    listeners = f"listeners=PLAINTEXT://0.0.0.0:{port}\nadvertised.listeners=PLAINTEXT://{FAR}:{port}"
+    source = Cluster(stack, 0, properties=listeners)
+    source.fill("far", 4, sized(200, 80))
+    control = open("/proc/sys/net/ipv4/tcp_congestion_control").read().strip()
+    print(f"lossy: plain TCP ({control}) on a link of 5 MB/s: {plain / 1e6:.2f} MB/s")
+    for fetchers in (1, 2):
+        with contextlib.ExitStack() as one_copy:
+            here = Cluster(one_copy, fetchers, properties=f"mirror.num.replica.fetchers={fetchers}")
+            here.mirror("far", f"{FAR}:{port}")
+            rate = rate_of(lambda: here.stored_bytes("far"))
+            assert not any(row["source_silent"] for row in here.described("far")), "the source counts as silent"
+            print(f"lossy: fetchers: {fetchers}: {rate / 1e6:.2f} MB/s, {100 * rate / plain:.0f} % of TCP (goal: 100)")
+
+
+PARTS = {part.__name__: part for part in (idle, memory, latency, lossy)}
+parser = argparse.ArgumentParser(prog="neighbours.sh")
+parser.add_argument("--smoke", action="store_true")
+parser.add_argument("--work", default=tempfile.gettempdir())
+parser.add_argument("--port-base", type=int, default=23600)
+parser.add_argument("--flood-mb", type=int, default=30, help="megabytes a second that the flooding source sends")
+parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
+parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
+options = parser.parse_args()
+if set(options.parts) - set(PARTS):
+    parser.error(f"the parts are: {', '.join(PARTS)}")
+os.makedirs(options.work, exist_ok=True)
+sys.stdout.reconfigure(line_buffering=True)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+for chosen in options.parts or PARTS:
+    with contextlib.ExitStack() as cleanup:
+        PARTS[chosen](cleanup)
