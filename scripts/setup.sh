@@ -2,7 +2,7 @@
 # setup.sh: installs what the interop runs need beside the build itself: clients, their tools, and headers.
 # Kafka's jars, npm and PyPI packages are fetched by the scripts that use them.
 set -euo pipefail
-missing=()
+missing=() bare=()
 command -v kcat >/dev/null 2>&1 || missing+=(kcat)
 command -v curl >/dev/null 2>&1 || missing+=(curl)
 command -v openssl >/dev/null 2>&1 || missing+=(openssl)
@@ -18,7 +18,13 @@ command -v mvn >/dev/null 2>&1 || missing+=(maven)
 command -v go >/dev/null 2>&1 || missing+=(golang-go)
 command -v node >/dev/null 2>&1 || missing+=(nodejs npm)
 python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || missing+=(python3-venv)
-[ ${#missing[@]} -gt 0 ] || exit 0
+# For the console, the alerts and the package. What these packages recommend is large, and no test needs it.
+for need in chromium:chromium chromedriver:chromium-driver promtool:prometheus debootstrap:debootstrap \
+  lintian:lintian systemd-analyze:systemd dpkg-shlibdeps:dpkg-dev ip:iproute2; do
+  PATH=$PATH:/usr/sbin command -v "${need%:*}" >/dev/null 2>&1 || bare+=("${need#*:}")
+done
+[ $((${#missing[@]} + ${#bare[@]})) -gt 0 ] || exit 0
 sudo=; [ "$(id -u)" = 0 ] || sudo=sudo
 $sudo apt-get update -qq
 DEBIAN_FRONTEND=noninteractive $sudo apt-get install -y -qq "${missing[@]}" >/dev/null
+DEBIAN_FRONTEND=noninteractive $sudo apt-get install -y -qq --no-install-recommends "${bare[@]}" >/dev/null
