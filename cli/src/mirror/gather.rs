@@ -3,7 +3,7 @@
 //! does not answer is told of by the others all the same: a failover that left it out would report success.
 //! The active controller knows what brokers report to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::client::QUICK;
 use common::mirror_state::MirrorState;
@@ -81,10 +81,9 @@ impl MirrorLook {
     /// The groups that did not get the source's offsets in the newest round, because a client has used them here.
     pub fn groups_in_use(&self) -> Vec<&str> {
         let left_alone = self.head.group_offsets.iter().flat_map(|told| &told.left_alone);
-        left_alone
-            .filter(|group| group.cause.as_str() == "in_use")
-            .map(|group| group.group_id.as_str())
-            .collect()
+        let own = left_alone.filter(|group| matches!(group.cause.as_str(), "in_use" | "only_here"));
+        let names: BTreeSet<&str> = own.map(|group| group.group_id.as_str()).collect();
+        names.into_iter().collect()
     }
 }
 

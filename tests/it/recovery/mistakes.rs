@@ -49,10 +49,16 @@ async fn no_command_mistakes_a_drill_for_a_real_failover() -> Result<()> {
     // The source's offset returns. Then a consumer of the test commits once more.
     group.becomes(stage.berlin.client.another(), 4).await?;
     group.commit(stage.berlin.client.another(), 10, -1).await?;
+    group.becomes(stage.berlin.client.another(), 4).await?;
+
+    // A reader that begins after the undo keeps its offset.
+    let reader = GroupOffset { group: "reports", ..group };
+    reader.commit(stage.berlin.client.another(), 10, -1).await?;
+    reader.commit(stage.paris.client.another(), 4, -1).await?;
     let preview = "mirror failover --cluster berlin --all --dry-run";
     stage
         .sites
-        .run_until(preview, |told| told.output.contains("own offsets") && told.output.contains("billing"))
+        .run_until(preview, |told| told.output.contains("own offsets") && told.output.contains("reports"))
         .await?;
     Ok(())
 }
@@ -98,5 +104,29 @@ async fn a_released_log_is_flushed_and_never_holds_a_salvage_file() -> Result<()
     stage.berlin.write("orders", 0, batch(&["test"])).await?;
     stage.sites.kagami(UNDO).await?;
     assert_eq!(values_of(&salvage::batches(&data.join("salvage"), "orders", 0)?)?, ["test"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_drill_does_not_pass_while_a_group_is_left_ahead() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("read", 1), ("unread", 1)]).await?;
+    for topic in ["read", "unread"] {
+        stage.paris.write(topic, 0, batch(&values("shared", 10))).await?;
+        stage.caught_up(topic, 0).await?;
+    }
+    let group = GroupOffset { group: "billing", topic: "read" };
+    group.commit(stage.paris.client.another(), 4, -1).await?;
+    group.becomes(stage.berlin.client.another(), 4).await?;
+    for (topic, code, words) in [("read", 0, "1 group copied again"), ("unread", 1, "NOT COPIED: 1 group")] {
+        let mut drill = stage.sites.spawn("mirror drill --cluster berlin --for 1h --yes")?;
+        drill.await_text("test now").await?;
+        GroupOffset { topic, ..group }.commit(stage.berlin.client.another(), 10, -1).await?;
+        drill.signal("INT")?;
+        let told = drill.finish().await?;
+        ensure!(told.code == code && told.output.contains(words), "{told:?}");
+        assert_eq!(told.output.contains("NOT PASSED"), code != 0);
+        assert_eq!(group.read(stage.berlin.client.another()).await?, (4, -1));
+    }
     Ok(())
 }

@@ -26,6 +26,8 @@ pub struct Truth {
     /// When the topic was last writable, and when it last held anything.
     pub last_writable_ms: i64,
     pub last_filled_ms: i64,
+    /// When a source last told this cluster that its log is empty, was released at 0 and has lost nothing.
+    pub source_always_empty_ms: Option<i64>,
     pub highest_epoch: LeaderEpochFloor,
 }
 

@@ -208,6 +208,10 @@ impl World {
             );
         }
         let (here, there) = (self.truth(cluster, partition), self.truth(source, partition));
+        // The source has lost nothing, so these records are like all others that exist only here.
+        if mirror.delete_local && here.source_always_empty_ms >= Some(since_ms) {
+            return;
+        }
         let shared = here.batches.iter().zip(&there.batches).take_while(|(ours, theirs)| ours == theirs);
         let shared_end = shared.last().map_or(0, |(batch, _)| batch.next());
         if !mirror.recopy && offset < shared_end {

@@ -206,6 +206,11 @@ impl World {
         match ask.kind {
             AskKind::Position => {
                 let result = self.position_of(&ask);
+                let always_empty = (Offset::ZERO, LastMirrored::Recorded(Offset::ZERO));
+                if result.as_ref().is_ok_and(|told| (told.log_end, told.last_mirrored) == always_empty) {
+                    let truth = &mut self.clusters[ask.asker.cluster].truths[ask.partition];
+                    truth.source_always_empty_ms = Some(self.now_ms);
+                }
                 let event = MirrorEvent::SourceAnswered { token: ask.token, result };
                 self.ask_answered(&ask, event);
             }

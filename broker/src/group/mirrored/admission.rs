@@ -14,6 +14,8 @@ use crate::group::shard::{AllMembers, GroupShard, Timer};
 
 /// Entries of groups that are gone may pile up to this number before they are swept.
 const SPARE_ENTRIES: usize = 1_024;
+/// After so long without a client, the next client begins a new use.
+const USE_ENDS_MS: i64 = 300_000;
 
 /// When a client last used each group.
 #[derive(Default)]
@@ -22,11 +24,18 @@ pub struct LastUses(HashMap<Arc<str>, Use>);
 struct Use {
     steady_ms: i64,
     metadata_offset: i64,
+    /// The metadata offset when this use began.
+    began: i64,
 }
 
 impl Use {
     fn now(at: &At<'_, Timer>) -> Use {
-        Use { steady_ms: at.steady_ms, metadata_offset: at.image.offset.0 }
+        Use { steady_ms: at.steady_ms, metadata_offset: at.image.offset.0, began: at.image.offset.0 }
+    }
+
+    fn go_on(&mut self, at: &At<'_, Timer>) {
+        let began = if at.steady_ms - self.steady_ms < USE_ENDS_MS { self.began } else { at.image.offset.0 };
+        *self = Use { began, ..Use::now(at) };
     }
 
     /// `mirror add` ends a rehearsal and deletes its results. So a use before that command protects no offset.
@@ -56,7 +65,7 @@ impl GroupShard {
     fn note_use(&self, soft: &mut AllMembers, group: &str, at: &At<'_, Timer>) {
         let uses = &mut soft.last_uses.0;
         if let Some(last) = uses.get_mut(group) {
-            *last = Use::now(at);
+            last.go_on(at);
             return;
         }
         if uses.len() >= 2 * self.groups.len() + SPARE_ENTRIES {
@@ -74,10 +83,12 @@ impl GroupShard {
         group: &str,
         topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<i32, Bytes>)>,
     ) -> Result<(), ErrorCode> {
-        let mut marks = Vec::new();
+        let (mut marks, mut newest_undo) = (Vec::new(), None);
         for (topic, tagged_fields) in topics {
             if let Some(mark) = CopiedOffsets::find(tagged_fields).map_err(|_| ErrorCode::InvalidRequest)? {
                 check_topic(at.image, topic, &mark)?;
+                let mirror = at.image.topic(topic).and_then(|topic| topic.mirror.as_ref());
+                newest_undo = newest_undo.max(mirror.filter(|of| of.undo).map(|of| of.association.0));
                 marks.push(mark);
             }
         }
@@ -89,7 +100,8 @@ impl GroupShard {
         if self.kind_of(soft, group).is_none() {
             soft.last_uses.0.remove(group);
         }
-        let last_use = soft.last_uses.0.get(group);
+        // The consumers of a test often outlive the undo. Their last heartbeats and commits protect no offset.
+        let last_use = soft.last_uses.0.get(group).filter(|last| Some(last.began) >= newest_undo);
         let was_used = last_use.is_some_and(|last| marks.iter().any(|mark| last.stops(mark, at.steady_ms)));
         let in_transaction = self.groups.get(group).is_some_and(|group| !group.pending.is_empty());
         if was_used || in_transaction || self.has_members(soft, group) {

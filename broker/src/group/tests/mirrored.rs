@@ -230,6 +230,27 @@ fn the_end_of_a_rehearsal_gives_its_groups_back_to_the_mirror_at_once() {
 }
 
 #[test]
+fn a_consumer_that_outlives_an_undo_protects_no_offset_after_it_has_left() {
+    let mut copying = Copying::new();
+    copying.stop(100);
+    copying.release();
+    let member = copying.0.stable(vec![joining("")]).remove(0);
+    // As each operation of the group does, this refused commit notes the member.
+    copying.commit(100, -1);
+    copying.add(100);
+    let association = Association(copying.mark().association);
+    copying.apply(MetadataRecord::MirrorUndo { topic_id: topic_id(1), association });
+    let mark = copying.mark();
+    assert_eq!(copying.copy(50, mark), Some(ErrorCode::UnknownMemberId));
+    copying.0.leave(&[leaving(&member.member_id)]);
+    assert_eq!((copying.copy(50, mark), copying.fetch()), (TAKEN, (50, -1)));
+
+    copying.0.leader.wait_ms(IDLE_MS);
+    assert_eq!(copying.commit(90, -1), TAKEN);
+    assert_eq!(copying.copy(50, mark), Some(ErrorCode::UnknownMemberId), "a later reader is protected");
+}
+
+#[test]
 fn more_offsets_are_lowered_than_one_batch_holds() {
     let mut copying = Copying::new();
     let mut request = commit(TOPIC, 1, 90);

@@ -76,6 +76,7 @@ pub fn request(mirror: &str, own_cluster_id: &str, asked: &[Asked]) -> LastMirro
 pub fn interpret(answer: &OffsetResponsePartition) -> Result<Recorded, SourceFailure> {
     let not_negative = |value: i64| (value >= 0).then_some(value);
     let last_mirrored = match ErrorCode::from_code(answer.error_code) {
+        Some(ErrorCode::None) if answer.recorded && answer.error_message.is_some() => LastMirrored::Emptied,
         Some(ErrorCode::None) if answer.recorded || answer.last_mirrored_offset > 0 => {
             LastMirrored::Recorded(Offset(answer.last_mirrored_offset.max(0)))
         }

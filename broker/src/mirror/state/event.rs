@@ -50,6 +50,8 @@ pub enum LastMirrored {
     NotSupported,
     /// Exclusive: both logs agree below it.
     Recorded(Offset),
+    /// Offset 0 is recorded, and the source warns that its log may have lost records.
+    Emptied,
     /// The source is writable and never mirrored this topic from here.
     Nothing,
     /// All associations with this cluster were released before they cut anything.

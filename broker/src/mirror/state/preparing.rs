@@ -82,14 +82,21 @@ pub fn decide_cut(position: &SourcePosition, facts: &MirrorFacts) -> CutDecision
     }
     // rules.md#undo: the records from this offset on were written here.
     let released = facts.releases.first().filter(|_| facts.undo).map(|release| release.offset);
-    // Whatever is recorded: a source that lost its log would take the last copy with it. Only an undo knows that
-    // nothing here has come from the source.
+    // A source that lost its log would take the last copy with it. So a release at offset 0 must show that both logs
+    // never shared a record (ADR 6).
     if position.log_end <= Offset::ZERO {
         let is_writable = !matches!(position.last_mirrored, LastMirrored::NotWritable { .. });
         if is_writable && released == Some(Offset::ZERO) {
             return CutDecision::Cut(Offset::ZERO);
         }
-        return CutDecision::Wait(Waiting::SourceIsEmpty);
+        let was_always_empty = position.last_mirrored == LastMirrored::Recorded(Offset::ZERO)
+            && facts.releases.iter().all(|release| release.offset == Offset::ZERO);
+        let (records, from) = (deleted_by(local, Offset::ZERO), Offset::ZERO);
+        return match (was_always_empty, facts.delete_local) {
+            (true, true) => CutDecision::Cut(from),
+            (true, false) => CutDecision::Wait(Waiting::HasLocalRecords { records, from }),
+            (false, _) => CutDecision::Wait(Waiting::SourceIsEmpty),
+        };
     }
     match position.last_mirrored {
         LastMirrored::NotWritable { mirrors_other: true } if facts.recopy => {

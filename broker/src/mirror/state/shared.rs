@@ -62,6 +62,7 @@ impl MirrorFacts {
         let own = own.map(|offset| told.lowest_cut_since.map_or(offset, |cut| cut.min(offset)));
         let theirs = match told.last_mirrored {
             LastMirrored::Recorded(offset) => self.lowered(offset, told.checked_own_cut),
+            LastMirrored::Emptied => self.lowered(Offset::ZERO, told.checked_own_cut),
             _ => None,
         };
         own.max(theirs)

@@ -24,13 +24,47 @@ pub struct Report {
     pub mirroring_after: Option<Duration>,
     pub cut_records: Option<i64>,
     pub verified: Option<Totals>,
-    pub groups: Option<String>,
+    pub groups: Groups,
+}
+
+/// The group offsets after the undo.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Groups {
+    #[default]
+    Unknown,
+    /// The mirror copies no offsets.
+    NotWanted,
+    Copied(i32),
+    /// So many groups do not have the source's offsets.
+    Own(usize),
+}
+
+impl Groups {
+    fn verdict(self) -> Result<(), Failure> {
+        let why = match self {
+            Groups::NotWanted | Groups::Copied(_) => return Ok(()),
+            Groups::Unknown => "the groups are not shown to have the source's offsets again",
+            Groups::Own(_) => {
+                "some groups keep their own offsets, and can skip records after a real failover"
+            }
+        };
+        Err(Failure::refused(format!("{why}. `kagami mirror describe` tells more")))
+    }
+
+    fn text(self) -> Option<String> {
+        Some(match self {
+            Groups::Unknown => return None,
+            Groups::NotWanted => "this mirror copies no group offsets".to_owned(),
+            Groups::Copied(groups) => format!("{} copied again", words::count(groups, "group")),
+            Groups::Own(groups) => format!("NOT COPIED: {} with own offsets", words::count(groups, "group")),
+        })
+    }
 }
 
 impl Report {
     pub fn verdict(&self) -> Result<(), Failure> {
         match self.verified {
-            Some(Totals { differing: 0, partitions_not_compared: 0, .. }) => Ok(()),
+            Some(Totals { differing: 0, partitions_not_compared: 0, .. }) => self.groups.verdict(),
             _ => Err(Failure::refused(
                 "the copy is not shown to equal the source. `kagami mirror verify` tells more",
             )),
@@ -59,7 +93,7 @@ impl Report {
             ("undo", self.mirroring_after.map(|took| after("MIRRORING", took))),
             ("cut here", self.cut_records.map(|records| words::count(records, "record"))),
             ("verify", verified),
-            ("offsets", self.groups.clone()),
+            ("offsets", self.groups.text()),
             ("result", Some(if self.verdict().is_ok() { "passed" } else { "NOT PASSED" }.to_owned())),
         ];
         let by = self.principal.as_ref().map(|principal| format!(", {principal}")).unwrap_or_default();

@@ -115,8 +115,8 @@ async fn way_back(pair: &mut Pair) -> Result<WayBack, Failure> {
 }
 
 /// An empty list of groups turns the copying off. An empty value means the default.
-pub async fn copies_groups(pair: &mut Pair) -> Result<bool, Failure> {
-    let configs = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
+pub async fn copies_groups(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
+    let configs = configs_of(session, mirror).await?.unwrap_or_default();
     let list = configs.get("mirror.groups.include").and_then(Option::as_deref).unwrap_or_default().trim();
     Ok(list.is_empty() || list.split(',').any(|item| !item.trim().is_empty()))
 }
@@ -124,7 +124,7 @@ pub async fn copies_groups(pair: &mut Pair) -> Result<bool, Failure> {
 /// Gives the lag in records.
 pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Result<i64, Failure> {
     let (names, began) = (BTreeSet::from_iter(topic_names(topics)), Instant::now());
-    let mut has_offsets = !copies_groups(pair).await?;
+    let mut has_offsets = !copies_groups(&mut pair.copy, &pair.mirror).await?;
     let lag = loop {
         has_offsets = has_offsets || pair.has_copied_offsets(began).await?;
         let mut partitions = describe_all(&mut pair.copy, Some(&pair.mirror)).await?;

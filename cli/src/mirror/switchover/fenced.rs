@@ -31,7 +31,7 @@ pub async fn hand_over(
     topics: &[TopicStanding],
     interrupts: &mut Interrupts,
 ) -> Result<Option<Instant>, Failure> {
-    let with_groups = copies_groups(pair).await?;
+    let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     let (began, max_pause) = (Instant::now(), pair.arguments.max_pause);
     pair.go_on_for(max_pause + LIFT_PATIENCE);
     let waits_for = "the source has not confirmed the fence".to_owned();

@@ -16,6 +16,7 @@ use common::process::fault;
 use serde_json::json;
 
 pub use self::cancel::{UnfenceArguments, unfence};
+pub use self::check::copies_groups;
 pub use self::notice::notice;
 use self::pair::Pair;
 use self::survey::Progress;

@@ -78,7 +78,7 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure>
         }
         pause_since(began).await;
     }
-    let with_groups = copies_groups(pair).await?;
+    let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     if with_groups {
         copy_offsets(pair, topics).await?;
     }

@@ -93,6 +93,8 @@ pub fn partition_answer(partition_index: i32, answer: Answer) -> OffsetResponseP
         (None, Some(offset)) => {
             partition.last_mirrored_offset = offset.0;
             partition.recorded = true;
+            // A message without an error is this warning (ADR 6).
+            partition.error_message = answer.may_be_emptied.then(|| text("the log may have lost records"));
         }
         // On the wire "nothing recorded" is 0.
         (None, None) => partition.last_mirrored_offset = 0,

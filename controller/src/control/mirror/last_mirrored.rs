@@ -4,7 +4,7 @@
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
-use common::metadata::record::{LeaderRecoveryState, Release};
+use common::metadata::record::{CutKind, LeaderRecoveryState, Release};
 use protocol::error_code::ErrorCode;
 
 use super::super::ControlError;
@@ -33,6 +33,8 @@ pub struct Question {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
     pub offset: Option<Offset>,
+    /// The offset is 0, but the log may have had records that a cut or an unclean election took away.
+    pub may_be_emptied: bool,
     pub newest_cut_id: Option<CutId>,
     pub lowest_cut_since: Option<Offset>,
     /// The newest of the asker's cut ids that the association had checked.
@@ -114,6 +116,10 @@ pub fn last_mirrored_offset(image: &MetadataImage, asker: &Asker, question: &Que
     match recorded {
         Some((_, offset, preparing_cut)) => {
             answer.offset = Some(since(preparing_cut).map_or(offset, |lowest| lowest.min(offset)));
+            let had_loss =
+                partition.mirror.cuts.iter().any(|cut| cut.kind == CutKind::Loss && cut.id > preparing_cut);
+            let had_records = releases_of(partition).any(|release| release.offset > Some(Offset::ZERO));
+            answer.may_be_emptied = answer.offset == Some(Offset::ZERO) && (had_loss || had_records);
         }
         None if !releases.is_empty() && by_cluster => {
             // Released without ever having been cut: "nothing recorded" would empty the last copy.

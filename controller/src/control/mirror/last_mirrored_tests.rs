@@ -271,3 +271,16 @@ fn a_source_cut_is_told_to_nobody() {
     release(&mut image, association, 90, "a");
     assert_eq!(asked(&image).offset, Some(Offset(90)));
 }
+
+#[test]
+fn a_release_at_0_tells_whether_the_log_may_have_had_records() {
+    let mut image = image();
+    mirror_and_stop(&mut image, "from-a", "a", 0, 0);
+    assert!(!ask(&image, "a").may_be_emptied);
+    cut(&mut image, CutKind::Loss, None, 0);
+    assert!(ask(&image, "a").may_be_emptied);
+    let mut image = self::image();
+    mirror_and_stop(&mut image, "from-a", "a", 0, 100);
+    mirror_and_stop(&mut image, "from-c", "c", 0, 0);
+    assert!(ask(&image, "a").may_be_emptied);
+}

@@ -101,3 +101,26 @@ async fn cases_18_19_20_21_a_failback_counts_saves_and_cuts_what_only_the_old_so
     stage.sites.kagami("mirror verify --cluster paris --mirror from-berlin").await?;
     Ok(())
 }
+
+#[tokio::test]
+async fn a_failback_tells_a_partition_that_was_always_empty_from_a_lost_log() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("sparse", 2), ("lost", 1)]).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    for topic in ["sparse", "lost"] {
+        stage.paris.write(topic, 0, batch(&["late"])).await?;
+    }
+    let done = action(&stage, &format!("{FAILBACK} --yes --topic sparse"), 0).await?;
+    assert_eq!(json!([done["mirroring"], done["cut"]["records"]]), json!([2, 1]));
+    assert_eq!(values_of(&saved(&stage.paris, 1, "sparse", 0)?)?, ["late"]);
+    stage.berlin.write("sparse", 0, batch(&values("new", 2))).await?;
+    stage.paris.await_end("sparse", 0, 2).await?;
+
+    // After an unclean stop of its only replica, berlin cannot know what the log has held.
+    stage.berlin.kill(1)?;
+    stage.berlin.restart(1)?;
+    stage.berlin.await_start().await?;
+    let line = format!("mirror {FAILBACK} --dry-run --topic lost");
+    let refusal = "may have lost its log";
+    stage.sites.run_until(&line, |told| told.code == 1 && told.errors.contains(refusal)).await.map(drop)
+}

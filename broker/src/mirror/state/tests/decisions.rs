@@ -32,8 +32,11 @@ fn what_a_preparing_partition_cuts_to() {
         // Recorded, but no batch agrees any more.
         (Recorded(Offset(60)), 90, 80, None, false, true, shares_nothing),
         (Recorded(Offset(0)), 0, 0, None, false, false, to(0)),
+        // The source never had a record of this partition.
+        (Recorded(Offset(0)), 0, 80, None, false, true, to(0)),
+        (Recorded(Offset(0)), 0, 80, None, true, false, has_local(80, 0)),
         // It was released with data and lost its log since: the copy here is the last one.
-        (Recorded(Offset(0)), 0, 80, None, true, true, empty),
+        (Emptied, 0, 80, None, true, true, empty),
         (Recorded(Offset(60)), 0, 80, None, true, true, empty),
         // Whatever the source answers, a log that shares nothing with it is not emptied.
         (Nothing, 50, 80, None, false, true, shares_nothing),

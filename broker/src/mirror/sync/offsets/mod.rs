@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use self::barrier::{Barrier, Verdict};
 use self::here::Here;
-use self::plan::{Difference, Group, Plan, Positions, Topics};
+use self::plan::{Difference, Group, Plan, Positions, Topics, left_by_undo};
 pub use self::report::Report;
 use self::report::{Cause, Round};
 use super::runner::SyncJob;
@@ -134,6 +134,9 @@ impl OffsetSync {
         let (image, groups) = (self.metadata.image(), at_source.keys().cloned().collect());
         for (group, here) in self.here(&image, topics).offsets(groups).await {
             let source = at_source.remove(&group).unwrap_or_default();
+            if let Some(id) = here.as_ref().ok().and_then(|here| left_by_undo(&image, &source, here)) {
+                round.left_alone.insert((Cause::OnlyHere(topics.shown(id)), group.id.clone()));
+            }
             // The start offsets of a share group do not expire.
             let renews = !group.is_share && !memory.renewed_ms.contains_key(&group);
             match here.map(|here| Difference::of(source, here, renews)) {

@@ -76,6 +76,14 @@ pub struct Position {
 
 pub type Positions = BTreeMap<TopicIdPartition, Position>;
 
+/// A partition whose offset may come from the test before an undo, and has no replacement at the source.
+pub fn left_by_undo(image: &MetadataImage, source: &Positions, here: &Positions) -> Option<TopicIdPartition> {
+    let only_here = here.iter().filter(|(id, at)| at.offset > Offset::ZERO && !source.contains_key(*id));
+    only_here.map(|(id, _)| *id).find(|id| {
+        image.topic_by_id(id.topic_id).and_then(|topic| topic.mirror.as_ref()).is_some_and(|of| of.undo)
+    })
+}
+
 /// A group for which a round has something to do.
 #[derive(Debug)]
 pub struct Difference {

@@ -23,6 +23,8 @@ pub enum Cause {
     OtherType,
     #[error("a client uses the group here, or did so within mirror.groups.idle.ms")]
     InUse,
+    #[error("after an undo, only this cluster has an offset for {0}. Delete the group here")]
+    OnlyHere(String),
     #[error("mirror.groups.include and mirror.groups.exclude leave the group out")]
     Excluded,
 }
@@ -35,6 +37,7 @@ impl Cause {
             Cause::NotMirroring(_) => "not_mirroring",
             Cause::OtherType => "other_type",
             Cause::InUse => "in_use",
+            Cause::OnlyHere(_) => "only_here",
             Cause::Excluded => "excluded",
         }
     }
