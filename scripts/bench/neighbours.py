@@ -153,13 +153,15 @@ def latency(stack):
 
     # The source shares this machine. So the flood is compared with the same writes to a topic that nobody mirrors.
     bench.fresh_topic(source.address, "unmirrored", 3, 1)
+    # The floods come last, because the kernel still writes their bytes afterwards.
     rounds = []
     for _ in range(sized(3, 1)):
-        quiet, busy, flooding = p99(), p99_beside_flood("unmirrored"), p99_beside_flood("flood")
         here.kagami("mirror", "add", "--mirror", "flood", "--topic", "flood", "--wait")
+        quiet = p99()
         source.signal(signal.SIGSTOP)
-        rounds.append((quiet, p99(), busy, flooding))
+        rounds.append((quiet, p99()))
         source.signal(signal.SIGCONT)
+    rounds = [(*calm, p99_beside_flood("unmirrored"), p99_beside_flood("flood")) for calm in rounds]
     quiet, hung, busy, flooding = map(statistics.median, zip(*rounds))
     for name, without, found in (("hangs", quiet, hung), (f"sends {options.flood_mb} MB/s", busy, flooding)):
         change = 100 * (found / without - 1)
