@@ -234,6 +234,7 @@ fn a_consumer_that_outlives_an_undo_protects_no_offset_after_it_has_left() {
     let mut copying = Copying::new();
     copying.stop(100);
     copying.release();
+    copying.0.settle();
     let member = copying.0.stable(vec![joining("")]).remove(0);
     // As each operation of the group does, this refused commit notes the member.
     copying.commit(100, -1);
