@@ -69,9 +69,9 @@ async fn pause_or_resume(watched: &Watched, action: &Action) -> Result<String, F
     let mut session = watched.session(PAUSE_LIMIT)?;
     if action.verb == "pause" {
         let length = (action.minutes > 0).then(|| Duration::from_secs(u64::from(action.minutes) * 60));
-        pause::pause(&mut session, &action.mirror, length, &Command::new("pause").from_console()).await?;
+        pause::pause(&mut session, &action.mirror, length, &Command::new("pause").in_console()).await?;
     } else {
-        pause::resume(&mut session, &action.mirror, &Command::new("resume").from_console()).await?;
+        pause::resume(&mut session, &action.mirror, &Command::new("resume").in_console()).await?;
     }
     watched.next_look().await;
     Ok("/".to_owned())
@@ -98,7 +98,7 @@ async fn begin_failover(console: &Console, watched: &Watched, action: &Action) -
 }
 
 async fn fail_over(mut session: Session, mirror: String, source: String, run: watch::Sender<Run>) {
-    let command = Command::new("failover").from_console();
+    let command = Command::new("failover").in_console();
     let mut show = |standing: &Standing| {
         run.send_modify(|run| run.writable = Some((standing.done, standing.partitions)))
     };

@@ -49,8 +49,7 @@ impl Command {
         Command { note, report: String::new() }
     }
 
-    #[allow(clippy::wrong_self_convention, reason = "names the origin of the command, and converts nothing")]
-    pub fn from_console(mut self) -> Command {
+    pub fn in_console(mut self) -> Command {
         self.note.from_console = true;
         self
     }

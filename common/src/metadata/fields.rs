@@ -114,7 +114,6 @@ impl Writer {
 
     /// A field that was added at a level. Programs of earlier levels do not know it, so it is left out for them
     /// where it has its default.
-    #[allow(dead_code, reason = "no field has been added since level 1")]
     pub fn later_field<T: Field + Default + PartialEq>(&mut self, level: i16, value: &T) {
         let is_set = *value != T::default();
         value.put(self);
@@ -198,7 +197,6 @@ impl<'a> Reader<'a> {
         T::take(self)
     }
 
-    #[allow(dead_code, reason = "no field has been added since level 1")]
     pub fn later_field<T: Field + Default>(&mut self) -> Result<T, FieldError> {
         if self.is_empty() { Ok(T::default()) } else { T::take(self) }
     }

@@ -74,10 +74,6 @@ impl Options {
     }
 }
 
-/// Only one seed in ten thousand finds some mutations, and each change of the model moves that seed. The search ends
-/// with the first finding, so the higher limit seldom costs time.
-const MORE_FOR_MUTATIONS: u64 = 5;
-
 type RunSeed<'a> = &'a (dyn Fn(u64) -> Outcome + Sync);
 
 #[derive(Default)]
@@ -173,12 +169,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let first_seed =
             if mutation.needs_verbs() { options.of_verbs().first_seed } else { options.first_seed };
         missed.extend(find(
-            &Options {
-                minutes: None,
-                first_seed,
-                seeds: options.seeds.saturating_mul(MORE_FOR_MUTATIONS),
-                ..options.clone()
-            },
+            &Options { minutes: None, first_seed, ..options.clone() },
             &run,
             mutation.name(),
             mutation.rule(),
