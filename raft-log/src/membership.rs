@@ -108,6 +108,11 @@ impl<C: Types> Changer<C> {
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(self.me) {
             return Err(MembershipError::NotLeader);
         }
+        // A new leader may finish its own removal, which an earlier leader has begun. It then leads for a moment
+        // longer, and must change nothing: openraft would panic, or would let an observer lead for ever.
+        if !metrics.membership_config.membership().voter_ids().any(|voter| voter == self.me) {
+            return Err(MembershipError::NotLeader);
+        }
         Ok(View::of(&metrics))
     }
 
