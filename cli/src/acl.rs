@@ -167,7 +167,8 @@ impl Choice {
         self.operation.iter().map(acl).collect()
     }
 
-    /// Whoever takes a user's rights away does not expect that the user gains a right, or that other topics change.
+    /// An operator who takes a user's rights away does not expect that the user gains a right, or that other topics
+    /// change.
     fn check_removal(&self, rows: &[Row]) -> Result<(), Failure> {
         if self.permission.is_none() && rows.iter().any(|(acl, _)| acl.permission == Permission::Deny) {
             return Err(Failure::usage(

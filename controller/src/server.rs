@@ -303,7 +303,7 @@ fn node_id(id: i32) -> u64 {
     u64::try_from(id).unwrap_or_default()
 }
 
-/// Who the owner of a formatted directory is in the quorum.
+/// The voter id of the controller that owns a formatted directory.
 pub(crate) fn voter_id(meta: &storage::MetaProperties) -> VoterId {
     VoterId { node_id: node_id(meta.node_id), directory_id: meta.directory_id.0 }
 }

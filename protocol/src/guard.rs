@@ -56,8 +56,8 @@ struct Guard {
     lower_int32: bool,
     limit: u32,
     values_left: u32,
-    /// The bytes of an unsigned varint read so far. A boolean is one byte of the same kind: one that is
-    /// neither 0 nor 1 may join what follows, which only makes the number larger.
+    /// The bytes of an unsigned varint read so far. A boolean is one byte of the same kind. If a boolean is neither 0
+    /// nor 1, it may join the next bytes, which only makes the number larger.
     varint: u64,
     varint_bytes: u32,
     /// The number that the last read ended, if it was a varint.

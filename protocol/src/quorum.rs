@@ -1,5 +1,6 @@
-//! TransferQuorumLeader (ours): the leadership of the controller quorum is handed to a voter, as before
-//! maintenance of the machine that has it. Also BackUpMetadata (ours), and our tagged field in the answer to DescribeQuorum.
+//! TransferQuorumLeader (ours): the leader of the controller quorum hands its leadership to a voter, for example before
+//! maintenance of the leader's machine. Also BackUpMetadata (ours), and our tagged field in the answer to
+//! DescribeQuorum.
 
 use std::collections::BTreeMap;
 

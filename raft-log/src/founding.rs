@@ -75,7 +75,7 @@ impl Founding {
         }
     }
 
-    /// Asks all listed voters at once; one that is silent does not hold up the others.
+    /// Asks all listed voters at once, so a silent voter does not delay the other voters.
     async fn ask(&self) -> BTreeMap<u64, Result<ProbeAnswer, String>> {
         let mut probes = JoinSet::new();
         for (node_id, address) in

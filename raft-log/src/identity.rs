@@ -77,8 +77,8 @@ impl Processes {
         }
     }
 
-    /// `answered`: who answered as this voter, the address that counts most first. `heard`: the process that has
-    /// answered calls from here last, and when.
+    /// `answered`: the processes that answered as this voter, the address that counts most first. `heard`: the process
+    /// that has answered calls from here last, and when.
     pub fn decide(
         &mut self,
         voter: VoterId,
@@ -87,7 +87,7 @@ impl Processes {
         heard: Option<(Incarnation, Duration)>,
         now: Duration,
     ) -> Result<(), Refusal> {
-        // Who has not called for so long has given up.
+        // If a refused process has not called for so long, it has given up.
         self.refused.retain(|_, refused| now.saturating_sub(refused.last) < PATIENCE * 2);
         let since = self.refused.get(&(voter, caller.0)).map_or(now, |refused| refused.since);
         let recent = |at: Duration| now.saturating_sub(at) < PATIENCE;

@@ -1,4 +1,4 @@
-//! Who leads the quorum, as seen from here.
+//! The leader of the quorum, as this node sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,7 @@ pub(crate) async fn follow<C: Types>(
             break;
         }
     }
-    // Whoever waits for leadership must see that this node has none any more.
+    // Tasks that watch the leadership must see that this node no longer leads.
     let last = Leadership { leader: None, is_leader: false, ready: false, ..*leadership.borrow() };
     if publish(&leadership, last) {
         gate.call(|listener| listener.leader_change(last));

@@ -1,8 +1,8 @@
 //! The replicated log of the controller quorum: openraft and sled, wired once.
 //!
-//! The log's payloads are opaque here. Whoever opens a [`RaftLog`] gives it a [`Listener`], which
-//! sees every committed payload once, in order, and makes and loads snapshots of what it built from
-//! them. No type of openraft leaves this crate.
+//! The log's payloads are opaque here. The caller that opens a [`RaftLog`] gives it a [`Listener`]. The listener sees
+//! every committed payload once, in order. It also makes and loads snapshots of the state that it built from the
+//! payloads. No type of openraft leaves this crate.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

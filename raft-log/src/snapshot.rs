@@ -61,7 +61,7 @@ impl Snapshots {
         let current = match counting {
             None => None,
             Some(name) => {
-                // One that a newer program has written is whole.
+                // If a newer program wrote the snapshot, the snapshot is unsupported but not damaged.
                 let kind = |error: &io::Error| match error.kind() {
                     io::ErrorKind::Unsupported => io::ErrorKind::Unsupported,
                     _ => io::ErrorKind::InvalidData,
@@ -186,7 +186,7 @@ impl Snapshots {
     ) -> io::Result<T> {
         let (done, result) = oneshot::channel();
         let files = self.files.clone();
-        // Whoever asked may have gone.
+        // The caller may no longer wait for the result.
         self.files.run(Box::new(move || drop(done.send(work(files.as_ref()))))).await;
         result.await.unwrap_or_else(|_| Err(io::Error::other("it was given up")))
     }

@@ -11,8 +11,8 @@ use crate::type_config::TypeConfig;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStatus {
     pub term: u64,
-    /// Whom this node follows; it may be stale. Only what a leader says of itself after
-    /// `read_index` is certain.
+    /// The leader that this node follows; the value may be stale. Only what a leader says of itself after `read_index`
+    /// is certain.
     pub leader: Option<VoterId>,
     pub is_leader: bool,
     /// First index not known to be committed.

@@ -1,5 +1,5 @@
-//! Who leads instead, in answers of NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH (KIP-951): a client
-//! goes there without asking for metadata first.
+//! Names the current leader in answers with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH (KIP-951). A client goes to
+//! that leader without asking for metadata first.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! DescribeProducers: who writes to a partition idempotently or in transactions (KIP-664).
+//! DescribeProducers: the idempotent and transactional producers of a partition (KIP-664).
 
 use common::ids::*;
 use common::service::Call;

@@ -43,7 +43,7 @@ impl Locator {
         }
     }
 
-    /// The partition that keeps a key, whoever leads it.
+    /// The partition that keeps a key. The result does not depend on the partition's leader.
     pub fn partition(&self, image: &MetadataImage, key: &str) -> Option<i32> {
         image.topic(self.topic).map(|topic| partition_in(topic, key))
     }

@@ -44,10 +44,10 @@ impl Peers {
         }
     }
 
-    /// The request may arrive twice, so it has to be one that does no harm then.
+    /// The request may arrive twice, so a repetition must do no harm.
     ///
-    /// The call ends as soon as the broker is fenced. Another broker does its work from then on, so whoever waits for
-    /// a broker that hangs would only hold up a failover.
+    /// The call ends as soon as the broker is fenced. Another broker does its work from then on, so a caller that
+    /// waited for a hung broker would only delay a failover.
     pub async fn call(
         &self,
         broker: BrokerId,
@@ -86,8 +86,8 @@ impl Peers {
                     self.keep_idle(broker, address, connection);
                     return Ok(response);
                 }
-                // The other broker may have closed the connection while it idled. One that is silent would let the
-                // next connection wait as long.
+                // The other broker may have closed the idle connection, so try the next connection. After a time-out do
+                // not try again: a silent broker would let the next connection wait just as long.
                 Err(error) if was_idle && !matches!(error, ClientError::Timeout { .. }) => continue,
                 Err(error) => return Err(error.to_string()),
             }

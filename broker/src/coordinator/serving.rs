@@ -252,7 +252,7 @@ impl<S: Shard> Serving<S> {
         true
     }
 
-    /// Goes back to the last append. Who looked at the records of the batch fails with them.
+    /// Goes back to the state of the last append. Every operation that saw the records of the batch fails too.
     fn refuse(&mut self, turn: &Turn, error: &CoordinatorError) {
         self.state = S::clone(&self.appended);
         let Batch { mut answers, mut events, .. } = std::mem::take(&mut self.batch);

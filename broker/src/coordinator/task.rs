@@ -197,7 +197,8 @@ impl<S: Shard> ShardTask<S> {
         }
     }
 
-    /// Operations come before timers: who was heard in time is not given up because the broker was slow.
+    /// Operations come before timers. So if a client's request arrived in time, a slow broker does not expire the
+    /// client.
     fn take_turn(
         &mut self,
         log: &dyn CoordinatorLog,

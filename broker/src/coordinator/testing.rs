@@ -25,8 +25,8 @@ use crate::replica::permits::TransactionStep;
 pub const TOPIC: &str = "__tables";
 pub const ME: BrokerId = BrokerId(1);
 
-/// Guests wait at a table until a second one comes, or until the time is up. Who sat down is a record. Beside
-/// that a key can be set to anything.
+/// A guest waits at a table until a second guest comes, or until the time is up. A record tells which guest sat down.
+/// Besides, a test can set any key to any value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tables {
     pub values: imbl::OrdMap<String, String>,

@@ -72,7 +72,8 @@ impl GroupShard {
                 let answer = OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
                     .with_error_code(code(stored.as_ref().err().copied().unwrap_or(ErrorCode::None)));
-                // Each key repeats the group id. The runtime refuses more than one batch, so further records are useless.
+                // Each key repeats the group id. The runtime refuses more than one batch, so further records are
+                // useless.
                 key_bytes += stored.as_ref().map_or(0, |record| record.key.len());
                 if key_bytes > at.most_bytes {
                     allowed = Err(ErrorCode::InvalidCommitOffsetSize);

@@ -2,8 +2,8 @@
 //!
 //! Two batches agree when offsets, leader epoch and CRC are equal. Where one batch agrees, those below it are taken
 //! to agree too: a leader writes under its epoch only behind what it has. So the search looks down from the lower
-//! log end, in growing steps, until it finds a batch that agrees, and then up for the last one. Whoever owns the
-//! search reads the marks of both logs and hands them in.
+//! log end, in growing steps, until it finds a batch that agrees. Then it looks up for the last such batch. The caller
+//! reads the marks of both logs and hands them in.
 
 use common::ids::Offset;
 

@@ -17,7 +17,7 @@ use super::scanner::control_content;
 use super::segment::MAX_RELATIVE;
 use super::validator;
 
-/// Who wrote the batches.
+/// The writer of the batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     Client,

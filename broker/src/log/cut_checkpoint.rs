@@ -64,7 +64,7 @@ impl CutCheckpoint {
         self.replace(changed)
     }
 
-    /// The replica is gone; one that comes back under the same id has applied nothing.
+    /// The replica is gone. If a replica comes back under the same id, it has applied no cut.
     pub fn forget(&mut self, id: TopicIdPartition) -> Result<(), LogError> {
         let mut changed = self.applied.clone();
         changed.remove(&id);

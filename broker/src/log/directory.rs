@@ -14,7 +14,7 @@ use super::error::LogError;
 /// Called once for each directory that failed, from whichever thread saw it.
 pub type LogDirectoryFailure = Arc<dyn Fn(&LogDirectory, &LogError) + Send + Sync>;
 
-/// Formatted and locked by whoever started the broker.
+/// The code that starts the broker has already checked the directory's format and locked the directory.
 pub struct LogDirectory {
     path: PathBuf,
     id: DirectoryId,

@@ -111,7 +111,7 @@ impl EpochCache {
         }
         let higher = self.entries.partition_point(|entry| entry.0 <= epoch);
         let end = self.entries.get(higher)?.1;
-        // All the epochs up to the asked one are gone from the log: whoever asks begins at our start.
+        // If all epochs up to the asked epoch are gone from the log, the asker begins at our log start.
         let floor =
             higher.checked_sub(1).and_then(|index| self.entries.get(index)).map_or(epoch, |entry| entry.0);
         Some((floor, end))

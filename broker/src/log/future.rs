@@ -249,9 +249,9 @@ impl LogManager {
         Ok(true)
     }
 
-    /// The same by whoever has seen this copy fail. False: it stays. Another may be under way by now; or it is
-    /// complete, and the current log not served any more, so that it may be the only one: the next start
-    /// decides (`settle_moves`).
+    /// Gives up exactly this copy, after the caller has seen it fail. Returns false, and removes nothing, in two cases.
+    /// Either another copy is under way by now. Or this copy is complete and the broker no longer serves the current
+    /// log: then the copy may be the only log, and the next start decides (`settle_moves`).
     pub fn give_up_future(&self, future: &Arc<SharedLog>) -> Result<bool, LogError> {
         let is_served = self
             .log(future.id())

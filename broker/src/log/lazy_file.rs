@@ -96,7 +96,7 @@ impl Drop for Slot {
     }
 }
 
-/// Second chance: whoever was used since it was last looked at goes to the end of the queue.
+/// Second chance: if a file was used since the last check, the file goes to the end of the queue.
 struct OpenFiles {
     limit: usize,
     open: AtomicUsize,

@@ -221,8 +221,8 @@ impl Log {
         LogError::Offline { path: self.directory.to_path_buf() }
     }
 
-    /// After a failed write nothing is known of the files any more. Where something merely ran out, whoever
-    /// passes the result on has left the log whole.
+    /// After a failed write the state of the files is unknown. If only a resource ran out, the caller must have left
+    /// the log whole.
     pub(super) fn failing<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
         if result.as_ref().is_err_and(|error| !error.is_exhausted()) {
             self.failed = true;

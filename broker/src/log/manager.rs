@@ -192,7 +192,8 @@ impl LogManager {
             return Err(refused.error.clone());
         }
         let is_online = |id: &DirectoryId| self.directories.iter().any(|d| d.id() == *id && d.is_online());
-        // One that was somewhere may lie in the directory that is missing: an empty one must not lead in its place.
+        // If the replica had a directory before, its log may lie in the missing directory. An empty log must not lead
+        // in its place.
         let may_choose = placement.directory.is_none() || !self.has_lost_a_directory();
         let preferred =
             if may_choose { self.take_preferred(&placement.topic, placement.id.partition) } else { None };

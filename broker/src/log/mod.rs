@@ -1,9 +1,9 @@
 //! Partition logs on disk, in Kafka's formats, so that Kafka's own tools read them.
 //!
-//! A [`Log`] is one partition's replica: segments, indexes, leader epochs and producer state. It is
-//! synchronous and knows nothing of leaders, in-sync replicas or metadata; whoever holds its lock
-//! decides. The [`LogManager`] owns the log directories, opens every log at start, and does what has
-//! to happen now and then (flush, checkpoints, retention) for all of them from one place; the [`cleaner`]
+//! A [`Log`] is one partition's replica: segments, indexes, leader epochs and producer state. It is synchronous and
+//! knows nothing of leaders, in-sync replicas or metadata; the caller that holds its lock decides. The [`LogManager`]
+//! owns the log directories, opens every log at start, and does the periodic work (flush, checkpoints, retention) for
+//! all logs from one place. The [`cleaner`] compacts the logs that were written.
 //! compacts those that were written.
 //!
 //! Batches stay bytes: they are checked where they enter ([`validator`] for clients' batches, header

@@ -61,7 +61,7 @@ impl Log {
         }
         let has_files = !segments.is_empty();
         if segments.is_empty() {
-            // A log that never had a batch has no file. One that had must not begin again unnoticed.
+            // A log that never had a batch has no file. If the log had batches, it must not start empty unnoticed.
             if state.recovery_point > state.log_start_offset && compacted_end != DROPPING {
                 return Err(LogError::corrupt(
                     &directory,

@@ -111,7 +111,7 @@ pub(super) fn decode(bytes: &[u8], end_offset: Offset) -> Option<ProducerState> 
                 timestamp_ms: entry.last_timestamp_ms,
             });
         }
-        // Whoever stood here twice, or began a transaction where another did, would leave one open for ever.
+        // If a producer appears twice, or two transactions begin at one offset, a transaction would stay open for ever.
         if !state.insert(producer_id, entry) {
             return None;
         }

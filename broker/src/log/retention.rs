@@ -34,7 +34,7 @@ impl Log {
             if (segment.size_bytes() == 0 && is_active) || end > high_watermark {
                 break;
             }
-            // One that the cleaner emptied goes with what follows it.
+            // If the cleaner emptied a segment, retention deletes that segment together with the next segment.
             if segment.size_bytes() == 0 && end > self.log_start {
                 continue;
             }

@@ -132,7 +132,7 @@ impl Segment {
     }
 
     pub fn file(&self) -> Result<Arc<File>, LogError> {
-        // One that was deleted behind our back must not begin again with a hole.
+        // If another program deleted the segment's file, do not create the file again: it would begin with a hole.
         if self.size_bytes > 0 {
             return self.log.get_existing(|| self.path(LOG));
         }

@@ -170,7 +170,7 @@ fn open_directory(
             continue;
         }
         if parse_aside(&name, COMPLETE).is_some() {
-            // Left alone by `settle_moves`; one that is of no topic is of no use.
+            // `settle_moves` left this copy alone. If the copy names no topic, it is useless.
             if PartitionMetadata::read(&entry.path())?.is_none() {
                 opened.deleted.push(entry.path());
             }

@@ -92,8 +92,9 @@ impl LogManager {
         future: &Arc<SharedLog>,
     ) -> Result<(), MoveError> {
         let (from, to, id) = (current.directory(), future.directory(), current.id());
-        // Before the new log can be found by a start, which would take an older one for what is committed. And
-        // before the locks of the logs: whoever writes checkpoints takes those last.
+        // Write the high watermark before a start can find the new log: that start would take an older high watermark
+        // for the committed end. Also write it before locking the logs, because a writer of checkpoints takes those
+        // locks last.
         future.set_high_watermark(current.high_watermark());
         to.reporting(self.write_high_watermarks(to)).map_err(MoveError::Future)?;
         let mut old = current.write();

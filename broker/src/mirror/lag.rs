@@ -18,7 +18,7 @@ pub use contact::Contact;
 
 /// A source that was asked and has not answered for so long, beyond the time that it may wait for data, is silent.
 const PATIENCE_MS: i64 = 5_000;
-/// What the source told is out of date after this time, whoever is to blame.
+/// The source's last answer is out of date after this time, whatever the cause of the delay.
 const FRESH_MS: i64 = 10_000;
 const NOTHING_ASKED: i64 = i64::MAX;
 

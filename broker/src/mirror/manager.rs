@@ -261,7 +261,7 @@ impl MirrorManager {
     /// A client of a mirror's source with that mirror's credentials, whether or not a partition of it is
     /// led here.
     pub fn source(&self, mirror: &str, image: &MetadataImage) -> Option<Arc<SourceClient>> {
-        self.mirrors.client_for(mirror, image)
+        self.mirrors.start_client(mirror, image)
     }
 
     pub fn mirrors(&self) -> &Arc<Mirrors> {

@@ -68,8 +68,8 @@ impl ReplicaManager {
         self.leaving.write().clear();
         // Fetches that still hold one look again, and find it gone.
         removed.iter().for_each(|partition| partition.visible_change(&mut partition.lock()));
-        // Before the roles: whoever left the ISR under a raised `min.insync.replicas` is still eligible,
-        // so the high watermark must not pass it under the old one.
+        // Settings come before roles. If a replica left the ISR under a raised `min.insync.replicas`, it is still
+        // eligible. So the high watermark must not pass that replica under the old value.
         self.update_settings(delta, after, &mut settings);
         self.report_directories(&hosted);
         self.take_roles(hosted);

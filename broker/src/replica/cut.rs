@@ -28,7 +28,7 @@ pub enum LossPart {
     Follows,
 }
 
-/// Who plans.
+/// The replica that plans its cuts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CutReplica {
     pub broker_id: BrokerId,
@@ -44,7 +44,8 @@ pub fn plan(cuts: &[Cut], last_applied: Option<CutId>, replica: CutReplica) -> O
     let note = unapplied().map(|cut| cut.id).max()?;
     let truncate_to = unapplied().filter(|cut| cut.kind != CutKind::Loss).map(|cut| cut.offset).min();
     // The log that a LOSS was made for is in one directory: another disk in the same broker holds another log.
-    // Who leads without having been named has nobody to compare with; the next LOSS is its own.
+    // If this replica leads although the LOSS does not name it, it has no leader to compare with. The next LOSS will
+    // name this replica.
     let is_named = |cut: &Cut| cut.broker_id == replica.broker_id && cut.directory == replica.directory;
     let loss = unapplied().filter(|cut| cut.kind == CutKind::Loss).max_by_key(|cut| cut.id);
     let loss =

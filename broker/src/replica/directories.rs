@@ -57,8 +57,8 @@ impl ReplicaManager {
             return;
         }
         let _applying = self.applying.lock();
-        // A change of metadata may have found room meanwhile. Who serves is left alone: whoever fetches or waits
-        // there would never hear of another one.
+        // A change of metadata may have found room meanwhile. Do not replace a replica that serves: requests that fetch
+        // or wait at that replica would never learn of the new replica.
         let serves = |id: &TopicIdPartition| self.partition(*id).is_some_and(|found| !found.lock().offline);
         let ids: BTreeSet<TopicIdPartition> = ids.into_iter().filter(|id| !serves(id)).collect();
         info!(partitions = ids.len(), "tries again to host what had no room");

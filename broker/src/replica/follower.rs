@@ -73,7 +73,7 @@ impl Partition {
         }
     }
 
-    /// Counts what came; one that has all that is committed does not wait.
+    /// Counts the fetched bytes. A follower that has all committed records does not wait.
     fn follower_throttle_wait(&self, inner: &Inner, answer: &LeaderAnswer, bytes: usize) -> Option<Duration> {
         if !inner.follower_throttled {
             return None;

@@ -85,7 +85,7 @@ impl ReplicaManager {
     pub(super) fn advance_moves(&self) -> Duration {
         let mut pause = IDLE;
         let moving: Vec<_> = {
-            // Whoever is hosted has its settings, throttles among them.
+            // Under this lock every hosted replica has its settings, including its throttles.
             let _applying = self.applying.lock();
             let hosted = |future: Arc<SharedLog>| Some((self.partition(future.id())?, future));
             self.log_manager.futures().into_iter().filter_map(hosted).collect()
@@ -172,7 +172,8 @@ impl ReplicaManager {
             return Ok(true);
         }
         let mut inner = partition.lock();
-        // A LOSS names the directory whose log counts; who is suspended is being cut, and who compares may be.
+        // A LOSS names the directory whose log counts. The broker is cutting a suspended replica, and may soon cut a
+        // replica that compares its log.
         let is_settled = match inner.state.role() {
             Role::Leader(leader) => !LeaderState::is_recovering(leader),
             Role::Follower { .. } => inner.compares_for.is_none(),

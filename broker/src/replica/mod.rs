@@ -1,5 +1,5 @@
-//! Replicas of partitions on this broker: who leads, who is in sync, what is committed, and whoever
-//! waits for it.
+//! Replicas of partitions on this broker: their leaders, their in-sync replicas, the committed offsets, and the
+//! requests that wait for those offsets.
 
 pub mod alter_partition;
 mod append;

@@ -344,8 +344,8 @@ impl Partition {
         inner.state.check_epoch(expected)
     }
 
-    /// Disk errors end this replica's service, and that of its directory: what is on disk is not known any
-    /// more. Where something merely ran out the log is whole, and whoever asked is refused.
+    /// A disk error ends the service of this replica and of its directory, because the state on disk is unknown. If
+    /// only a resource ran out, the log is whole, and the broker only refuses the request.
     pub(super) fn fail_storage(&self, inner: &mut Inner, error: &LogError) {
         if error.is_exhausted() {
             warn!(partition = %self, %error, "refused");

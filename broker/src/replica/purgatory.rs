@@ -236,7 +236,7 @@ impl ProduceWait {
     }
 }
 
-/// Names a registered wait, so that whoever gives up takes it away.
+/// Names a registered wait, so that a request that gives up can remove its wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct WaitKey {
     offset: Offset,

@@ -19,7 +19,7 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Who reads.
+/// The consumer or follower that reads.
 #[derive(Clone, Copy, Debug)]
 pub enum Reader {
     Consumer(Isolation),

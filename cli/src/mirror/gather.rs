@@ -1,6 +1,6 @@
-//! Every partition of a mirror, whoever answers. With brokers as the target all of them are asked, since each
-//! knows state and offsets of the partitions that it leads; the answers are merged. A partition whose leader
-//! does not answer is told of by the others all the same: a failover that left it out would report success.
+//! Every partition of a mirror, whichever nodes answer. If brokers are the target, the command asks all brokers and
+//! merges the answers, since each broker knows state and offsets of the partitions that it leads. If a leader does not
+//! answer, the other brokers still list its partitions: a failover that left them out would report success.
 //! The active controller knows what brokers report to it.
 
 use std::collections::{BTreeMap, BTreeSet};

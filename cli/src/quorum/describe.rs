@@ -1,4 +1,4 @@
-//! `kagami quorum describe`: who leads, who follows, how far.
+//! `kagami quorum describe`: the leader, the followers, and their positions.
 
 use protocol::StrBytes;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};

@@ -1,4 +1,4 @@
-//! `kagami quorum`: the controllers: who leads, who belongs to them, and what becomes of brokers for good.
+//! `kagami quorum`: the leader and the members of the controller quorum, and the permanent removal of brokers.
 
 mod backup;
 mod change;

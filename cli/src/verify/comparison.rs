@@ -1,5 +1,5 @@
-//! PURE: the comparison of many partitions, put together from the answers of their leaders. A leader compares for
-//! some time and tells how far it has come; the rest is asked for again, of whoever leads the partition then.
+//! PURE: the comparison of many partitions, put together from the answers of their leaders. A leader compares for some
+//! time and tells how far it has come. The command then asks the partition's current leader for the rest.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_get_on_is_given_more_time() {
+    fn a_comparison_without_progress_gets_more_time() {
         let mut comparison = Comparison::new([id()].into_iter());
         assert_eq!(comparison.next_slice(), FIRST_SLICE);
         comparison.answered(&id(), part(0, 0, 100), START);

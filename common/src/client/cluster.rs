@@ -1,5 +1,5 @@
-//! Whom to ask in a cluster: every address in turn until a node answers, and the active controller for what no other
-//! controller can answer.
+//! Chooses the node to ask in a cluster. The client tries every address in turn until a node answers. If only the
+//! active controller can answer, the client asks that controller.
 
 use std::collections::BTreeMap;
 use std::fmt;

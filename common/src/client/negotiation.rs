@@ -38,7 +38,7 @@ impl PeerVersions {
     pub(super) fn highest_common(&self, key: ApiKey) -> Option<i16> {
         let (their_min, their_max) = self.range(key.code())?;
         let spec = key.spec();
-        // CreateTopics 8 is ours; one that a later Kafka may have is not the same message.
+        // CreateTopics 8 is ours. If a later Kafka has a version 8, that version is a different message.
         let is_ours = self.range(ApiKey::CreateMirror.code()).is_some();
         let our_max = if is_ours { spec.max_version } else { spec.advertised_max_version(None) };
         let highest = their_max.min(our_max);

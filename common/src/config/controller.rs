@@ -74,7 +74,8 @@ impl ControllerConfig {
         let node_id = node_id(&reader)?;
         let voters = parse_voters(reader.text("controller.quorum.voters")?)?;
         let quorum_listener = parse_address("quorum.listener", reader.text("quorum.listener")?)?;
-        // One that is not listed observes until it is added; but nobody is another node at its own address.
+        // A controller that is not listed observes until an operator adds it. But the list must not give this
+        // controller's address to another node id.
         let listed = voters.iter().any(|voter| voter.node_id == node_id);
         if !listed && voters.iter().any(|voter| voter.address == quorum_listener) {
             let reason = "controller.quorum.voters does not list it, but its quorum.listener";

@@ -100,10 +100,10 @@ impl ValueType {
     }
 }
 
-/// Who may change a value at run time.
+/// Whether a value may change at run time, and for which brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dynamic {
-    /// Nobody: it needs a restart.
+    /// The value changes only with a restart.
     ReadOnly,
     /// For one broker only.
     PerBroker,

@@ -34,7 +34,7 @@ const MOST_OTHER_BYTES: usize = 16 << 20;
 /// About the memory of an entry without its value.
 const ENTRY_BYTES: usize = 256;
 
-/// Who answers. Only a node itself knows its file.
+/// The node that answers. Each node knows only its own configuration file.
 #[derive(Clone, Copy, Debug)]
 pub enum Describer<'a> {
     /// Clients ask each broker for itself.

@@ -2,7 +2,7 @@
 //!
 //! | value | bytes |
 //! | --- | --- |
-//! | number | 7 bits a byte, the lowest first; signed numbers are folded (0, -1, 1, -2), so that small ones take one byte |
+//! | number | 7 bits a byte, lowest first; signed numbers are folded (0, -1, 1, -2), so a small number takes one byte |
 //! | bool, enum | one byte, the code of the value |
 //! | id | the 16 bytes of the UUID |
 //! | text, list | its length as a number, then the content |

@@ -1,4 +1,4 @@
-//! PURE: client quotas: for whom a limit is set, and which limit holds for a client.
+//! PURE: client quotas: the entities that have a limit, and the limit that holds for a client.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

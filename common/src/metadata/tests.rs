@@ -202,8 +202,8 @@ fn a_cut_drops_those_at_or_above_it_and_raises_the_leader_epoch() {
     assert_eq!(partition(&image, 1, 0).registration.leader_epoch, LeaderEpoch(77));
 }
 
-/// ADR 11: a SOURCE cut is for the replicas here. Whoever copies from here is not told of it, so it hides no
-/// cut of which they have to hear.
+/// ADR 11: a SOURCE cut is for the replicas of this cluster. A cluster that copies from here does not learn of that
+/// cut, so the cut must not hide another cut that the copying cluster needs.
 #[test]
 fn a_source_cut_hides_no_other_and_is_not_told() {
     let mut image = MetadataImage::default();

@@ -183,7 +183,7 @@ impl<H: Handler> Connection<H> {
             if frame_deadline.is_some_and(|deadline| deadline <= now) && self.may_read() {
                 return Poll::Ready(Event::TooSlow("a request did not arrive in time"));
             }
-            // Whoever waits for an answer is not idle.
+            // A client that waits for an answer is not idle.
             if !self.pending.is_empty() {
                 self.last_active = now;
             }

@@ -51,8 +51,8 @@ const SMALL_REQUEST_BYTES: usize = 64 << 10;
 /// The small requests' part of the budget, beside the rest.
 const SMALL_PART: usize = 8;
 
-/// A budget of bytes. A request takes its share as its bytes arrive and gives it back when it has been
-/// handled; whoever finds too little left waits in line, without reading.
+/// A budget of bytes. A request takes its share as its bytes arrive and gives the share back when it has been handled.
+/// If too little is left, the connection waits in line and reads nothing.
 ///
 /// A length that is only announced costs nothing. Requests that have arrived in part could wait for each
 /// other for ever; one of them at a time may therefore go beyond the budget and be read to its end.

@@ -27,8 +27,8 @@ const MIN_GROWTH_BYTES: usize = 1 << 20;
 /// The slowest sender that is waited for beyond `frame_timeout`.
 const MIN_BYTES_PER_SECOND: usize = 8 << 10;
 
-/// One request and its share of the budget. Whoever keeps the bytes keeps the share: a handler that has no use for
-/// them while it waits for something drops both, and others can be read.
+/// One request and its share of the budget. A handler that keeps the bytes keeps the share too. If a handler does not
+/// need the bytes while it waits, it drops both. Then the server can read other requests.
 #[derive(Debug)]
 pub struct Frame {
     /// Without the length in front.
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_has_sent_a_large_request_has_room_for_the_next_at_once() {
+    async fn after_a_large_request_the_next_request_has_room_at_once() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let mut stream = Stream::Plain(listener.accept().await.unwrap().0);

@@ -362,7 +362,7 @@ async fn the_budget_is_shared_and_waited_for() {
 
 /// Eight connections with 64 waiting requests of 64 KiB each hold all there is for small requests.
 #[tokio::test]
-async fn who_waits_without_its_share_keeps_nobody_from_being_read() {
+async fn a_request_that_waits_without_its_share_blocks_no_other_client() {
     for (operation, is_served) in [(GATED, false), (GATED_WITHOUT_SHARE, true)] {
         let budget = InFlightBytes::new(4 << 20);
         let server = start(Limits { in_flight_bytes: budget, ..Limits::default() }).await;

@@ -1,12 +1,12 @@
 //! Faults placed exactly: named points at which a test makes this process wait or die.
 //!
 //! Only builds with `debug_assertions` have them; in a release build `point` is an empty function. They are
-//! driven from outside, by files in the directory that `KAGAMI_FAULTS` names. With PLACE for `POINT` (whoever
-//! passes) or `POINT@KEY` (one partition, say):
+//! driven from outside, by files in the directory that `KAGAMI_FAULTS` names. PLACE stands for `POINT` (every key) or
+//! `POINT@KEY` (one partition, say):
 //!
-//! - `PLACE.hold`: who passes waits while the file is there; `PLACE.reached` tells that somebody waits.
-//! - `PLACE.crash`: who passes, or waits, renames it to `PLACE.crashed` and dies as by `kill -9`: nothing is
-//!   flushed, closed or answered.
+//! - `PLACE.hold`: a task that passes waits while the file is there; `PLACE.reached` tells that a task waits.
+//! - `PLACE.crash`: a task that passes, or waits, renames the file to `PLACE.crashed`. Then the process dies as by
+//!   `kill -9`: it flushes, closes and answers nothing.
 //!
 //! `clock.skew` holds milliseconds by which this process' wall clock goes wrong.
 //!

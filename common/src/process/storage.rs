@@ -20,7 +20,7 @@ const LOCK_FILE: &str = ".lock";
 /// Kafka's number for the keys below.
 const VERSION: &str = "1";
 
-/// Who a log directory belongs to.
+/// The cluster and the node that own a log directory, and the directory's id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     pub cluster_id: String,
@@ -192,7 +192,7 @@ pub struct Directories {
     pub failed: Vec<(PathBuf, StorageError)>,
 }
 
-/// Reads all directories of a node; one that cannot be read is left out as long as another can.
+/// Reads all directories of a node. Leaves out an unreadable directory, as long as another directory is readable.
 pub fn load_usable(dirs: &[PathBuf], node_id: i32) -> Result<Directories, StorageError> {
     let mut directories = Directories::default();
     let mut readable = Vec::with_capacity(dirs.len());

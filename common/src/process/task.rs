@@ -115,7 +115,7 @@ impl TaskGroup {
             state.running.values().map(|running| running.name.clone()).collect()
         };
         tracing::warn!(tasks = ?late, "tasks did not end within {deadline:?} and were aborted");
-        // Aborting takes effect at a task's next await; one that blocks its thread cannot be stopped.
+        // Aborting takes effect at a task's next await, so it cannot stop a task that blocks its thread.
         let _ = tokio::time::timeout(Duration::from_millis(500), self.shared.tracker.wait()).await;
         late
     }

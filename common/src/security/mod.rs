@@ -1,4 +1,4 @@
-//! Who may connect and what each client may do: TLS, SASL, ACLs, and secrets at rest.
+//! Which clients may connect, and what each client may do: TLS, SASL, ACLs, and secrets at rest.
 
 pub mod acl;
 pub mod authority;

@@ -26,8 +26,8 @@ use crate::quorum::{MetadataListener, QuorumController};
 
 /// After a failed accept: with no descriptor left the next one fails at once, too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Peers send HTTP/2's preface with the first packet. Whoever has not sent it by then is none, and keeps no
-/// descriptor; from the preface on HTTP/2's own pings tell who is gone.
+/// Peers send HTTP/2's preface with the first packet. If the preface has not arrived after this time, the controller
+/// closes the connection. After the preface, HTTP/2's own pings detect a peer that is gone.
 const PREFACE_DEADLINE: Duration = Duration::from_secs(10);
 const PREFACE_BYTES: usize = 24;
 /// Connections whose peer is not known yet. One more connection ends the oldest, so silent peers keep no node out.
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_sends_no_preface_is_not_waited_for_for_ever() {
+    async fn a_peer_that_sends_no_preface_times_out() {
         let deadline = Duration::from_millis(20);
         for (sent, is_overdue) in
             [(0, true), (PREFACE_BYTES - 1, true), (PREFACE_BYTES, false), (9_000, false)]

@@ -20,8 +20,8 @@ pub struct Sender {
     pub broker_epoch: BrokerEpoch,
 }
 
-/// Refuses a request of an incarnation that is not the registered one. One that registered with a later
-/// controller than this one is not told that it is stale: a broker stops when it is.
+/// Refuses a request unless it comes from the registered incarnation. If the broker registered with a later controller,
+/// this controller does not call the broker's epoch stale, because that answer stops the broker.
 pub fn check_broker_epoch(image: &MetadataImage, sender: Sender) -> Result<(), ControlError> {
     let Sender { broker_id, broker_epoch } = sender;
     let registered = image.brokers.get(&broker_id).map(|broker| broker.broker_epoch);
@@ -99,7 +99,7 @@ pub fn register(
             format!("log directory {directory} is registered by broker {other}"),
         );
     }
-    // One that is not registered any more may come with any disk: it is eligible for nothing.
+    // A broker that is no longer registered may come back with any disk, so it is not an eligible leader.
     let clean = existing.is_some_and(|broker| {
         broker.incarnation_id == request.incarnation_id
             || request.previous_broker_epoch == Some(broker.broker_epoch)

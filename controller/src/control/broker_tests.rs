@@ -190,8 +190,8 @@ fn only_a_stopped_broker_is_unregistered() {
     assert!(ask(&image, &request(2, 5, None), Liveness::Gone).is_ok(), "it may come back as a new one");
 }
 
-/// Whoever registers under an id that is not known may have any disk: its place among the eligible leaders was
-/// another's (KIP-966).
+/// A broker that registers under an unknown id may have any disk. The place of that id among the eligible leaders
+/// belonged to an earlier broker (KIP-966).
 #[test]
 fn an_unregistered_broker_that_comes_back_is_no_eligible_leader() {
     let mut image = with_brokers(&[1, 2, 3]);

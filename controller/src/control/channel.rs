@@ -1,4 +1,4 @@
-//! PURE: who may call what on the quorum's channel. A call without a rule is closed.
+//! PURE: which node may make which call on the quorum's channel. If a call has no rule, no node may make it.
 
 use common::ids::{BrokerId, Fingerprint};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -9,7 +9,7 @@ use protocol::error_code::ErrorCode;
 use super::ControlError;
 use super::result::refuse;
 
-/// Who may make a call. The call's handler also compares the node id in the message with the certificate.
+/// The nodes that may make a call. The call's handler also compares the node id in the message with the certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
     Controllers,

@@ -350,7 +350,8 @@ fn difference(resource: &ConfigResource, current: &ConfigMap, next: &ConfigMap) 
     set.map(|(key, value)| record(key, Some(value))).chain(removed.map(|key| record(key, None))).collect()
 }
 
-/// Who is no longer eligible under the changed configs, in the same atomic step.
+/// The records that remove replicas that are no longer eligible under the changed configs. They belong to the same
+/// atomic step as the change.
 pub(super) fn consequences(
     image: &MetadataImage,
     settings: &ControlSettings,

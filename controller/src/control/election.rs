@@ -22,7 +22,8 @@ const MAX_MOVES_PER_ROUND: usize = 1_000;
 pub enum ElectionType {
     /// The first replica, if it is in sync.
     Preferred,
-    /// Where nobody leads: who has most of those that have told, else anybody alive.
+    /// For a partition without a leader: of the replicas that reported their logs, the replica that has most. Otherwise
+    /// any live replica.
     Unclean,
 }
 

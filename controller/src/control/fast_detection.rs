@@ -21,7 +21,7 @@ pub const DIAL_INTERVAL_MS: u64 = 50;
 /// connections for a moment, so one answer is not the end.
 const MAX_DIALS: usize = 6;
 
-/// Whom to dial, and where.
+/// The broker to dial, and its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspect {
     pub broker_id: BrokerId,

@@ -1,7 +1,7 @@
-//! One `min.insync.replicas` for everybody. Who is eligible (KIP-966) is worked out here, how far a high
-//! watermark may go by each leader: with different values a replica could be eligible that misses what was
-//! acknowledged. So, as in Kafka, the cluster-wide value stands in the metadata log from the start, where it
-//! is above all files, and no broker has one of its own.
+//! One `min.insync.replicas` for all nodes. The controller decides which replicas are eligible (KIP-966), and each
+//! leader decides how far its high watermark may go. With different values, an eligible replica could lack acknowledged
+//! records. So, as in Kafka, the metadata log holds the cluster-wide value from the start. That value overrides all
+//! files, and no broker has a value of its own.
 
 use std::sync::Arc;
 

@@ -78,8 +78,8 @@ impl Scope {
     }
 }
 
-/// What follows from changed configs (`image` is the one with the new values): who was eligible under
-/// another `min.insync.replicas` no longer is.
+/// The records that follow from changed configs (`image` has the new values). If a replica was eligible under another
+/// `min.insync.replicas`, it is no longer eligible.
 pub fn after_config_change(
     image: &MetadataImage,
     settings: &ControlSettings,

@@ -1,13 +1,13 @@
-//! One partition in, at most one change out: who is in sync, who is eligible, who leads (KIP-966).
+//! One partition in, at most one change out: the in-sync replicas, the eligible replicas and the leader (KIP-966).
 //!
 //! The rules, in the order in which they are applied:
 //! 1. Below `min.insync.replicas` a replica that leaves the ISR stays *eligible*: nothing was
 //!    acknowledged to acks=all after it left. At or above it nobody but the ISR is.
 //! 2. A broker that stopped uncleanly may have lost its tail: it leaves ISR and ELR (rules.md#durability).
 //! 3. A reassignment whose new replicas are all in sync is done: the leaving ones go.
-//! 4. The leader comes from the ISR, else from the ELR, else uncleanly: the sole replica at once, of several the one
-//!    that has most (`unclean.rs`), or whom an operator takes. An unclean leader is RECOVERING, which later
-//!    elections keep; only its LOSS ends it (rules.md#loss-is-compared).
+//! 4. The leader comes from the ISR, else from the ELR, else uncleanly: the sole replica at once, of several the
+//!    replica that has most (`unclean.rs`), or the replica that an operator chooses. An unclean leader is RECOVERING,
+//!    which later elections keep; only its LOSS ends that state (rules.md#loss-is-compared).
 //! 5. Where a replica goes, the leader epoch rises, so that its fetches are fenced.
 
 use common::ids::{BrokerId, DirectoryId};
@@ -122,8 +122,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// `min.insync.replicas` changed: whoever was eligible under the old value may lack what is
-    /// acknowledged under the new one.
+    /// `min.insync.replicas` changed. A replica that was eligible under the old value may lack records that the leader
+    /// acknowledges under the new value.
     pub fn forget_eligible(mut self) -> Self {
         self.forget_eligible = true;
         self

@@ -317,7 +317,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn who_is_in_sync_or_eligible_has_all_that_is_committed(steps in steps()) {
+    fn an_in_sync_or_eligible_replica_has_all_committed_records(steps in steps()) {
         let mut model = Model::new();
         for step in &steps {
             model.run(step);

@@ -2,7 +2,8 @@
 //!
 //! While a reassignment goes on the partition's replicas are the target's, then those that leave. It is
 //! done by the ISR change that brings the last new replica in sync (`partition_change`): the leaving ones go
-//! with their directories. Cuts and associations stay with the partition, whoever holds it (rules.md#cut-is-a-record).
+//! with their directories. Cuts and associations stay with the partition, on whichever brokers it lies
+//! (rules.md#cut-is-a-record).
 
 use std::collections::HashSet;
 
@@ -118,7 +119,7 @@ fn validate(image: &MetadataImage, replicas: &[BrokerId]) -> Result<(), ControlE
     refuse(ErrorCode::InvalidReplicaAssignment, problem)
 }
 
-/// KIP-860: whoever forbids it does not change the number of replicas by mistake.
+/// KIP-860: a client can forbid a change of the number of replicas, so that it makes no such change by mistake.
 fn check_replication_factor(registration: &PartitionRegistration, wanted: usize) -> Result<(), ControlError> {
     let current = target_replication_factor(registration);
     if current == wanted {
@@ -145,7 +146,7 @@ fn begin(
         .iter()
         .copied()
         .filter(|replica| {
-            // One that is still on its way from before goes on coming.
+            // If an earlier reassignment is still adding a replica, this reassignment goes on adding it.
             !registration.replicas.contains(replica) || registration.adding_replicas.contains(replica)
         })
         .collect();

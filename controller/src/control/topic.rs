@@ -388,7 +388,7 @@ pub fn delete_topics(
     image: &MetadataImage,
     topics: &[TopicRef],
 ) -> ControllerResult<Vec<Result<Deleted, ControlError>>> {
-    // Who names a topic twice may have meant another one: it stays.
+    // If a request names a topic twice, the client may have meant another topic. So the controller keeps the topic.
     let mut times: HashMap<TopicId, usize> = HashMap::new();
     for wanted in topics {
         let id = match wanted {

@@ -207,9 +207,9 @@ pub fn choose(
         return None;
     }
     let was_in_sync = |replica: &BrokerId| may_have_newest().any(|member| member == replica);
-    // A replica that was away may hold a newer epoch with records that were never committed, and on a copy even the
-    // epochs are another cluster's. So the ones that were in sync say which lineage counts; who else has all of it, and
-    // more, may have kept what they have lost with their power, or with their disk.
+    // A replica that was away may hold a newer epoch with records that were never committed. On a copy, the epochs are
+    // even another cluster's. So the replicas that were in sync decide which lineage counts. If another replica has
+    // that whole lineage and more, it may have kept records that they lost in a power or disk failure.
     let lineage = told.iter().filter(|(replica, _)| was_in_sync(replica)).map(|(_, log)| log.end).max();
     let counts = |(replica, log): &&(BrokerId, &ToldLog)| {
         was_in_sync(replica) || lineage.is_none_or(|newest| log.holds(newest))

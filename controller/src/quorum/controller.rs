@@ -482,7 +482,7 @@ impl Writer {
         }));
     }
 
-    /// Looked at after each change, since one may bring back whoever was missing, and as time passes.
+    /// Runs as time passes, and after each change, since a change may bring back a missing replica.
     fn elect_uncleanly(&mut self) {
         if !self.log_ends.is_empty() {
             self.run_operation(Operation::internal("nobody safe is left to lead", |context| {

@@ -75,7 +75,8 @@ impl Operation {
         + 'static,
     ) -> (Operation, oneshot::Receiver<Result<Committed<T>, WriteError>>) {
         let (sender, receiver) = oneshot::channel();
-        // Whoever comes first answers: the decision, or the news that there is none to be had here.
+        // Two paths share the sender, and the first path answers: with the decision, or with the error that this
+        // controller cannot decide.
         let sender = std::sync::Arc::new(parking_lot::Mutex::new(Some(sender)));
         let answer = move |sender: &parking_lot::Mutex<Option<oneshot::Sender<_>>>, outcome| {
             if let Some(sender) = sender.lock().take() {

@@ -81,7 +81,7 @@ impl Peer {
         self.peers.client(&address, self.purpose).map_err(|error| self.failed(error))
     }
 
-    /// Whoever answers there checks that it is meant, so a wrong address is only a waste of time.
+    /// The receiver checks that it is the call's target, so a wrong address only wastes time.
     fn address(&self) -> String {
         let addresses = self.peers.addresses.lock();
         addresses.next(self.target).unwrap_or(&self.first_address).to_owned()
@@ -262,7 +262,7 @@ impl NetSnapshot<TypeConfig> for Peer {
     }
 }
 
-/// A snapshot in chunks. One that cannot be read ends the stream early, which the receiver notices.
+/// A snapshot in chunks. If reading a chunk fails, the stream ends early, and the receiver notices that.
 fn chunks_of(
     contents: Arc<dyn Contents>,
     length: u64,

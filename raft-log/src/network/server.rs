@@ -99,7 +99,7 @@ impl QuorumService {
         )))
     }
 
-    /// Who calls, if the call is for this very voter.
+    /// Returns the caller, if this voter is the call's target.
     fn check(&self, peer: &Peer, header: Option<&wire::Header>) -> Result<Caller, Status> {
         let header = header.ok_or_else(|| malformed("no header"))?;
         self.check_cluster(&header.cluster_id)?;
@@ -124,8 +124,8 @@ impl QuorumService {
         Ok((caller, decode(&call.body).map_err(malformed)?))
     }
 
-    /// The caller speaks for itself, is the living process of its identity, and belongs to our recovery. Whoever
-    /// appends takes an empty controller in.
+    /// Checks that the caller speaks for itself, is the living process of its identity, and belongs to our recovery. If
+    /// this controller is empty, it joins the recovery of a caller that appends.
     async fn check_speaker(&self, caller: &Caller, vote: &Vote, appends: bool) -> Result<(), Status> {
         check_vote(caller.process.voter, vote)?;
         self.admission.check_me()?;
@@ -169,7 +169,7 @@ fn check_certificate(peer: &Peer, sender: VoterId) -> Result<(), Status> {
     checked.inspect_err(|status| tracing::warn!(reason = status.message(), "call of the quorum refused"))
 }
 
-/// Not a voter of ours under a new directory, which has forgotten whom it voted for.
+/// Refuses a voter of ours that has a new directory, because that voter has forgotten its votes.
 pub(crate) fn check_directory(sender: VoterId, voters: impl Iterator<Item = VoterId>) -> Result<(), Status> {
     let mut others = voters.filter(|voter| voter.node_id == sender.node_id);
     match others.next() {
@@ -180,7 +180,8 @@ pub(crate) fn check_directory(sender: VoterId, voters: impl Iterator<Item = Vote
     }
 }
 
-/// Also refused: a term that Kafka's leader epoch could not show. Whoever took it over could count no further.
+/// Checks that the vote names its sender. Also refuses a term that is too large for Kafka's leader epoch: a voter that
+/// adopted such a term could not count further.
 pub(crate) fn check_vote(sender: VoterId, vote: &Vote) -> Result<(), Status> {
     let (named, term) = (*vote.leader_id.node_id(), vote.leader_id.term());
     if term.number() > i32::MAX as u64 {

@@ -154,7 +154,7 @@ pub fn check(found: &StoppedVoter, plan: &Plan) -> Result<(), RecoveryError> {
     if repeated > 0 || named != voters {
         return Err(RecoveryError::OtherVoters { voters: list(&voters), named: list(&named) });
     }
-    // One that was given up never goes on by itself.
+    // A voter that a recovery gave up never runs again by itself, so the check for a majority does not apply.
     if found.given_up == 0 {
         check_majority(found, plan)?;
     }
@@ -237,7 +237,7 @@ mod tests {
             (&[2, 3, 4], &[]),
             (&[], &[]),
             (&[1, 2, 3], &[]),
-            // One that is named twice.
+            // The plan names a voter twice.
             (&[2, 3], &[at(3, 1, 1)]),
         ] {
             let error = refused(1, &[1, 2, 3], lost, survivors).unwrap();
@@ -278,7 +278,7 @@ mod tests {
             (vec![set(&[1, 2]), set(&[1, 2, 3])], voter(1), &[3], &[2], false),
             (vec![set(&[1, 2, 3]), set(&[1, 2, 3, 4])], voter(1), &[3, 4], &[2], true),
             (vec![set(&[1, 2, 3]), set(&[1, 2, 3, 4])], voter(1), &[3], &[2, 4], false),
-            // The earlier directory of 3 is gone, whoever is kept.
+            // The earlier directory of 3 is gone, whichever voter the plan keeps.
             (vec![set(&[1, 2, 3]), anew.clone()], voter(1), &[2], &[3], true),
             (vec![set(&[1, 2, 3]), anew.clone()], wiped, &[2], &[1], true),
             (vec![set(&[1, 2, 3]), anew.clone()], voter(1), &[3], &[2], false),

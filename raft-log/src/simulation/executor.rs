@@ -173,7 +173,7 @@ impl Executor {
         }
     }
 
-    /// Wakes whom the earliest timer is for.
+    /// Wakes the task that has the earliest timer.
     fn fire(&self) -> bool {
         let first = self.timers.borrow_mut().pop_first();
         let Some(((at, _), waker)) = first else { return false };
@@ -244,7 +244,7 @@ pub fn true_now_ns() -> u64 {
     with(Executor::now_ns)
 }
 
-/// As the clock of whoever asks shows it.
+/// The time on the clock of the calling task.
 pub fn now_ns() -> u64 {
     with(|executor| executor.now_ns() / 1_000 * executor.clock_speed())
 }

@@ -32,7 +32,7 @@ pub async fn run(world: World) {
         let nodes = world.node_ids();
         let Some(node) = executor::random(|random| random.pick(&nodes)) else { return };
         let leader = world.leader().map(|leader| leader.voter.node_id);
-        // Whoever leads has the most to lose.
+        // Prefer the leader, because it has the most to lose.
         let node = if draw(0, 2) == 0 { leader.unwrap_or(node) } else { node };
         match draw(0, 22) {
             0..=5 => crash(&world, node, draw(10, 2_500)),

@@ -49,7 +49,7 @@ pub enum Incoming {
     Snapshot(Bytes, mpsc::UnboundedReceiver<Bytes>),
 }
 
-/// Who is meant, if it is the one that runs there.
+/// The target's process. If no process or another voter runs on that node, the call fails.
 fn find(world: &World, target: VoterId) -> Result<Life, String> {
     let life = world.life(target.node_id).ok_or("connection refused")?;
     if life.voter == target { Ok(life) } else { Err(format!("this is {}, not {target}", life.voter)) }

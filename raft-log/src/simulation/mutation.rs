@@ -108,7 +108,7 @@ pub fn tamper(mutation: Option<Mutation>, job: Job, held: &mut Option<Job>) -> V
     std::iter::once(job).chain(late).collect()
 }
 
-/// Whoever asked hears at once that it is done.
+/// Tells the caller at once that the job is done.
 fn answered(done: oneshot::Sender<std::io::Result<()>>) -> oneshot::Sender<std::io::Result<()>> {
     drop(done.send(Ok(())));
     oneshot::channel().0

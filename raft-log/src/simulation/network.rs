@@ -1,5 +1,5 @@
-//! Messages between the voters: lost, late, twice, cut off. Who sends and who is meant is checked as the
-//! product's service does, before the consensus sees anything.
+//! Messages between the voters: lost, late, twice, cut off. Like the product's service, this network checks the sender
+//! and the target before the consensus sees a message.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ impl Peer {
         failure(reason)
     }
 
-    /// Whoever listens there must be meant.
+    /// Fails unless the target listens at this address.
     async fn dial(&self, address: &str) -> Result<(), Failure> {
         Sleep::truly(Duration::from_micros(100)).await;
         match self.world.at(address) {

@@ -53,7 +53,7 @@ pub struct Life {
     pub heard_ns: Arc<AtomicU64>,
     pub incarnation: Incarnation,
     pub addresses: Arc<Mutex<Addresses>>,
-    /// Who has called.
+    /// The processes that have called this node.
     pub processes: Arc<Mutex<Processes>>,
     pub history: History,
 }

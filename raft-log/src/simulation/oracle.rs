@@ -208,7 +208,7 @@ impl Oracle {
         self.inner.lock().durable_votes.insert(voter, vote);
     }
 
-    /// A voter says whom it has voted for.
+    /// A voter reports its vote.
     pub fn voted(&self, voter: VoterId, vote: &Vote, durable: Option<Vote>) {
         let (term, candidate) = (vote.leader_id.term.0, *vote.leader_id.node_id());
         let inner = &mut *self.inner.lock();
@@ -350,7 +350,7 @@ impl Oracle {
     }
 }
 
-/// Whether a voter may go from one vote to the other: to a later term, or to whoever was elected in this one.
+/// Whether a voter may go from one vote to the other: to a later term, or to the elected leader of the same term.
 fn follows(before: &Vote, after: &Vote) -> bool {
     let same = before.leader_id == after.leader_id;
     match after.leader_id.term.cmp(&before.leader_id.term) {

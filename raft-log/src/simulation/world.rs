@@ -44,7 +44,7 @@ pub(super) struct Inner {
     nodes: Mutex<BTreeMap<u64, Node>>,
     /// Of all voters that ever were.
     disks: Mutex<BTreeMap<VoterId, Disk>>,
-    /// From whom to whom nothing comes through.
+    /// Pairs of sender and receiver between which no message arrives.
     pub(super) cut: Mutex<BTreeSet<(u64, u64)>>,
     founded: AtomicBool,
     healed: AtomicBool,
@@ -217,7 +217,7 @@ impl World {
     pub fn may_wipe(&self, node_id: u64) -> bool {
         let Some(voter) = self.disk(node_id).map(|disk| disk.voter) else { return false };
         let lives = self.lives();
-        // Who is down may know of another membership.
+        // A node that is down may know another membership.
         lives.len() == self.node_ids().len()
             && lives.iter().all(|life| {
                 let (configs, _) = voters_of(life);
@@ -248,7 +248,7 @@ impl World {
         self.lives().iter().map(|life| life.voter).collect()
     }
 
-    /// One that leads and says so; there may be more than one that believes it.
+    /// Several nodes may believe that they lead. Returns the node with the highest term among them.
     pub fn leader(&self) -> Option<Life> {
         let leaders = self.lives().into_iter().filter(Life::is_leader);
         leaders.max_by_key(|life| life.leadership.borrow().term)

@@ -240,7 +240,7 @@ impl Writer {
                     }
                     done(result);
                 }
-                // Whoever asked may have gone.
+                // The caller may no longer wait for the result.
                 Done::Waiter(waiter) => drop(waiter.send(result)),
             }
         }

@@ -166,7 +166,7 @@ impl Quorum {
         VoterId { node_id: number as u64 + 1, directory_id: self.ids[number] }
     }
 
-    /// Changes the voters through whoever leads.
+    /// Changes the voters through the current leader.
     pub async fn add(&self, number: usize) -> Result<(), MembershipError> {
         let (leader, _) = self.leader().await;
         self.voter(leader).log.add_voter(self.id(number), PATIENCE).await

@@ -56,7 +56,8 @@ async fn the_survivor_goes_on_and_a_majority_of_the_old_quorum_cannot() {
     }
     let mut left = vec![1, 2];
     while !left.is_empty() {
-        // Whoever follows the other one hears of it only once that one has ended, as its process would.
+        // A voter that follows the other old voter learns of the recovery only after that voter has ended. So the test
+        // stops each failed voter, as its process would stop.
         let quorum_now = &quorum;
         let failures = left.iter().map(|number| Box::pin(quorum_now.voter(*number).log.failed()));
         let (reason, first, others) = select_all(failures).await;

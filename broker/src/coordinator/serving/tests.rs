@@ -33,7 +33,7 @@ fn an_operation_that_does_not_fit_starts_the_next_batch() {
 
 /// The records stay in the log, so a later reader may see them.
 #[test]
-fn who_waits_too_long_is_told_so() {
+fn a_request_that_waits_too_long_times_out() {
     let mut leader = Leader::new(vec![], MOST_BATCH_BYTES);
     let mut write = leader.run(set("k", "1"));
     leader.append();

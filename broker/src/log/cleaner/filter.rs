@@ -85,8 +85,8 @@ fn uncompressed<'a>(batch: &Batch<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u
     Ok(buffer)
 }
 
-/// Calls `visit` for each record of a body that is not compressed. One that a source has numbered beyond its batch
-/// would decide about records that it has nothing to do with.
+/// Calls `visit` for each record of a body that is not compressed. If a record's offset lies outside of its batch, the
+/// call fails: such a record would make the cleaner decide about unrelated records.
 pub(crate) fn each_record(
     header: &BatchHeader,
     body: &[u8],

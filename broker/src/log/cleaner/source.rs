@@ -26,7 +26,8 @@ const TIME_ENTRY_BYTES: u64 = 12;
 /// In each partition's directory: below this offset the cleaner may have dropped records because of
 /// others that stood further up. A cut below it would leave a log that lacks both (rules.md#cut-before-fetch).
 const COMPACTED_END: &str = "compacted-end-checkpoint";
-/// Stands there while the log is dropped for such a cut: one that a crash left half dropped must go too.
+/// The checkpoint holds this value while the broker drops the log for such a cut. If a crash leaves the log half
+/// dropped, the broker must drop the rest too.
 pub(crate) const DROPPING: i64 = i64::MAX;
 
 /// A log as the cleaner found it.

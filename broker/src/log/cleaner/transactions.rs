@@ -80,7 +80,7 @@ impl CleanedTransactions {
                     .and_then(|open| open.has_data.then_some(open.transaction));
                 ControlVerdict { decides_nothing: index.is_none(), index }
             }
-            // One that an earlier cleaning emptied. Others are of a type that decides about no data.
+            // Either an earlier cleaning emptied this control batch, or its type neither commits nor aborts data.
             _ => ControlVerdict { decides_nothing: header.records_count == 0, index: None },
         }
     }

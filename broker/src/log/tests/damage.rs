@@ -179,7 +179,7 @@ fn d03_a_flipped_bit_costs_its_readers_an_error_and_nothing_else() {
         }
         let mut expected: Vec<i64> = stopped.batches.keys().copied().collect();
         if is_log {
-            // Who is found through the damaged batch may be lost with it.
+            // The log finds other batches of the segment through the damaged batch, so they may be lost too.
             let lost = stopped.batches_in(path);
             expected.retain(|offset| !lost.contains(offset));
             met += usize::from(!found.errors.is_empty());

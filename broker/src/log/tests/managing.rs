@@ -413,7 +413,7 @@ fn d10_a_directory_that_names_no_topic_or_another_is_no_log_of_ours() {
         manager.quarantine_strays(&|found| live.contains(&found.id));
         let left: Vec<_> = manager.logs().iter().map(|log| log.id()).collect();
         assert_eq!(left, [id(2, 0)], "{file} {content:?}");
-        // Made anew it is empty, and the old one's files are kept for whoever wants to look.
+        // The new log is empty. The broker keeps the old log's files, so that an operator can inspect them.
         assert!(manager.create(placement(1, 0), NOW).unwrap().read().is_empty());
         let names = std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name());
         assert_eq!(names.filter(|name| name.to_str().unwrap().ends_with("-stray")).count(), 1);

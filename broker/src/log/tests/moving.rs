@@ -118,7 +118,7 @@ fn a_wish_for_a_directory_makes_no_empty_replica_beside_one_that_is_missing() {
     manager.prefer_directory("orders", 0, wished);
     let refused = manager.create(placement(), NOW).map(|log| log.directory().id());
     assert!(matches!(refused, Err(LogError::Offline { .. })), "{refused:?}");
-    // One that was nowhere yet.
+    // A replica that had no directory yet.
     let new = LogPlacement { id: TopicIdPartition { partition: 1, ..id() }, directory: None, ..placement() };
     assert_eq!(manager.create(new, NOW).unwrap().directory().id(), wished);
     drop(manager);

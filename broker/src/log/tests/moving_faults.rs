@@ -61,7 +61,7 @@ fn at_whatever_step_a_move_ends_there_is_one_whole_log_and_the_move_goes_on() {
 }
 
 #[test]
-fn whoever_has_seen_a_copy_fail_gives_up_that_one_only() {
+fn giving_up_a_failed_copy_keeps_a_newer_copy() {
     let root = root();
     let manager = open_directories(root.path(), None);
     let log = filled(&manager);
@@ -78,7 +78,7 @@ fn whoever_has_seen_a_copy_fail_gives_up_that_one_only() {
     assert_eq!(names(root.path()), ["here/orders-0"]);
 }
 
-/// Whoever copies holds the logs still; their files have other names.
+/// The copying task still holds both logs, but the deletion has renamed their files.
 #[test]
 fn a_topic_that_is_deleted_while_its_replica_moves_takes_no_directory_along() {
     let are_online = |manager: &LogManager| manager.directories().iter().all(|found| found.is_online());

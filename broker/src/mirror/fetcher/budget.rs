@@ -1,7 +1,8 @@
 //! `mirror.fetch.memory.bytes`: taken before a fetch is sent, given back when its answer is appended.
 //!
-//! Half of the budget is shared out in equal parts, for which a fetcher waits. The other half goes to whoever
-//! could use more, and nobody waits for it: a source that hangs while it holds much of it holds up no other.
+//! The fetchers share half of the budget in equal parts, and each fetcher waits for its part. The other half goes to
+//! fetchers that could use more, and no fetcher waits for that half. So if a source hangs while its fetchers hold much
+//! memory, other sources go on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -14,7 +14,7 @@ use crate::mirror::state::{FetchStop, SourceFailure};
 
 use super::slot::FetchSlot;
 
-/// Who is asked, if anybody has to be.
+/// The source broker that the fetcher asks if it has to check a topic's identity.
 pub struct NamedSource {
     pub client: Arc<SourceClient>,
     /// The broker that answers the fetches: another one may not have heard yet of what it serves.

@@ -34,7 +34,7 @@ pub struct Limits {
 }
 
 #[derive(Debug, Default)]
-pub struct FetchSession {
+pub struct SourceSession {
     id: i32,
     /// 0: the next request is a full one and opens a session.
     epoch: i32,
@@ -44,7 +44,7 @@ pub struct FetchSession {
     forgotten: BTreeMap<TopicIdPartition, Wanted>,
 }
 
-impl FetchSession {
+impl SourceSession {
     pub fn want(&mut self, wanted: Wanted) {
         self.forgotten.remove(&wanted.id);
         self.changed.insert(wanted.id);
@@ -163,8 +163,8 @@ mod tests {
         }
     }
 
-    fn of_one_partition() -> FetchSession {
-        let mut session = FetchSession::default();
+    fn of_one_partition() -> SourceSession {
+        let mut session = SourceSession::default();
         session.want(wanted(0, 5));
         session
     }

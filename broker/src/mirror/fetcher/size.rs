@@ -17,8 +17,8 @@ const NEAR: Duration = Duration::from_millis(5);
 /// The transfer takes most of the time once an answer takes so many round trips. Each answer wastes one round trip,
 /// and on a lossy line one or two more for the packets that were lost at its end.
 const ROUND_TRIPS: u32 = 24;
-/// Answers take no longer than this. Whoever looks at the mirror sees that the source is alive, and no partition
-/// waits long for its turn.
+/// An answer should take no longer than this. Then an operator sees that the source is alive, and no partition waits
+/// long for its turn.
 const LONG: Duration = Duration::from_secs(2);
 const TOO_LONG: Duration = Duration::from_secs(5);
 

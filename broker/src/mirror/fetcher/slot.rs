@@ -39,8 +39,8 @@ pub struct FetchSlot {
     /// The highest log start the source told, and up to where ours followed it.
     source_log_start: AtomicI64,
     followed_log_start: AtomicI64,
-    /// Held while appending: who has closed the slot and taken this once knows that nothing of it will
-    /// be appended any more (rules.md#cut-after-the-fetcher).
+    /// The fetcher holds this lock while it appends. After a caller has closed the slot and taken this lock once, the
+    /// fetcher appends nothing more for the slot (rules.md#cut-after-the-fetcher).
     appending: Mutex<()>,
 }
 

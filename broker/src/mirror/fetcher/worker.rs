@@ -37,7 +37,7 @@ use crate::mirror::state::{FetchStop, SourceFailure};
 use super::budget::{FetchBudget, Reserved};
 use super::joint::Joint;
 use super::named::NamedSource;
-use super::session::{FetchSession, Limits, Wanted};
+use super::session::{Limits, SourceSession, Wanted};
 use super::size::{Answered, FetchSize};
 use super::slot::FetchSlot;
 use super::throttle::SharedRate;
@@ -80,7 +80,7 @@ pub struct Worker {
     pub touched: HashSet<TopicIdPartition>,
     /// Only a fetcher of throttled partitions has it.
     pub rate: Option<Arc<Mutex<SharedRate>>>,
-    /// Tells whoever looks at a partition when the source was last heard of.
+    /// When the source last answered, for the status of each partition.
     pub contact: Arc<Contact>,
 }
 
@@ -224,7 +224,7 @@ impl Worker {
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
         deliver: mpsc::Sender<Delivery>,
     ) -> Ended {
-        let mut session = FetchSession::default();
+        let mut session = SourceSession::default();
         let mut refused_sessions = 0;
         let mut size = FetchSize::default();
         let mut still_muted = Duration::ZERO;
@@ -327,7 +327,7 @@ impl Worker {
     }
 
     /// Lets go of closed partitions. An idle partition is in no answer, so from time to time all are looked at.
-    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, session: &mut FetchSession) {
+    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, session: &mut SourceSession) {
         let pause = SWEEP_PAUSE_PER_PARTITION * u32::try_from(partitions.len()).unwrap_or(u32::MAX);
         if self.last_sweep.elapsed() >= pause || self.added.is_closed() {
             self.last_sweep = Instant::now();
@@ -348,7 +348,7 @@ impl Worker {
     fn want(
         &mut self,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
-        session: &mut FetchSession,
+        session: &mut SourceSession,
         max_bytes: i32,
         now: Instant,
     ) {

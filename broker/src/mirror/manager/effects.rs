@@ -214,7 +214,7 @@ impl ManagerTask {
     ) {
         let Some(entry) = self.machines.get(&id) else { return };
         let Some(facts) = entry.machine.as_ref().map(|machine| machine.facts()) else { return };
-        let client = self.mirrors.client_for(&facts.mirror, &self.image);
+        let client = self.mirrors.start_client(&facts.mirror, &self.image);
         match (client, self.deps.partition(id)) {
             (Some(client), Some(partition)) => {
                 let (topic, lag) = (facts.topic.clone(), entry.lag.clone());
@@ -336,7 +336,7 @@ impl ManagerTask {
             return;
         }
         let (controller, messages) = (self.deps.controller.clone(), self.messages.clone());
-        let client = self.mirrors.client_for(&mirror, &self.image);
+        let client = self.mirrors.start_client(&mirror, &self.image);
         spawn_on(&self.runtime, "mirror-first-contact", async move {
             let told = source_cluster_id.clone();
             let source =

@@ -98,7 +98,7 @@ impl Mirrors {
         SourceClient::new(mirror.into(), self.config.broker, self.deps.connector.clone(), settings, identity)
     }
 
-    pub fn client_for(&self, mirror: &str, image: &MetadataImage) -> Option<Arc<SourceClient>> {
+    pub fn start_client(&self, mirror: &str, image: &MetadataImage) -> Option<Arc<SourceClient>> {
         let name = image.mirrors.get(mirror)?.name.clone();
         let mut running = self.running.lock();
         Some(self.ensure(&mut running, &name, image).client.clone())

@@ -29,7 +29,7 @@ pub struct Planned {
 pub type Positions = HashMap<TopicIdPartition, Result<SourcePosition, SourceFailure>>;
 
 impl Mirrors {
-    /// What the source answers for each. One that is left out could not be asked.
+    /// The source's answer for each partition. If the broker could not ask about a partition, the result lacks it.
     pub async fn positions(&self, client: &SourceClient, planned: &[Planned]) -> Positions {
         let deadline = Instant::now() + FIRST_CONTACT;
         loop {

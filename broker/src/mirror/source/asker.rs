@@ -116,7 +116,7 @@ impl Asker {
     }
 
     pub fn ask(&self, question: Question) {
-        // A closed queue belongs to a mirror that is gone; so is whoever asked.
+        // If the queue is closed, the mirror is gone, and nothing waits for the answer.
         let _ = self.questions.send(question);
     }
 }

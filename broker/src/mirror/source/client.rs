@@ -27,7 +27,7 @@ const QUESTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A question that waits for longer is trouble already.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Who we are and whom we expect to find.
+/// The id of this cluster, and the id that the source cluster must have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceIdentity {
     pub own_cluster_id: String,
@@ -176,8 +176,8 @@ impl SourceClient {
             Err(ConnectFailure::Refused(reason)) => return Err(SourceFailure::Failed(reason)),
             Err(ConnectFailure::OtherNode(why)) => {
                 self.nodes.lock().remove(address);
-                // Whoever answers there now is asked for its cluster alone: another cluster is for the operator,
-                // another node of the source is found by the next question.
+                // Ask the node that now has this address only for its cluster id. If the id differs, the operator has
+                // to act. If the node belongs to the source, the next question finds the right node.
                 let options = ConnectSettings { meant_for: None, ..options };
                 if let Ok(mut stranger) = self.connector.connect(address, client_id, options).await {
                     let metadata = ask_metadata(&mut *stranger, Some(&[]), question_timeout).await?;
@@ -254,8 +254,8 @@ impl SourceClient {
         Ok(version)
     }
 
-    /// Asks any node: the one that answered last, then the configured ones. What goes wrong is kept for whoever
-    /// looks, also while a hung source is still being waited for.
+    /// Asks any node: first the node that answered last, then the configured nodes. The client keeps each failure for
+    /// the mirror's status, also while it still waits for a hung source.
     pub async fn call(&self, request: Request) -> Result<(Response, i16), SourceFailure> {
         let since = Instant::now();
         let mut asking = pin!(self.ask_any(request));

@@ -107,7 +107,7 @@ impl MirrorPartition {
         self.begin(Action::Read, out);
     }
 
-    /// Connections are rebuilt, states stay; whoever waits for a better time has come to it.
+    /// The broker rebuilds the connections, and the states stay. A partition that waits for a retry tries again now.
     pub(super) fn settings_changed(&mut self, phase: Phase, at: Moment, out: &mut Effects) {
         match phase {
             Phase::Fetching { .. } => {

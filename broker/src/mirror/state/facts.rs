@@ -49,8 +49,8 @@ pub struct MirrorFacts {
     pub recovering: bool,
     /// The metadata offset of the topic's record: a re-created topic counts as a cut at 0.
     pub created_at: MetadataOffset,
-    /// The cuts made here of which a copy has to hear, oldest first; one that is left out was followed by a
-    /// lower one.
+    /// The cuts of this cluster that a copy has to learn, oldest first. If a lower cut followed a cut, the list may
+    /// lack the earlier cut.
     pub cut_log: Vec<(CutId, Offset)>,
     /// The newest of the source's cuts that this association has taken note of.
     pub checked_source_cut: Option<CutId>,

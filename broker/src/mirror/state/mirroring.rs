@@ -52,8 +52,8 @@ pub(super) fn decide_check(check: &SourceCheck) -> CheckDecision {
     }
     match check.end_of_last_epoch {
         EpochEnd::At(end) if end < local_end => shorter(end),
-        // A plain source keeps no cuts: its epochs alone tell whether it still has what is here. One that
-        // has grown past our end since it lost its log looks like ours in every other way.
+        // A plain source keeps no cuts, so only its epochs tell whether it still has our records. If the source lost
+        // its log and then grew past our end, nothing else shows the loss.
         EpochEnd::Unknown if check.cuts.is_none() => {
             let detail = format!("it has nothing of the epoch in which the log here ends at {local_end}");
             CheckDecision::Fail(FailureReason::new(FailureKind::SourceShorter, detail))

@@ -22,7 +22,7 @@ impl Remarks {
         !self.now.contains(line)
     }
 
-    /// A cycle was gone through to its end. One that was not has left out what it would have said.
+    /// Call this only after a complete cycle. A cycle that ended early lacks some of its remarks.
     pub fn next_cycle(&mut self) {
         self.before = std::mem::take(&mut self.now);
     }

@@ -30,7 +30,8 @@ pub fn rules(here: CleaningPolicy, source: CleaningPolicy, now_ms: i64) -> Optio
     Some(CompactionRules { now_ms, delete_retention_ms })
 }
 
-/// The source's policy. One that it does not tell (no permission to describe configs) is taken for ours.
+/// The source's policy. If the source does not tell it (no permission to describe configs), returns the default,
+/// so that only this cluster's policy decides.
 pub async fn of_source(client: &SourceClient, topic: &Arc<str>) -> CleaningPolicy {
     let request = Request::DescribeConfigs(configs::request(std::slice::from_ref(topic)));
     match client.call(request).await {

@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Request, Response};
 use thiserror::Error;
 
 use crate::mirror::deps::{LocalPartition, SourceConnection};
-use crate::mirror::fetcher::session::{FetchSession, Limits, Wanted};
+use crate::mirror::fetcher::session::{Limits, SourceSession, Wanted};
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::lineage::{self, At};
 use crate::mirror::state::{SourceFailure, SourceLeader};
@@ -179,7 +179,7 @@ impl SourceReader {
             max_bytes: i32::try_from(CHUNK_BYTES).unwrap_or(i32::MAX),
         };
         let limits = Limits { max_wait_ms: 100, min_bytes: 1, max_bytes: wanted.max_bytes };
-        let mut session = FetchSession::default();
+        let mut session = SourceSession::default();
         session.want(wanted);
         let request = without_session(session.request(limits, version));
         let answer = self.connection.call(Request::Fetch(request), version, READ_TIMEOUT).await;

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::backoff::pause_ms;
 use super::leader_endpoint::{EndpointError, LeaderEndpoint, LeaderResponse};
 use super::manager::FetcherContext;
-use super::session::FetchSession;
+use super::session::LeaderSession;
 use crate::replica::Partition;
 use crate::replica::comparison::Comparison;
 use crate::replica::follower::FollowerOutcome;
@@ -72,7 +72,7 @@ pub(super) struct Fetcher {
     leader: BrokerId,
     pub(super) context: Arc<FetcherContext>,
     inbox: Arc<Inbox>,
-    session: FetchSession,
+    session: LeaderSession,
     pub(super) followed: HashMap<TopicIdPartition, Followed>,
     /// Those that compare, and are not paused.
     pub(super) comparing: BTreeSet<TopicIdPartition>,
@@ -89,7 +89,7 @@ impl Fetcher {
             leader,
             context,
             inbox,
-            session: FetchSession::default(),
+            session: LeaderSession::default(),
             followed: HashMap::new(),
             comparing: BTreeSet::new(),
             paused: 0,
@@ -229,7 +229,7 @@ impl Fetcher {
     }
 
     async fn fetch_once(&mut self) -> Result<LeaderResponse, EndpointError> {
-        // Whoever is paused must not wait for the others' long poll.
+        // When its pause ends, a partition must not wait for the long poll of the other partitions.
         let wait_ms = self.next_resume().into_iter().chain(self.next_look_for_commands()).min().map(|at| {
             let wait = at.saturating_duration_since(Instant::now());
             i32::try_from(wait.as_millis()).unwrap_or(i32::MAX).max(1)

@@ -37,7 +37,7 @@ enum Phase {
 }
 
 #[derive(Clone, Debug)]
-pub struct FetchSession {
+pub struct LeaderSession {
     phase: Phase,
     wanted: BTreeMap<TopicIdPartition, PartitionRequest>,
     /// Partitions the leader's session holds.
@@ -47,9 +47,9 @@ pub struct FetchSession {
 
 const INITIAL_EPOCH: i32 = 0;
 
-impl Default for FetchSession {
+impl Default for LeaderSession {
     fn default() -> Self {
-        FetchSession {
+        LeaderSession {
             phase: Phase::Full { close: 0 },
             wanted: BTreeMap::new(),
             held: BTreeSet::new(),
@@ -58,7 +58,7 @@ impl Default for FetchSession {
     }
 }
 
-impl FetchSession {
+impl LeaderSession {
     pub fn is_empty(&self) -> bool {
         self.wanted.is_empty()
     }
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_session_sends_only_what_changed() {
-        let mut session = FetchSession::default();
+        let mut session = LeaderSession::default();
         session.set(id(0), at(0));
         session.set(id(1), at(0));
         assert_eq!(session.next_request(), request(0, 0, &[(0, 0), (1, 0)], &[]));
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn errors_and_lost_answers_lead_to_a_full_request() {
-        let mut session = FetchSession::default();
+        let mut session = LeaderSession::default();
         session.set(id(0), at(3));
         session.next_request();
         session.answered(ErrorCode::None, 9);

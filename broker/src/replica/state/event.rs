@@ -59,8 +59,8 @@ pub enum ReplicaEvent {
         outcome: IsrOutcome,
         now_ms: i64,
     },
-    /// Time passed: who lags, and who has caught up without a fetch to show it? `active`: registered
-    /// brokers that may join an ISR; looked at only for replicas outside of it.
+    /// Time passed. The leader checks which followers lag, and which have caught up without a fetch that shows it.
+    /// `active`: registered brokers that may join an ISR; the leader reads it only for replicas outside of the ISR.
     LagCheck {
         now_ms: i64,
         active: Vec<(BrokerId, BrokerEpoch)>,
@@ -95,7 +95,7 @@ pub enum ReplicaEffect {
         leader: Option<BrokerId>,
         leader_epoch: LeaderEpoch,
     },
-    /// Whoever waits at this replica is told to look for another leader.
+    /// The broker tells each request that waits at this replica to look for another leader.
     LeadershipLost,
     HighWatermarkMoved(Offset),
     /// Those who wait for an offset above this wait for something that is no more.

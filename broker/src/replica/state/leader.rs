@@ -122,7 +122,7 @@ impl LeaderState {
             self.followers.entry(*replica).or_insert_with(|| FollowerProgress::new(i64::MIN / 2));
         }
         for (id, progress) in &mut self.followers {
-            // Whoever the controller took out has to show anew that it may come back.
+            // If the controller took a follower out of the ISR, the follower has to show again that it may join.
             progress.eligible &= assignment.isr.contains(id);
         }
         if self.pending.as_ref().is_some_and(|pending| pending.partition_epoch < assignment.partition_epoch) {
@@ -334,8 +334,8 @@ impl ReplicaState {
         effects
     }
 
-    /// A follower at the end of an idle log has nothing to fetch, so no fetch of it comes to show that it
-    /// may join: whoever was refused, or taken out, comes back here.
+    /// A follower at the end of an idle log has nothing to fetch, so no fetch shows that it may join. If the controller
+    /// refused or removed such a follower, the leader proposes the follower again here.
     fn readmit(&mut self, active: &[(BrokerId, BrokerEpoch)], effects: &mut Vec<ReplicaEffect>) {
         for (follower, broker_epoch) in active {
             let Role::Leader(leader) = &mut self.role else { return };
@@ -376,9 +376,9 @@ impl ReplicaState {
                     return vec![ReplicaEffect::Ignored(Ignored::StaleEpoch)];
                 }
                 if self.isr.iter().any(|member| !isr.contains(member)) {
-                    // Whoever left may be eligible under a `min.insync.replicas` that this broker has not
-                    // heard of yet: the high watermark waits for the metadata log, which tells both in
-                    // their order.
+                    // A replica that left the ISR may be eligible under a `min.insync.replicas` that this broker does
+                    // not know yet. So the high watermark waits for the metadata log, which tells both changes in their
+                    // order.
                     return effects;
                 }
                 leader.pending = None;

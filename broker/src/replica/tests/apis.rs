@@ -98,7 +98,7 @@ async fn deleted_records_are_gone_on_every_replica() {
     assert_eq!(delete(&cluster, -1).await, (ErrorCode::ReadOnlyTopic, -1));
 }
 
-/// As Kafka: whoever is away trims its log when it is back, and a new leader waits for those who are there.
+/// As in Kafka: an absent replica trims its log when it is back, and a new leader waits for the live replicas.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_records_waits_for_replicas_that_are_alive_and_for_no_others() {
     let cluster = Cluster::start(3, 2).await;

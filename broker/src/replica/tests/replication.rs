@@ -262,7 +262,7 @@ async fn a_leader_that_wrote_nothing_follows_the_next_one() {
 
 /// There was no room for it first; then metadata spoke of it again, and found some.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_found_room_meanwhile_is_not_hosted_anew() {
+async fn a_replica_that_has_found_room_meanwhile_is_not_hosted_anew() {
     let cluster = Cluster::start(2, 2).await;
     let leader = &cluster.broker(1).replicas;
     leader.host_later(id(0));

@@ -1,4 +1,4 @@
-//! PURE: who a mirror is at its source. The secrets among the values must be open.
+//! PURE: the identity with which a mirror logs in at its source. The secrets among the values must be open.
 
 use std::collections::BTreeMap;
 

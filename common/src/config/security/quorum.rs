@@ -88,7 +88,7 @@ impl QuorumSecurity {
     }
 }
 
-/// Whoever reaches an open channel can write the metadata log. So a node that guards its listeners does not start
+/// Any peer that reaches an open channel can write the metadata log. So a node that guards its listeners does not start
 /// with an open channel, unless its file names the mode.
 pub(super) fn read(node: &NodeFile<'_>, warnings: &mut Vec<Warning>) -> Result<QuorumSecurity, ConfigError> {
     let (security, file) = (QuorumSecurity::read(node.properties)?, Settings::bare(node.properties));

@@ -1,4 +1,4 @@
-//! PURE: who is at the other end of a connection of the quorum's channel.
+//! PURE: the identity of the peer on a connection of the quorum's channel.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::security::tls::{Certificate, MappingRules};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// The mode allows plaintext, so the peer is whoever it claims to be.
+    /// The mode allows plaintext, so the node believes the identity that the peer claims.
     Plaintext,
     Certified {
         name: NodeName,

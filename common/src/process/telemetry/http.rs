@@ -40,7 +40,8 @@ pub async fn serve_http(
     let mut connections = JoinSet::new();
     loop {
         let accept = async {
-            // Whoever finds all places taken waits in the listener's backlog; each is free within the time-out.
+            // If all slots are taken, a new client waits in the listener's backlog. Each slot becomes free within the
+            // time-out.
             let slot = slots.clone().acquire_owned().await.map_err(io::Error::other)?;
             let (stream, _) = listener.accept().await?;
             Ok::<_, io::Error>((slot, stream))

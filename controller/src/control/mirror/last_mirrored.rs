@@ -9,7 +9,7 @@ use protocol::error_code::ErrorCode;
 
 use super::super::ControlError;
 
-/// Who asks.
+/// How the asking cluster identifies itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asker {
     /// Told its cluster id: releases from that cluster count.
@@ -72,8 +72,8 @@ pub fn last_mirrored_offset(image: &MetadataImage, asker: &Asker, question: &Que
     }
     let since =
         |id: CutId| partition.mirror.cuts_told().filter(move |cut| cut.id > id).map(|cut| cut.offset).min();
-    // A topic that was made anew with its id counts as a cut at 0, so its creation is the oldest cut. Whoever
-    // has seen none yet knows nothing of an earlier topic either.
+    // A topic that was created again with its id counts as a cut at 0, so its creation is the oldest cut. If the asker
+    // has seen no cut yet, it knows nothing of an earlier topic either.
     let created = CutId(topic.created_at.0);
     let seen = CutId(question.last_seen_cut_id);
     let recreated = seen.0 >= 0 && created > seen;

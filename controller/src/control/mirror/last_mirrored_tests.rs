@@ -241,7 +241,7 @@ fn a_recreated_topic_starts_without_history() {
     again.partition_epoch = partition.next();
     add_topic(&mut image, "t", topic_id(1), vec![again]);
     assert_eq!(ask(&image, "a"), nothing(&image));
-    // Whoever saw the earlier one learns that all of it is gone; a first question asks nothing of the past.
+    // An asker that saw the earlier topic learns that all its records are gone. A first question gets no earlier cut.
     let since = |id: i64| {
         let question = Question { last_seen_cut_id: id, ..question() };
         last_mirrored_offset(&image, &Asker::Cluster("a".to_owned()), &question).lowest_cut_since

@@ -1,5 +1,5 @@
-//! Mirrors: the desired state, and the facts that partition leaders have committed (docs/development/rules.md, "Mirrored data" and
-//! "State and safety").
+//! Mirrors: the desired state, and the facts that partition leaders have committed (docs/development/rules.md,
+//! "Mirrored data" and "State and safety").
 
 pub mod acls;
 pub mod before_add;

@@ -1,4 +1,4 @@
-//! PURE: who may give a mirror standing patterns. An Add needs ALTER on the mirror and ALTER_CONFIGS on its topics.
+//! PURE: the rights for standing patterns. An Add needs ALTER on the mirror and ALTER_CONFIGS on its topics.
 //! A pattern adds topics later, so its author needs these rights for every name that the pattern can fit (ADR 38).
 
 use std::collections::BTreeSet;

@@ -423,7 +423,7 @@ fn a_source_cut_takes_note_of_a_cut_once() {
     assert_eq!(ask(&image, noting(&image, CutKind::Source, 60, 5)), refused);
 }
 
-/// Who was eligible under another `min.insync.replicas` no longer is (KIP-966), whoever changed it.
+/// When `min.insync.replicas` changes, eligible replicas lose that status (KIP-966), also if a mirror made the change.
 #[test]
 fn a_config_of_the_source_has_the_consequences_of_one_set_here() {
     let (mut image, _) = mirrored();

@@ -78,7 +78,7 @@ fn counterexample_19_an_unclean_leader_serves_nothing_before_its_loss_cut() {
     assert_eq!(state.apply(fetched(2, 6, 100, 1)), vec![]);
     assert_eq!(state.apply(lag_check(2)), vec![propose]);
     assert_eq!(state.high_watermark(), Offset(80));
-    // It dies before the cut; whoever is elected next, cleanly, is still recovering.
+    // The leader dies before the cut. The next leader is still recovering, even after a clean election.
     let mut other = fresh();
     let later = Assignment { leader_epoch: LeaderEpoch(7), partition_epoch: PartitionEpoch(3), ..unclean };
     other.apply(assigned(later, 0));

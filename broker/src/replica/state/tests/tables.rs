@@ -102,7 +102,7 @@ fn a_refused_proposal_is_void_at_once() {
 }
 
 #[test]
-fn who_lags_for_too_long_leaves_the_isr() {
+fn a_follower_that_lags_for_too_long_leaves_the_isr() {
     let mut state = leader(&[1, 2, 3]);
     state.apply(fetched(2, 5, 100, 1));
     state.apply(fetched(3, 5, 100, 1));
@@ -265,7 +265,7 @@ fn a_follower_of_an_idle_log_is_readmitted_without_a_fetch() {
     let members = [(1, None), (2, Some(20)), (3, Some(30))];
     assert_eq!(state.apply(active(30)), vec![proposed(5, 1, &members)]);
     assert_eq!(state.apply(active(30)), vec![]);
-    // One that is behind does not come back so.
+    // A follower that is behind does not rejoin the ISR in this way.
     let mut state = leader(&[1, 2]);
     state.apply(fetched(2, 5, 100, 1));
     state.apply(fetched(3, 5, 90, 2));
