@@ -1,5 +1,6 @@
 // console.js ADDRESS SECURED_ADDRESS PASSWORD SOURCE_PID SCREENSHOT_FOLDER
 // Visits each page of `kagami console`, kills the source, and fails over with the keyboard alone.
+// With CONSOLE_CHECKS_TIMES set, a slow page is a failure.
 "use strict";
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -23,6 +24,13 @@ const textOf = (selector) => browser.executeScript("return document.querySelecto
 const type = (...keys) => browser.actions().sendKeys(...keys).perform();
 const isLoaded = () => browser.executeScript("return document.readyState === 'complete'");
 const shows = (text) => holds(async () => (await textOf("main")).includes(text) && isLoaded(), `the text "${text}"`);
+
+function tellTime(what, since, limitMs) {
+  const tookMs = Date.now() - since;
+  console.log(`${what} after ${tookMs} ms`);
+  if (!process.env.CONSOLE_CHECKS_TIMES) return;
+  assert.ok(tookMs <= limitMs, `${what} after ${tookMs} ms; the limit is ${limitMs} ms`);
+}
 
 async function open(path, text) {
   await browser.get(origin + path);
@@ -87,7 +95,7 @@ async function case32SeesTheSourceDie() {
   const killed = Date.now();
   process.kill(Number(sourcePid), "SIGKILL");
   await shows("SOURCE SILENT");
-  console.log(`the headline changed after ${Date.now() - killed} ms`);
+  tellTime("the headline changed", killed, 10000);
   assert.ok(await browser.executeScript("return window.isSamePage"), "the page was loaded again");
   await shows("6 waiting for the source");
   await inspect("now-silent");
@@ -97,7 +105,7 @@ async function case35ReadsWithoutJavaScript() {
   await browser.sendDevToolsCommand("Emulation.setScriptExecutionDisabled", { value: true });
   const asked = Date.now();
   await open("/", "6 waiting for the source");
-  console.log(`without JavaScript and without paris the page came after ${Date.now() - asked} ms`);
+  tellTime("without JavaScript and without paris the page came", asked, 2500);
   await holds(() => browser.executeScript("return !document.querySelector('.scripted')"), "no script runs");
   await browser.sendDevToolsCommand("Emulation.setScriptExecutionDisabled", { value: false });
 }

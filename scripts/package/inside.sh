@@ -19,6 +19,12 @@ stop() { start-stop-daemon --stop --retry TERM/30 --remove-pidfile --pidfile "/r
 produce() { seq "$1" "$2" | kcat -P -b 127.0.0.1:9092 -t orders; }
 
 dpkg --install /older.deb >/dev/null
+# A minimal system may leave out manual pages, so dpkg is asked, not the disk.
+installed=$(dpkg --listfiles kagami)
+for file in man/man1/kagami{,-broker,-controller,-mirror-failover}.1.gz \
+  bash-completion/completions/kagami zsh/vendor-completions/_kagami fish/vendor_completions.d/kagami.fish; do
+  grep -qxF "/usr/share/$file" <<<"$installed" || { echo "the package lacks /usr/share/$file" >&2; false; }
+done
 id=$(kagami storage random-uuid)
 for daemon in controller broker; do
   code=0

@@ -50,7 +50,7 @@ fn wrong_readers_are_found_and_their_inputs_are_kept() {
         assert!(!success, "{name}: {told}");
         let kept: Vec<_> = std::fs::read_dir(failures.path().join(name)).unwrap().flatten().collect();
         assert_eq!(kept.len(), 1, "{name}: one of a kind: {told}");
-        // One that ends a process, or does not end, would do so here.
+        // Replay only these inputs: the other inputs would end the process, or would never end.
         let path = kept[0].path();
         match name {
             "own-panic" => assert!(!fuzz(&["--replay", path.to_str().unwrap()]).0),

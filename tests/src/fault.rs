@@ -11,7 +11,7 @@ use crate::eventually::eventually;
 /// For a point that a daemon should come to.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The faults of one daemon. A place is a point's name, for whoever passes, or `POINT@KEY`.
+/// The faults of one daemon. A place is a point's name, which covers every key, or `POINT@KEY`.
 #[derive(Clone, Debug)]
 pub struct Faults {
     directory: PathBuf,
@@ -26,7 +26,7 @@ impl Faults {
         &self.directory
     }
 
-    /// From now on whoever comes to this place waits there.
+    /// From now on, each task that comes to this place waits there.
     pub fn hold(&self, place: &str) -> Result<()> {
         // A process that left the place during the last release may have marked the place once more.
         if !self.file(place, "hold").exists() {
@@ -35,7 +35,7 @@ impl Faults {
         self.put(place, "hold")
     }
 
-    /// Whoever comes to this place, or waits there, dies with the whole process.
+    /// If a task comes to this place, or waits there, the whole process dies.
     pub fn crash(&self, place: &str) -> Result<()> {
         self.put(place, "crash")
     }

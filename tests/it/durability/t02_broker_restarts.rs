@@ -24,7 +24,7 @@ async fn after_a_clean_stop_nothing_is_scanned_and_after_a_kill_the_tail_is() ->
     let marker = data.join(".kafka_cleanshutdown");
     side.stop(1)?;
     ensure!(marker.exists(), "a clean stop leaves its mark");
-    // Whoever scans a segment would notice that it is damaged, and cut it.
+    // If the broker scanned a segment, it would notice the damage and truncate the segment.
     let segment = |topic: &str| {
         let directory = segments::partition_directory(&data, topic, 0);
         anyhow::Ok(segments::files(&directory, "log")?.remove(0))

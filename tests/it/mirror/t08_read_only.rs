@@ -4,10 +4,12 @@ use anyhow::Result;
 use kagami_tests::cluster::ClusterSpec;
 use protocol::ErrorCode;
 
-use crate::support::{MIRROR, MIRROR_RESOURCE, Pair, Wanted, batch};
+use crate::support::{MIRROR, MIRROR_RESOURCE, Pair, Partition, Wanted, batch};
 
 async fn refuses(pair: &mut Pair, end: i64, state: &'static str) -> Result<()> {
-    pair.here.await_partitions(MIRROR, "orders", 1, Wanted::State(state)).await?;
+    let shows_end = |one: &Partition| one.state == state && one.destination_offset == end;
+    let what = format!("{state} with the log end {end}");
+    pair.here.await_described(MIRROR, &what, |all| all.iter().any(shows_end)).await?;
     for _ in 0..2 {
         let error = pair.here.refusal("orders", 0, batch(&["no"])).await?;
         assert_eq!(error, ErrorCode::ReadOnlyTopic, "in {state}");

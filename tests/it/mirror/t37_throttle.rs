@@ -1,6 +1,6 @@
 //! The throttle here, and topic configs that change at the source.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
@@ -59,7 +59,8 @@ async fn case_37_the_throttle_holds_only_the_listed_partitions_and_changes_at_ru
     set(&mut pair.here, BROKER_RESOURCE, "1", RATE, "200000").await?;
     pair.caught_up("orders", 0).await?;
     pair.caught_up("orders", 1).await?;
-    ensure!(begin.elapsed() >= Duration::from_secs(1), "480 kB took {:?}", begin.elapsed());
+    let took = begin.elapsed();
+    ensure!((1..20).contains(&took.as_secs()), "480 kB took {took:?}");
 
     set(&mut pair.here, BROKER_RESOURCE, "1", RATE, "0").await?;
     set(&mut pair.here, TOPIC_RESOURCE, "orders", REPLICAS, "2:1").await?;

@@ -39,7 +39,8 @@ async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partiti
     });
     let failed = |all: &[Partition], index: usize, why: &str| {
         let says_why = |one: &Partition| one.reason.as_ref().is_some_and(|reason| reason.contains(why));
-        all.get(index).is_some_and(|one| one.state == "FAILED" && says_why(one))
+        all.get(index)
+            .is_some_and(|one| one.state == "FAILED" && one.destination_offset == 0 && says_why(one))
     };
     for restarts in [false, true] {
         if restarts {
@@ -109,6 +110,7 @@ async fn case_26_the_last_topic_of_a_source_is_deleted_but_a_blank_broker_proves
     pair.here.await_partitions(RELAYED, "orders", 1, Wanted::Writable).await?;
     let stopped = pair.here.await_partitions(RELAYED, "orders", 1, Wanted::State("STOPPED")).await?;
     assert_eq!((stopped[0].last_mirrored_offset, pair.here.end("orders", 0).await?), (2, 2));
+    assert_eq!(stopped[0].destination_offset, 2);
     let listed = pair.source.client.metadata(None).await?.topics;
     ensure!(listed.is_empty(), "{listed:?}");
     Ok(())

@@ -59,7 +59,8 @@ async fn case_51_each_partition_is_described_once() -> Result<()> {
     ensure!(unborn.contains("UNKNOWN") && unborn.contains(" - "), "{table}");
     assert_eq!(table.lines().filter(|line| line.contains("MIRRORING")).count(), 6, "{table}");
 
-    // One that hangs tells nothing of what it leads; the others know that it is there, and so does a failover.
+    // A broker that hangs tells nothing about the partitions that it leads. The other brokers still list those
+    // partitions, so a failover includes them.
     let brokers = pair.here.cluster.brokers();
     let (hung, asked) = (brokers[0], brokers[1]);
     let server = pair.here.cluster.broker_address(asked);

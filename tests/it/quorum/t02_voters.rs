@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::json_schema;
 use serde_json::Value;
 
 use crate::support::{LIMIT, Side};
@@ -23,6 +24,13 @@ impl Side {
         let target = ["--bootstrap-controller", controllers.as_str(), "--timeout", "30"];
         self.kagami(&[&["quorum"], arguments, &target[..]].concat()).await
     }
+
+    /// The JSON output must fit the verb's schema.
+    async fn change_quorum(&self, verb: &str, node: i32) -> Result<()> {
+        let told = self.quorum(&[verb, "--node-id", &node.to_string(), "--json"]).await?;
+        json_schema::check(&format!("quorum {verb}"), &serde_json::from_str::<Value>(&told)?);
+        Ok(())
+    }
 }
 
 #[tokio::test]
@@ -39,7 +47,7 @@ async fn a_controller_is_added_the_leader_removed_and_leadership_handed_over() -
     ensure!(node(&side, 1).await?.context("the broker")?.0 == "observer");
 
     let leader = side.active_controller().await?;
-    side.quorum(&["remove", "--node-id", &leader.to_string()]).await?;
+    side.change_quorum("remove", leader).await?;
     ensure!(node(&side, leader).await?.is_none_or(|(role, _)| role == "observer"));
     side.kill(leader)?;
     side.client.create_topic("after", 1, 1, &[]).await?;
@@ -73,7 +81,7 @@ async fn q04_a_controller_that_lost_its_disk_comes_back_as_a_new_voter() -> Resu
     side.kill(wiped)?;
     side.cluster.wipe(wiped)?;
     side.restart(wiped)?;
-    side.quorum(&["add", "--node-id", &wiped.to_string()]).await?;
+    side.change_quorum("add", wiped).await?;
     let (role, new) = node(&side, wiped).await?.context("a voter")?;
     ensure!(role == "voter" && new != old, "{role} {old} {new}");
     // It counts, and has what was acknowledged.
@@ -99,7 +107,8 @@ async fn a_broker_is_unregistered_once_it_is_stopped() -> Result<()> {
     let (code, _, errors) = side.run_kagami(&arguments).await?;
     ensure!(code == 1 && errors.contains("is running"), "{code} {errors}");
     side.stop(2)?;
-    side.kagami(&arguments).await?;
+    let told = side.kagami(&[&arguments[..], &["--json"]].concat()).await?;
+    json_schema::check("quorum unregister-broker", &serde_json::from_str::<Value>(&told)?);
     let (code, _, errors) = side.run_kagami(&arguments).await?;
     ensure!(code == 1 && errors.contains("BROKER_ID_NOT_REGISTERED"), "{code} {errors}");
     // It may come back, as a new one.

@@ -1,4 +1,4 @@
-//! Without a majority of controllers brokers go on, and whoever wants to change something is told so.
+//! Without a majority of controllers the brokers go on. A client that asks for a change gets an error.
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
-use kagami_tests::http;
+use kagami_tests::{http, json_schema};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -30,10 +30,11 @@ impl Side {
         let (code, output, errors) = self.recover(controller, &["--json"]).await?;
         ensure!(code == 0, "{code} {errors}");
         let shown: Value = serde_json::from_str(&output)?;
+        json_schema::check("quorum recover", &shown);
         Ok(shown["position"].as_str().context("a position")?.to_owned())
     }
 
-    /// One that was given up ends by itself, now and at each start.
+    /// A controller that the recovery gave up exits by itself, now and at each start.
     async fn stays_out(&mut self, controller: i32) -> Result<()> {
         self.cluster.await_exit(controller).await?;
         let said = self.cluster.log(controller);
@@ -158,9 +159,10 @@ async fn of_two_survivors_of_five_the_one_with_less_is_refused() -> Result<()> {
         side.refuses_to_recover(less, &planned, &words).await?;
     }
     let (keep, other) = (most.to_string(), side.cluster.data_directory(less).display().to_string());
-    let planned = ["--keep", &keep, "--lost", &lost, "--survivor", &other, "--confirm"];
-    let (code, _, errors) = side.recover(most, &planned).await?;
+    let planned = ["--keep", &keep, "--lost", &lost, "--survivor", &other, "--confirm", "--json"];
+    let (code, told, errors) = side.recover(most, &planned).await?;
     ensure!(code == 0, "{code} {errors}");
+    json_schema::check("quorum recover", &serde_json::from_str::<Value>(&told)?);
     side.restart(most)?;
     side.client.create_topic("after", 1, 1, &[]).await?;
     ensure!(side.client.topic_id("later").await? == id, "another topic id");

@@ -16,7 +16,9 @@ mod verbs;
 use anyhow::Result;
 use kagami_tests::client::Client;
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::process::Outcome;
 use kagami_tests::sites::{PARIS, Sites};
+use serde_json::Value;
 
 use crate::support::{Side, Wanted, slots};
 
@@ -67,5 +69,18 @@ impl Stage {
         let end = self.paris.end(topic, partition).await?;
         self.berlin.await_end(topic, partition, end).await?;
         Ok(end)
+    }
+
+    /// Case 29: the history of paris has the verb as done, and is the same after a kill of the controller.
+    pub async fn history_of_paris_keeps(&mut self, verb: &str) -> Result<()> {
+        let line = "mirror history --cluster paris -o json";
+        let has_verb = |told: &Outcome| {
+            let entries: Vec<Value> = serde_json::from_str(&told.output).unwrap_or_default();
+            entries.iter().any(|entry| entry["verb"] == verb && entry["result"] == "done")
+        };
+        let before = self.sites.run_until(line, has_verb).await?.output;
+        self.paris.kill(101)?;
+        self.paris.restart(101)?;
+        self.sites.run_until(line, |told| told.output == before).await.map(drop)
     }
 }

@@ -12,6 +12,7 @@ use kagami_tests::{acls, json_schema};
 use protocol::ErrorCode;
 use serde_json::Value;
 
+use super::status::run_next_commands;
 use super::{DR, Stage};
 use crate::support::{LIMIT, MIRROR_RESOURCE, Side, TOPIC_RESOURCE, Wanted, batch, records_of, values};
 
@@ -19,10 +20,14 @@ const ORDERS: &str = "orders";
 const INCLUDE: &str = "mirror.topics.include";
 const MIRRORING: Wanted = Wanted::State("MIRRORING");
 
-/// Berlin has copied ten records of `orders`.
 async fn copied() -> Result<Stage> {
-    let spec = ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "100");
-    let mut stage = Stage::start(spec.clone(), spec).await?;
+    copied_with_refresh_at_paris("100").await
+}
+
+/// Berlin has copied ten records of `orders`.
+async fn copied_with_refresh_at_paris(interval_ms: &str) -> Result<Stage> {
+    let spec = |ms: &str| ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", ms);
+    let mut stage = Stage::start(spec(interval_ms), spec("100")).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     stage.paris.write(ORDERS, 0, batch(&values("shared", 10))).await?;
     stage.caught_up(ORDERS, 0).await?;
@@ -50,12 +55,13 @@ async fn history(stage: &Stage, wanted: &str) -> Result<Vec<Value>> {
     .await
 }
 
-async fn status_warns(stage: &Stage, word: &str) -> Result<()> {
-    stage
+/// Returns the page.
+async fn status_warns(stage: &Stage, word: &str) -> Result<String> {
+    let told = stage
         .sites
         .run_until("status --cluster berlin", |told| told.code == 1 && told.output.contains(word))
         .await?;
-    Ok(())
+    Ok(told.output)
 }
 
 /// Begins or joins a drill of an hour, and writes three records.
@@ -92,7 +98,7 @@ async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_rest
     assert_eq!(stage.berlin.partitions(DR).await?[0].state, "MIRRORING");
 
     long_drill(&mut stage).await?.signal("KILL")?;
-    status_warns(&stage, "DRILL").await?;
+    run_next_commands(&stage.sites, &status_warns(&stage, "DRILL").await?).await?;
     mirror(&stage, 1, "pause").await?;
     mirror(&stage, 0, "failover --undo --yes").await?;
     stage.sites.run_until("status --cluster berlin", |told| told.code == 0).await?;
@@ -187,6 +193,9 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
     for line in ["pause", "resume", "pause"] {
         assert_eq!(mirror(&stage, 0, line).await?["changed"], true);
     }
+    // The page advises `resume`.
+    run_next_commands(&stage.sites, &status_warns(&stage, "PAUSED").await?).await?;
+    assert_eq!(mirror(&stage, 0, "pause").await?["changed"], true);
     await_paused(&mut stage.berlin).await?;
     mirror(&stage, 0, "failover --all").await?;
     mirror(&stage, 0, "delete --dry-run").await?;
@@ -199,10 +208,10 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
     })
     .await?;
     let wanted = "create:done add:accepted pause:done pause:done resume:done pause:done resume:done pause:done \
-                  failover:done delete:done";
+                  resume:done pause:done failover:done delete:done";
     let entries = history(&stage, wanted).await?;
     assert_eq!(entries[4]["principal"], "(timer)");
-    ensure!(entries[8]["took_ms"].is_i64() && entries[8]["missing"].is_string(), "{}", entries[8]);
+    ensure!(entries[10]["took_ms"].is_i64() && entries[10]["missing"].is_string(), "{}", entries[10]);
     Ok(())
 }
 
@@ -220,7 +229,8 @@ async fn topics_of(side: &mut Side, mirror: &str) -> Result<Vec<String>> {
 
 #[tokio::test]
 async fn patterns_take_new_topics_and_never_a_topic_that_was_here() -> Result<()> {
-    let mut stage = copied().await?;
+    // The pattern of the mirror `back` must not wait for the next refresh.
+    let mut stage = copied_with_refresh_at_paris("3600000").await?;
     let Stage { sites, paris, berlin } = &mut stage;
     for side in [&mut *paris, &mut *berlin] {
         side.client.create_topic("o-local", 1, 1, &[]).await?;

@@ -1,4 +1,4 @@
-//! `kagami status`. The scenario `status-times` checks how fast it is; no test here has an upper limit of time.
+//! `kagami status`. The scenario `status-times` checks how fast it is; no test here asks for speed.
 
 use std::time::{Duration, Instant};
 
@@ -8,6 +8,8 @@ use kagami_tests::client::topic_name;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
+use kagami_tests::process::Outcome;
+use kagami_tests::sites::Sites;
 use kagami_tests::status::{STATUS, await_condition, time_ms};
 use protocol::mirror::read_mirror_states::{PartitionState, ReadMirrorStatesRequest, TopicState};
 use tokio::time::sleep;
@@ -42,9 +44,9 @@ async fn await_event(stage: &Stage, event: &str) -> Result<()> {
     eventually(event, LIMIT, || async { Ok(stage.berlin.cluster.log(1).contains(event).then_some(())) }).await
 }
 
-async fn run_next_commands(stage: &Stage, page: &str) -> Result<()> {
+pub async fn run_next_commands(sites: &Sites, page: &str) -> Result<()> {
     for line in page.split_once("\nNext ").context("no command to type next")?.1.lines() {
-        stage.sites.kagami(line.trim().strip_prefix("kagami ").context("not a command")?).await?;
+        sites.kagami(line.trim().strip_prefix("kagami ").context("not a command")?).await?;
     }
     Ok(())
 }
@@ -70,13 +72,14 @@ async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart()
         "{page}"
     );
     assert!(!page.contains(" lost") && !page.contains(" 0 records"), "{page}");
-    run_next_commands(&stage, &page).await?;
+    run_next_commands(&stage.sites, &page).await?;
     let of_paris = stage.sites.json("status --cluster paris").await?;
     assert!(of_paris.0 == 1 && of_paris.1["mirrors"].is_null(), "{of_paris:?}");
     json_schema::check("status", &of_paris.1);
 
     await_recorded_silence(&stage).await?;
     await_event(&stage, "mirror.source_silent").await?;
+    let asked = Instant::now();
     let before = await_condition(&stage.sites, "source_silent").await?;
     let restart = Instant::now();
     stage.berlin.kill(1)?;
@@ -84,9 +87,10 @@ async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart()
     stage.sites.run_until(STATUS, |outcome| outcome.output.contains("2 waiting for the source")).await?;
     let least_growth = restart.elapsed().as_millis() as i64 - 1_000;
     let after = await_condition(&stage.sites, "source_silent").await?;
+    let most_growth = asked.elapsed().as_millis() as i64 + 2_000;
     let growth =
         after["behind_ms"].as_i64().zip(before["behind_ms"].as_i64()).map(|(after, before)| after - before);
-    assert!(growth >= Some(least_growth), "{before} {after}");
+    assert!(growth >= Some(least_growth) && growth <= Some(most_growth), "{before} {after}");
     let (_, rows) = stage.sites.json("mirror describe --cluster berlin").await?;
     json_schema::check("mirror describe", &rows);
     assert!(
@@ -94,6 +98,11 @@ async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart()
         "{rows}"
     );
     assert_eq!(stage.sites.run(&format!("{WAIT} --timeout 1")).await?.code, 3);
+    let tells_how_far = |told: &Outcome| {
+        let words = ["0 of 2 partitions compared", "Give more time with --timeout"];
+        told.code == 3 && words.iter().all(|words| told.errors.contains(words))
+    };
+    stage.sites.run_until("mirror verify --cluster berlin --timeout 1", tells_how_far).await?;
 
     let is_logged_again = |_: &_| stage.berlin.cluster.log(1).matches("mirror.source_silent").count() > 1;
     stage.sites.run_until(STATUS, is_logged_again).await?;
@@ -147,5 +156,5 @@ async fn case_08_the_partitions_of_a_broker_that_hangs_are_shown_with_that_reaso
         "{preview}"
     );
     stage.berlin.resume(1)?;
-    run_next_commands(&stage, &status.output).await
+    run_next_commands(&stage.sites, &status.output).await
 }

@@ -1,5 +1,7 @@
 //! `kagami mirror switchover` and `unfence`. The scenario `switchover` of `interop` has the cases 22 and 23.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, ensure};
 use kagami_tests::client::{text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
@@ -16,6 +18,7 @@ use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
 use protocol::outcome::first_error;
 
+use super::status::run_next_commands;
 use super::{DR, Stage};
 use crate::support::{Side, Writer, batch, values, values_of};
 
@@ -89,7 +92,13 @@ async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result
             for site in [PARIS, BERLIN] {
                 let says =
                     |status: &Outcome| status.code == 1 && status.output.contains("run the switchover again");
-                sites.run_until(&format!("status --cluster {site}"), says).await?;
+                let page = sites.run_until(&format!("status --cluster {site}"), says).await?.output;
+                if site == BERLIN {
+                    // Here the advised command is the second run.
+                    run_next_commands(sites, &page).await?;
+                    assert_eq!(new.write(ORDERS, 0, batch(&["advised"])).await?, written.len() as i64);
+                    written.push("advised");
+                }
             }
         }
         assert_ends(&sites.run(line).await?, 0, "2 of 2 MIRRORING");
@@ -109,9 +118,11 @@ async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
     writer.more(1).await?;
     let running = held_at(&stage, FENCED, &TO_BERLIN.replace("80s", "5s")).await?;
     stage.sites.set_link(Link::Refused);
+    let fenced = Instant::now();
     stage.sites.faults().release(FENCED)?;
-    assert_ends(&running.finish().await?, 3, "lifts the fence by itself");
     stage.paris.await_told("is lifted (its time is over)").await?;
+    ensure!(fenced.elapsed() < Duration::from_secs(20), "a fence of 5 s stood for {:?}", fenced.elapsed());
+    assert_ends(&running.finish().await?, 3, "lifts the fence by itself");
     writer.more(1).await?;
     assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
     Writer::check(writer.finish().await?, &stage.paris.consume(ORDERS, 0).await?)
@@ -209,7 +220,7 @@ async fn a_switchover_waits_for_transactions_and_goes_back() -> Result<()> {
     }
     assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
     assert_eq!(group.read(&stage.paris.bootstrap()).await?.0, 3);
-    Ok(())
+    stage.history_of_paris_keeps("switchover").await
 }
 
 #[tokio::test]

@@ -143,6 +143,8 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
     let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
     verbs_of_files(&stage).await?;
     verbs_of_the_cluster(&stage).await?;
+    let shown = stage.sites.spawn_on_terminal("mirror verify --cluster berlin")?.finish().await?;
+    ensure!(shown.output.contains("1 of 1 partitions compared, 5 records equal so far"), "{shown:?}");
     old_script(&stage).await?;
     assert_eq!(
         stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?,
@@ -154,6 +156,8 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
     stage.berlin.write("orders", 0, batch(&values("berlin", 3))).await?;
     assert_eq!(run(&stage, "topic delete", "@ --topic orders --dry-run", 0).await?["records_at_most"], 8);
     let add = "mirror add --cluster berlin --topic orders --delete-local-records";
+    let preview = stage.sites.kagami(&format!("{add} --dry-run")).await?;
+    ensure!(preview.contains("Add would delete 3 records here: orders 3."), "{preview}");
     asks_first(&stage, add, "deletes 3 records", DR).await?;
     stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
     shows(&stage, "topic delete --topic orders --dry-run", "at most 5 records").await?;

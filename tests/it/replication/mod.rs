@@ -29,7 +29,7 @@ use protocol::{Request, Response};
 /// The last version that names topics.
 const PRODUCE_BY_NAME: i16 = 12;
 
-/// One batch with acks=all to exactly this broker, whoever leads by now.
+/// One batch with acks=all to exactly this broker, even if another broker leads by now.
 async fn produce_at(
     client: &mut Client,
     address: &str,

@@ -34,7 +34,7 @@ async fn p14_without_descriptors_it_serves_who_is_there_and_recovers() -> Result
     for _ in 0..20 {
         crowd.push(TcpStream::connect(&address).await?);
     }
-    // Who was there is served.
+    // The broker still serves the client that was connected before.
     writer.more(50).await?;
     ensure!(side.cluster.is_running(1), "it ended: {}", side.cluster.log(1));
 

@@ -94,8 +94,8 @@ fn kip_279_fast_leader_changes_leave_no_divergence() {
     assert_eq!(scenario.end(), None);
 }
 
-/// KIP-320: a deposed leader that does not know it goes on; whoever knows the new epoch is not served by
-/// it, what it takes is not acknowledged, and is gone when it follows.
+/// KIP-320: a deposed leader goes on until it learns of the new epoch. It serves no client that knows the new epoch. It
+/// acknowledges no write, and it drops those writes when it becomes a follower.
 #[test]
 fn kip_320_a_deposed_leader_neither_serves_nor_acknowledges() {
     let mut scenario = Scenario::start(Profile { min_insync_replicas: 2, ..Profile::quiet(1, 3) });

@@ -1,5 +1,5 @@
-//! One batch of a closed segment has rotted: whoever reads it gets CORRUPT_MESSAGE, or bytes that fail their
-//! CRC; all others are served.
+//! One batch of a closed segment has rotted. A client that reads this batch gets CORRUPT_MESSAGE, or bytes that fail
+//! their CRC. The broker serves all other batches.
 
 use std::fs;
 

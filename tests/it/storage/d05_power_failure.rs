@@ -42,7 +42,7 @@ async fn d05_power_fails_on_two_and_on_all_replicas() -> Result<()> {
     write_round(&mut side, &mut values).await?;
     side.client.await_isr("orders", 3, LIMIT).await?;
 
-    // The leader and a follower: who is left has it all.
+    // The leader and a follower lose power. The third replica has all records.
     let leader = side.leader("orders", 0).await?;
     let follower = side.follower("orders", 0).await?;
     let third = 6 - leader - follower;

@@ -206,7 +206,7 @@ impl Side {
         }
     }
 
-    /// The high watermark, from whoever leads by then.
+    /// The high watermark, from the current leader.
     pub async fn end(&mut self, topic: &str, partition: i32) -> Result<i64> {
         let deadline = Instant::now() + LIMIT;
         loop {
@@ -234,7 +234,7 @@ impl Side {
         partitions.find(|found| found.partition_index == partition).context("no such partition")
     }
 
-    /// Who leads a partition; waits until somebody does.
+    /// The leader of a partition. Waits until the partition has a leader.
     pub async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32> {
         let deadline = Instant::now() + LIMIT;
         loop {

@@ -124,7 +124,7 @@ impl Plan {
         (self.numbers.number() % limit as u64) as usize
     }
 
-    /// Every kind comes in turn, so that a short run has them all; what and whom it strikes is chance.
+    /// Every kind comes in turn, so that a short run has all kinds. The target of each fault is random.
     pub fn round(&mut self) -> Vec<Fault> {
         let kinds: Vec<Kind> = match self.nodes.has_small_disks {
             true => Kind::ALL.to_vec(),

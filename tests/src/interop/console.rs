@@ -1,4 +1,4 @@
-//! The console in a real browser, and the times of `kagami status`.
+//! The console in a real browser, and the times of commands.
 
 use std::time::{Duration, Instant};
 
@@ -20,8 +20,8 @@ use crate::transactional::batch_of;
 const TOPIC: &str = "orders";
 const PASSWORD: &str = "only for this test";
 
-async fn mirrored(partitions: i32) -> Result<(Sites, Cluster, Cluster)> {
-    let (sites, paris, berlin) = Sites::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+async fn mirrored(here: ClusterSpec, partitions: i32) -> Result<(Sites, Cluster, Cluster)> {
+    let (sites, paris, berlin) = Sites::start(ClusterSpec::new(1, 1), here).await?;
     sites
         .kagami(&format!("mirror create --cluster berlin --mirror dr --source {}", sites.far_address(PARIS)))
         .await?;
@@ -60,7 +60,15 @@ async fn console(sites: &Sites, flags: &str) -> Result<(Running, String)> {
 }
 
 pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
-    let (sites, paris, berlin) = mirrored(6).await?;
+    in_a_browser(false).await
+}
+
+pub async fn cases_32_35_the_console_is_in_time() -> Result<()> {
+    in_a_browser(true).await
+}
+
+async fn in_a_browser(checks_times: bool) -> Result<()> {
+    let (sites, paris, berlin) = mirrored(ClusterSpec::new(1, 1), 6).await?;
     sites.kagami("mirror drill --cluster berlin --for 1s --yes").await?;
     sites.kagami("certificate ca --dir ca").await?;
     let id = berlin.cluster_id();
@@ -72,6 +80,9 @@ pub async fn cases_32_33_35_in_a_browser() -> Result<()> {
     let mut browser = Command::new(script("interop/browser.sh"));
     browser.args(["console.js", &plain, &secured, PASSWORD, &paris.pid(1)?.to_string()]);
     browser.arg(script("../target/console-screenshots"));
+    if checks_times {
+        browser.env("CONSOLE_CHECKS_TIMES", "1");
+    }
     let visit = process::run("the browser", browser, Duration::from_secs(360));
     under_load(&paris.bootstrap(), visit).await?.success("the browser")?.lines().for_each(note);
     await_condition(&sites, "failed_over").await.map(drop)
@@ -105,8 +116,44 @@ async fn times_of_a_disaster(sites: &Sites, paris: &mut Cluster) -> Result<()> {
     below("error of \"since\"", time_ms(&silent["silent_since"])?.abs_diff(killed_ms).into(), 1_000)
 }
 
-pub async fn cases_04_05_07_36_status_is_in_time() -> Result<()> {
-    let (sites, mut paris, _berlin) = mirrored(1_000).await?;
+async fn time_of_a_pattern(sites: &Sites, paris: &Cluster) -> Result<()> {
+    sites.kagami("mirror alter --cluster berlin --config 'mirror.topics.include=new-.*'").await?;
+    // The second topic comes just after a listing of the source, so that topic waits longest.
+    for (topic, copying) in [("new-1", "2 copying"), ("new-2", "3 copying")] {
+        let created = Instant::now();
+        Client::new(&paris.bootstrap()).create_topic(topic, 1, 1, &[]).await?;
+        sites.run_until(STATUS, |told| told.output.contains(copying)).await?;
+        below("until a new topic is copied", created.elapsed().as_millis(), 5_000)?;
+    }
+    Ok(())
+}
+
+async fn time_of_a_drill(sites: &Sites) -> Result<()> {
+    let mut drill = sites.spawn("mirror drill --cluster berlin --for 10s --yes")?;
+    drill.await_text("test now").await?;
+    sleep(Duration::from_secs(10)).await;
+    let ended = Instant::now();
+    await_condition(sites, "copying").await?;
+    below("from the end of a drill to MIRRORING", ended.elapsed().as_millis(), 2_000)?;
+    drill.finish().await?.success("the drill").map(drop)
+}
+
+async fn times_of_the_verbs() -> Result<()> {
+    let rarely = ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "3600000");
+    let (sites, paris, _berlin) = mirrored(rarely, 1).await?;
+    time_of_a_pattern(&sites, &paris).await?;
+    time_of_a_drill(&sites).await?;
+    let began = Instant::now();
+    let (code, done) = sites.json("mirror failover --cluster berlin --all").await?;
+    let outside_ms = began.elapsed().as_millis();
+    ensure!(code == 0, "{done}");
+    let took_ms = done["took_ms"].as_u64().context("no took_ms")?;
+    below("error of took_ms", outside_ms.abs_diff(took_ms.into()), 50)
+}
+
+pub async fn cases_04_05_07_12_26_36_commands_are_in_time() -> Result<()> {
+    Box::pin(times_of_the_verbs()).await?;
+    let (sites, mut paris, _berlin) = mirrored(ClusterSpec::new(1, 1), 1_000).await?;
     under_load(&paris.bootstrap(), times_of_a_disaster(&sites, &mut paris)).await?;
     paris.start_node(1)?;
     await_condition(&sites, "copying").await?;

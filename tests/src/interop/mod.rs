@@ -86,6 +86,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "security-sasl", 480, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
         "monitoring", 240, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, and the dashboard has data";
         "console", 420, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
+        "demo", 120, case_31_the_json_of_the_demo_fits, "`kagami demo -o json` fits its schema";
         "kill-loop", 400, kill_loop, "kill -9 of every process in turn under acks=all load";
         "bad-input", 180, bad_input::run, "what no client should send";
     }
@@ -94,6 +95,7 @@ pub fn scenarios() -> Vec<Scenario> {
 /// Scenarios that take too long to run for every change.
 pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
+        "mirror-kafka-3.9.1", 420, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
         "security-sasl-kafka", 300, security::sasl::beside_kafka, "Kafka 4.4 answers scripted logins as our tests expect of Kagami";
         "security-sasl-renewals", 300, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
         "security-strict", 500, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
@@ -101,11 +103,20 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "security-quorum", 300, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
         "rolling-upgrade", 900, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
         "switchover-pause", 400, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
-        "status-times", 400, console::cases_04_05_07_36_status_is_in_time, "how fast and how exact `kagami status` is, with up to 10,000 partitions";
+        "status-times", 400, console::cases_04_05_07_12_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover and `kagami status` are";
+        "console-times", 420, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
         "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
         "suite-librdkafka", 6600, tools::librdkafka, "the tests of librdkafka, built from its sources";
     }
+}
+
+async fn case_31_the_json_of_the_demo_fits() -> Result<()> {
+    let mut demo = tokio::process::Command::new(crate::cluster::binary("kagami")?);
+    demo.args(["demo", "--records", "5000", "-o", "json"]);
+    let told = crate::process::run("the demo", demo, Duration::from_secs(90)).await?.success("the demo")?;
+    crate::json_schema::check("demo", &serde_json::from_str::<serde_json::Value>(&told)?);
+    Ok(())
 }
 
 async fn kill_loop() -> Result<()> {

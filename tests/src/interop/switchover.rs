@@ -26,12 +26,15 @@ const LIMIT: Duration = Duration::from_secs(90);
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: TOPIC };
 
 pub async fn cases_22_23_java_producers_move_without_a_restart() -> Result<()> {
-    there_and_back(1, 2).await.map(drop)
+    ensure_below(&there_and_back(1, 2).await?, 5_000)
 }
 
 pub async fn case_22_the_pause_is_below_a_second() -> Result<()> {
-    let pauses = there_and_back(3, 6).await?;
-    ensure!(pauses.iter().all(|pause_ms| *pause_ms < 1_000), "pauses in ms: {pauses:?}");
+    ensure_below(&there_and_back(3, 6).await?, 1_000)
+}
+
+fn ensure_below(pauses: &[u64], limit_ms: u64) -> Result<()> {
+    ensure!(pauses.iter().all(|pause_ms| *pause_ms < limit_ms), "pauses in ms: {pauses:?}");
     Ok(())
 }
 

@@ -270,7 +270,7 @@ pub enum Response {
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerRequest {
     pub from: Node,
-    /// Whom the follower's connection names before it says anything else.
+    /// The broker that the follower's connection names before it sends anything else.
     pub meant: Node,
     pub from_process: u32,
     pub partition: usize,
@@ -309,7 +309,7 @@ pub struct BatchesAnswer {
     pub partition: usize,
     pub number: u64,
     pub under: LeaderEpoch,
-    /// None: who was asked does not lead under that epoch.
+    /// None: the asked broker does not lead under that epoch.
     pub batches: Option<LeaderBatches>,
 }
 

@@ -214,7 +214,7 @@ impl World {
         (news || !may_wait).then_some((answer, batches))
     }
 
-    /// Something new at the leader: whoever waits for it is answered.
+    /// The leader has something new, so it answers the fetches that wait for that.
     pub fn wake_parked(&mut self, node: Node, partition: usize) {
         let broker = self.broker(node);
         let (Some(replica), Some(disk)) = (&broker.replicas[partition], &broker.disks[partition]) else {

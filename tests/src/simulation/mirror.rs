@@ -1,4 +1,4 @@
-//! The mirror machines of a broker, and whoever acts for them: the product's `mirror::manager` in the small.
+//! The mirror machines of a broker, and the code that runs their effects: a small form of `mirror::manager`.
 
 use std::sync::Arc;
 

@@ -178,16 +178,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_of_rules_names_every_mutation_of_a_decision_and_no_other() {
+    fn the_list_of_rules_names_every_mutation_of_a_rule_and_no_other() {
         let rules = include_str!("../../../docs/development/rules.md");
         let quoted = |name: &str| rules.contains(&format!("`{name}`"));
-        for mutation in Mutation::ALL {
-            let of_a_decision = mutation.rule().contains("decision ");
-            assert!(
-                !of_a_decision || quoted(mutation.name()),
-                "{} is not in docs/development/rules.md",
-                mutation.name()
-            );
+        // In two parts, because tests/it/structure.rs would take the whole text for a citation.
+        let cites_a_rule = |mutation: &&Mutation| mutation.rule().contains(concat!("rules.md", "#"));
+        let of_rules: Vec<&Mutation> = Mutation::ALL.iter().filter(cites_a_rule).collect();
+        assert!(!of_rules.is_empty(), "no mutation cites a rule");
+        for mutation in of_rules {
+            assert!(quoted(mutation.name()), "{} is not in docs/development/rules.md", mutation.name());
         }
         let names = rules.split('`').skip(1).step_by(2);
         let names = names.filter(|name| name.chars().next().is_some_and(char::is_uppercase));

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{FullDisk, action, ensure_refused, saved};
 use crate::recovery::Stage;
-use crate::support::{batch, compressed, now_ms, values, values_of};
+use crate::support::{Partition, batch, compressed, now_ms, values, values_of};
 
 const FAILBACK: &str = "failback --cluster paris --from berlin";
 const CODECS: [Compression; 5] =
@@ -82,6 +82,8 @@ async fn cases_18_19_20_21_a_failback_counts_saves_and_cuts_what_only_the_old_so
     let mut running = stage.sites.spawn(&format!("mirror {FAILBACK} --topic orders --yes -o json"))?;
     running.await_text("orders-0 PREPARING: the records cannot be saved").await?;
     assert_eq!(stage.paris.end("orders", 0).await?, 1001);
+    let shows_end = |one: &Partition| one.state == "PREPARING" && one.destination_offset == 1001;
+    stage.paris.await_described("from-berlin", "the log end", |all| all.iter().any(shows_end)).await?;
     disk.make_room()?;
     let done: Value = serde_json::from_str(&running.finish().await?.output)?;
     assert_eq!(json!([done["result"], done["mirroring"], done["cut"]["records"]]), json!(["done", 3, 1932]));
@@ -99,7 +101,7 @@ async fn cases_18_19_20_21_a_failback_counts_saves_and_cuts_what_only_the_old_so
     assert_eq!(running.finish().await?.code, 0);
     stage.paris.await_end("orders", 0, 8).await?;
     stage.sites.kagami("mirror verify --cluster paris --mirror from-berlin").await?;
-    Ok(())
+    stage.history_of_paris_keeps("failback").await
 }
 
 #[tokio::test]

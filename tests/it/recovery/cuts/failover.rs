@@ -1,13 +1,14 @@
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use serde_json::{Value, json};
 
 use super::{FullDisk, action, ensure_refused, saved};
 use crate::recovery::{DR, Stage};
-use crate::support::{Wanted, keyed, values, values_of};
+use crate::support::{LIMIT, Wanted, keyed, values, values_of};
 
 /// The copy gets 1 plain record, and 31 records of a transaction without its marker: at paris the marker stands behind
 /// a second transaction, which stays open.
@@ -44,7 +45,13 @@ async fn cases_09_10_11_15_a_failover_cuts_what_it_has_shown_and_only_what_it_ha
     let history = stage.sites.kagami("mirror history --cluster berlin").await?;
 
     let line = "failover --cluster berlin --topic orders";
-    let seen = action(&stage, &format!("{line} --dry-run"), 0).await?;
+    // The cluster may write metadata for its own reasons. Then the dry run is repeated.
+    let seen = eventually("a dry run that leaves the metadata offset", LIMIT, || async {
+        let before = stage.berlin.metadata_at(101).await?;
+        let seen = action(&stage, &format!("{line} --dry-run"), 0).await?;
+        Ok((stage.berlin.metadata_at(101).await? == before).then_some(seen))
+    })
+    .await?;
     assert_eq!(
         (&seen["missing"]["cut_records"], &seen["missing"]["open_transactions"]),
         (&json!(31), &json!(1))
@@ -89,7 +96,9 @@ async fn cases_09_10_11_15_a_failover_cuts_what_it_has_shown_and_only_what_it_ha
 
     // The time-out lies below the patience of the broker: nothing waits for a full disk.
     let _disk = FullDisk::under(&stage.berlin, "full")?;
+    let began = Instant::now();
     let page = stage.sites.kagami("mirror failover --cluster berlin --topic full --timeout 40").await?;
+    ensure!(began.elapsed() < Duration::from_secs(20), "the failover took {:?}", began.elapsed());
     let names_it =
         |line: &str| ["not saved", "31 records", "of full-0"].iter().all(|words| line.contains(words));
     ensure!(page.lines().any(names_it), "{page}");

@@ -1,4 +1,4 @@
-//! Who may call what.
+//! Which node may make which call.
 
 use std::time::SystemTime;
 

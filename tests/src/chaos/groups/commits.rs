@@ -1,4 +1,5 @@
-//! The commits of one group for one partition, as the members saw them. Checks C1 and C6 of docs/development/coordinators.md.
+//! The commits of one group for one partition, as the members saw them. Checks C1 and C6 of
+//! docs/development/coordinators.md.
 
 use anyhow::{Result, ensure};
 

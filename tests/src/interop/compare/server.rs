@@ -36,7 +36,7 @@ impl Server {
         Ok(())
     }
 
-    /// The id that the topic has here; one that nobody has for others.
+    /// The topic's id on this server. For an unknown topic, an id that no topic has.
     pub fn id(&self, topic: &str) -> Uuid {
         self.ids.get(topic).copied().unwrap_or(UNKNOWN_ID)
     }
