@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::client::Security;
+use common::config::mirror::has_login_secret;
 use common::process::properties_file;
 
 use crate::command_config::{self, BOOTSTRAP_SERVERS};
@@ -126,6 +127,21 @@ impl Site {
         };
         configs.insert(BOOTSTRAP_SERVERS.to_owned(), self.bootstrap());
         Ok(configs)
+    }
+
+    /// As `mirror_configs`, for a mirror that the command creates at `copy` on its own. A bare address may come from
+    /// advice that a client has worded, so only a cluster with a file gets a secret (ADR 29).
+    pub fn mirror_configs_for(&self, copy: &Site) -> Result<BTreeMap<String, String>, Failure> {
+        let configs = self.mirror_configs()?;
+        if copy.file().is_some() || !has_login_secret(&configs) {
+            return Ok(configs);
+        }
+        let (source, copy) = (self.name(), copy.name());
+        Err(Failure::refused(format!(
+            "the mirror back would give your login for {source} to {copy}, which you have named only by its address. \
+             Nothing was changed. If that cluster is yours, write its file NAME.properties and give NAME instead of \
+             the address, or create the mirror back there with `kagami mirror create`. Then repeat this command"
+        )))
     }
 
     /// The file with the client properties, and what a message calls it.

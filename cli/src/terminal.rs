@@ -70,14 +70,16 @@ pub async fn read_line() -> Option<String> {
     read.await.ok().flatten()
 }
 
-/// One line that is drawn again and again on a terminal. Elsewhere it is a line each second.
+/// One line that is drawn again and again on a terminal. Elsewhere each change is a line, at most one a second.
 pub struct Progress {
     shown: Instant,
+    /// The last line, where the output is no terminal.
+    printed: String,
 }
 
 impl Progress {
     pub fn begin() -> Progress {
-        Progress { shown: Instant::now() }
+        Progress { shown: Instant::now(), printed: String::new() }
     }
 
     pub fn show(&mut self, line: &str) {
@@ -88,8 +90,9 @@ impl Progress {
         self.shown = Instant::now();
         if is_terminal {
             draw_progress(line);
-        } else {
+        } else if line != self.printed {
             eprintln!("{line}");
+            line.clone_into(&mut self.printed);
         }
     }
 }

@@ -83,7 +83,8 @@ fn compile(text: &str, most_bytes: usize) -> Result<Regex, ExpressionError> {
     })
 }
 
-fn check_classes(text: &str) -> Result<(), ExpressionError> {
+/// The limit holds for all alternatives together. So a caller with a list can check it before the first alternative.
+pub fn check_classes(text: &str) -> Result<(), ExpressionError> {
     let classes = text.matches(r"\p").chain(text.matches(r"\P")).count();
     if classes > MOST_UNICODE_CLASSES { Err(ExpressionError::TooLarge) } else { Ok(()) }
 }

@@ -46,6 +46,8 @@ pub struct RaftLogConfig {
     /// A follower waits this long to twice as long for a heartbeat before it asks for votes.
     pub election_timeout_ms: u64,
     pub snapshot_every_entries: u64,
+    /// Large entries bring a snapshot earlier. The log then keeps about twice so many bytes.
+    pub snapshot_every_bytes: u64,
     pub max_payload_bytes: usize,
 }
 
@@ -62,6 +64,7 @@ impl RaftLogConfig {
             heartbeat_ms: 50,
             election_timeout_ms: 200,
             snapshot_every_entries: 10_000,
+            snapshot_every_bytes: 256 << 20,
             max_payload_bytes: 8 << 20,
         }
     }

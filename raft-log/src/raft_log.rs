@@ -4,6 +4,7 @@
 //! that awaits it, and with these bodies all of openraft.
 
 mod appends;
+mod compaction;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -41,8 +42,6 @@ use crate::type_config::Raft;
 
 /// After so many election timeouts without a sign of the others, contact is lost.
 const CONTACT_TIMEOUTS: u32 = 5;
-const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(250);
-const SNAPSHOT_ATTEMPTS: u32 = 120;
 
 /// A voter's replicated log. Clones share it. It ends by [`RaftLog::shutdown`], not by being dropped:
 /// the consensus works on tasks of its own.
@@ -68,6 +67,8 @@ struct Inner {
     lineage: Lineage,
     appends: Appends,
     leadership: watch::Receiver<Leadership>,
+    /// This task is never aborted: it tells the listener that leadership is lost, and then ends by itself.
+    following: Mutex<Option<JoinHandle<()>>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     running: Mutex<Option<watch::Sender<()>>>,
 }
@@ -181,19 +182,7 @@ impl RaftLog {
 
     /// Writes a snapshot of what is applied now.
     pub fn snapshot_now(&self) -> BoxFuture<'_, Result<(), RaftLogError>> {
-        Box::pin(async move {
-            let raft = &self.inner.raft;
-            let target = raft.metrics().borrow_watched().last_applied;
-            // A request is ignored while a snapshot of an earlier state is being written: ask again.
-            for _ in 0..SNAPSHOT_ATTEMPTS {
-                raft.trigger().snapshot().await.map_err(|_| RaftLogError::Shutdown)?;
-                let wait = raft.wait(Some(SNAPSHOT_PATIENCE));
-                if wait.metrics(|metrics| metrics.snapshot >= target, "snapshot").await.is_ok() {
-                    return Ok(());
-                }
-            }
-            Err(RaftLogError::TimedOut)
-        })
+        Box::pin(compaction::snapshot(&self.inner.raft))
     }
 
     /// Hands leadership to another voter, as before a controlled shutdown.
@@ -310,11 +299,9 @@ impl RaftLog {
             }
             drop(inner.running.lock().take());
             let tasks = std::mem::take(&mut *inner.tasks.lock());
-            for (number, task) in tasks.into_iter().enumerate() {
-                // The first task tells the listener that leadership is lost, and then ends by itself.
-                if number > 0 {
-                    task.abort();
-                }
+            tasks.iter().for_each(JoinHandle::abort);
+            let following = inner.following.lock().take();
+            for task in following.into_iter().chain(tasks) {
                 drop(task.await);
             }
             let (gate, store) = (inner.gate.clone(), inner.store.clone());

@@ -14,17 +14,30 @@ use crate::listener::SnapshotWork;
 use crate::snapshot::{SnapshotFile, Snapshots};
 use crate::type_config::{LogId, SnapshotMeta, StoredMembership, Types};
 
+/// How many bytes of payloads this process has applied, and the index of the last payload.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Volume {
+    pub bytes: u64,
+    pub index: u64,
+}
+
 /// State lives in the listener and in memory: it is rebuilt from the snapshot and the committed log.
 pub(crate) struct StateMachine {
     gate: Gate,
     snapshots: Snapshots,
     applied: watch::Sender<Option<LogId>>,
     membership: StoredMembership,
+    volume: watch::Sender<Volume>,
 }
 
 impl StateMachine {
     pub fn new(gate: Gate, snapshots: Snapshots, applied: watch::Sender<Option<LogId>>) -> StateMachine {
-        StateMachine { gate, snapshots, applied, membership: StoredMembership::default() }
+        let volume = watch::Sender::new(Volume::default());
+        StateMachine { gate, snapshots, applied, membership: StoredMembership::default(), volume }
+    }
+
+    pub fn volume(&self) -> watch::Receiver<Volume> {
+        self.volume.subscribe()
     }
 }
 
@@ -47,9 +60,11 @@ impl<C: Types> RaftStateMachine<C> for StateMachine {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(payload) => {
                     let term = log_id.committed_leader_id().term.0;
+                    let bytes = self.volume.borrow().bytes + payload.0.len() as u64;
                     self.gate
                         .call(|listener| listener.commit(log_id.index(), term, payload.0))
                         .ok_or_else(shut_down)?;
+                    self.volume.send_replace(Volume { bytes, index: log_id.index() });
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(log_id), membership);

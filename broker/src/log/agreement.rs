@@ -4,6 +4,10 @@
 //! to agree too: a leader writes under its epoch only behind what it has. So the search looks down from the lower
 //! log end, in growing steps, until it finds a batch that agrees. Then it looks up for the last such batch. The caller
 //! reads the marks of both logs and hands them in.
+//!
+//! A cleaner drops batches and changes CRCs, so it also hides where two logs have parted. Up to the offset at which
+//! the search begins, the caller believes that both logs are equal, and the cleaner's work counts as shared. Above
+//! that offset, the cleaner's work counts only if a later batch agrees in its CRC too.
 
 use common::ids::Offset;
 
@@ -28,8 +32,11 @@ pub struct LogRange {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Agreement {
-    /// The end of the last batch that agrees; where none does, the beginning of what both logs could hold.
+    /// The end of what both logs share. It lies above `proven` only where the logs are believed to agree, and a cleaner
+    /// has left nothing to compare.
     pub end: Offset,
+    /// The end of the last batch that agrees; where none does, the beginning of what both logs could hold.
+    pub proven: Offset,
     /// At least one batch was found in both logs.
     pub shared: bool,
 }
@@ -49,11 +56,13 @@ pub struct AgreementSearch {
     start: i64,
     end: i64,
     compacted_end: i64,
-    /// Where to look first; the steps down are counted from here.
+    /// Up to here both logs are believed to agree. The steps down are counted from here.
     begin: i64,
     step: i64,
-    /// Everything below agrees, as far as it is known. None: no batch that agrees was found yet.
+    /// Nothing below differs, as far as it is known. None: no batch that agrees was found yet.
     agreed: Option<i64>,
+    /// The end of the last batch that agrees.
+    proven: i64,
     /// No batch that begins at or above it agrees.
     differs: i64,
     /// Where the present look began, and where it goes on.
@@ -64,8 +73,10 @@ pub struct AgreementSearch {
 
 /// What the marks of one look say.
 struct Look {
-    /// A batch that agrees came before anything that differs; all below this offset agrees then.
+    /// A batch that agrees came before anything that differs; nothing below this offset differs then.
     agreed: Option<i64>,
+    /// The end of the last such batch.
+    proven: Option<i64>,
     /// Where the first difference begins.
     differs: Option<i64>,
     /// Without a difference: everything that begins below was compared.
@@ -90,6 +101,7 @@ impl AgreementSearch {
             begin: begin.0.clamp(start, end),
             step: 1,
             agreed: None,
+            proven: start,
             differs: end,
             looked_from: start,
             at: start,
@@ -113,6 +125,7 @@ impl AgreementSearch {
             return;
         }
         let look = self.look(here, there);
+        self.proven = self.proven.max(look.proven.unwrap_or(self.start));
         if let Some(agreed) = look.agreed {
             self.agreed = Some(agreed.max(self.agreed.unwrap_or(self.start)));
         }
@@ -134,10 +147,7 @@ impl AgreementSearch {
     /// From where the look began up to `differs` there is no batch to compare.
     fn nothing_agrees(&mut self, differs: i64) {
         match self.agreed {
-            None if self.looked_from <= self.start => {
-                let end = Offset(differs.clamp(self.start, self.end));
-                self.found = Some(Agreement { end, shared: false });
-            }
+            None if self.looked_from <= self.start => self.finish_at(differs),
             Some(agreed) if agreed == self.looked_from => {
                 self.agreed = Some(agreed.max(differs));
                 self.finish();
@@ -148,16 +158,25 @@ impl AgreementSearch {
     }
 
     fn finish(&mut self) {
-        let end = Offset(self.agreed.unwrap_or(self.start).min(self.end));
-        self.found = Some(Agreement { end, shared: self.agreed.is_some() });
+        self.finish_at(self.agreed.unwrap_or(self.start));
+    }
+
+    /// The search has seen no difference below `reached`.
+    fn finish_at(&mut self, reached: i64) {
+        let proven = self.proven.min(self.end);
+        let end = reached.min(self.begin).max(proven);
+        self.found =
+            Some(Agreement { end: Offset(end), proven: Offset(proven), shared: self.agreed.is_some() });
     }
 
     fn look_next(&mut self) {
         if self.found.is_some() {
             return;
         }
+        // Below this offset, what a cleaner has dropped still counts, although no later batch agrees.
+        let believed = self.begin.min(self.compacted_end);
         let from = match self.agreed {
-            Some(agreed) if agreed >= self.differs => return self.finish(),
+            Some(agreed) if agreed >= self.differs.max(believed) => return self.finish(),
             Some(agreed) if self.differs - agreed <= NEAR => agreed,
             Some(agreed) => agreed + (self.differs - agreed) / 2,
             None if self.start >= self.end => return self.finish(),
@@ -179,12 +198,17 @@ impl AgreementSearch {
             other.is_none_or(|other| mark.end_offset() <= other.base_offset)
                 && mark.end_offset().0 <= self.compacted_end
         };
-        let mut agreed = None;
+        let (mut agreed, mut proven) = (None, None);
         loop {
             match (here.first(), there.first()) {
                 (None, None) => break,
-                (Some(one), Some(other)) if self.agree(one, other) => {
-                    agreed = Some(one.end_offset().0);
+                (Some(one), Some(other)) if self.may_agree(one, other) => {
+                    let end = one.end_offset().0;
+                    // Two clusters that both take writes can use the same offsets under the same epoch.
+                    if one.crc == other.crc || end <= self.begin {
+                        proven = Some(end);
+                    }
+                    agreed = proven.map(|_| end);
                     (here, there) = (&here[1..], &there[1..]);
                 }
                 // A batch that the other log lacks, since its cleaner has dropped it.
@@ -198,15 +222,15 @@ impl AgreementSearch {
                 }
                 (one, other) => {
                     let differs = one.into_iter().chain(other).map(|mark| mark.base_offset.0).min();
-                    return Look { agreed, differs, reached };
+                    return Look { agreed, proven, differs, reached };
                 }
             }
         }
-        Look { agreed: agreed.map(|agreed| agreed.max(reached)), differs: None, reached }
+        Look { agreed: agreed.map(|agreed| agreed.max(reached)), proven, differs: None, reached }
     }
 
     /// A cleaner keeps a batch's offsets and epoch, but takes records from it, and so changes the CRC.
-    fn agree(&self, one: &BatchMark, other: &BatchMark) -> bool {
+    fn may_agree(&self, one: &BatchMark, other: &BatchMark) -> bool {
         one.base_offset == other.base_offset
             && one.last_offset == other.last_offset
             && one.leader_epoch == other.leader_epoch

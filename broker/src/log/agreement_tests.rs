@@ -35,7 +35,11 @@ impl TestLog {
 
     fn range(&self, log_end: i64) -> LogRange {
         LogRange {
-            log_start: self.marks.first().map_or(Offset(0), |first| first.base_offset),
+            // A cleaner does not move the log start.
+            log_start: match self.marks.first() {
+                Some(first) if self.compacted_end == 0 => first.base_offset,
+                _ => Offset(0),
+            },
             log_end: Offset(log_end),
             compacted_end: Offset(self.compacted_end),
         }
@@ -94,17 +98,26 @@ fn other_batch_bounds_differ() {
     here.push(10, 1, 3);
     there.push(5, 1, 3);
     there.push(5, 1, 4);
-    assert_eq!(search(&here, &there, None, 9).0, Agreement { end: Offset(20), shared: true });
+    assert_eq!(
+        search(&here, &there, None, 9).0,
+        Agreement { end: Offset(20), proven: Offset(20), shared: true }
+    );
 }
 
 #[test]
 fn logs_that_begin_at_other_offsets() {
     let whole = TestLog::of(&[(1, 1), (1, 2), (1, 3), (1, 4)]);
     let trimmed = TestLog { marks: whole.marks[2..].to_vec(), compacted_end: 0 };
-    assert_eq!(search(&whole, &trimmed, None, 9).0, Agreement { end: Offset(40), shared: true });
+    assert_eq!(
+        search(&whole, &trimmed, None, 9).0,
+        Agreement { end: Offset(40), proven: Offset(40), shared: true }
+    );
     // One begins where the other has ended: nothing can be compared.
     let short = TestLog { marks: whole.marks[..1].to_vec(), compacted_end: 0 };
-    assert_eq!(search(&short, &trimmed, None, 9).0, Agreement { end: Offset(10), shared: false });
+    assert_eq!(
+        search(&short, &trimmed, None, 9).0,
+        Agreement { end: Offset(10), proven: Offset(10), shared: false }
+    );
 }
 
 #[test]
@@ -116,14 +129,57 @@ fn cleaners_at_other_times_are_no_difference_but_a_record_above_them_is() {
     cleaned.marks.remove(2);
     cleaned.marks.remove(1);
     for (here, there) in [(&whole, &cleaned), (&cleaned, &whole)] {
-        assert_eq!(search(here, there, None, 9).0, Agreement { end: Offset(60), shared: true });
-        assert_eq!(search(here, there, Some(15), 1).0, Agreement { end: Offset(60), shared: true });
+        assert_eq!(
+            search(here, there, None, 9).0,
+            Agreement { end: Offset(60), proven: Offset(60), shared: true }
+        );
+        assert_eq!(
+            search(here, there, Some(15), 1).0,
+            Agreement { end: Offset(60), proven: Offset(60), shared: true }
+        );
     }
     cleaned.marks.last_mut().unwrap().crc = 78;
-    assert_eq!(search(&whole, &cleaned, None, 9).0, Agreement { end: Offset(50), shared: true });
+    assert_eq!(
+        search(&whole, &cleaned, None, 9).0,
+        Agreement { end: Offset(50), proven: Offset(50), shared: true }
+    );
     // Where no cleaner was, a batch that is missing is a difference.
     cleaned.compacted_end = 10;
-    assert_eq!(search(&whole, &cleaned, Some(0), 9).0, Agreement { end: Offset(10), shared: true });
+    assert_eq!(
+        search(&whole, &cleaned, Some(10), 9).0,
+        Agreement { end: Offset(10), proven: Offset(10), shared: true }
+    );
+}
+
+#[test]
+fn above_what_is_believed_the_work_of_a_cleaner_counts_only_below_an_equal_batch() {
+    let whole = TestLog::of(&[(1, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 6), (1, 7)]);
+    let here = TestLog { marks: whole.marks[..6].to_vec(), compacted_end: 0 };
+    // The batches that the other log lacks, those with another CRC there, the belief -> the end, the proven end
+    let table: [(&[usize], &[usize], i64, i64, i64); 8] = [
+        (&[3, 4, 5], &[], 30, 30, 30),
+        (&[], &[3, 4, 5], 30, 30, 30),
+        (&[3], &[4, 5], 30, 30, 30),
+        (&[3], &[4], 30, 60, 60),
+        (&[1, 2, 3, 4, 5], &[], 30, 30, 10),
+        (&[0, 1, 2, 3, 4, 5], &[], 30, 30, 0),
+        // A switchover, a follower, and the check before a fetch believe in the whole log.
+        (&[1, 2, 3, 4, 5], &[], 60, 60, 10),
+        (&[], &[3, 4, 5], 60, 60, 60),
+    ];
+    for (dropped, changed, begin, end, proven) in table {
+        let mut there = TestLog { compacted_end: 70, ..whole.clone() };
+        changed.iter().for_each(|batch| there.marks[*batch].crc = 99);
+        for batch in dropped.iter().rev() {
+            there.marks.remove(*batch);
+        }
+        for most in [1, 2, 100] {
+            let found =
+                [search(&here, &there, Some(begin), most).0, search(&there, &here, Some(begin), most).0];
+            let found = found.map(|found| (found.end.0, found.proven.0));
+            assert_eq!(found, [(end, proven); 2], "{dropped:?} {changed:?} from {begin}, {most} at once");
+        }
+    }
 }
 
 #[test]
@@ -132,7 +188,11 @@ fn a_search_may_begin_at_an_offset_that_was_recorded() {
     let there = TestLog::of(&[&[(1, 1); 100][..], &[(6, 1); 900]].concat());
     for begin in [0, 5, 990, 1000, 1010, 1500, 9000] {
         let (found, reads) = search(&here, &there, Some(begin), MARKS_AT_ONCE);
-        assert_eq!(found, Agreement { end: Offset(1000), shared: true }, "from {begin}");
+        assert_eq!(
+            found,
+            Agreement { end: Offset(1000), proven: Offset(1000), shared: true },
+            "from {begin}"
+        );
         assert!(reads < 8, "{reads} reads from {begin}");
     }
 }
@@ -149,6 +209,23 @@ fn few_reads_find_a_difference_far_below_in_a_long_log() {
 }
 
 proptest! {
+    /// Both sides wrote after a failover, under one epoch, and the source does not tell how far its cleaner has come.
+    #[test]
+    fn a_cleaner_never_moves_the_end_from_the_release(
+        common in 0..200_usize,
+        mine in 0..100_usize,
+        theirs in 1..100_usize,
+        kept in prop::collection::vec(prop::bool::weighted(0.1), 300),
+        most in 1..20_usize,
+    ) {
+        let here = TestLog::of(&[vec![(1, 1); common], vec![(2, 2); mine]].concat());
+        let mut there = TestLog::of(&[vec![(1, 1); common], vec![(2, 3); theirs]].concat());
+        let (released, end) = (10 * common as i64, there.end());
+        there.compacted_end = end;
+        there.marks.retain(|mark| mark.end_offset().0 == end || kept[mark.base_offset.0 as usize / 10]);
+        prop_assert_eq!(search(&here, &there, Some(released), most).0.end.0, released);
+    }
+
     #[test]
     fn the_end_of_what_is_common_is_found(
         common in prop::collection::vec(1..40_i64, 0..120),

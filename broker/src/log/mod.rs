@@ -79,6 +79,7 @@ pub use producer_state::{
 };
 pub use read::LogSlice;
 pub use recovery::{CorruptSegment, RecoveryReport};
+pub use retention::Retention;
 pub use shared_log::SharedLog;
 pub use tail::{Tail, TailError};
 pub use timestamps::TimestampedOffset;

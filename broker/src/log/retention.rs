@@ -2,11 +2,75 @@
 
 use common::ids::Offset;
 
-use super::error::LogError;
+use super::config::LogConfig;
+use super::error::{LogError, ReadError};
 use super::log::Log;
 use super::producer_snapshot;
 
+/// The clocks of two clusters differ. So a record that expires within this time counts as expired.
+const CLOCKS_DIFFER_MS: i64 = 60_000;
+
+/// What the configs of a topic promise to keep. A log keeps more, because it deletes only whole segments. So two logs
+/// with the same configs seldom begin at the same offset.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    ms: Option<i64>,
+    bytes: Option<u64>,
+}
+
+impl Retention {
+    /// A negative value means no limit.
+    pub fn new(deletes: bool, ms: i64, bytes: i64) -> Retention {
+        let bytes = u64::try_from(bytes).ok().filter(|_| deletes);
+        Retention { ms: (deletes && ms >= 0).then_some(ms), bytes }
+    }
+
+    pub fn of(config: &LogConfig) -> Retention {
+        Retention::new(config.delete, config.retention_ms, config.retention_bytes)
+    }
+
+    /// The oldest timestamp that is kept. `None`: the age does not count.
+    pub fn oldest_kept_ms(self, now_ms: i64) -> Option<i64> {
+        self.ms.map(|ms| now_ms.saturating_sub(ms).saturating_add(CLOCKS_DIFFER_MS).max(0))
+    }
+
+    /// Whether so many newer bytes push all older records out.
+    pub fn is_filled_by(self, bytes: u64) -> bool {
+        self.bytes.is_some_and(|limit| bytes >= limit)
+    }
+}
+
 impl Log {
+    /// The size of the batches from the one that holds `from` on.
+    pub fn bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
+        let end = self.log_end_offset();
+        let Some(first) = self.read(from.max(self.log_start_offset()).min(end), 1, end, true)? else {
+            return Ok(0);
+        };
+        let segments = &self.segments[self.segment_for(first.first_offset.0)..];
+        Ok(segments.iter().map(|segment| segment.size_bytes()).sum::<u64>().saturating_sub(first.position))
+    }
+
+    /// How many offsets below `below` retention would keep, if this log had grown to `end`.
+    pub fn retained_below(&self, below: Offset, end: Offset, now_ms: i64) -> Result<i64, ReadError> {
+        let retention = Retention::of(&self.config);
+        // The records that this log lacks are taken to be as large as its own.
+        let offsets = (self.log_end - self.log_start).max(1);
+        let offset_bytes = self.bytes_from(Offset::ZERO)? as f64 / offsets as f64;
+        let growth_bytes = ((end.0 - self.log_end) as f64 * offset_bytes) as i64;
+        if retention.is_filled_by(self.bytes_from(below)?.saturating_add_signed(growth_bytes)) {
+            return Ok(0);
+        }
+        let first = match (self.offset_for_timestamp(i64::MIN)?, retention.oldest_kept_ms(now_ms)) {
+            (Some(first), Some(oldest_ms)) if first.timestamp_ms >= 0 => {
+                self.offset_for_timestamp(oldest_ms)?.map_or(below, |kept| kept.offset)
+            }
+            // A record without a timestamp does not tell its age.
+            (first, _) => first.map_or(self.log_start_offset(), |first| first.offset),
+        };
+        Ok((below.0 - first.0).max(0))
+    }
+
     /// Deletes what the topic's retention gives up, oldest first and never above the high watermark.
     /// Returns the number of segments that went.
     pub fn delete_old_segments(&mut self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
@@ -82,5 +146,28 @@ impl Log {
             producer_snapshot::remove(&self.directory, offset)?;
         }
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_topic_that_deletes_has_limits() {
+        let hour = 3_600_000;
+        let table = [
+            ((true, hour, 100), Some(9 * hour + CLOCKS_DIFFER_MS), true),
+            ((true, i64::MAX, 101), Some(0), false),
+            ((true, -1, -1), None, false),
+            ((false, hour, 100), None, false),
+        ];
+        for ((deletes, ms, bytes), oldest_ms, is_filled) in table {
+            let retention = Retention::new(deletes, ms, bytes);
+            assert_eq!(
+                (retention.oldest_kept_ms(10 * hour), retention.is_filled_by(100)),
+                (oldest_ms, is_filled)
+            );
+        }
     }
 }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use common::ids::{BrokerEpoch, BrokerId, MetadataOffset};
 use common::metadata::codec::CodecError;
-use common::metadata::{History, MetadataBatch, MetadataDelta, MetadataImage, codec, snapshot};
+use common::metadata::{
+    History, MetadataBatch, MetadataDelta, MetadataImage, SUBSCRIPTION_MESSAGE_BYTES, codec, snapshot,
+};
 use protocol::proto::metadata::metadata_client::MetadataClient;
 use protocol::proto::metadata::{SubscribeRequest, SubscribeResponse};
 use thiserror::Error;
@@ -19,15 +21,13 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::controller_channel::ControllerChannel;
 use super::controllers::Controller;
 use super::publisher::MetadataPublisher;
 use super::store::MetadataStore;
 
-/// One answer of the stream: 1 MiB of batches, or a chunk of a snapshot.
-const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 /// Far above any cluster's image; a bound, so that a broken peer cannot fill the memory.
 const MAX_SNAPSHOT_BYTES: usize = 1 << 30;
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -70,6 +70,8 @@ enum Ended {
     Retry(String),
     /// The controller says that we are ahead of it.
     Ahead(String),
+    /// The controller sent a message above the limit. Only a controller of version 0.1 does that.
+    TooLarge(String),
     Fatal(LoaderError),
 }
 
@@ -156,6 +158,10 @@ impl MetadataLoader {
                     info!(controller = %address, %reason, "no metadata subscription, trying on");
                 }
                 Ended::Retry(reason) => debug!(controller = %address, %reason, "no metadata subscription"),
+                Ended::TooLarge(reason) => warn!(
+                    controller = %address, %reason,
+                    "a metadata batch is too large for this broker, so its metadata stays old; upgrade the controllers"
+                ),
                 Ended::Ahead(refusal) => {
                     ahead_in_a_row += 1;
                     let since = *ahead_since.get_or_insert_with(Instant::now);
@@ -192,8 +198,8 @@ impl MetadataLoader {
             Err(_) => return Ended::Retry("it did not say who it is in time".to_owned()),
         }
         let address = &controller.address;
-        let mut client =
-            MetadataClient::new(controller.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let mut client = MetadataClient::new(controller.channel.clone())
+            .max_decoding_message_size(SUBSCRIPTION_MESSAGE_BYTES);
         let request = SubscribeRequest {
             cluster_id: self.channel.cluster_id().to_owned(),
             broker_id: self.broker_id.0,
@@ -233,7 +239,7 @@ impl MetadataLoader {
         let response = match message {
             Ok(Some(response)) => response,
             Ok(None) => return Err(Ended::Retry("the controller ended it".to_owned())),
-            Err(status) => return Err(ended(&status)),
+            Err(status) => return Err(broken_off(&status)),
         };
         let mut delta = MetadataDelta::default();
         if !response.snapshot.is_empty() || response.snapshot_last {
@@ -329,6 +335,12 @@ fn ended(status: &tonic::Status) -> Ended {
     if status.code() == Code::OutOfRange { Ended::Ahead(reason) } else { Ended::Retry(reason) }
 }
 
+/// A controller says "ahead" only before the stream begins. Later, the same code comes from this broker's decoder.
+fn broken_off(status: &tonic::Status) -> Ended {
+    let reason = status.message().to_owned();
+    if status.code() == Code::OutOfRange { Ended::TooLarge(reason) } else { Ended::Retry(reason) }
+}
+
 fn replay(
     before: &MetadataImage,
     frames: &[Bytes],
@@ -360,4 +372,15 @@ fn replay_batch(
             Ended::Fatal(LoaderError::Replay(error.to_string()))
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_above_the_limit_does_not_mean_that_the_broker_is_ahead() {
+        let status = tonic::Status::out_of_range("decoded message length too large");
+        assert!(matches!(broken_off(&status), Ended::TooLarge(reason) if reason == status.message()));
+    }
 }

@@ -41,6 +41,8 @@ pub trait LocalPartition: Send + Sync {
     fn raise_log_start(&self, under: LeaderEpoch, offset: Offset);
     fn stopping_cut_point(&self) -> Result<Offset, LocalReadError>;
     fn fetched_under_epoch(&self, epoch: LeaderEpoch) -> bool;
+    /// The storage error, while the replica waits for room to apply a cut.
+    fn no_room(&self) -> Option<String>;
     fn log_range(&self) -> LogRange;
     /// Headers of at most `most` batches, from the one that holds `from` on, or from the next one.
     fn marks(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LocalReadError>;

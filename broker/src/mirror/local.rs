@@ -117,6 +117,10 @@ impl LocalPartition for Partition {
         Partition::fetched_under_epoch(self, epoch)
     }
 
+    fn no_room(&self) -> Option<String> {
+        Partition::no_room(self)
+    }
+
     fn log_range(&self) -> LogRange {
         Partition::log_range(self)
     }

@@ -53,8 +53,10 @@ pub struct MirrorPartition {
     attempt: u32,
     /// Pauses in a row of one action.
     pauses: u32,
-    /// The source's leader epoch as far as known; never falls (rules.md#source-epochs).
+    /// The source's leader epoch as far as known (rules.md#source-epochs).
     tracked_epoch: LeaderEpoch,
+    /// Since this steady time, each check has got a lower epoch from the source.
+    lower_epoch_since_ms: Option<i64>,
     /// A batch epoch above what the source said of itself: asked again once before it counts as damage.
     doubted_epoch: Option<LeaderEpoch>,
     /// The last fetch was out of range: the next check asks for the source's bounds.
@@ -168,6 +170,7 @@ impl MirrorPartition {
             attempt: 0,
             pauses: 0,
             tracked_epoch: LeaderEpoch::UNKNOWN,
+            lower_epoch_since_ms: None,
             doubted_epoch: None,
             bounds_wanted: false,
             comparison_wanted: false,
@@ -257,6 +260,7 @@ impl MirrorPartition {
             (MirrorEvent::ReplicasAligned { log_end, .. }, Phase::Doing(Action::AwaitReplicas(_))) => {
                 self.replicas_aligned(log_end, at, out);
             }
+            (MirrorEvent::NoRoom { why, .. }, Phase::Doing(action)) => self.await_room(action, &why, at, out),
             (MirrorEvent::SourceChecked { result, .. }, Phase::Doing(Action::CheckSource)) => {
                 self.source_checked(result, at, out);
             }

@@ -399,6 +399,10 @@ impl LocalPartition for FakePartition {
         true
     }
 
+    fn no_room(&self) -> Option<String> {
+        None
+    }
+
     fn log_range(&self) -> LogRange {
         let state = self.state.lock();
         LogRange {

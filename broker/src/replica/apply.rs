@@ -274,6 +274,7 @@ impl ReplicaManager {
                 let Some(partition) = self.partition(id) else { continue };
                 partition.go_offline(&mut partition.lock());
                 if error.is_exhausted() {
+                    partition.lock().no_room = Some(error.to_string());
                     self.host_later(id);
                 }
             }
@@ -294,6 +295,7 @@ impl ReplicaManager {
                     partition.fail_storage(&mut inner, &error);
                     if error.is_exhausted() {
                         // Without its cut it must have no role.
+                        inner.no_room = Some(error.to_string());
                         partition.go_offline(&mut inner);
                         self.host_later(partition.id());
                     }

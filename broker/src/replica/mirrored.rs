@@ -26,6 +26,11 @@ impl Partition {
         self.lock().log.clone()
     }
 
+    /// The storage error, while the replica waits for room to apply a cut.
+    pub fn no_room(&self) -> Option<String> {
+        self.lock().no_room.clone()
+    }
+
     pub fn log_range(&self) -> LogRange {
         let inner = self.lock();
         let log = inner.log.read();

@@ -67,6 +67,8 @@ pub(super) struct Inner {
     pub(super) log: Arc<SharedLog>,
     /// The directory failed: nothing is served, and what is on disk is not known.
     pub(super) offline: bool,
+    /// The error, if the replica is offline only until its disk has room for a cut.
+    pub(super) no_room: Option<String>,
     /// An unreleased mirror: the epoch cache follows the batches (rules.md#byte-identical).
     pub(super) mirroring: bool,
     /// Clients may write (rules.md#release).
@@ -111,6 +113,7 @@ impl Partition {
             state,
             log,
             offline: false,
+            no_room: None,
             mirroring: false,
             writable: true,
             was_never_cut: false,

@@ -11,10 +11,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::Console;
 use super::chart::Series;
 use crate::failure::Failure;
+use crate::mirror::history;
 use crate::session::Session;
 use crate::site::Site;
 use crate::status::cluster::Role;
 use crate::status::known_source;
+use crate::status::mirror::{Condition, MirrorStatus};
 use crate::status::model::Status;
 use crate::status::observe::Observer;
 use crate::target::Addresses;
@@ -28,11 +30,18 @@ pub struct Seen {
     /// Stays when the cluster falls silent.
     pub cluster_id: Option<String>,
     pub series: BTreeMap<String, Series>,
+    /// When each failed-over mirror made its topics writable. `None`: the history does not tell.
+    pub released_ms: BTreeMap<String, Option<i64>>,
 }
 
 impl Seen {
     pub fn new(status: Status) -> Seen {
-        let mut seen = Seen { status: status.clone(), cluster_id: None, series: BTreeMap::new() };
+        let mut seen = Seen {
+            status: status.clone(),
+            cluster_id: None,
+            series: BTreeMap::new(),
+            released_ms: BTreeMap::new(),
+        };
         seen.take(status);
         seen
     }
@@ -48,8 +57,13 @@ impl Seen {
         for mirror in &status.mirrors {
             self.series.entry(mirror.name.clone()).or_default().push(status.at_ms, mirror.behind_ms());
         }
+        self.released_ms.retain(|name, _| failed_over(&status).any(|mirror| mirror.name == *name));
         self.status = status;
     }
+}
+
+pub fn failed_over(status: &Status) -> impl Iterator<Item = &MirrorStatus> {
+    status.mirrors.iter().filter(|mirror| mirror.condition() == Condition::FailedOver)
 }
 
 pub struct Watched {
@@ -89,6 +103,24 @@ impl Watched {
         Session::new(&site, timeout, "kagami-console")
     }
 
+    /// Reads the history once for each failover. Without a quorum the question would only delay the next look.
+    async fn date_failovers(&self) {
+        let seen = self.seen();
+        let has_quorum = seen.status.facts.as_ref().is_some_and(|facts| facts.quorum_error.is_none());
+        let is_new = |mirror: &&MirrorStatus| has_quorum && !seen.released_ms.contains_key(&mirror.name);
+        let Some(name) = failed_over(&seen.status).find(is_new).map(|mirror| mirror.name.clone()) else {
+            return;
+        };
+        let Ok(mut session) = self.session(LIMIT) else { return };
+        let released_ms = match Box::pin(history::last_release_ms(&mut session, &name)).await {
+            Err(Failure::TimedOut(_)) => return,
+            told => told.ok().flatten(),
+        };
+        self.seen.send_modify(|seen| {
+            Arc::make_mut(seen).released_ms.insert(name, released_ms);
+        });
+    }
+
     /// For a page, which must not wait for a cluster that is known to be silent.
     pub fn reader(&self, timeout: Duration) -> Result<Session, Failure> {
         match self.seen().status.facts {
@@ -115,5 +147,6 @@ pub async fn keep_looking(console: &Console, watched: &Watched, mut observer: Ob
         turns.tick().await;
         let status = observer.look(&source_of).await;
         watched.seen.send_modify(|seen| Arc::make_mut(seen).take(status));
+        watched.date_failovers().await;
     }
 }

@@ -1,29 +1,40 @@
 //! add: topics begin to be mirrored, or begin again. The command may be repeated: topics that the mirror copies
 //! already count as done, so an expression adds those that are new at the source.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use clap::Args;
 use common::names::is_valid_topic_name;
+use common::process::clock::{Clock, SystemClock};
 use protocol::messages::TopicName;
 use protocol::mirror::add_topics_to_mirror::{AddTopicsToMirrorRequest, TopicState};
+use protocol::mirror::cut_detail::PREPARING_CUTS;
 use protocol::mirror::list_source_topics::{ListSourceTopicsRequest, SourceTopic};
 use serde_json::json;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::change::{check_topics, plural, text};
 use super::check::{Checks, check_source};
 use super::choice::MirrorChoice;
+use super::cuts::{Cuts, lines};
 use super::gather::describe_all;
 use super::history::{Command, Ended};
-use super::plan;
+use super::older::OlderConsent;
+use super::plan::{self, Counted};
 use super::selection::Selection;
-use super::wait::{Wanted, wait_until};
+use super::wait::{Wanted, wait_until, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
 use crate::terminal::Consent;
 use crate::{interrupt, output};
+
+/// Without `--wait` the command waits so long for the leaders' cuts, because a partition may wait for ever.
+const CUTS_WITHIN: Duration = Duration::from_secs(10);
+/// After `--wait` the cuts are made, or the time is over.
+const LAST_LOOK: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -52,6 +63,8 @@ pub struct AddArguments {
     #[arg(long)]
     no_salvage: bool,
     #[command(flatten)]
+    pub older: OlderConsent,
+    #[command(flatten)]
     consent: Consent,
 }
 
@@ -66,6 +79,7 @@ pub struct Chosen {
 
 pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
     let AddArguments { recopy, delete_local_records, no_salvage, consent, .. } = arguments;
+    let OlderConsent { delete_older_records } = arguments.older;
     // Wrong usage is told before anybody is asked.
     Selection::new(&arguments.topic)?;
     let mut session = arguments.target.session()?;
@@ -74,30 +88,95 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
         return dry_run(&mut session, mirror, &arguments).await;
     }
     let chosen = choose(&mut session, mirror, &arguments.topic).await?;
-    if (recopy || delete_local_records || no_salvage)
-        && consent.will_ask()
-        && plan::warn(&mut session, mirror, &arguments, &chosen).await?
-    {
-        consent.ask("the mirror's name", mirror).await?;
-        session.renew();
-    }
+    let counted = match recopy || delete_local_records || no_salvage || delete_older_records {
+        true => Box::pin(agree(&mut session, mirror, &arguments, &chosen)).await?,
+        false => None,
+    };
     let copied = copied_already(&mut session, mirror).await?;
-    let flags = AddTopicsToMirrorRequest { recopy, delete_local_records, no_salvage, ..Default::default() };
-    let (command, began) = (Command::new("add"), tokio::time::Instant::now());
+    let flags = AddTopicsToMirrorRequest {
+        recopy,
+        delete_local_records,
+        no_salvage,
+        delete_older_records,
+        ..Default::default()
+    };
+    let (command, began) = (Command::new("add"), Instant::now());
     add_topics(&mut session, mirror, &chosen, AddTopicsToMirrorRequest { command: command.note(), ..flags })
         .await?;
     interrupt::last_line(format!("The copying goes on. Look: kagami status {}", session.site().flags()));
     let partitions = chosen.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect();
     let names: Vec<String> = chosen.into_iter().map(|topic| topic.name).collect();
+    let waited = match arguments.wait {
+        true => {
+            wait_until(&mut session, mirror, &names, Wanted::caught_up(partitions), output::is_json()).await
+        }
+        false => Ok(()),
+    };
+    let took = began.elapsed();
+    let to_cut =
+        counted.map(|counted| counted.partitions(|topic| copied.contains(topic))).unwrap_or_default();
+    let patience = if arguments.wait { LAST_LOOK } else { CUTS_WITHIN.min(session.time_left()) };
+    let cuts = Box::pin(report_cuts(&mut session, mirror, &to_cut, patience)).await;
     if arguments.wait {
-        let waited =
-            wait_until(&mut session, mirror, &names, Wanted::caught_up(partitions), output::is_json()).await;
-        command.ended(&mut session, mirror, Ended::of(&waited), began.elapsed(), "").await;
-        waited?;
+        command.ended(&mut session, mirror, Ended::of(&waited), took, &cuts.remark()).await;
     }
+    waited?;
     let (old, new): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| copied.contains(name));
     let value = json!({ "mirror": mirror, "added": new, "there_already": old });
     output::done(&told(mirror, new.len(), old.len()), value)
+}
+
+/// Shows what the command deletes, and asks a person. `None`: nobody could count.
+async fn agree(
+    session: &mut Session,
+    mirror: &str,
+    arguments: &AddArguments,
+    chosen: &[Chosen],
+) -> Result<Option<Counted>, Failure> {
+    let consent = arguments.consent;
+    if session.are_controllers() {
+        println!("The number of records that this deletes is not known, because only brokers can count.");
+        consent.ask("the mirror's name", mirror).await?;
+        session.renew();
+        return Ok(None);
+    }
+    let mut counted = Counted::ask(session, mirror, arguments, chosen).await?;
+    if plan::warn(&counted) && consent.will_ask() {
+        consent.ask("the mirror's name", mirror).await?;
+        session.renew();
+        let seen = counted.cuts();
+        counted = Counted::ask(session, mirror, arguments, chosen).await?;
+        counted.cuts().require_within(&seen)?;
+    }
+    // The counting must not use up the time of the change.
+    session.renew();
+    Ok(Some(counted))
+}
+
+/// Tells what the leaders have cut, and where they have saved it. Cannot fail, because the topics are added by now.
+async fn report_cuts(
+    session: &mut Session,
+    mirror: &str,
+    partitions: &[(String, i32)],
+    patience: Duration,
+) -> Cuts {
+    if partitions.is_empty() {
+        return Cuts::default();
+    }
+    let topics: BTreeSet<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+    let topics = Vec::from_iter(topics);
+    session.go_on_until(Instant::now() + patience);
+    let watched = watch(session, mirror, &topics, Wanted::Mirroring, PREPARING_CUTS, &mut |_| {}).await;
+    let told = watched.map(|(_, told)| told).unwrap_or_default();
+    let mut told: BTreeMap<_, _> =
+        told.into_iter().map(|one| ((one.topic.clone(), one.partition), one)).collect();
+    // A partition that no leader has told of counts as not known.
+    let told: Vec<_> =
+        partitions.iter().map(|partition| told.remove(partition).unwrap_or_default()).collect();
+    let cuts = Cuts::of(&told);
+    println!("{}", lines(&cuts.rows(SystemClock::new().now_ms())));
+    output::fields(json!({ "cut": cuts.as_value() }));
+    cuts
 }
 
 async fn dry_run(session: &mut Session, mirror: &str, arguments: &AddArguments) -> Result<(), Failure> {
@@ -181,6 +260,9 @@ async fn choose(session: &mut Session, mirror: &str, patterns: &[String]) -> Res
             patterns.join(", ")
         )));
     }
+    let names = topics.iter().map(|topic| topic.name.as_str());
+    Selection::new(patterns)?
+        .require_matches(names, &format!("that mirror {mirror} can see at its source"))?;
     Ok(topics
         .into_iter()
         .map(|topic| Chosen {

@@ -27,6 +27,7 @@ const MIRROR_RESOURCE: i8 = 64;
 const DEFAULT_CONFIG: i8 = 5;
 /// Topics named in a message.
 const NAMED: usize = 10;
+pub(super) const NOTHING_CHANGED: &str = "nothing was changed: ";
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -195,7 +196,7 @@ pub(super) fn check_topics(
     let more = refused.len().saturating_sub(NAMED);
     let more = if more > 0 { format!("; and {more} more") } else { String::new() };
     let shown = refused[..refused.len().min(NAMED)].join("; ");
-    Err(Failure::refused(format!("{what}: nothing was changed: {shown}{more}")))
+    Err(Failure::refused(format!("{what}: {NOTHING_CHANGED}{shown}{more}")))
 }
 
 #[cfg(test)]

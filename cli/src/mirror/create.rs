@@ -9,7 +9,7 @@ use protocol::mirror::CreateMirrorRequest;
 use serde_json::json;
 
 use super::add::add_new_topics;
-use super::change::{read_mirror_config, text, visible_configs, wire_configs};
+use super::change::{NOTHING_CHANGED, read_mirror_config, text, visible_configs, wire_configs};
 use super::check::{Checks, check_source};
 use super::wish::{Stored, Wish};
 use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
@@ -109,10 +109,20 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     if wish.patterns.is_empty() {
         return Ok(());
     }
-    add_new_topics(&mut session, mirror, &checks).await?;
+    let added = add_new_topics(&mut session, mirror, &checks).await;
+    added.map_err(|failure| if created { after_creation(failure) } else { failure })?;
     let look = output::next(format!("kagami status {}", session.site().flags()));
     let line = format!("Added {topics}. The brokers add each new topic that matches. Look: {look}");
     output::done(&line, json!({ "added": names }))
+}
+
+/// The refusal of the topics does not know that the same command has created the mirror.
+fn after_creation(failure: Failure) -> Failure {
+    let Failure::Refused(why) = failure else { return failure };
+    let why = why.replacen(NOTHING_CHANGED, "", 1);
+    Failure::refused(format!(
+        "the mirror was created, but no topic was added: {why}. When the cause is gone, repeat the command"
+    ))
 }
 
 async fn checked(session: &mut Session, wish: &Wish, arguments: &CreateArguments) -> Result<Checks, Failure> {
@@ -165,4 +175,19 @@ fn require_same(wish: &Wish, stored: &Stored, has_same_login: bool) -> Result<()
     };
     let why = format!("the mirror exists, and {why}. Nothing was changed; use mirror alter");
     Err(Failure::code(&format!("mirror {}", wish.mirror), ErrorCode::MirrorAlreadyExists.code(), Some(&why)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_of_the_topics_does_not_deny_the_new_mirror() {
+        let said = after_creation(Failure::refused(format!("mirror m: {NOTHING_CHANGED}t: why"))).to_string();
+        assert!(
+            said.starts_with("the mirror was created, but no topic was added: mirror m: t: why"),
+            "{said}"
+        );
+        assert_eq!(after_creation(Failure::timed_out("no answer")).to_string(), "timed out: no answer");
+    }
 }

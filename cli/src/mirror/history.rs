@@ -17,6 +17,9 @@ use crate::{output, words};
 /// The work is done by then, so the history may hold up the exit only for a moment.
 const REPORT_PATIENCE: Duration = Duration::from_secs(2);
 
+/// An entry names at most so many of its topics.
+const NAMED_TOPICS: usize = 10;
+
 pub const COLUMNS: [&str; 7] = ["when", "who", "from", "command", "result", "took", "missing here"];
 
 /// One run of a verb.
@@ -171,9 +174,19 @@ pub async fn read(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Ent
     Ok(response.entries.into_iter().map(Entry::from).collect())
 }
 
+/// Whether the topic may be among the topics of the command.
+pub(super) fn may_name(told: &HistoryEntry, topic: &str) -> bool {
+    told.topics.len() >= NAMED_TOPICS || told.topics.iter().any(|name| name.as_str() == topic)
+}
+
 /// Whether the command has made topics writable.
 pub(super) fn is_release(entry: &Entry) -> bool {
     matches!(&*entry.told.verb, "failover" | "remove" | "switchover" | "drill")
+}
+
+/// When a command last made topics of the mirror writable.
+pub async fn last_release_ms(session: &mut Session, mirror: &str) -> Result<Option<i64>, Failure> {
+    Ok(read(session, Some(mirror)).await?.into_iter().rfind(is_release).map(|entry| entry.told.at_ms))
 }
 
 /// Who has changed a mirror, when, and with which result. The cluster keeps the newest 1,000 commands.

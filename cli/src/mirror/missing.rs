@@ -98,9 +98,10 @@ impl Missing {
         let span =
             lacking.map(|behind| behind.behind_ms).max_by_key(|span| span.unwrap_or(i64::MAX)).flatten();
         let span = span.map(|span| format!(" ({} of data)", words::duration_ms(span))).unwrap_or_default();
+        let remedy = format!("If {source} runs Kagami, a later `failback` saves what is missing");
         vec![
             ("missing here", self.told_of(source) + &span),
-            ("not known", format!("{}. A later `failback` saves what is missing", self.untold(source))),
+            ("not known", format!("{}. {remedy}", self.untold(source))),
         ]
     }
 

@@ -2,11 +2,14 @@
 
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
+use protocol::mirror::cut_detail::CutDetail;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
 use serde_json::{Value, json};
 
 use super::add::{AddArguments, Chosen};
 use super::change::{plural, text};
+use super::cuts::{Cut, Cuts};
+use super::older::Older;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -15,7 +18,7 @@ use crate::session::Session;
 const NAMED: usize = 10;
 
 /// A partition, or a topic that has none here.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct Row {
     topic: String,
     partition: Option<i32>,
@@ -23,6 +26,8 @@ struct Row {
     keeps_up_to: Option<i64>,
     /// `None`: not known.
     to_delete: Option<i64>,
+    /// Below the source's log start. `None`: not known.
+    older: Option<i64>,
     note: Option<String>,
     /// Add would be refused because of it, whatever it may delete.
     refused: bool,
@@ -48,6 +53,7 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
                 log_end: None,
                 keeps_up_to: None,
                 to_delete: (!refused).then_some(0),
+                older: (!refused).then_some(0),
                 note: note.or_else(|| Some("no records here".to_owned())),
                 refused,
             });
@@ -58,6 +64,7 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
             log_end: known(partition.log_end_offset),
             keeps_up_to: known(partition.keeps_up_to),
             to_delete: known(partition.records_to_delete),
+            older: known(partition.older_records),
             note: message(partition.error_code, partition.error_message.as_deref()),
             refused: partition.error_code != 0,
         }));
@@ -88,7 +95,8 @@ fn verdict(rows: &[Row], may_delete: bool) -> Result<String, String> {
             0 => String::new(),
             _ => format!(" {waiting} partition{} would be read-only and copy nothing.", plural(waiting)),
         };
-        return Ok(format!("No record here would be deleted.{more} Nothing was changed."));
+        let other = if rows.iter().any(|row| row.older > Some(0)) { " other" } else { "" };
+        return Ok(format!("No{other} record here would be deleted.{more} Nothing was changed."));
     }
     let all: i64 = topics.iter().map(|(_, count)| count).sum();
     let shown: Vec<String> =
@@ -109,7 +117,7 @@ async fn ask(
     mirror: &str,
     recopy: bool,
     chosen: &[Chosen],
-) -> Result<Vec<Row>, Failure> {
+) -> Result<(Older, Vec<Row>), Failure> {
     let topics = chosen
         .iter()
         .map(|topic| TopicToPlan { topic_id: topic.topic_id, name: TopicName(text(&topic.name)) });
@@ -121,21 +129,50 @@ async fn ask(
     };
     let response = session.call(request).await?;
     Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
-    Ok(rows(response.topics))
+    Ok((Older::of(&response.topics), rows(response.topics)))
+}
+
+/// What Add is about to delete.
+pub struct Counted {
+    older: Older,
+    rows: Vec<Row>,
+}
+
+impl Counted {
+    pub async fn ask(
+        session: &mut Session,
+        mirror: &str,
+        arguments: &AddArguments,
+        chosen: &[Chosen],
+    ) -> Result<Counted, Failure> {
+        let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
+        Ok(Counted { older, rows })
+    }
+
+    /// The plan of an Add counts offsets, and markers of transactions have offsets too.
+    pub fn cuts(&self) -> Cuts {
+        let cut = |row: &Row| {
+            let detail = CutDetail { offsets: row.to_delete?, records: -1, bytes: -1, ..Default::default() };
+            Some(Cut {
+                topic: row.topic.clone(),
+                partition: row.partition.unwrap_or(-1),
+                broker: None,
+                detail,
+            })
+        };
+        self.rows.iter().map(cut).collect()
+    }
+
+    /// The partitions that this Add may cut. In a topic that `is_copied`, only those that still wait are cut.
+    pub fn partitions(&self, is_copied: impl Fn(&str) -> bool) -> Vec<(String, i32)> {
+        let open = self.rows.iter().filter(|row| row.to_delete != Some(0) || !is_copied(&row.topic));
+        open.filter_map(|row| Some((row.topic.clone(), row.partition?))).collect()
+    }
 }
 
 /// Tells a person what Add is about to delete. `false`: Add deletes nothing.
-pub async fn warn(
-    session: &mut Session,
-    mirror: &str,
-    arguments: &AddArguments,
-    chosen: &[Chosen],
-) -> Result<bool, Failure> {
-    if session.are_controllers() {
-        println!("The number of records that this deletes is not known, because only brokers can count.");
-        return Ok(true);
-    }
-    let mut rows = ask(session, mirror, arguments.recopy, chosen).await?;
+pub fn warn(counted: &Counted) -> bool {
+    let (older, mut rows) = (&counted.older, counted.rows.clone());
     rows.retain(|row| row.to_delete != Some(0));
     if !rows.is_empty() {
         print(&rows);
@@ -145,7 +182,10 @@ pub async fn warn(
             false => println!("The number of records that this deletes here is not known."),
         }
     }
-    Ok(!rows.is_empty())
+    if let Some(text) = older.text() {
+        println!("The copying deletes {text}.");
+    }
+    !rows.is_empty() || older.records() > 0
 }
 
 pub async fn show(
@@ -154,23 +194,28 @@ pub async fn show(
     arguments: &AddArguments,
     chosen: &[Chosen],
 ) -> Result<(), Failure> {
-    let rows = ask(session, mirror, arguments.recopy, chosen).await?;
+    let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
     let verdict = verdict(&rows, arguments.delete_local_records);
     if output::is_json() {
         output::print_json(&rows.iter().map(as_value).collect())?;
     } else {
         print(&rows);
+        if let Some(text) = older.text() {
+            println!("The copying would delete {text}.");
+        }
         if let Ok(line) = &verdict {
             println!("{line}");
         }
     }
-    verdict.map(|_| ()).map_err(Failure::refused)
+    verdict.map_err(Failure::refused)?;
+    older.check(session.site().name(), arguments.older)
 }
 
 fn as_value(row: &Row) -> Value {
     json!({
         "topic": row.topic, "partition": row.partition, "log_end_offset": row.log_end,
         "keeps_up_to": row.keeps_up_to, "records_to_delete": row.to_delete, "note": row.note,
+        "older_records": row.older,
     })
 }
 

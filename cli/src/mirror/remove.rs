@@ -39,7 +39,7 @@ pub struct RemoveArguments {
 }
 
 pub async fn remove(arguments: RemoveArguments) -> Result<(), Failure> {
-    let selection = if arguments.all { Selection::all() } else { Selection::new(&arguments.topic)? };
+    let selection = if arguments.all { Selection::all() } else { Selection::lenient(&arguments.topic)? };
     let (mut session, began) = (arguments.target.session()?, Instant::now());
     let mirror = arguments.mirror.name(&mut session).await?;
     let command = Command::new("remove");

@@ -1,7 +1,7 @@
 //! `kagami quorum backup`: writes the committed metadata to a file.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,9 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::target::AnyTarget;
 use crate::{output, words};
+
+/// No backup is so large.
+const MOST_BYTES: u64 = 128 << 20;
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -45,6 +48,11 @@ pub async fn run(BackupArgs { to, dry_run, target }: BackupArgs) -> Result<(), F
         Failure::refused(format!("cannot check the backup ({error}). Use a command of the cluster's version"))
     })?;
     let cluster_id = image.cluster_id.as_deref().ok_or_else(|| Failure::not_told("the cluster id"))?;
+    if let Some(why) = obstacle(&to, cluster_id) {
+        return Err(Failure::refused(format!(
+            "{file} {why}. Nothing was written. Name another file with --to, or move that file away"
+        )));
+    }
     if !dry_run {
         let written = replace(directory, &to, &response.snapshot);
         written.map_err(|error| Failure::refused(format!("cannot write {file}: {error}")))?;
@@ -61,6 +69,19 @@ pub async fn run(BackupArgs { to, dry_run, target }: BackupArgs) -> Result<(), F
         "file": file, "cluster_id": cluster_id, "offset": image.offset.0, "topics": topics, "size_bytes": size,
     });
     output::done(&line, fields)
+}
+
+/// Why the backup must not replace the file. It may replace an empty file, and a snapshot of the same cluster.
+fn obstacle(path: &Path, cluster_id: &str) -> Option<String> {
+    let mut bytes = Vec::new();
+    match File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_end(&mut bytes)) {
+        Ok(0) => None,
+        Ok(_) => match snapshot::read(&bytes).ok().and_then(|image| image.cluster_id) {
+            Some(id) => (*id != *cluster_id).then(|| format!("is a backup of another cluster ({id})")),
+            None => Some("exists, and is no backup that this command can read".to_owned()),
+        },
+        Err(error) => (error.kind() != io::ErrorKind::NotFound).then(|| format!("cannot be read ({error})")),
+    }
 }
 
 /// Only the owner may read the file: without a master key it holds the keys of SCRAM users in clear.

@@ -27,6 +27,10 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::FailingOver => "A FAILOVER has not ended".to_owned(),
         Condition::Preparing => format!("PREPARING to copy from {source}"),
         Condition::Behind => format!("More than a minute BEHIND {source}"),
+        Condition::NotCopied if mirror.has_replaced() => {
+            format!("NOT COPIED: {source} has deleted a topic, and has made a new topic with its name")
+        }
+        Condition::NotCopied => format!("NOT COPIED: {source} has deleted all topics of this mirror"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::FailedOver => format!("Failed over: nothing is copied from {source}"),
@@ -41,6 +45,7 @@ pub fn figure(mirror: &MirrorStatus) -> Option<String> {
             Some(format!("for {}", duration_ms(mirror.at_ms - mirror.silent_since_ms()?)))
         }
         Condition::FirstCopy => Some(format!("{} to go", count(mirror.missing_records()?, "record"))),
+        Condition::NotCopied => None,
         _ => Some(format!("{} behind", duration_ms(mirror.behind_ms()?))),
     }
 }
@@ -96,7 +101,8 @@ fn deaf_brokers(mirror: &MirrorStatus) -> Vec<String> {
 fn group_offsets(mirror: &MirrorStatus) -> Option<String> {
     let told = mirror.described.group_offsets.as_ref().filter(|_| mirror.hears_source())?;
     let is_recent = (0..=OLD_OFFSETS_MS).contains(&told.full_round_ended_ms_ago);
-    let obstacle = told.obstacle.as_deref().filter(|_| !is_recent)?;
+    let first_round = mirror.lacks_first_round().then_some("no full round has ended yet");
+    let obstacle = told.obstacle.as_deref().filter(|_| !is_recent).or(first_round)?;
     Some(format!("Group offsets are not current here: {obstacle}."))
 }
 
@@ -108,7 +114,7 @@ fn completeness(mirror: &MirrorStatus) -> Option<String> {
         return Some("No time is known at which this copy had everything.".to_owned());
     };
     let what = format!("everything that {} had at {}", mirror.source_name(), clock(oldest_ms, mirror.at_ms));
-    Some(match known == all && mirror.described.hidden_topics == 0 {
+    Some(match known == all && mirror.described.hidden_topics == 0 && !mirror.has_replaced() {
         true => format!("This copy has {what}."),
         false => format!(
             "For {} this copy has {what}. For the others no time is known.",
@@ -169,6 +175,12 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
     }
     if mirror.described.pause.is_some() {
         next.push(verb("resume", "", "copies again"));
+    }
+    let replaced = mirror.replaced().filter_map(|group| Some(group.names.first()?.rsplit_once('-')?.0));
+    for topic in replaced.take(SHOWN_GROUPS).map(quoted) {
+        let delete = format!("topic delete {} --topic {topic} --dry-run", here.flags);
+        next.push(Next::new(delete, "the old records here; they must go first"));
+        next.push(verb("add", &format!(" --topic {topic}"), "then copies the new topic"));
     }
     if mirror.condition().tone().needs_person() && (next.is_empty() || !mirror.remarkable().is_empty()) {
         next.push(verb("describe", "", "each partition with its reason"));

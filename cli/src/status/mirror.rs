@@ -1,5 +1,6 @@
 //! PURE: one mirror, put together from the summaries of all brokers that answered.
 
+use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{self, NAMED};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup};
@@ -9,6 +10,9 @@ use crate::mirror::gather::not_negative;
 
 /// The alert rules have the same limit.
 const BEHIND_MS: i64 = 60_000;
+/// How the reasons of `SourceGone` begin. The answer of a broker has no other mark for them.
+const DELETED: &str = "the source deleted this topic";
+const MADE_ANEW: &str = "the source deleted this topic and made a new one";
 
 /// What one broker told of a mirror.
 pub struct Told {
@@ -115,6 +119,10 @@ impl Group {
             newest_answer_ms: at(group.newest_answer_ms_ago),
         }
     }
+
+    fn says(&self, words: &str) -> bool {
+        self.reason.as_deref().is_some_and(|reason| reason.starts_with(words))
+    }
 }
 
 /// The one word for a mirror.
@@ -128,6 +136,7 @@ pub enum Condition {
     FailingOver,
     Preparing,
     Behind,
+    NotCopied,
     FirstCopy,
     Copying,
     FailedOver,
@@ -153,6 +162,7 @@ impl Condition {
             Condition::FailingOver => ("failing_over", Tone::Warning),
             Condition::Preparing => ("preparing", Tone::Warning),
             Condition::Behind => ("behind", Tone::Warning),
+            Condition::NotCopied => ("not_copied", Tone::Bad),
             Condition::FirstCopy => ("first_copy", Tone::Note),
             Condition::Copying => ("copying", Tone::Good),
             Condition::FailedOver => ("failed_over", Tone::Note),
@@ -234,6 +244,20 @@ impl MirrorStatus {
         self.groups.iter().filter(|group| group.kind != Kind::Writable)
     }
 
+    /// The source has a new topic with the name of these partitions, and nothing copies that topic.
+    pub fn replaced(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| group.says(MADE_ANEW))
+    }
+
+    pub fn has_replaced(&self) -> bool {
+        self.replaced().next().is_some()
+    }
+
+    /// Such a mirror asks its source nothing more, so the mirror would not see a new topic.
+    fn has_only_deleted(&self) -> bool {
+        !self.groups.is_empty() && self.groups.iter().all(|group| group.says(DELETED))
+    }
+
     /// A value of each read-only group. `None` if one value is not known, or if no such group exists.
     fn all_of(&self, value: impl Fn(&Group) -> Option<i64>, skips_first_copy: bool) -> Option<Vec<i64>> {
         let counted = self.read_only().filter(|group| !(skips_first_copy && group.kind == Kind::FirstCopy));
@@ -242,7 +266,7 @@ impl MirrorStatus {
     }
 
     pub fn complete_ms(&self) -> Option<i64> {
-        self.all_of(|group| group.complete_ms, true)?.into_iter().min()
+        self.all_of(|group| group.complete_ms, true)?.into_iter().min().filter(|_| !self.has_replaced())
     }
 
     pub fn behind_ms(&self) -> Option<i64> {
@@ -267,6 +291,14 @@ impl MirrorStatus {
         self.count(Kind::Copying) + self.count(Kind::FirstCopy) > 0
     }
 
+    /// The mirror copies records and should copy group offsets, but no broker knows of a full round.
+    pub fn lacks_first_round(&self) -> bool {
+        let is_settled = self.described.group_offsets.as_ref().is_some_and(|told| {
+            told.full_round_ended_ms_ago >= 0 || told.obstacle.as_deref() == Some(COPIES_NO_GROUPS)
+        });
+        self.hears_source() && !is_settled
+    }
+
     pub fn condition(&self) -> Condition {
         let has = |kind| self.count(kind) > 0;
         let is_behind = self.read_only().any(|group| group.behind_ms > Some(BEHIND_MS));
@@ -279,6 +311,7 @@ impl MirrorStatus {
             (has(Kind::Stopping), Condition::FailingOver),
             (has(Kind::Preparing), Condition::Preparing),
             (is_behind, Condition::Behind),
+            (self.has_replaced() || self.has_only_deleted(), Condition::NotCopied),
             (has(Kind::FirstCopy), Condition::FirstCopy),
             (has(Kind::Copying), Condition::Copying),
             (has(Kind::Writable), Condition::FailedOver),

@@ -27,6 +27,9 @@ use observe::Observer;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
+/// The obstacle of a first round of group offsets may pass or last, and no broker can tell which. So `--wait` gives the
+/// round this time.
+const FIRST_ROUND_PATIENCE: Duration = Duration::from_secs(10);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 #[derive(Args)]
@@ -56,10 +59,13 @@ pub async fn run(command: StatusCommand) -> Result<(), Failure> {
     let mut observer = Observer::new(&site, timeout.min(QUICK))?;
     interrupt::last_line("interrupted. `status` changes nothing".to_owned());
     let mut progress = Progress::begin();
+    let mut healthy_since = None;
     loop {
         let status = Box::pin(observer.look(&known_source)).await;
-        if command.wait && !status.is_healthy() && Instant::now() < deadline {
-            progress.show(&format!("waiting: {}", first_trouble(&status)));
+        healthy_since = status.is_healthy().then(|| healthy_since.unwrap_or_else(Instant::now));
+        let awaited = awaited(&status, healthy_since.map(|since| since.elapsed()));
+        if let Some(awaited) = awaited.filter(|_| command.wait && Instant::now() < deadline) {
+            progress.show(&format!("waiting: {awaited}"));
             sleep(WAIT_INTERVAL).await;
             continue;
         }
@@ -90,6 +96,14 @@ fn show(status: &Status, is_repeated: bool) -> Result<(), Failure> {
         (false, _) => println!("{page}"),
     }
     Ok(())
+}
+
+/// What `--wait` waits for. `healthy_for` is `None` while something needs a person.
+fn awaited(status: &Status, healthy_for: Option<Duration>) -> Option<String> {
+    let Some(healthy_for) = healthy_for else { return Some(first_trouble(status)) };
+    let mirror = status.mirrors.iter().find(|mirror| mirror.lacks_first_round())?;
+    (healthy_for < FIRST_ROUND_PATIENCE)
+        .then(|| format!("mirror {}: no full round of group offsets has ended yet", mirror.name))
 }
 
 fn first_trouble(status: &Status) -> String {

@@ -1,6 +1,10 @@
+use common::mirror_state::SourceGone;
+use std::time::Duration;
+
+use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror_summary;
 use protocol::messages::{BrokerId, TopicName};
-use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
+use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail, TopicPartitions};
 
 use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, Role};
 use super::mirror::{Condition, Kind, MirrorStatus, Told};
@@ -69,6 +73,39 @@ pub fn disaster(reason: &str) -> Status {
     status(vec![silent(), failed(reason.to_owned()), silent()], |_| {})
 }
 
+/// All topics of the mirror at `here` are writable.
+pub fn failed_over(here: &str, source: &str) -> Status {
+    let mut status = status(vec![PartitionDetail { writable: true, ..copying() }], |_| {});
+    (status.names, status.mirrors[0].source) = (names(here), Some(names(source)));
+    status
+}
+
+#[test]
+fn the_wait_gives_the_first_round_of_group_offsets_some_time() {
+    let round = |full_round_ended_ms_ago, obstacle: Option<&'static str>| {
+        Some(GroupOffsets {
+            full_round_ended_ms_ago,
+            obstacle: obstacle.map(Into::into),
+            ..Default::default()
+        })
+    };
+    let rows = [
+        (copying(), None, true),
+        (copying(), round(-1, None), true),
+        (copying(), round(-1, Some("the coordinator loads")), true),
+        (copying(), round(-1, Some(COPIES_NO_GROUPS)), false),
+        (copying(), round(90_000, Some("the coordinator loads")), false),
+        (PartitionDetail { writable: true, ..copying() }, None, false),
+    ];
+    for (detail, told, waits) in rows {
+        let mut status = status(vec![detail], |_| {});
+        status.mirrors[0].described.group_offsets.clone_from(&told);
+        assert_eq!(super::awaited(&status, Some(Duration::ZERO)).is_some(), waits, "{told:?}");
+        assert_eq!(super::awaited(&status, Some(super::FIRST_ROUND_PATIENCE)), None);
+        assert_eq!(page::text(&status).contains("Group offsets are not current"), told.is_some());
+    }
+}
+
 #[test]
 fn the_page_of_a_disaster() {
     let expected = "\
@@ -109,6 +146,29 @@ fn one_partition_decides_the_condition() {
     for (detail, condition, behind_ms) in rows {
         let mirror = mirror(&[told(1, vec![copying(), detail.clone()])]);
         assert_eq!((mirror.condition(), mirror.behind_ms()), (condition, behind_ms), "{detail:?}");
+    }
+}
+
+#[test]
+fn a_topic_that_the_source_has_made_anew_needs_a_person() {
+    let gone = |how: SourceGone| {
+        let reason = Some(how.reason("dr", "orders").into());
+        PartitionDetail { state: "STOPPED".into(), writable: true, reason, ..elsewhere(1) }
+    };
+    for (details, is_healthy, words) in [
+        (vec![copying(), gone(SourceGone::Deleted)], true, "This copy has everything"),
+        (vec![gone(SourceGone::Deleted)], false, "NOT COPIED: paris has deleted all topics"),
+        (
+            vec![copying(), gone(SourceGone::MadeAnew)],
+            false,
+            "topic delete --cluster berlin --topic orders --dry-run",
+        ),
+    ] {
+        let status = status(details, |_| {});
+        let page = page::text(&status);
+        assert!(status.is_healthy() == is_healthy && page.contains(words), "{page}");
+        assert_eq!(page.contains("This copy has everything"), is_healthy, "{page}");
+        assert_eq!(status.mirrors[0].complete_ms().is_some(), is_healthy);
     }
 }
 

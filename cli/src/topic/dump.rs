@@ -58,7 +58,10 @@ fn files_in(path: &Path, depth: u8) -> std::io::Result<Vec<PathBuf>> {
         if path.is_dir() && depth > 1 {
             files.extend(files_in(&path, depth - 1)?);
         } else if path.extension().is_some_and(|extension| extension == "log") {
-            files.push(path);
+            // A pipe or a device may never end. If the kind is not known, the attempt to read tells why.
+            if fs::metadata(&path).ok().is_none_or(|found| found.is_file()) {
+                files.push(path);
+            }
         }
     }
     files.sort();

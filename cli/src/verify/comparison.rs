@@ -8,6 +8,7 @@ use protocol::ErrorCode;
 use protocol::mirror::verify_mirror::{VerifiedPartition, VerifyRange};
 
 use crate::failure::Failure;
+use crate::words;
 
 /// The time of the first round. It doubles while nobody gets on: of a compacted log a leader can tell a part only
 /// where it has found the reason for each record that is gone.
@@ -31,7 +32,35 @@ pub struct Compared {
 
 impl Compared {
     pub fn is_equal(&self) -> bool {
-        self.failure.is_none() && self.result.differing == 0 && self.result.missing == 0
+        self.failure.is_none() && self.result.differing == 0 && self.missing() == 0
+    }
+
+    pub fn missing(&self) -> i64 {
+        self.result.missing + self.result.missing_at_start
+    }
+
+    /// For people. A bare `equal` means that both logs were compared from their start to their end.
+    pub fn verdict(&self) -> String {
+        if let Some(why) = &self.failure {
+            return why.clone();
+        }
+        let whole = &self.result;
+        let sides = [(whole.not_compared_at_source, "at the source"), (whole.not_compared_here, "here")];
+        let left =
+            sides.into_iter().filter(|(offsets, _)| *offsets != 0).map(|(offsets, side)| match offsets {
+                ..0 => format!("an unknown number of offsets {side}"),
+                _ => format!("{} {side}", words::count(offsets, "offset")),
+            });
+        let left = left.collect::<Vec<_>>().join(", ");
+        let word = match (self.is_equal(), whole.missing_at_start) {
+            (true, _) if left.is_empty() => "equal".to_owned(),
+            (true, _) => "equal where compared".to_owned(),
+            (false, 0) => "DIFFERENT".to_owned(),
+            (false, offsets) => {
+                format!("DIFFERENT: the copy lacks the oldest {}", words::count(offsets, "offset"))
+            }
+        };
+        if left.is_empty() { word } else { format!("{word}; not compared: {left}") }
     }
 }
 
@@ -186,6 +215,30 @@ mod tests {
         assert!(!compared.is_equal());
         let whole = compared.result;
         assert_eq!((whole.from, whole.to, whole.equal, whole.first_difference), (5, 100, 95, 50));
+    }
+
+    #[test]
+    fn only_two_whole_logs_are_simply_equal() {
+        let table = [
+            ((0, 0, 0), "equal"),
+            ((0, 50, 0), "equal where compared; not compared: 50 offsets at the source"),
+            ((0, 30, 1), "equal where compared; not compared: 30 offsets at the source, 1 offset here"),
+            ((0, 0, -1), "equal where compared; not compared: an unknown number of offsets here"),
+            ((7, 0, 0), "DIFFERENT: the copy lacks the oldest 7 offsets"),
+        ];
+        for ((missing_at_start, not_compared_at_source, not_compared_here), verdict) in table {
+            let mut compared = Compared::default();
+            let first = part(7, 9, 20);
+            compared.add(VerifiedPartition {
+                missing_at_start,
+                not_compared_at_source,
+                not_compared_here,
+                ..first
+            });
+            // A later part takes the earlier parts for not compared.
+            compared.add(VerifiedPartition { missing_at_start, not_compared_here: 2, ..part(9, 20, 20) });
+            assert_eq!((&*compared.verdict(), compared.missing()), (verdict, missing_at_start));
+        }
     }
 
     #[test]

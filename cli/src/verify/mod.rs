@@ -14,7 +14,7 @@ use protocol::StrBytes;
 use protocol::messages::{MetadataResponse, TopicName};
 use protocol::mirror::verify_mirror::{VerifyMirrorRequest, VerifyMirrorResponse, VerifyTopic};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::comparison::{Compared, Comparison, Id};
 use crate::failure::Failure;
@@ -27,6 +27,8 @@ use crate::topic::metadata;
 
 /// Between two rounds in which nothing could be compared.
 const PAUSE: Duration = Duration::from_millis(200);
+/// After --timeout the command waits so long for the answers of the last round.
+const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 /// Compare the bytes of a mirror with its source. Without --timeout it takes the time that it needs.
 #[derive(Args)]
@@ -77,7 +79,11 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
         }
         // Without a deadline there is time as long as the brokers answer. With one, the last answer comes at its end.
         session.go_on_until(deadline.unwrap_or_else(|| Instant::now() + common.timeout()) + QUICK);
-        round(&mut session, &mirror, &mut comparison, begin, deadline).await?;
+        let round = round(&mut session, &mirror, &mut comparison, begin, deadline);
+        match deadline {
+            Some(deadline) => timeout_at(deadline + LAST_ANSWERS, round).await.unwrap_or(Ok(()))?,
+            None => round.await?,
+        }
         show_progress(&comparison);
     }
     crate::terminal::clear_progress();
@@ -203,12 +209,17 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
         let holds = compared.is_equal();
         failed += usize::from(compared.failure.is_some());
         differing += usize::from(compared.failure.is_none() && !holds);
-        let verdict = if holds { "equal" } else { "DIFFERENT" }.to_owned();
+        // Scripts compare `result` with these two words, and the ordinary lag must not disturb these scripts.
+        let word = if holds { "equal" } else { "DIFFERENT" }.to_owned();
+        let result = if as_json { compared.failure.clone().unwrap_or(word) } else { compared.verdict() };
+        let (missing, known) = (compared.missing(), |offsets: i64| (offsets >= 0).then_some(offsets));
         let whole = compared.result;
         rows.push(json!({
             "topic": topic, "partition": partition, "from": whole.from, "to": whole.to, "equal": whole.equal,
-            "compacted": whole.compacted, "differing": whole.differing, "missing": whole.missing,
-            "first_difference": whole.first_difference, "result": compared.failure.unwrap_or(verdict),
+            "compacted": whole.compacted, "differing": whole.differing, "missing": missing,
+            "first_difference": whole.first_difference, "result": result, "missing_at_start": whole.missing_at_start,
+            "not_compared_at_source": known(whole.not_compared_at_source),
+            "not_compared_here": known(whole.not_compared_here),
         }));
     }
     if as_json {

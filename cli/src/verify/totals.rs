@@ -12,6 +12,8 @@ pub struct Totals {
     pub records: i64,
     /// A record that one side lacks without a reason counts too.
     pub differing: i64,
+    /// Those of the differing records that lie below the copy's log start.
+    pub missing_at_start: i64,
     pub partitions_not_compared: usize,
 }
 
@@ -26,7 +28,8 @@ pub async fn compare(session: &mut Session, mirror: &str, partitions: Vec<Id>) -
     }
     let mut totals = Totals::default();
     for compared in comparison.into_results().into_values() {
-        let differing = compared.result.differing + compared.result.missing;
+        let differing = compared.result.differing + compared.missing();
+        totals.missing_at_start += compared.result.missing_at_start;
         totals.records += compared.result.equal + differing;
         totals.differing += differing;
         totals.partitions_not_compared += usize::from(compared.failure.is_some());

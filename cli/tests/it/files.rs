@@ -49,6 +49,12 @@ fn a_wrong_file_of_mirrors_is_told_with_its_place_and_without_secrets() {
         (entry("config = { request.timeout.ms = 1 }"), "in quotes"),
         (entry("config = { 'request.timeout' = 1 }"), "request.timeout.ms"),
         (entry("config = { 'ssl.key.password' = 'hunter2' }"), "belongs in the properties file"),
+        (entry("config = { 'security.protocol' = 'SASL_PLAINTEXT' }"), "belongs in the properties file"),
+        (entry("config = { 'sasl.mechanism' = 'PLAIN' }"), "belongs in the properties file"),
+        (
+            entry("config = { 'ssl.endpoint.identification.algorithm' = '' }"),
+            "belongs in the properties file",
+        ),
         (entry(&format!("topics = {}", "[".repeat(100_000))), "line 3"),
         ("#".repeat(2 << 20), "larger than"),
     ] {

@@ -134,11 +134,8 @@ impl Connection {
     pub(super) fn common_version(&self, key: ApiKey) -> Result<i16, ClientError> {
         self.version_of(key).ok_or_else(|| ClientError::UnsupportedApi {
             address: self.address.clone(),
-            api: key.name(),
-            theirs: match self.versions.range(key as i16) {
-                Some((min, max)) => format!("{min} to {max}"),
-                None => "none".to_owned(),
-            },
+            api: key,
+            theirs: self.versions.range(key as i16),
         })
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use protocol::ApiKey;
 use thiserror::Error;
 
 use super::identity::NodeIdentity;
@@ -57,10 +58,9 @@ pub enum ClientError {
     #[error("request {api} version {version} cannot be written: {reason}")]
     Encode { api: &'static str, version: i16, reason: String },
 
-    #[error(
-        "{address} and this program have no version of {api} in common (there: {theirs}); upgrade the older one"
-    )]
-    UnsupportedApi { address: String, api: &'static str, theirs: String },
+    /// `theirs`: the lowest and the highest version there.
+    #[error("{address} {}", unsupported(*.api, *.theirs))]
+    UnsupportedApi { address: String, api: ApiKey, theirs: Option<(i16, i16)> },
 
     #[error("{address} refused the version negotiation with error code {error_code}")]
     Negotiation { address: String, error_code: i16 },
@@ -80,6 +80,16 @@ pub enum ClientError {
     Broken { address: String },
 }
 
+fn unsupported(key: ApiKey, theirs: Option<(i16, i16)>) -> String {
+    let api = key.name();
+    // No upgrade of Apache Kafka brings Kagami's own APIs, which begin with CreateMirror.
+    if theirs.is_none() && key >= ApiKey::CreateMirror {
+        return format!("does not serve {api}: that node does not run Kagami, or it runs an older version");
+    }
+    let theirs = theirs.map_or("none".to_owned(), |(min, max)| format!("{min} to {max}"));
+    format!("and this program have no version of {api} in common (there: {theirs}); upgrade the older one")
+}
+
 impl ClientError {
     /// One side does not trust the other side. Another try with the same settings would end in the same way.
     pub fn is_distrust(&self) -> bool {
@@ -89,5 +99,23 @@ impl ClientError {
     /// Whether the connection can carry further calls.
     pub fn connection_is_usable(&self) -> bool {
         matches!(self, ClientError::Encode { .. } | ClientError::UnsupportedApi { .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_without_an_api_of_kagami_may_be_another_program() {
+        let rows = [
+            (ApiKey::AlterFence, None, "does not run Kagami"),
+            (ApiKey::AlterFence, Some((1, 2)), "(there: 1 to 2); upgrade"),
+            (ApiKey::Fetch, None, "(there: none); upgrade"),
+        ];
+        for (api, theirs, words) in rows {
+            let said = ClientError::UnsupportedApi { address: "a:1".into(), api, theirs }.to_string();
+            assert!(said.contains(words), "{said}");
+        }
     }
 }

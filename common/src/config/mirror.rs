@@ -9,11 +9,14 @@ use super::error::{ConfigError, nearest_key};
 use super::listener::HostPort;
 use super::reader::find;
 use super::topic::MIRROR_NAME;
-use crate::expression::{Alternative, Expression, ExpressionError, PROGRAM_BYTES};
+use crate::expression::{Alternative, Expression, ExpressionError, PROGRAM_BYTES, check_classes};
 
 mod secrets;
 
-pub use secrets::{check_redirection, check_secrets, client_properties, security_warning};
+pub use secrets::{
+    ROUTE, check_redirection, check_secrets, client_properties, has_login_secret, redirecting_key,
+    security_warning,
+};
 
 pub mod acls;
 pub mod login;
@@ -211,6 +214,9 @@ impl TopicPropertiesExclude {
     }
 }
 
+/// The obstacle that a broker tells of a mirror that copies no group.
+pub const COPIES_NO_GROUPS: &str = "mirror.groups.include is empty";
+
 /// Which group offsets a mirror copies, and when (group-offsets.md).
 #[derive(Clone, Debug)]
 pub struct MirrorGroups {
@@ -241,6 +247,7 @@ impl Patterns {
         let invalid = |item: &str, reason: ExpressionError| {
             ConfigError::invalid(key, item, format!("allowed are regular expressions: {reason}"))
         };
+        check_classes(value).map_err(|reason| invalid(value, reason))?;
         let mut alternatives = Vec::new();
         for item in split_list(value) {
             alternatives.push(Alternative::new(item).map_err(|reason| invalid(item, reason))?);
@@ -296,6 +303,17 @@ impl MirrorConfig {
 
 pub fn mirror_config_def(key: &str) -> Option<&'static ConfigDef> {
     find(MIRROR_CONFIGS, key)
+}
+
+/// The check of this value compiles at most as much as so many regular expressions of the largest size.
+pub fn programs_to_compile(key: &str, value: &str) -> usize {
+    match key {
+        // The check refuses these values before it compiles.
+        _ if value.len() > MAX_VALUE_BYTES => 0,
+        TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE | topics::INCLUDE | topics::EXCLUDE => 1,
+        acls::INCLUDE => crate::security::acl::Include::programs_to_compile(value),
+        _ => 0,
+    }
 }
 
 /// Whether a mirror may have this value.

@@ -201,6 +201,22 @@ impl TopicImage {
         image.is_some_and(|image| image.is_released_under(mirror.association))
     }
 
+    /// If this is the release of a partition that was added after a failover: the cluster that the other partitions
+    /// had copied. The new partition has copied nothing, so it shares offset 0 with that cluster (ADR 6).
+    pub fn source_before_added(&self, release: &Release) -> Option<&str> {
+        if release.offset.is_some() || !release.source_cluster_id.is_empty() {
+            return None;
+        }
+        let mirrors = self.partitions.iter().map(|image| &image.mirror);
+        let mut releases = mirrors.flat_map(|mirror| mirror.history.iter().chain(&mirror.release));
+        let copied = releases.find(|sister| {
+            sister.association == release.association
+                && sister.offset.is_some()
+                && sister.released_at < release.released_at
+        });
+        copied.map(|sister| sister.source_cluster_id.as_str())
+    }
+
     /// The newest association, if every partition there is has been released under it.
     fn released_association(&self) -> Option<Association> {
         let association = self.mirror.as_ref()?.association;

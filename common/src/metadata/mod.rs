@@ -34,6 +34,10 @@ pub use local_changes::LocalChanges;
 pub use record::{MetadataBatch, MetadataRecord};
 pub use replay::ApplyError;
 
+/// A broker decodes no larger message of its subscription. Brokers of version 0.1 have this limit too, so a controller
+/// must never send more.
+pub const SUBSCRIPTION_MESSAGE_BYTES: usize = 16 << 20;
+
 #[cfg(test)]
 mod golden;
 #[cfg(test)]

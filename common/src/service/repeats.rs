@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::Request;
 use protocol::messages::OffsetFetchRequest;
 
+/// For a request of ours that can name partitions which do not exist. Each partition has a long answer.
+pub const MOST_PARTITIONS: usize = 100_000;
+
 pub fn remove(request: &mut Request) {
     use Request as R;
     match request {
@@ -47,6 +50,20 @@ pub fn remove(request: &mut Request) {
             let mut asked = Asked::default();
             request.topics.retain_mut(|topic| {
                 asked.keep(topic.name.clone(), &mut topic.partition_indexes, |index| *index)
+            });
+        }
+        R::PlanMirror(request) => keep_first_by(&mut request.topics, |topic| topic.name.clone()),
+        R::VerifyMirror(request) => {
+            let mut asked = Asked::default();
+            request
+                .topics
+                .retain_mut(|topic| asked.keep(topic.name.clone(), &mut topic.partitions, |index| *index));
+        }
+        R::LastMirroredOffsets(request) => {
+            let mut asked = Asked::default();
+            request.topics.retain_mut(|topic| {
+                let key = (topic.name.clone(), topic.topic_id);
+                asked.keep(key, &mut topic.partitions, |partition| partition.partition_index)
             });
         }
         _ => {}
@@ -109,6 +126,9 @@ mod tests {
     use protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
     use protocol::messages::offset_fetch_request::*;
     use protocol::messages::*;
+    use protocol::mirror::last_mirrored_offsets::TopicState;
+    use protocol::mirror::verify_mirror::VerifyTopic;
+    use protocol::mirror::{LastMirroredOffsetsRequest, PlanMirrorRequest, VerifyMirrorRequest};
 
     use super::{Request, remove};
 
@@ -125,7 +145,12 @@ mod tests {
             let produced = TopicRequest::default().with_partition_indexes([1, 0].repeat(times));
             let deleted = OffsetDeleteRequestTopic::default()
                 .with_partitions(vec![OffsetDeleteRequestPartition::default(); times]);
+            let verified = VerifyTopic { partitions: [1, 0].repeat(times), ..Default::default() };
+            let mirrored = TopicState { partitions: vec![Default::default(); times], ..Default::default() };
             vec![
+                PlanMirrorRequest { topics: vec![Default::default(); times], ..Default::default() }.into(),
+                VerifyMirrorRequest { topics: vec![verified; times], ..Default::default() }.into(),
+                LastMirroredOffsetsRequest { topics: vec![mirrored; times], ..Default::default() }.into(),
                 DescribeGroupsRequest::default().with_groups(ids()).into(),
                 ConsumerGroupDescribeRequest::default().with_group_ids(ids()).into(),
                 ShareGroupDescribeRequest::default().with_group_ids(ids()).into(),

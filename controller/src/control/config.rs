@@ -16,6 +16,7 @@ use super::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
 use super::partition::{Scope, after_config_change};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, MIN_INSYNC_REPLICAS_CONFIG};
+use super::work::{Work, given_bytes};
 use super::{ControlError, internal_topics, limits, min_isr, topic};
 
 fn refusal(error: ConfigError) -> ControlError {
@@ -43,10 +44,11 @@ pub fn validate_mirror_secrets(values: &ConfigMap) -> Result<(), ControlError> {
 }
 
 /// The configs of CreateTopics.
-pub fn validate_new_topic_configs(
+pub(super) fn validate_new_topic_configs(
     image: &MetadataImage,
     settings: &ControlSettings,
     configs: &[(String, Option<String>)],
+    work: &mut Work,
 ) -> Result<Vec<(String, String)>, ControlError> {
     let mut map = ConfigMap::new();
     for (key, value) in configs {
@@ -64,10 +66,14 @@ pub fn validate_new_topic_configs(
         }
     }
     if !map.is_empty() {
-        limits::check_bytes(limits::bytes_of(&map))?;
+        work.take_for_configs("", &ConfigMap::new(), configs.iter().map(pair_bytes))?;
         validate_topic_map(image, settings, &map)?;
     }
     Ok(map.into_iter().collect())
+}
+
+fn pair_bytes((key, value): &(String, Option<String>)) -> usize {
+    given_bytes(key, value.as_deref())
 }
 
 fn validate_topic_map(
@@ -115,7 +121,8 @@ pub fn incremental_alter(
     settings: &ControlSettings,
     resources: &[AlterResource<Change>],
 ) -> ControllerResult<AlterResults> {
-    alter(image, settings, resources, |resource, current, changes| {
+    let size = |change: &Change| given_bytes(&change.key, change.value.as_deref());
+    alter(image, settings, resources, size, |resource, current, changes| {
         let mut next = current.clone();
         let mut seen = BTreeSet::new();
         for change in changes {
@@ -134,7 +141,7 @@ pub fn legacy_alter(
     settings: &ControlSettings,
     resources: &[AlterResource<(String, Option<String>)>],
 ) -> ControllerResult<AlterResults> {
-    alter(image, settings, resources, |resource, current, changes| {
+    alter(image, settings, resources, pair_bytes, |resource, current, changes| {
         let mut next = ConfigMap::new();
         for (key, value) in changes {
             if is_mirror_name(resource, key) {
@@ -166,13 +173,14 @@ fn alter<C>(
     image: &MetadataImage,
     settings: &ControlSettings,
     resources: &[AlterResource<C>],
+    size: fn(&C) -> usize,
     next_map: impl Fn(&ConfigResource, &ConfigMap, &[C]) -> Result<ConfigMap, ControlError>,
 ) -> ControllerResult<AlterResults> {
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
     for resource in resources {
         *times.entry((resource.resource_type, resource.name.as_str())).or_default() += 1;
     }
-    let (mut records, mut room) = (Vec::new(), limits::Room::default());
+    let (mut records, mut room, mut work) = (Vec::new(), limits::Room::default(), Work::default());
     let results = resources
         .iter()
         .map(|asked| {
@@ -181,9 +189,10 @@ fn alter<C>(
                 return refuse(ErrorCode::InvalidRequest, "Each resource must appear at most once.");
             }
             let resource = resource_of(image, asked.resource_type, &asked.name)?;
-            let current = image.configs.get(&resource).map(|map| (**map).clone()).unwrap_or_default();
+            let current = image.configs.get(&resource).cloned().unwrap_or_default();
+            work.take_for_configs(&resource.name, &current, asked.changes.iter().map(size))?;
             let next = next_map(&resource, &current, &asked.changes)?;
-            validate_map(image, settings, &resource, &current, &next)?;
+            validate_map(image, settings, &resource, &current, &next, &mut work)?;
             super::secrets::check_configs(settings, &current, &next)?;
             room.take_for_configs(image, &resource, &current, &next)?;
             records.extend(difference(&resource, &current, &next));
@@ -305,6 +314,7 @@ fn validate_map(
     resource: &ConfigResource,
     current: &ConfigMap,
     next: &ConfigMap,
+    work: &mut Work,
 ) -> Result<(), ControlError> {
     let changed = next.iter().filter(|(key, value)| current.get(*key) != Some(*value));
     match resource.resource_type {
@@ -324,6 +334,7 @@ fn validate_map(
             common::config::groups::validate_group_configs(&settings.properties, next).map_err(refusal)
         }
         ConfigResourceType::Mirror => {
+            work.take_for_mirror(changed.clone())?;
             for (key, value) in changed {
                 validate_mirror(key, value)?;
             }

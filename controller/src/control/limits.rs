@@ -21,7 +21,7 @@ const RESOURCE_BYTES: usize = 1 << 20;
 const KIND_BYTES: usize = 16 << 20;
 const BYTES_BESIDE_A_NAME: usize = 128;
 
-fn at_most(found: usize, most: usize, what: &str) -> Result<(), ControlError> {
+pub(super) fn at_most(found: usize, most: usize, what: &str) -> Result<(), ControlError> {
     if found <= most {
         return Ok(());
     }

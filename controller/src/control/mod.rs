@@ -29,6 +29,7 @@ pub mod secrets;
 pub mod settings;
 pub mod topic;
 pub mod unclean;
+mod work;
 
 pub use result::{ControlError, ControllerResult};
 pub use settings::ControlSettings;

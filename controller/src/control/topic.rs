@@ -13,6 +13,7 @@ use protocol::error_code::ErrorCode;
 use super::placement::{PlacementSeed, PlacementSpec, place};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, is_active};
+use super::work::Work;
 use super::{ControlError, config};
 
 /// As Kafka: one request makes at most so many partitions.
@@ -53,6 +54,7 @@ struct Draft<'a> {
     /// Names with `.` read as `_`, of all topics; built on the first need of one.
     folded: Option<HashSet<String>>,
     ids: HashSet<TopicId>,
+    work: Work,
 }
 
 /// CreateTopics. Each topic succeeds or fails by itself; those that succeed are one atomic batch.
@@ -67,7 +69,7 @@ pub fn create_topics(
     for topic in topics {
         *seen.entry(topic.name.as_str()).or_default() += 1;
     }
-    let mut draft = Draft { image, folded: None, ids: HashSet::new() };
+    let mut draft = Draft { image, folded: None, ids: HashSet::new(), work: Work::default() };
     let mut records = Vec::new();
     let mut partitions = 0;
     let results = topics
@@ -76,14 +78,11 @@ pub fn create_topics(
             if seen.get(topic.name.as_str()).is_some_and(|times| *times > 1) {
                 return refuse(ErrorCode::InvalidRequest, "Duplicate topic name.");
             }
+            // Also before the work: else each further topic would get its partitions placed, only to be refused.
+            check_partitions(partitions)?;
             let (created, new) = create_topic(&mut draft, settings, topic, random)?;
             partitions += created.partitions as usize;
-            if partitions > MAX_PARTITIONS_PER_REQUEST {
-                return refuse(
-                    ErrorCode::PolicyViolation,
-                    "Excessively large number of partitions per request.",
-                );
-            }
+            check_partitions(partitions)?;
             draft.ids.insert(created.topic_id);
             if let Some(folded) = &mut draft.folded {
                 folded.insert(fold(&topic.name));
@@ -93,6 +92,13 @@ pub fn create_topics(
         })
         .collect();
     ControllerResult::new(if validate_only { Vec::new() } else { records }, results)
+}
+
+fn check_partitions(count: usize) -> Result<(), ControlError> {
+    if count > MAX_PARTITIONS_PER_REQUEST {
+        return refuse(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.");
+    }
+    Ok(())
 }
 
 fn create_topic(
@@ -143,7 +149,7 @@ fn create_topic(
     {
         return refuse(ErrorCode::TopicAlreadyExists, format!("Topic id {id} is used by another topic."));
     }
-    let configs = config::validate_new_topic_configs(image, settings, &topic.configs)?;
+    let configs = config::validate_new_topic_configs(image, settings, &topic.configs, &mut draft.work)?;
     let only_active = source_id.is_some();
     let replicas = replicas_of(image, settings, topic, only_active, random)?;
     let topic_id = match source_id {
@@ -211,9 +217,7 @@ fn replicas_of(
         );
     }
     let partitions = if topic.partitions == -1 { settings.num_partitions } else { topic.partitions };
-    if partitions as usize > MAX_PARTITIONS_PER_REQUEST {
-        return refuse(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.");
-    }
+    check_partitions(partitions as usize)?;
     let replication_factor = match topic.replication_factor {
         -1 => settings.default_replication_factor,
         given => given,

@@ -2,13 +2,16 @@
 
 use common::ids::BrokerId;
 use common::metadata::commands::MirrorCommand;
-use common::metadata::record::{ConfigResource, CutKind};
+use common::metadata::record::{ConfigResourceType, CutKind};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX, SourceGone};
 use tracing::info;
 
 /// A mass election must not flood the log.
 const MAX_LINES: usize = 50;
+/// Clients and sources choose names of up to 32 kB. The name of each topic and each mirror stays whole.
+const NAME_LETTERS: usize = 256;
+const TEXT_LETTERS: usize = 1_000;
 
 /// A line for the log. Some lines are events of docs/reference/events.md.
 pub struct Line {
@@ -18,7 +21,7 @@ pub struct Line {
 
 enum Subject {
     Broker { id: i32, fenced: bool },
-    Config { resource: ConfigResource, key: String },
+    Config { kind: ConfigResourceType, name: String, key: String },
     Command(Box<MirrorCommand>),
     Other,
 }
@@ -29,8 +32,8 @@ impl Line {
         match &self.subject {
             Subject::Broker { id, fenced: true } => info!(event = "broker.fenced", broker = id, "{text}"),
             Subject::Broker { id, fenced: false } => info!(event = "broker.unfenced", broker = id, "{text}"),
-            Subject::Config { resource, key } => {
-                info!(event = "config.changed", kind = ?resource.resource_type, name = &*resource.name, key, "{text}")
+            Subject::Config { kind, name, key } => {
+                info!(event = "config.changed", ?kind, name, key, "{text}")
             }
             Subject::Command(command) => info!(
                 event = "mirror.command",
@@ -56,7 +59,7 @@ pub fn lines(reason: &str, records: &[MetadataRecord], after: &MetadataImage) ->
         if lines.len() >= MAX_LINES && matches!(subject, Subject::Other) {
             is_cut_short = is_cut_short || line(record, after).is_some();
         } else if let Some(text) = line(record, after) {
-            lines.push(Line { text: format!("{text} ({reason})"), subject });
+            lines.push(Line { text: format!("{} ({reason})", shortened(&text, TEXT_LETTERS)), subject });
         }
     }
     if is_cut_short {
@@ -67,6 +70,13 @@ pub fn lines(reason: &str, records: &[MetadataRecord], after: &MetadataImage) ->
     lines
 }
 
+fn shortened(text: &str, most_letters: usize) -> String {
+    match text.char_indices().nth(most_letters) {
+        Some((end, _)) => format!("{}... ({} bytes)", &text[..end], text.len()),
+        None => text.to_owned(),
+    }
+}
+
 fn subject(record: &MetadataRecord) -> Subject {
     match record {
         MetadataRecord::BrokerChange { broker_id, fenced: Some(fenced), .. } => {
@@ -74,7 +84,8 @@ fn subject(record: &MetadataRecord) -> Subject {
         }
         // A failover changes this key of every topic, and has an event of its own.
         MetadataRecord::Config { resource, key, .. } if key != MIRROR_NAME_CONFIG => {
-            Subject::Config { resource: resource.clone(), key: key.clone() }
+            let (name, key) = (shortened(&resource.name, NAME_LETTERS), shortened(key, NAME_LETTERS));
+            Subject::Config { kind: resource.resource_type, name, key }
         }
         MetadataRecord::MirrorCommand { command } => Subject::Command(Box::new(command.clone())),
         _ => Subject::Other,
@@ -202,4 +213,24 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
         }
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::metadata::record::ConfigResource;
+
+    use super::*;
+
+    #[test]
+    fn threat_long_names_fill_the_controllers_log() {
+        for (given, is_whole) in [("x".repeat(249), true), ("é".repeat(16_000), false)] {
+            let resource =
+                ConfigResource { resource_type: ConfigResourceType::Group, name: given.as_str().into() };
+            let record = MetadataRecord::Config { resource, key: given.clone(), value: None };
+            let Line { text, subject } = lines("why", &[record], &MetadataImage::default()).remove(0);
+            let Subject::Config { name, key, .. } = subject else { panic!("{text}") };
+            assert!(text.len() + name.len() + key.len() < 4_000 && text.ends_with("(why)"), "{text}");
+            assert_eq!(name == given, is_whole);
+        }
+    }
 }

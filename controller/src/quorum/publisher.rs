@@ -5,11 +5,14 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use common::ids::{MetadataOffset, Term};
+use common::metadata::SUBSCRIPTION_MESSAGE_BYTES;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 const MAX_BATCHES: usize = 16_384;
-const MAX_BYTES: usize = 16 << 20;
+/// A batch that no broker could decode leaves the ring at once. The brokers then get a snapshot, which goes in chunks.
+const MAX_BYTES: usize = SUBSCRIPTION_MESSAGE_BYTES - OTHER_FIELDS_BYTES;
+const OTHER_FIELDS_BYTES: usize = 64;
 /// One message of the stream; a single larger batch goes alone.
 const MAX_MESSAGE_BATCHES: usize = 256;
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
@@ -72,7 +75,7 @@ impl Publisher {
             ring.bytes += bytes.len();
             ring.batches.push_back((term, bytes));
         }
-        while ring.batches.len() > 1 && (ring.batches.len() > MAX_BATCHES || ring.bytes > MAX_BYTES) {
+        while ring.batches.len() > MAX_BATCHES || ring.bytes > MAX_BYTES {
             if let Some((term, bytes)) = ring.batches.pop_front() {
                 ring.bytes -= bytes.len();
                 ring.before = (ring.before.0.next(), term);
@@ -156,6 +159,18 @@ mod tests {
         assert_eq!(publisher.next(MetadataOffset(3), Term(1)), Next::Diverged);
         assert_eq!(publisher.next(MetadataOffset(4), Term(2)), Next::Ahead);
         assert_eq!(*publisher.position().borrow(), (MetadataOffset(3), Term(2)));
+    }
+
+    #[test]
+    fn threat_a_batch_that_no_broker_can_decode() {
+        let publisher = Publisher::new();
+        publish(&publisher, 1, 1, 1, MAX_BYTES);
+        assert_eq!(count(publisher.next(MetadataOffset(0), Term(0))), (1, 1));
+        publish(&publisher, 2, 2, 1, SUBSCRIPTION_MESSAGE_BYTES);
+        assert_eq!(publisher.next(MetadataOffset(1), Term(1)), Next::Behind);
+        assert_eq!(publisher.next(MetadataOffset(2), Term(2)), Next::UpToDate);
+        publish(&publisher, 3, 2, 1, 1);
+        assert_eq!(count(publisher.next(MetadataOffset(2), Term(2))), (1, 3));
     }
 
     #[test]

@@ -24,6 +24,9 @@ structure! {
         4 => undo: bool,
         /// If a leader cannot save the records of its cut, the leader cuts all the same (`--no-salvage`).
         5 => no_salvage: bool,
+        /// Records below the source's log start may go, although retention here would keep them
+        /// (`--delete-older-records`). Only the broker that takes the request reads this field.
+        6 => delete_older_records: bool,
     }
 
     pub struct TopicState {

@@ -64,5 +64,10 @@ structure! {
         0 => cut: Option<super::cut_detail::CutDetail>,
         /// What the source has beyond the records that stay, counted by offsets. -1: not known.
         1 => records_to_copy: i64 = -1,
+        /// What lies here below the source's log start, counted by offsets. A copy follows that log start, so these
+        /// records go too, and no broker saves them. -1: not known.
+        2 => older_records: i64 = -1,
+        /// Those of the older records that retention here would keep.
+        3 => older_records_retained: i64,
     }
 }

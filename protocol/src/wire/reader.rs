@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::MAX_TAGS;
 use crate::error::DecodeError;
+use crate::guard::MAX_VALUES;
 
 /// An array grows in steps, since a value in memory can be a hundred times its size on the wire.
 const MAX_INITIAL_CAPACITY: usize = 64;
@@ -18,18 +19,20 @@ pub(crate) struct Reader<'a> {
     position: usize,
     /// The buffer behind `data`: strings and bytes are slices of it, copies where it is not given.
     shared: Option<&'a Bytes>,
+    /// All arrays of a message share this limit, so that a frame cannot take a hundred times its size in memory.
+    elements_left: usize,
     pub version: i16,
     pub flexible: bool,
 }
 
 impl<'a> Reader<'a> {
     pub fn new(shared: &'a Bytes, version: i16, flexible: bool) -> Reader<'a> {
-        Reader { data: shared, position: 0, shared: Some(shared), version, flexible }
+        Reader { shared: Some(shared), ..Reader::over_slice(shared, version, flexible) }
     }
 
     /// Over bytes that are written to later on: what is read is copied.
     pub fn over_slice(data: &'a [u8], version: i16, flexible: bool) -> Reader<'a> {
-        Reader { data, position: 0, shared: None, version, flexible }
+        Reader { data, position: 0, shared: None, elements_left: MAX_VALUES as usize, version, flexible }
     }
 
     pub fn left(&self) -> usize {
@@ -145,7 +148,10 @@ impl<'a> Reader<'a> {
     /// Elements of an array of which each takes `min_bytes` or more.
     pub fn nullable_array_length(&mut self, min_bytes: usize) -> Result<Option<usize>, DecodeError> {
         let plain = if self.flexible { 0 } else { self.i32()? };
-        self.count(plain, self.flexible, min_bytes.max(1))
+        let length = self.count(plain, self.flexible, min_bytes.max(1))?;
+        let left = self.elements_left.checked_sub(length.unwrap_or(0));
+        self.elements_left = left.ok_or(DecodeError::TooManyValues { limit: MAX_VALUES })?;
+        Ok(length)
     }
 
     pub fn array<T>(
@@ -191,12 +197,14 @@ impl<'a> Reader<'a> {
                 data: &self.data[range],
                 position: 0,
                 shared: slice.as_ref(),
+                elements_left: self.elements_left,
                 version: self.version,
                 flexible: true,
             };
             if read(tag, &mut content)? && content.left() > 0 {
                 return Err(DecodeError::TagLength);
             }
+            self.elements_left = content.elements_left;
         }
         Ok(())
     }
@@ -204,5 +212,36 @@ impl<'a> Reader<'a> {
     /// Tagged fields of a structure that knows none.
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         self.tags(|_, _| Ok(false))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::{BufMut, BytesMut};
+
+    use super::*;
+    use crate::wire::Writer;
+
+    fn array_of(length: u32) -> BytesMut {
+        let mut out = BytesMut::new();
+        Writer::new(&mut out, 0, true).unsigned_varint(length + 1);
+        out.put_bytes(0, length as usize);
+        out
+    }
+
+    #[test]
+    fn the_arrays_of_a_message_share_one_limit_also_in_tagged_fields() {
+        let refused = Err(DecodeError::TooManyValues { limit: MAX_VALUES });
+        for (last, expected) in [(1, Ok(1)), (2, refused)] {
+            let (tagged, mut message) = (array_of(MAX_VALUES - 1), BytesMut::new());
+            for number in [1, 0, tagged.len() as u32] {
+                Writer::new(&mut message, 0, true).unsigned_varint(number);
+            }
+            message.extend_from_slice(&tagged);
+            message.extend_from_slice(&array_of(last));
+            let mut reader = Reader::over_slice(&message, 0, true);
+            reader.tags(|_, content| content.array(1, Reader::u8).map(|_| true)).unwrap();
+            assert_eq!(reader.array(1, Reader::u8).map(|values| values.len()), expected);
+        }
     }
 }

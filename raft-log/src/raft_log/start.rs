@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::appends::{self, Appends};
-use super::{CONTACT_TIMEOUTS, Inner, RaftLog};
+use super::{CONTACT_TIMEOUTS, Inner, RaftLog, compaction};
 use crate::announce::Announcer;
 use crate::config::{Identity, RaftLogConfig};
 use crate::contact::Contact;
@@ -46,6 +46,8 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
     let gate = Gate::new(listener);
     let (applied_sender, applied) = watch::channel(None);
     let machine = StateMachine::new(gate.clone(), snapshots.clone(), applied_sender);
+    let volume = machine.volume();
+    let snapshot_index = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
     let lineage = Lineage::new(store.clone());
     lineage.tell();
     let incarnation = Incarnation(term::random());
@@ -75,8 +77,10 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
     let following = leadership::follow(raft.clone(), applied, leadership_sender, gate.clone(), set_members);
     let (appends, queue) = Appends::new();
     let start = |name: &'static str, task: BoxFuture<'static, ()>| spawn_on(&Handle::current(), name, task);
+    let compacting = compaction::by_bytes(raft.clone(), volume, config.snapshot_every_bytes, snapshot_index);
+    let following = start("quorum-leadership", Box::pin(following));
     let mut tasks = vec![
-        start("quorum-leadership", Box::pin(following)),
+        start("quorum-compaction", Box::pin(compacting)),
         start("quorum-appends", Box::pin(appends::write(raft.clone(), queue))),
     ];
     if !store.has_log() {
@@ -147,6 +151,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         lineage,
         appends,
         leadership,
+        following: Mutex::new(Some(following)),
         tasks: Mutex::new(tasks),
         running: Mutex::new(Some(running_sender)),
     };

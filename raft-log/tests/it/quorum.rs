@@ -113,6 +113,7 @@ pub struct Quorum {
     pub ids: Vec<Uuid>,
     pub voters: Vec<Option<Voter>>,
     pub snapshot_every_entries: u64,
+    pub snapshot_every_bytes: u64,
     /// How many of them `controller.quorum.voters` lists; the others observe.
     pub listed: usize,
 }
@@ -126,6 +127,7 @@ impl Quorum {
             ids: (0..count).map(|_| Uuid::new_v4()).collect(),
             voters: (0..count).map(|_| None).collect(),
             snapshot_every_entries: 10_000,
+            snapshot_every_bytes: u64::MAX,
             listed: count,
         }
     }
@@ -147,6 +149,7 @@ impl Quorum {
         config.voters = (1..).zip(listed).map(|(node_id, address)| (node_id, address.to_string())).collect();
         config.address = Some(self.addresses[number].to_string());
         config.snapshot_every_entries = self.snapshot_every_entries;
+        config.snapshot_every_bytes = self.snapshot_every_bytes;
         config
     }
 

@@ -66,3 +66,26 @@ async fn q06_a_damaged_snapshot_is_refused() {
     let error = opened.map(drop).unwrap_err().to_string();
     assert!(error.contains("does not match its checksum"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn threat_few_large_entries_fill_the_disk() {
+    let mut quorum = Quorum::new(3);
+    quorum.snapshot_every_bytes = 100_000;
+    quorum.start_all().await;
+    let expected = ["a".repeat(100_000), "b".repeat(100_000)];
+    quorum.append_all(expected[..1].to_vec()).await;
+    let has_snapshot = |directory: &tempfile::TempDir| {
+        std::fs::read_dir(directory.path().join("quorum/snapshots")).is_ok_and(|files| files.count() > 0)
+    };
+    eventually("a snapshot at each voter", || quorum.directories.iter().all(has_snapshot).then_some(()))
+        .await;
+    quorum.append_all(expected[1..].to_vec()).await;
+    eventually("each voter to purge its log", || {
+        quorum.running().all(|voter| voter.log.status().log_start_index > 1).then_some(())
+    })
+    .await;
+    quorum.stop_all().await;
+    quorum.start_all().await;
+    quorum.leader().await;
+    quorum.all_saw(&expected).await;
+}

@@ -90,5 +90,19 @@ async fn case_27_a_topic_recreated_at_the_source_is_not_merged() -> Result<()> {
     .await?;
     pair.source.write("other", 0, batch(&["goes on"])).await?;
     pair.caught_up("other", 0).await?;
+
+    // The source makes the new topic only after the mirror has seen the deletion.
+    pair.source.client.create_topic("late", 1, 1, &[]).await?;
+    pair.mirror("late", 1).await?;
+    let says = |words: &'static str| {
+        move |all: &[Partition]| {
+            all.iter()
+                .any(|one| one.topic == "late" && one.reason.as_ref().is_some_and(|why| why.contains(words)))
+        }
+    };
+    pair.source.kagami(&["topic", "delete", "--bootstrap-server", &server, "--topic", "late"]).await?;
+    pair.here.await_described(MIRROR, "the deletion is noticed", says("its records are kept here")).await?;
+    pair.source.client.create_topic("late", 1, 1, &[]).await?;
+    pair.here.await_described(MIRROR, "the new topic is noticed", says("made a new one")).await?;
     Ok(())
 }

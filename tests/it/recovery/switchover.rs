@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use kagami_tests::client::{text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::group_offset::GroupOffset;
@@ -20,14 +20,17 @@ use protocol::outcome::first_error;
 
 use super::status::run_next_commands;
 use super::{DR, Stage};
-use crate::support::{Side, Writer, batch, values, values_of};
+use crate::support::{Side, Wanted, Writer, batch, values, values_of};
 
 const ORDERS: &str = "orders";
+const TOPIC_RESOURCE: i8 = 2;
+const RETENTION: &str = "retention.ms";
 const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-pause 80s";
 const TO_PARIS: &str = "mirror switchover --cluster paris --from berlin --max-pause 80s";
 const FENCED: &str = "switchover.step@2";
 const DRAINED: &str = "switchover.step@3";
 const SEALED: &str = "switchover.before@TakeOver";
+const TAKEN_OVER: &str = "switchover.step@4";
 
 /// With a short session, a busy machine fences brokers, and step 1 refuses.
 async fn stage(brokers_at_paris: i32) -> Result<Stage> {
@@ -58,6 +61,21 @@ fn assert_ends(outcome: &Outcome, code: i32, words: &str) {
 
 async fn refusal(side: &mut Side) -> Result<ErrorCode> {
     side.refusal(ORDERS, 0, batch(&["refused"])).await
+}
+
+async fn retention(side: &mut Side) -> Result<String> {
+    Ok(side.configs(TOPIC_RESOURCE, ORDERS, None).await?.remove(RETENTION).flatten().unwrap_or_default())
+}
+
+/// Ends when the broker of that side shows the value.
+async fn set_retention(side: &mut Side, value: &str) -> Result<()> {
+    for _ in 0..1_000 {
+        side.set_config(TOPIC_RESOURCE, ORDERS, RETENTION, value).await?;
+        if retention(side).await? == value {
+            return Ok(());
+        }
+    }
+    bail!("the broker does not show {RETENTION}={value}")
 }
 
 /// Each round goes the other way. Partition 1 stays empty.
@@ -162,7 +180,10 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
         .sites
         .run_until("status --cluster paris", |status| status.output.contains("mirror unfence"))
         .await?;
-    assert_ends(&stage.sites.run("mirror unfence --cluster paris --dry-run").await?, 0, "not known");
+    assert_ends(&stage.sites.run("mirror unfence --cluster paris --dry-run --force").await?, 0, "not known");
+    stage.sites.set_link_to(BERLIN, 1, Link::Refused);
+    assert_ends(&stage.sites.run("mirror unfence --cluster paris --dry-run").await?, 0, "got no answer");
+    stage.sites.set_link_to(BERLIN, 1, Link::Open);
     assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
     json_schema::check("mirror unfence", &stage.sites.json("mirror unfence --cluster paris --yes").await?.1);
     stage.paris.write(ORDERS, 0, batch(&["unfenced"])).await?;
@@ -176,6 +197,72 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
     let found = values_of(&stage.berlin.consume(ORDERS, 0).await?)?;
     assert_eq!(found, ["Ctrl-C", "expired", "cancelled", "unfenced"]);
     Ok(())
+}
+
+/// The fence names berlin only by its address.
+#[tokio::test]
+async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sides() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let line =
+        TO_BERLIN.replace("--cluster berlin", &format!("--bootstrap-server {}", stage.berlin.bootstrap()));
+    let (faults, unfence) = (stage.sites.faults(), "mirror unfence --cluster paris");
+
+    let running = held_at(&stage, SEALED, &line).await?;
+    // On a busy machine berlin can answer too late for one try.
+    for tries_left in (0..10).rev() {
+        let mut asking = stage.sites.spawn_on_terminal(unfence)?;
+        let has_heard = asking.await_text("to go on").await?.contains("is still the copy");
+        asking.type_keys(if has_heard { "paris\n" } else { "no\n" }).await?;
+        let outcome = asking.finish().await?;
+        if has_heard || tries_left == 0 {
+            assert_ends(&outcome, 0, "stays the copy");
+            break;
+        }
+    }
+    stage.paris.write(ORDERS, 0, batch(&["unfenced"])).await?;
+    faults.release(SEALED)?;
+    assert_ends(&running.finish().await?, 3, "has cancelled");
+    assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+
+    let running = held_at(&stage, TAKEN_OVER, &line).await?;
+    stage
+        .sites
+        .run_until(&format!("{unfence} --dry-run"), |told| told.errors.contains("has taken over, so"))
+        .await?;
+    stage.sites.kagami(&format!("{unfence} --force --yes")).await?;
+    stage.paris.write(ORDERS, 0, batch(&["forced"])).await?;
+    faults.release(TAKEN_OVER)?;
+    assert_ends(&running.finish().await?, 1, "BOTH clusters take writes");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_switchover_names_the_way_for_a_late_topic_and_for_a_deleted_mirror() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let stopped = format!("{TO_BERLIN} --writers-stopped");
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    assert_ends(&stage.sites.run(&stopped).await?, 1, "shows no switchover");
+    stage.sites.kagami("mirror failover --cluster berlin --all --undo --yes").await?;
+
+    let running = held_at(&stage, FENCED, TO_BERLIN).await?;
+    for topic in ["late", "local"] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+    }
+    stage.berlin.add(DR, "late").await?;
+    stage.berlin.await_partitions(DR, "late", 1, Wanted::State("MIRRORING")).await?;
+    stage.sites.faults().release(FENCED)?;
+    let outcome = running.finish().await?;
+    assert_ends(&outcome, 0, "read-only at berlin: late. To move them: kagami mirror switchover");
+    assert_ends(&outcome, 0, "stay at paris: local.");
+
+    killed_at(&stage, TAKEN_OVER, TO_BERLIN).await?;
+    assert_ends(&stage.sites.run(&stopped).await?, 1, "paris is read-only already");
+    stage.sites.kagami("mirror delete --cluster berlin").await?;
+    let failback = "mirror failback --cluster paris --from berlin --topic late";
+    stage.sites.run_until(TO_BERLIN, |told| told.code == 1 && told.errors.contains(failback)).await?;
+    stage.sites.kagami(&format!("{failback} --yes")).await.map(drop)
 }
 
 #[tokio::test]
@@ -202,8 +289,13 @@ async fn a_switchover_waits_for_transactions_and_goes_back() -> Result<()> {
     assert!(format!("{grown:?}").contains("A switchover moves"), "{grown:?}");
     producer.send(ORDERS, 1, &values("second", 2)).await?;
     producer.send_offset(ORDERS, 0, 2).await?;
+    set_retention(&mut stage.paris, "100000000").await?;
     producer.end(true).await?;
     assert_ends(&running.finish().await?, 0, "group offsets copied");
+    assert_eq!(retention(&mut stage.berlin).await?, "100000000", "step 3 waits for the configs");
+    set_retention(&mut stage.berlin, "200000000").await?;
+    stage.sites.kagami(&format!("{TO_PARIS} --dry-run")).await?;
+    assert_eq!(retention(&mut stage.paris).await?, "200000000", "step 1 waits for the configs");
     for (partition, records) in [(0, 3), (1, 2)] {
         assert_eq!(read_to_end(&mut stage.berlin.client, ORDERS, partition).await?.len(), records);
     }

@@ -158,8 +158,20 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
     let add = "mirror add --cluster berlin --topic orders --delete-local-records";
     let preview = stage.sites.kagami(&format!("{add} --dry-run")).await?;
     ensure!(preview.contains("Add would delete 3 records here: orders 3."), "{preview}");
-    asks_first(&stage, add, "deletes 3 records", DR).await?;
+    let mut asking = stage.sites.spawn_on_terminal(add)?;
+    ensure!(asking.await_text("name to go on").await?.contains("deletes 3 records"));
+    stage.berlin.write("orders", 0, batch(&["after the preview"])).await?;
+    asking.type_keys("dr\n").await?;
+    let outcome = asking.finish().await?;
+    ensure!(outcome.code == 1 && outcome.output.contains("now at most 4 records"), "{outcome:?}");
+    asks_first(&stage, add, "deletes 4 records", DR).await?;
     stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+
+    // A script is not asked, and learns what was cut.
+    run(&stage, "mirror remove", "@ --all --wait", 0).await?;
+    stage.berlin.write("orders", 0, batch(&values("berlin", 2))).await?;
+    let cut = &run(&stage, "mirror add", "@ --topic orders --delete-local-records --wait", 0).await?["cut"];
+    ensure!(cut["records"] == 2 && cut["partitions"][0]["file"].is_string(), "{cut}");
     shows(&stage, "topic delete --topic orders --dry-run", "at most 5 records").await?;
     asks_first(&stage, "topic delete --cluster berlin --topic orders", "at most 5 records", "orders").await?;
     assert_eq!(

@@ -6,6 +6,7 @@ mod canary;
 mod hostile_client;
 mod hostile_content;
 mod hostile_source;
+mod mirror_back;
 mod quorum;
 mod rights;
 mod rights_of_brokers;

@@ -225,6 +225,7 @@ impl World {
                 let log_end_offset = |status: LocalStatus| status.log_end_offset;
                 let log_end = self.local_status(node, partition).map_or(Offset::ZERO, log_end_offset);
                 let position = SourcePosition {
+                    log_start: Offset::ZERO,
                     log_end: Offset(1),
                     last_mirrored: LastMirrored::Nothing,
                     newest_cut: None,

@@ -270,12 +270,19 @@ impl World {
         let shared_end = match begin.map(|begin| begin.min(local.log_end).min(log_end)) {
             Some(begin) if self.is(Mutation::RecordedIsNotCompared) => Some(begin),
             Some(begin) if local.log_end > Offset::ZERO && log_end > Offset::ZERO => {
-                shared_end(begin, agreement(here, there, log_end, begin))
+                shared_end(begin, agreement(here, there, log_end, begin), ask.facts.recopy)
             }
             _ => None,
         };
         let newest_cut = recorded.and_then(|recorded| recorded.cuts.newest);
-        Ok(SourcePosition { log_end, last_mirrored, newest_cut, local, shared_end })
+        Ok(SourcePosition {
+            log_start: range_of(there).log_start,
+            log_end,
+            last_mirrored,
+            newest_cut,
+            local,
+            shared_end,
+        })
     }
 
     /// DescribeMirrors: MIRRORING there from a third cluster.

@@ -1,7 +1,7 @@
 //! AddTopicsToMirror, before it is sent on to the controller: what it would delete or lock is refused while nothing
 //! has changed yet. The partitions themselves look again before they cut.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
 use common::service::Call;
@@ -53,7 +53,8 @@ pub async fn refusal(
             let why = match request.undo {
                 true => refusal_of(topic, true).or_else(|| obstacle_to_undo(topic)),
                 false => refusal_of(topic, request.delete_local_records),
-            }?;
+            };
+            let why = why.or_else(|| refusal_for_older(topic).filter(|_| !request.delete_older_records))?;
             Some((topic.name.0.to_string(), why))
         });
         refused.extend(refusals);
@@ -61,9 +62,13 @@ pub async fn refusal(
     if refused.is_empty() { None } else { Some(response(&request.topics, &refused)) }
 }
 
-/// Topics that exist here and would become read-only, by mirror.
-fn to_plan(image: &MetadataImage, request: &AddTopicsToMirrorRequest) -> Vec<(StrBytes, Vec<TopicToPlan>)> {
-    let mut by_mirror: Vec<(StrBytes, Vec<TopicToPlan>)> = Vec::new();
+/// Topics that exist here and would become read-only, by mirror. A repeated topic is planned once.
+fn to_plan(
+    image: &MetadataImage,
+    request: &AddTopicsToMirrorRequest,
+) -> BTreeMap<StrBytes, Vec<TopicToPlan>> {
+    let mut by_mirror: BTreeMap<StrBytes, Vec<TopicToPlan>> = BTreeMap::new();
+    let mut seen = BTreeSet::new();
     for asked in &request.topics {
         let Some(mirror) = asked.mirror_name.clone() else { continue };
         let Some(topic) = image.topic(asked.topic_name.0.as_str()) else { continue };
@@ -73,10 +78,9 @@ fn to_plan(image: &MetadataImage, request: &AddTopicsToMirrorRequest) -> Vec<(St
             // Refused, or only marked, by the controller.
             continue;
         }
-        let to_plan = TopicToPlan { topic_id: topic.id.0, name: asked.topic_name.clone() };
-        match by_mirror.iter_mut().find(|(name, _)| *name == mirror) {
-            Some((_, topics)) => topics.push(to_plan),
-            None => by_mirror.push((mirror, vec![to_plan])),
+        if seen.insert((mirror.clone(), topic.id)) {
+            let to_plan = TopicToPlan { topic_id: topic.id.0, name: asked.topic_name.clone() };
+            by_mirror.entry(mirror).or_default().push(to_plan);
         }
     }
     by_mirror
@@ -105,6 +109,18 @@ fn refusal_of(topic: &PlannedTopic, may_delete: bool) -> Option<Refusal> {
         let why = format!(
             "{records} records exist only in this cluster, and copying would delete them. They stay as long as the \
              topic is not added; only an add with --delete-local-records deletes them"
+        );
+        (ErrorCode::InvalidRequest, why)
+    })
+}
+
+/// A copy follows its source's log start, and saves nothing on that way.
+fn refusal_for_older(topic: &PlannedTopic) -> Option<Refusal> {
+    let records: i64 = topic.partitions.iter().map(|partition| partition.older_records_retained.max(0)).sum();
+    (records > 0).then(|| {
+        let why = format!(
+            "the source's log begins later than the log here. Copying would delete up to {records} older records \
+             that only this cluster has, and would not save them. To allow that, give --delete-older-records"
         );
         (ErrorCode::InvalidRequest, why)
     })

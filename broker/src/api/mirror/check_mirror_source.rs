@@ -20,7 +20,7 @@ use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
 use protocol::rights::{Kind, Verb};
 use protocol::{ErrorCode, StrBytes};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::list_source_topics::matching;
@@ -32,8 +32,8 @@ use crate::mirror::state::SourceFailure;
 use crate::mirror::subsystem::Mirroring;
 
 /// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
-const PATIENCE: Duration = Duration::from_secs(12);
-/// Each check may hold many connections and large answers.
+pub(super) const PATIENCE: Duration = Duration::from_secs(12);
+/// Each check, and each plan with given configs, may hold many connections and large answers.
 static TURNS: Semaphore = Semaphore::const_new(4);
 
 type Refusal = (ErrorCode, String);
@@ -58,8 +58,7 @@ async fn check(
     let (mirroring, mirror) = (&broker.mirroring, request.mirror_name.as_str());
     let verb = if request.config.is_some() { Verb::Create } else { Verb::Alter };
     call.require(verb, Kind::Mirror, mirror).map_err(|denied| (denied.code(), denied.to_string()))?;
-    let busy = |_| (ErrorCode::RequestTimedOut, "this broker checks other sources; try again".to_owned());
-    let turn = timeout(PATIENCE, TURNS.acquire()).await.map_err(busy)?;
+    let turn = take_turn().await?;
     let mirrors = mirroring.manager.mirrors();
     let stored = call.image.mirrors.contains_key(mirror).then(|| mirrors.settings_of(&call.image, mirror));
     let settings = match request.config {
@@ -86,6 +85,11 @@ async fn check(
     }
     (response.disk_bytes, response.free_bytes) = disks(call, broker).await.unwrap_or((-1, -1));
     Ok(response)
+}
+
+pub(super) async fn take_turn() -> Result<SemaphorePermit<'static>, Refusal> {
+    let turn = timeout(PATIENCE, TURNS.acquire()).await.ok().and_then(Result::ok);
+    turn.ok_or_else(|| (ErrorCode::RequestTimedOut, "this broker checks other sources; try again".to_owned()))
 }
 
 pub(super) async fn given_settings(

@@ -1,5 +1,8 @@
 //! PlanMirror: what AddTopicsToMirror would delete here. The leader of each partition asks the source as PREPARING
-//! does; the broker that a client asks gathers the answers of all leaders.
+//! does; the broker that a client asks gathers the answers of all leaders. Given configs hold secrets, and the listener
+//! between brokers may lack TLS. So with configs the client must ask each leader itself (ADR 34).
+
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,20 +14,22 @@ use common::metadata::image::TopicImage;
 use common::process::task::spawn_on;
 use common::service::Call;
 use futures::future::join_all;
+use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic, TopicToPlan};
 use protocol::mirror::{PlanMirrorRequest, PlanMirrorResponse};
 use protocol::rights::{Kind, Verb};
 use protocol::{ErrorCode, Request, Response};
+use tokio::time::timeout;
 
 use crate::api::BrokerContext;
 use crate::log::Tail;
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::manager::{Planned, Positions};
-use crate::mirror::source::{SourceClient, SourceIdentity, position};
-use crate::mirror::state::{CutDecision, MirrorFacts, SourcePosition, decide_cut, deleted_by};
+use crate::mirror::source::{SourceClient, SourceIdentity};
+use crate::mirror::state::{CutDecision, MirrorFacts, SourcePosition, Waiting, decide_cut, deleted_by};
 
-use super::check_mirror_source::given_settings;
+use super::check_mirror_source::{PATIENCE, given_settings, take_turn};
 use super::{source_code, text};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(25);
@@ -42,10 +47,12 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: PlanMirrorRequ
 async fn answer(
     call: &Call,
     mirroring: &Arc<Mirroring>,
-    request: PlanMirrorRequest,
+    mut request: PlanMirrorRequest,
 ) -> Result<PlanMirrorResponse, Refusal> {
     let (image, mirror) = (mirroring.cache.image(), Arc::<str>::from(request.mirror_name.as_str()));
-    if !request.config.is_empty() {
+    let configs = std::mem::take(&mut request.config);
+    let has_configs = !configs.is_empty();
+    if has_configs {
         call.require(Verb::Create, Kind::Mirror, &mirror)
             .map_err(|denied| (denied.code(), denied.to_string()))?;
     }
@@ -53,16 +60,25 @@ async fn answer(
         let why = "older brokers save no records, so this command needs `kagami quorum upgrade` first";
         return Err((ErrorCode::UnsupportedVersion, why.to_owned()));
     }
-    let client = match mirroring.manager.source(&mirror, &image) {
-        Some(client) => client,
-        None if request.config.is_empty() => {
-            return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'")));
+    let (client, turn) = match mirroring.manager.source(&mirror, &image) {
+        Some(client) => (client, None),
+        None if has_configs => {
+            let turn = take_turn().await?;
+            (trial_client(call, mirroring, &mirror, configs).await?, Some(turn))
         }
-        None => trial_client(call, mirroring, &request).await?,
+        None => return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'"))),
     };
     // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
-    let plan = Plan { mirroring: mirroring.clone(), client, image, mirror, request };
-    spawn_on(&mirroring.runtime, "mirror-plan", plan.run()).await.map_err(|_| given_up())
+    let plan = Plan { mirroring: mirroring.clone(), client, image, mirror, request, has_configs };
+    let planning = async move {
+        let Some(_turn) = turn else { return Ok(plan.run().await) };
+        timeout(PEER_TIMEOUT, plan.run()).await.map_err(|_| too_late())
+    };
+    spawn_on(&mirroring.runtime, "mirror-plan", planning).await.map_err(|_| given_up())?
+}
+
+fn too_late() -> Refusal {
+    (ErrorCode::NetworkException, "the source does not answer in time".to_owned())
 }
 
 fn given_up() -> Refusal {
@@ -73,13 +89,14 @@ fn given_up() -> Refusal {
 async fn trial_client(
     call: &Call,
     mirroring: &Mirroring,
-    request: &PlanMirrorRequest,
+    mirror: &str,
+    configs: Vec<MirrorConfig>,
 ) -> Result<Arc<SourceClient>, Refusal> {
-    let mirror = request.mirror_name.as_str();
-    let settings = given_settings(mirror, request.config.clone()).await?;
+    let settings = given_settings(mirror, configs).await?;
     let client = mirroring.manager.mirrors().trial_client(mirror, &call.image, settings.clone());
     let contact = async move {
-        let told = client.metadata(Some(&[])).await.map_err(|why| (source_code(&why), why.to_string()))?;
+        let told = timeout(PATIENCE, client.metadata(Some(&[]))).await.map_err(|_| too_late())?;
+        let told = told.map_err(|why| (source_code(&why), why.to_string()))?;
         let own_cluster_id = client.identity().own_cluster_id.clone();
         client.reconfigure(settings, SourceIdentity { own_cluster_id, source_cluster_id: told.cluster_id });
         Ok(Arc::new(client))
@@ -92,7 +109,9 @@ struct Plan {
     mirroring: Arc<Mirroring>,
     image: Arc<MetadataImage>,
     mirror: Arc<str>,
+    /// Without its configs.
     request: PlanMirrorRequest,
+    has_configs: bool,
 }
 
 type Partitions = BTreeMap<i32, PlannedPartition>;
@@ -111,12 +130,13 @@ impl Plan {
         let topics = self.request.topics.iter().map(|asked| {
             let mut planned =
                 PlannedTopic { name: asked.name.clone(), topic_id: asked.topic_id, ..Default::default() };
-            let Some(topic) = self.image.topic(asked.name.0.as_str()) else { return planned };
-            planned.topic_id = topic.id.0;
-            if let Some((code, why)) = conflicts.get(&topic.name) {
+            let name = asked.name.0.as_str();
+            if let Some((code, why)) = conflicts.get(name).cloned().or_else(|| self.paused(name)) {
                 planned.error_code = code.code();
-                planned.error_message = Some(text(why.clone()));
+                planned.error_message = Some(text(why));
             }
+            let Some(topic) = self.image.topic(name) else { return planned };
+            planned.topic_id = topic.id.0;
             let partitions = found.remove(&topic.id).unwrap_or_default();
             planned.partitions = partitions.into_values().collect();
             planned
@@ -169,7 +189,9 @@ impl Plan {
         for one in asked {
             let index = one.id.partition;
             let mut planned = match positions.remove(&one.id) {
-                Some(Ok(position)) => planned(index, &position, &one.facts),
+                Some(Ok(position)) => {
+                    self.with_retained(one.id, &position, planned(index, &position, &one.facts)).await
+                }
                 Some(Err(why)) => unknown(index, source_code(&why), why.to_string()),
                 None => {
                     unknown(index, ErrorCode::NetworkException, "the source could not be asked".to_owned())
@@ -188,6 +210,28 @@ impl Plan {
         found
     }
 
+    /// If the log cannot be read, all older records count as retained.
+    async fn with_retained(
+        &self,
+        id: TopicIdPartition,
+        position: &SourcePosition,
+        planned: PlannedPartition,
+    ) -> PlannedPartition {
+        let older = planned.older_records;
+        let mut retained = None;
+        if older > 0
+            && let Some(partition) = self.mirroring.replicas.partition(id)
+        {
+            let below = position.local.log_start.plus(older);
+            // The copy will hold as many offsets from there on as the source holds now.
+            let end = below.plus(position.log_end.0 - position.log_start.0);
+            let (log, now_ms) = (partition.shared_log(), self.mirroring.clock.now_ms());
+            let count = move || log.read().retained_below(below, end, now_ms).ok();
+            retained = tokio::task::spawn_blocking(count).await.ok().flatten();
+        }
+        PlannedPartition { older_records_retained: retained.unwrap_or(older), ..planned }
+    }
+
     /// From the leaders of the other partitions.
     async fn led_elsewhere(&self) -> HashMap<TopicId, Partitions> {
         let mut leaders: BTreeMap<BrokerId, BTreeSet<TopicId>> = BTreeMap::new();
@@ -196,6 +240,11 @@ impl Plan {
             for (index, partition) in (0..).zip(topic.partitions.iter()) {
                 match partition.registration.leader {
                     Some(leader) if leader == self.mirroring.broker => {}
+                    Some(leader) if self.has_configs => {
+                        let why = format!("broker {leader} leads it, and must be asked itself");
+                        let unknown = unknown(index, ErrorCode::NotLeaderOrFollower, why);
+                        found.entry(topic.id).or_default().insert(index, unknown);
+                    }
                     Some(leader) => {
                         leaders.entry(leader).or_default().insert(topic.id);
                     }
@@ -252,35 +301,6 @@ impl Plan {
             _ => Err("an unexpected answer".to_owned()),
         }
     }
-
-    /// Topics that the source copies from this cluster: added here as well, they would be read-only on both sides.
-    async fn copied_from_here(&self) -> HashMap<Arc<str>, (ErrorCode, String)> {
-        // Those that stand in a mirror are read-only here already.
-        let stands = |topic: &&Arc<TopicImage>| topic.mirror.as_ref().is_some_and(|mirror| !mirror.removed);
-        let topics: Vec<Arc<str>> =
-            self.topics().filter(|topic| !stands(topic)).map(|topic| topic.name.clone()).collect();
-        if topics.is_empty() {
-            return HashMap::new();
-        }
-        match position::copied_from_here(&self.client, &topics).await {
-            Ok(copied) => {
-                let why = |mirror: String| {
-                    let why = format!(
-                        "the source copies this topic from here, in its mirror '{mirror}'. To copy it the other way, \
-                         remove it from that mirror first (`kagami mirror failover` there); until then it is writable \
-                         here"
-                    );
-                    (ErrorCode::InvalidRequest, why)
-                };
-                copied.into_iter().map(|(topic, mirror)| (topic, why(mirror))).collect()
-            }
-            Err(failure) => {
-                let why = format!("whether the source copies this topic from here is not known: {failure}");
-                let code = source_code(&failure);
-                topics.into_iter().map(|topic| (topic, (code, why.clone()))).collect()
-            }
-        }
-    }
 }
 
 fn keeps(index: i32, log_end: Offset, up_to: Offset, records: i64) -> PlannedPartition {
@@ -289,6 +309,7 @@ fn keeps(index: i32, log_end: Offset, up_to: Offset, records: i64) -> PlannedPar
         log_end_offset: log_end.0,
         keeps_up_to: up_to.0,
         records_to_delete: records,
+        older_records: 0,
         ..Default::default()
     }
 }
@@ -304,12 +325,14 @@ fn unknown(index: i32, code: ErrorCode, why: String) -> PlannedPartition {
 
 fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> PlannedPartition {
     let local = position.local;
+    let older = |stays_until: i64| (position.log_start.0.min(stays_until) - local.log_start.0).max(0);
     match decide_cut(position, facts) {
         CutDecision::Cut(offset) => {
             let deleted = deleted_by(local, offset);
             let records_to_copy = (position.log_end.0 - (local.log_end.0 - deleted).min(offset.0)).max(0);
             PlannedPartition {
                 records_to_copy,
+                older_records: older(local.log_end.0 - deleted),
                 ..keeps(index, local.log_end, offset.min(local.log_end), deleted)
             }
         }
@@ -317,6 +340,8 @@ fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> Planne
             partition_index: index,
             error_message: Some(text(waiting.to_string())),
             log_end_offset: local.log_end.0,
+            // Only this wait ends without a new request. Step 1 of a switchover asks while the source is read-only.
+            older_records: if waiting == Waiting::SourceIsReadOnly { older(local.log_end.0) } else { 0 },
             ..Default::default()
         },
     }
@@ -326,12 +351,13 @@ fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> Planne
 mod tests {
     use super::*;
     use crate::log::LogRange;
-    use crate::mirror::state::{LastMirrored, SourceFailure, Waiting};
+    use crate::mirror::state::{LastMirrored, SourceFailure};
 
     #[test]
     fn a_plan_tells_what_goes_what_waits_and_never_0_for_unknown() {
         let local = LogRange { log_start: Offset(0), log_end: Offset(150), compacted_end: Offset(0) };
         let position = |shared_end: Option<i64>| SourcePosition {
+            log_start: Offset(120),
             log_end: Offset(400),
             last_mirrored: LastMirrored::NotSupported,
             newest_cut: None,
@@ -349,6 +375,8 @@ mod tests {
         assert!(waits.error_message.is_some_and(|why| why.contains("150 records")));
         let anew = MirrorFacts { recopy: true, ..facts };
         assert_eq!(numbers(&planned(0, &position(None), &anew)), (150, 0, 150));
+        let older = |shared_end| planned(0, &position(shared_end), &anew).older_records;
+        assert_eq!([Some(150), Some(100), None].map(older), [120, 100, 0], "no record counts twice");
         let failure = SourceFailure::CouldNotAsk("down".to_owned());
         let unknown = unknown(3, source_code(&failure), failure.to_string());
         assert_eq!((unknown.error_code != 0, numbers(&unknown)), (true, (-1, -1, -1)));

@@ -1,6 +1,7 @@
 //! VerifyMirror: compares the partitions that this broker leads with the source. A client asks the
 //! leader of each; partitions led elsewhere are answered NOT_LEADER_OR_FOLLOWER.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::process::task::spawn_on;
 use common::service::Call;
+use common::service::repeats::MOST_PARTITIONS;
 use futures::{StreamExt as _, stream};
 use protocol::ErrorCode;
 use protocol::mirror::verify_mirror::{VerifiedPartition, VerifiedTopic, VerifyRange};
@@ -16,11 +18,12 @@ use protocol::mirror::{VerifyMirrorRequest, VerifyMirrorResponse};
 use tokio::sync::OnceCell;
 
 use crate::api::BrokerContext;
+use crate::log::Retention;
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::source::SourceClient;
 use crate::mirror::verify::policy::{self, CleaningPolicy};
-use crate::mirror::verify::run::{Verified, VerifyError, VerifyTarget, verify_partition};
+use crate::mirror::verify::run::{Expected, Verified, VerifyError, VerifyTarget, verify_partition};
 
 use super::text;
 
@@ -32,12 +35,11 @@ pub async fn handle(_: &Call, broker: &BrokerContext, request: VerifyMirrorReque
     let image = mirroring.cache.image();
     let mirror = request.mirror_name.to_string();
     let Some(client) = mirroring.manager.source(&mirror, &image) else {
-        return VerifyMirrorResponse {
-            error_code: ErrorCode::UnknownMirror.code(),
-            error_message: Some(text(format!("there is no mirror '{mirror}'"))),
-            ..Default::default()
-        };
+        return refusal(ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'"));
     };
+    if request.topics.iter().map(|topic| topic.partitions.len().max(1)).sum::<usize>() > MOST_PARTITIONS {
+        return refusal(ErrorCode::InvalidRequest, format!("name at most {MOST_PARTITIONS} partitions"));
+    }
     let _turn = client.verifying.lock().await;
     let time = u64::try_from(request.for_ms).ok().filter(|time| *time > 0).map(Duration::from_millis);
     let ends_at = time.map(|time| Instant::now() + time);
@@ -52,20 +54,27 @@ pub async fn handle(_: &Call, broker: &BrokerContext, request: VerifyMirrorReque
         })
         .collect();
     let run = Run { mirroring, client: &client, image: &image, ends_at };
-    let mut comparisons = Vec::new();
+    let mut questions = Vec::new();
     for (topic, asked) in request.topics.iter().zip(&asked) {
-        for index in &topic.partitions {
-            let range = topic.ranges.iter().find(|range| range.partition_index == *index);
-            comparisons.push(run.compare(asked, *index, range));
-        }
+        let ranges: HashMap<_, _> = topic.ranges.iter().map(|range| (range.partition_index, range)).collect();
+        questions.extend(topic.partitions.iter().map(|index| (asked, *index, ranges.get(index).copied())));
     }
-    let compared: Vec<VerifiedPartition> = stream::iter(comparisons).buffered(AT_ONCE).collect().await;
+    // A comparison needs much memory, so it is made only when its turn has come.
+    let comparisons = stream::iter(0..questions.len()).map(|place| {
+        let (asked, index, range) = questions[place];
+        run.compare(asked, index, range)
+    });
+    let compared: Vec<VerifiedPartition> = comparisons.buffered(AT_ONCE).collect().await;
     let mut compared = compared.into_iter();
     let topics = request.topics.iter().map(|topic| VerifiedTopic {
         name: topic.name.clone(),
         partitions: compared.by_ref().take(topic.partitions.len()).collect(),
     });
     VerifyMirrorResponse { topics: topics.collect(), ..Default::default() }
+}
+
+fn refusal(code: ErrorCode, why: String) -> VerifyMirrorResponse {
+    VerifyMirrorResponse { error_code: code.code(), error_message: Some(text(why)), ..Default::default() }
 }
 
 struct Asked<'a> {
@@ -106,11 +115,19 @@ impl Run<'_> {
         let here = CleaningPolicy {
             compacts: config.compact || was_compacted,
             delete_retention_ms: Some(config.delete_retention_ms),
+            retention: Some(Retention::of(&config)),
+        };
+        let (retention, now_ms) =
+            (source.retention.or(here.retention).unwrap_or_default(), self.mirroring.clock.now_ms());
+        let bytes = local.shared_log().read().bytes_from(Offset::ZERO).unwrap_or(0);
+        let expected = match release.is_some() || retention.is_filled_by(bytes) {
+            true => Expected::FromItsOwnStart,
+            false => retention.oldest_kept_ms(now_ms).map_or(Expected::All, Expected::Since),
         };
         let target = VerifyTarget {
             id,
             topic: topic.name.clone(),
-            compaction: policy::rules(here, source, self.mirroring.clock.now_ms()),
+            compaction: policy::rules(here, source, now_ms),
             from: range.map(|range| Offset(range.from)),
             until: match range.filter(|range| range.until >= 0) {
                 Some(range) => Some(Offset(range.until)),
@@ -118,6 +135,7 @@ impl Run<'_> {
                 None => release.map(|release| release.offset.unwrap_or(Offset::ZERO)),
             },
             ends_at: self.ends_at,
+            expected,
         };
         let client = self.client.clone();
         let local: Arc<dyn LocalPartition> = local;
@@ -177,6 +195,9 @@ fn answer(index: i32, verified: &Verified) -> VerifiedPartition {
         first_difference: verified.tally.first_difference.unwrap_or(-1),
         unfinished: verified.until.is_some(),
         until: verified.until.map_or(-1, |until| until.0),
+        missing_at_start: verified.outside.missing_at_start,
+        not_compared_at_source: verified.outside.at_source,
+        not_compared_here: verified.outside.here,
         ..Default::default()
     }
 }

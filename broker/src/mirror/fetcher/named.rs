@@ -41,7 +41,7 @@ impl NamedSource {
         let names: Vec<Arc<str>> = topics.keys().cloned().collect();
         let request = Request::Metadata(metadata::request(Some(&names)));
         let found = match self.client.call_at(&self.address, request).await? {
-            (Response::Metadata(answer), version) => metadata::parse(&answer, version),
+            (Response::Metadata(answer), version) => metadata::parse(&answer, version)?,
             _ => return Err(unexpected("Metadata")),
         };
         let is_same = |(name, id): &(&Arc<str>, &TopicId)| {

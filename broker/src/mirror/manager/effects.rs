@@ -248,7 +248,8 @@ impl ManagerTask {
             loop {
                 if let Some(partition) = deps.partition(id) {
                     let changed = partition.changed();
-                    if let Some(event) = reached(&*partition, token) {
+                    let no_room = || partition.no_room().map(|why| MirrorEvent::NoRoom { token, why });
+                    if let Some(event) = reached(&*partition, token).or_else(no_room) {
                         let _ = messages.send(Message::Event(id, event));
                         return;
                     }

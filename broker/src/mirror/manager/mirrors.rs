@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::mirror::COPIES_NO_GROUPS;
 use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
@@ -250,7 +251,7 @@ impl Mirrors {
     ) -> Result<DropGuard, &'static str> {
         let client = self.new_client(name, image);
         client.settings().check().map_err(|_| "the mirror's configuration cannot be used")?;
-        let config = client.settings().groups.clone().ok_or("mirror.groups.include is empty")?;
+        let config = client.settings().groups.clone().ok_or(COPIES_NO_GROUPS)?;
         if client.identity().source_cluster_id.is_none() {
             return Err("the source has not told its cluster id yet");
         }

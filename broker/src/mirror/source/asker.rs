@@ -294,12 +294,13 @@ async fn position_of(
         Some(begin) if local.log_end > Offset::ZERO && bounds.log_end > Offset::ZERO => {
             let at = at(pending);
             let compared = comparison(client, address, &at, question);
-            shared_end(begin, compared.search(bounds, begin).await?.agreement)
+            shared_end(begin, compared.search(bounds, begin).await?.agreement, facts.recopy)
         }
         _ => None,
     };
     let newest_cut = recorded.and_then(|recorded| recorded.cuts.newest);
-    Ok(SourcePosition { log_end: bounds.log_end, last_mirrored, newest_cut, local, shared_end })
+    let SourceBounds { log_start, log_end } = bounds;
+    Ok(SourcePosition { log_start, log_end, last_mirrored, newest_cut, local, shared_end })
 }
 
 fn comparison<'a>(

@@ -333,7 +333,7 @@ impl SourceClient {
         let (response, version) = self.call(Request::Metadata(metadata::request(topics))).await?;
         match response {
             Response::Metadata(response) if response.error_code == 0 => {
-                let found = metadata::parse(&response, version);
+                let found = metadata::parse(&response, version)?;
                 self.identity.load().check(found.cluster_id.as_deref())?;
                 self.note_nodes(&found);
                 Ok(found)
@@ -358,7 +358,7 @@ async fn ask_metadata(
     })?;
     let request = Request::Metadata(metadata::request(topics));
     match connection.call(request, version, timeout).await {
-        Ok(Response::Metadata(response)) => Ok(metadata::parse(&response, version)),
+        Ok(Response::Metadata(response)) => metadata::parse(&response, version),
         Ok(_) => Err(unexpected("Metadata")),
         Err(error) => Err(SourceFailure::CouldNotAsk(error.0)),
     }

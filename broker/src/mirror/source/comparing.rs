@@ -166,7 +166,11 @@ mod tests {
         let there = SourceBounds { log_start: Offset(0), log_end: Offset(9) };
         for expected in [0, 3, 5] {
             let found = compared.search(there, Offset(expected)).await.unwrap();
-            assert_eq!(found.agreement, Agreement { end: Offset(5), shared: true }, "from {expected}");
+            assert_eq!(
+                found.agreement,
+                Agreement { end: Offset(5), proven: Offset(5), shared: true },
+                "from {expected}"
+            );
         }
         // Whether a cleaner is behind a difference has to be known before it counts.
         assert!(matches!(compared.search(there, Offset(6)).await, Err(SourceFailure::CouldNotAsk(_))));

@@ -18,6 +18,8 @@ use super::client::{SourceClient, unexpected};
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
+/// The answer to a search by time if all records are older.
+const NO_RECORD: Offset = Offset(-1);
 
 /// A partition at its leader, under the epoch that Metadata told.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +73,7 @@ async fn list_offsets(
                 for partition in topic.partitions {
                     let offset = match partition.error_code {
                         0 if partition.offset >= 0 => Ok(Offset(partition.offset)),
+                        0 if timestamp >= 0 => Ok(NO_RECORD),
                         code => Err(could_not_ask("ListOffsets", code)),
                     };
                     found.insert((name.clone(), partition.partition_index), offset);
@@ -124,6 +127,17 @@ pub async fn log_bounds(
         Ok(SourceBounds { log_start: pick(&starts, at)?, log_end: end?.ok_or_else(not_told)? })
     };
     asked.iter().zip(ends).map(bounds).collect()
+}
+
+/// The first record that is not older than `timestamp_ms`, which must not be negative.
+pub async fn offset_for_time(
+    client: &SourceClient,
+    leader: &str,
+    at: &At,
+    timestamp_ms: i64,
+) -> Result<Option<Offset>, SourceFailure> {
+    let found = list_offsets(client, leader, std::slice::from_ref(at), timestamp_ms).await?;
+    Ok(Some(pick(&found, at)?).filter(|offset| *offset != NO_RECORD))
 }
 
 /// The high watermark of each partition.

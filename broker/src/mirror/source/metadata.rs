@@ -11,6 +11,9 @@ use protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure, SourceLeader};
 
+/// No name in the DNS is longer.
+const MAX_NAME_BYTES: usize = 255;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceMetadata {
     pub cluster_id: Option<String>,
@@ -59,7 +62,19 @@ fn error(code: i16) -> Option<ErrorCode> {
     (code != 0).then(|| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
 }
 
-pub fn parse(response: &MetadataResponse, version: i16) -> SourceMetadata {
+/// The cluster id and the hosts reach the metadata log and the operator's screen. The refusal does not quote them.
+pub fn check_names(response: &MetadataResponse) -> Result<(), SourceFailure> {
+    let mut names = response.brokers.iter().map(|broker| &broker.host).chain(&response.cluster_id);
+    if names.any(|name| name.len() > MAX_NAME_BYTES || name.contains(char::is_control)) {
+        return Err(SourceFailure::CouldNotAsk(format!(
+            "its cluster id or a host name has a control character, or more than {MAX_NAME_BYTES} bytes"
+        )));
+    }
+    Ok(())
+}
+
+pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata, SourceFailure> {
+    check_names(response)?;
     let brokers = response.brokers.iter().filter_map(|broker| {
         let port = u16::try_from(broker.port).ok().filter(|port| *port > 0)?;
         Some((broker.node_id.0, (Arc::from(broker.host.as_str()), port)))
@@ -83,11 +98,11 @@ pub fn parse(response: &MetadataResponse, version: i16) -> SourceMetadata {
         };
         Some((name, parsed))
     });
-    SourceMetadata {
+    Ok(SourceMetadata {
         cluster_id: response.cluster_id.as_ref().map(|id| id.to_string()),
         brokers: brokers.collect(),
         topics: topics.collect(),
-    }
+    })
 }
 
 impl SourceMetadata {
@@ -103,7 +118,11 @@ impl SourceMetadata {
         }
         found.check_id(id.topic_id)?;
         let Some(partition) = found.partitions.get(&id.partition) else {
-            let detail = format!("{topic} has {} partitions there", found.partitions.len());
+            let detail = format!(
+                "{topic} has only {} there. Add partitions to the topic at the source until it has as many as here \
+                 (kafka-topics.sh --alter --partitions), and then try again",
+                found.partitions.len()
+            );
             return Err(SourceFailure::Failed(FailureReason::new(FailureKind::FewerPartitions, detail)));
         };
         let Some(leader) = partition.leader else {
@@ -170,7 +189,7 @@ mod tests {
         version: i16,
         partition: i32,
     ) -> Result<SourceLeader, SourceFailure> {
-        parse(answer, version).leader_of("t", TopicIdPartition::new(id(1), partition))
+        parse(answer, version)?.leader_of("t", TopicIdPartition::new(id(1), partition))
     }
 
     #[test]
@@ -188,6 +207,19 @@ mod tests {
         ));
         assert!(leader(&answer(TopicId::ZERO, 1, 7), 12, 0).is_ok());
         assert!(leader(&answer(id(2), 1, 7), 9, 0).is_ok(), "Metadata 9 has no ids");
+    }
+
+    #[test]
+    fn threat_a_source_forges_lines_with_its_names() {
+        let (longest, too_long) = ("a".repeat(255), "a".repeat(256));
+        let names = [(&*longest, true), (&*too_long, false), ("a\nNext", false), ("a\u{9b}2J", false)];
+        for (name, is_taken) in names {
+            let name = StrBytes::from_string(name.to_owned());
+            let as_id = answer(id(1), 1, 7).with_cluster_id(Some(name.clone()));
+            let mut as_host = answer(id(1), 1, 7);
+            as_host.brokers[0].host = name;
+            assert_eq!([as_id, as_host].map(|answer| parse(&answer, 12).is_ok()), [is_taken; 2]);
+        }
     }
 
     #[test]

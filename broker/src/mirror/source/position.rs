@@ -1,7 +1,7 @@
 //! LastMirroredOffsets: what the source recorded of a topic's earlier copies, and its own cuts
 //! (rules.md#last-mirrored-offsets, rules.md#source-epochs). The interpretation of answers is pure.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use common::ids::*;
@@ -148,12 +148,20 @@ pub async fn mirrors_other(
     }
 }
 
-/// Those of the topics that the source's cluster copies from this one and has not released, with the name of its
-/// mirror. Plain Kafka never copies from here.
+/// Why this cluster, and not the source, has the production of a topic. Each variant names the source's mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Copying {
+    Runs(String),
+    /// The topic takes writes at the source, but only those of a test.
+    RestsForDrill(String),
+}
+
+/// Those of the topics that the source's cluster copies from this one and has not released for good. Plain Kafka never
+/// copies from here.
 pub async fn copied_from_here(
     client: &SourceClient,
     topics: &[Arc<str>],
-) -> Result<HashMap<Arc<str>, String>, SourceFailure> {
+) -> Result<HashMap<Arc<str>, Copying>, SourceFailure> {
     if !client.serves(ApiKey::DescribeMirrors).await? {
         return Ok(HashMap::new());
     }
@@ -171,19 +179,26 @@ fn copies_of(
     answer: &DescribeMirrorsResponse,
     topics: &[Arc<str>],
     own_cluster_id: &str,
-) -> Result<HashMap<Arc<str>, String>, SourceFailure> {
+) -> Result<HashMap<Arc<str>, Copying>, SourceFailure> {
     let mut found = HashMap::new();
     for mirror in &answer.mirrors {
         let name = mirror.mirror_name.to_string();
         let source = mirror.source_cluster_id.as_ref().map(|id| id.as_str());
-        let copied = mirror.topics.iter().filter(|topic| !topic.partitions.iter().all(|one| one.writable));
-        for topic in copied {
+        let drilled: HashSet<_> = mirror.drill.iter().flat_map(|drill| &drill.topics).collect();
+        for topic in &mirror.topics {
+            let copying = if drilled.contains(&topic.topic_id) {
+                Copying::RestsForDrill
+            } else if topic.partitions.iter().all(|one| one.writable) {
+                continue;
+            } else {
+                Copying::Runs
+            };
             let Some(topic) = topics.iter().find(|wanted| ***wanted == *topic.topic_name.0.as_str()) else {
                 continue;
             };
             match source {
                 Some(source) if source == own_cluster_id => {
-                    found.insert(topic.clone(), name.clone());
+                    found.insert(topic.clone(), copying(name.clone()));
                 }
                 Some(_) => {}
                 None => {
@@ -258,6 +273,7 @@ mod tests {
     #[test]
     fn a_topic_that_the_source_copies_from_here_is_found_until_it_is_released() {
         use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
+        use protocol::mirror::mirror_commands::Drill;
 
         let mirror = |source: Option<&str>, writable: [bool; 2]| {
             let partitions =
@@ -274,10 +290,20 @@ mod tests {
             copies_of(&answer, &["t".into(), "u".into()], "here")
                 .map(|found| found.into_iter().collect::<Vec<_>>())
         };
-        let back = vec![("t".into(), "back".to_owned())];
+        let back = vec![("t".into(), Copying::Runs("back".to_owned()))];
         assert_eq!(copies(mirror(Some("here"), [true, false])), Ok(back));
         assert_eq!(copies(mirror(Some("here"), [true, true])), Ok(vec![]));
         assert_eq!(copies(mirror(Some("a third one"), [false, false])), Ok(vec![]));
         assert!(copies(mirror(None, [false, false])).is_err(), "not known is not no");
+
+        let in_drill = |source: &str, topic_id: uuid::Uuid| {
+            let mut answer = mirror(Some(source), [true, true]);
+            answer.mirrors[0].drill = Some(Drill { topics: vec![topic_id], ..Default::default() });
+            copies(answer)
+        };
+        let (own, other) = (uuid::Uuid::nil(), uuid::Uuid::from_u128(7));
+        assert_eq!(in_drill("here", own), Ok(vec![("t".into(), Copying::RestsForDrill("back".to_owned()))]));
+        assert_eq!(in_drill("here", other), Ok(vec![]), "its failover was real");
+        assert_eq!(in_drill("a third one", own), Ok(vec![]));
     }
 }

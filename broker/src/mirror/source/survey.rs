@@ -80,6 +80,7 @@ pub async fn survey(
     let (Response::Metadata(mut described), _) = client.call(Request::Metadata(request)).await? else {
         return Err(unexpected("Metadata"));
     };
+    metadata::check_names(&described)?;
     // The command adds the surveyed topics, so the source must not slip in other names.
     let mut asked: HashSet<&str> = names.iter().map(|name| &**name).collect();
     described.topics.retain(|topic| topic.name.as_ref().is_some_and(|name| asked.remove(name.as_str())));

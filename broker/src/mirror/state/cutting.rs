@@ -78,6 +78,14 @@ impl MirrorPartition {
         self.show_record(out);
         self.begin(Action::ProposeCut(PlannedCut { offset, ..cut }), out);
     }
+
+    /// A replica has no role before its cut is durable (rules.md#cut-before-fetch), so even a failover waits.
+    pub(super) fn await_room(&mut self, action: Action, why: &str, at: Moment, out: &mut Effects) {
+        let why = format!(
+            "the leader cannot apply the cut: {why}. Make room on its log disk, and the leader goes on"
+        );
+        self.pause(action, why, at, out);
+    }
 }
 
 const NOT_SAVED: &str = "the records cannot be saved";

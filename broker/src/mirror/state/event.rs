@@ -33,6 +33,7 @@ pub struct SourceLeader {
 /// What the source told before the PREPARING cut (rules.md#preparing-cut, rules.md#last-mirrored-offsets).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePosition {
+    pub log_start: Offset,
     /// The source's log end (high watermark).
     pub log_end: Offset,
     pub last_mirrored: LastMirrored,
@@ -202,6 +203,11 @@ pub enum MirrorEvent {
         token: Token,
         log_end: Offset,
     },
+    /// The replica here cannot apply a cut, so what the machine waits for does not come.
+    NoRoom {
+        token: Token,
+        why: String,
+    },
     LogRestarted {
         token: Token,
         result: Result<(), FetchStop>,
@@ -235,6 +241,7 @@ impl MirrorEvent {
             MirrorEvent::Proposed { .. } => "Proposed",
             MirrorEvent::HighWatermarkAtEnd { .. } => "HighWatermarkAtEnd",
             MirrorEvent::ReplicasAligned { .. } => "ReplicasAligned",
+            MirrorEvent::NoRoom { .. } => "NoRoom",
             MirrorEvent::LogRestarted { .. } => "LogRestarted",
             MirrorEvent::FetchSucceeded { .. } => "FetchSucceeded",
             MirrorEvent::FetchStopped { .. } => "FetchStopped",
@@ -259,6 +266,7 @@ impl MirrorEvent {
             | MirrorEvent::Proposed { token, .. }
             | MirrorEvent::HighWatermarkAtEnd { token, .. }
             | MirrorEvent::ReplicasAligned { token, .. }
+            | MirrorEvent::NoRoom { token, .. }
             | MirrorEvent::LogRestarted { token, .. }
             | MirrorEvent::FetchSucceeded { token }
             | MirrorEvent::FetchStopped { token, .. } => Some(*token),

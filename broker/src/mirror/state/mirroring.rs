@@ -17,6 +17,8 @@ use super::{Action, Effects, LEADERSHIP_MOVES, MirrorPartition, Phase, Then};
 const RAISE_MARGIN: i32 = 10;
 /// A larger jump can only be damage: batch epochs are not covered by the CRC.
 const LARGEST_EPOCH_JUMP: i32 = 1_000_000;
+/// Stale metadata passes within a broker's session. A source that tells a lower epoch for longer was restored.
+const LOWER_EPOCH_PATIENCE_MS: i64 = 30_000;
 
 /// What a check allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +80,7 @@ impl MirrorPartition {
         at: Moment,
         out: &mut Effects,
     ) {
+        let lower_since_ms = self.lower_epoch_since_ms.take().unwrap_or(at.steady_ms);
         let check = match result {
             Ok(check) => check,
             Err(SourceFailure::Failed(reason)) => return self.fail(reason, at, out),
@@ -85,10 +88,14 @@ impl MirrorPartition {
                 return self.pause(Action::CheckSource, could_not_ask.to_string(), at, out);
             }
         };
-        if check.leader.epoch < self.tracked_epoch {
+        if check.leader.epoch < self.tracked_epoch && at.steady_ms - lower_since_ms < LOWER_EPOCH_PATIENCE_MS
+        {
+            self.lower_epoch_since_ms = Some(lower_since_ms);
             let why = format!(
-                "source metadata is stale: epoch {}, known {}",
-                check.leader.epoch, self.tracked_epoch
+                "source metadata is stale: epoch {}, known {}. If that lasts {} s, the logs are compared",
+                check.leader.epoch,
+                self.tracked_epoch,
+                LOWER_EPOCH_PATIENCE_MS / 1_000
             );
             return self.pause(Action::CheckSource, why, at, out);
         }
@@ -169,6 +176,7 @@ impl MirrorPartition {
     /// The mirror is paused. The state stays, so the copy later goes on at the log end, after a check of the source.
     pub(super) fn hold(&mut self, out: &mut Effects) {
         self.step = self.step.wrapping_add(1);
+        self.lower_epoch_since_ms = None;
         self.phase = Phase::Held;
         self.show_record(out);
     }

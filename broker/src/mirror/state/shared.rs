@@ -20,20 +20,24 @@ pub struct OwnRelease {
     pub checked_source_cut: Option<CutId>,
 }
 
-/// The newest release of each source, since the topic was created.
+/// The newest release of each source, since the topic was created. A partition that was added after a failover counts
+/// as released at offset 0.
 pub(super) fn releases_of(topic: &TopicImage, partition: &PartitionImage) -> Vec<OwnRelease> {
     let mirror = &partition.mirror;
     let mut found: Vec<OwnRelease> = Vec::new();
     for release in mirror.release.iter().chain(mirror.history.iter().rev()) {
-        let source = &release.source_cluster_id;
-        let is_known = source.is_empty() || found.iter().any(|newer| newer.source_cluster_id == *source);
-        let Some(offset) = release.offset.filter(|_| !is_known) else { continue };
+        let (source, offset) = match topic.source_before_added(release) {
+            Some(source) => (source, Some(Offset::ZERO)),
+            None => (release.source_cluster_id.as_str(), release.offset),
+        };
+        let is_known = source.is_empty() || found.iter().any(|newer| newer.source_cluster_id == source);
+        let Some(offset) = offset.filter(|_| !is_known) else { continue };
         if release.association.0 < topic.created_at.0 {
             continue;
         }
         let since = mirror.cuts_told().filter(|cut| cut.id.0 > release.released_at.0);
         found.push(OwnRelease {
-            source_cluster_id: source.clone(),
+            source_cluster_id: source.to_owned(),
             offset: since.map(|cut| cut.offset).fold(offset, Offset::min),
             checked_source_cut: (release.checked_cut_id >= 0).then_some(CutId(release.checked_cut_id)),
         });
@@ -86,13 +90,15 @@ impl MirrorFacts {
 }
 
 /// The end of what both logs hold, from what the search found; `begin` lies within both. `None`: no batch agrees,
-/// though what was recorded says that some should.
-pub fn shared_end(begin: Offset, found: Agreement) -> Option<Offset> {
+/// though what was recorded says that some should. With `recopy` the operator doubts what was recorded, so batches
+/// that a cleaner has dropped count only below a batch that agrees.
+pub fn shared_end(begin: Offset, found: Agreement, recopy: bool) -> Option<Offset> {
+    let end = if recopy { found.proven } else { found.end };
     if found.shared {
-        return Some(found.end);
+        return Some(end);
     }
     // There was no batch to compare below it.
-    (found.end >= begin).then_some(begin)
+    (end >= begin).then_some(begin)
 }
 
 /// How many records a cut deletes here, counted by offsets.
@@ -237,11 +243,21 @@ mod tests {
 
     #[test]
     fn what_a_search_that_found_no_common_batch_means() {
-        let found = |end, shared| Agreement { end: Offset(end), shared };
+        let found = |end, shared| Agreement { end: Offset(end), proven: Offset(end), shared };
+        let shared_end = |begin, found| shared_end(begin, found, false);
         assert_eq!(shared_end(Offset(100), found(80, true)), Some(Offset(80)));
         assert_eq!(shared_end(Offset(100), found(150, true)), Some(Offset(150)));
         assert_eq!(shared_end(Offset(100), found(120, false)), Some(Offset(100)), "trimmed up to there");
         assert_eq!(shared_end(Offset(100), found(40, false)), None, "40 to 100 should have agreed");
+    }
+
+    #[test]
+    fn a_recopy_keeps_only_what_a_batch_proves() {
+        for (proven, shared, kept) in [(100, true, Some(100)), (0, false, None), (120, false, Some(120))] {
+            let found = Agreement { end: Offset(120), proven: Offset(proven), shared };
+            assert_eq!(shared_end(Offset(120), found, false), Some(Offset(120)));
+            assert_eq!(shared_end(Offset(120), found, true), kept.map(Offset));
+        }
     }
 
     #[test]

@@ -84,7 +84,9 @@ impl SyncJob for Refresh {
             missing.no_listing();
         } else {
             let confirmed = self.confirm_missing(&image, &plan).await;
-            self.report_gone(missing.listed(confirmed), remarks).await;
+            let mut gone = missing.listed(confirmed);
+            gone.extend(topics::made_anew(&image, &self.mirror, &listing));
+            self.report_gone(gone, remarks).await;
         }
         self.create_and_grow(&plan, remarks).await;
         self.sync_configs(&plan, *next_chunk, remarks).await;

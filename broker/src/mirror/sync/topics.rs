@@ -147,6 +147,17 @@ pub fn is_gone(topic_id: TopicId, by_name: Option<&SourceTopic>) -> Option<Sourc
     }
 }
 
+/// Topics that the source deleted earlier, and whose name belongs to a new topic there now. Nothing copies that topic.
+pub fn made_anew(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> Vec<Gone> {
+    let found = image.topics.by_id.values().filter_map(|topic| {
+        let of = topic.mirror.as_ref().filter(|of| &*of.mirror == mirror)?;
+        let how = is_gone(topic.id, listing.topics.get(&topic.name))?;
+        let is_news = of.source_gone == Some(SourceGone::Deleted) && how == SourceGone::MadeAnew;
+        is_news.then_some(Gone { id: topic.id, association: of.association, how })
+    });
+    found.collect()
+}
+
 impl MissingTopics {
     /// The listing was not complete: no evidence of anything, and the count starts anew.
     pub fn no_listing(&mut self) {

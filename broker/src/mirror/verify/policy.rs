@@ -5,6 +5,7 @@ use std::sync::Arc;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::{Request, Response};
 
+use crate::log::Retention;
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::state::SourceFailure;
@@ -18,6 +19,8 @@ pub struct CleaningPolicy {
     /// Now or, as far as it can tell, ever.
     pub compacts: bool,
     pub delete_retention_ms: Option<i64>,
+    /// `None`: not told.
+    pub retention: Option<Retention>,
 }
 
 /// Rules for a comparison, if either side compacts: what one side has dropped, the other lacks.
@@ -64,10 +67,15 @@ fn told(result: &DescribeConfigsResult) -> CleaningPolicy {
         let entry = result.configs.iter().find(|entry| &*entry.name == key)?;
         entry.value.as_ref().map(|value| value.to_string())
     };
+    let number = |key: &str| value(key).and_then(|value| value.parse::<i64>().ok());
+    let does = |what: &str| {
+        value("cleanup.policy").is_some_and(|policy| policy.split(',').any(|policy| policy.trim() == what))
+    };
+    let limits = number("retention.ms").zip(number("retention.bytes"));
     CleaningPolicy {
-        compacts: value("cleanup.policy")
-            .is_some_and(|policy| policy.split(',').any(|policy| policy.trim() == "compact")),
-        delete_retention_ms: value("delete.retention.ms").and_then(|value| value.parse().ok()),
+        compacts: does("compact"),
+        delete_retention_ms: number("delete.retention.ms"),
+        retention: limits.map(|(ms, bytes)| Retention::new(does("delete"), ms, bytes)),
     }
 }
 
@@ -83,7 +91,10 @@ mod tests {
                 ("cleanup.policy", "compact,delete", source),
                 ("delete.retention.ms", "50", source),
             ]));
-            assert_eq!(policy, CleaningPolicy { compacts: true, delete_retention_ms: Some(50) });
+            assert_eq!(
+                policy,
+                CleaningPolicy { compacts: true, delete_retention_ms: Some(50), retention: None }
+            );
         }
         assert!(!told(&described(&[("cleanup.policy", "delete", 5)])).compacts);
     }
@@ -97,8 +108,8 @@ mod tests {
 
     #[test]
     fn either_side_is_reason_enough_and_the_shorter_retention_counts() {
-        let plain = CleaningPolicy { compacts: false, delete_retention_ms: Some(90) };
-        let compacting = CleaningPolicy { compacts: true, delete_retention_ms: Some(50) };
+        let plain = CleaningPolicy { compacts: false, delete_retention_ms: Some(90), retention: None };
+        let compacting = CleaningPolicy { compacts: true, delete_retention_ms: Some(50), retention: None };
         assert_eq!(rules(plain, plain, 7), None);
         let expected = Some(CompactionRules { now_ms: 7, delete_retention_ms: 50 });
         assert_eq!(rules(plain, compacting, 7), expected);

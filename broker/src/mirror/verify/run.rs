@@ -34,6 +34,26 @@ pub struct Verified {
     pub tally: Tally,
     /// There was no time for the rest, up to here.
     pub until: Option<Offset>,
+    pub outside: Outside,
+}
+
+/// The offsets that lie outside the compared range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outside {
+    /// Below the copy's log start, although the source's retention keeps them.
+    pub missing_at_start: i64,
+    pub at_source: i64,
+    pub here: i64,
+}
+
+/// Which of the source's records the copy must have.
+#[derive(Clone, Copy, Debug)]
+pub enum Expected {
+    All,
+    /// Those with this timestamp or a newer one.
+    Since(i64),
+    /// The copy may begin anywhere: it is released, or it holds all that `retention.bytes` keeps.
+    FromItsOwnStart,
 }
 
 /// Why a partition could not be compared.
@@ -60,6 +80,7 @@ pub struct VerifyTarget {
     pub until: Option<Offset>,
     /// Then it tells how far it has come.
     pub ends_at: Option<Instant>,
+    pub expected: Expected,
 }
 
 /// Compares from the higher log start to the lower end: what the source serves to readers of committed
@@ -73,7 +94,9 @@ pub async fn verify_partition(
     let leader = metadata.leader_of(&target.topic, target.id).map_err(text)?;
     let address = format!("{}:{}", leader.host, leader.port);
     let at = At { topic: target.topic.clone(), partition: target.id.partition, epoch: leader.epoch };
-    let bounds = lineage::bounds(client, &address, &[at]).await.into_iter().next();
+    // Read before the source's log start, because the copy follows that start at any moment.
+    let own_start = partition.status().log_start_offset;
+    let bounds = lineage::bounds(client, &address, std::slice::from_ref(&at)).await.into_iter().next();
     let bounds = bounds.ok_or_else(|| VerifyError::Source("it told no offsets".to_owned()))?.map_err(text)?;
     let here = partition.status();
     let from = here.log_start_offset.max(bounds.log_start).max(target.from.unwrap_or(Offset::ZERO));
@@ -81,8 +104,23 @@ pub async fn verify_partition(
     if let Some(until) = target.until {
         to = to.min(until);
     }
+    let first_expected = match target.expected {
+        _ if bounds.log_start >= own_start => None,
+        Expected::FromItsOwnStart => None,
+        Expected::All => Some(bounds.log_start),
+        Expected::Since(oldest_ms) => {
+            lineage::offset_for_time(client, &address, &at, oldest_ms).await.map_err(text)?
+        }
+    };
+    let offsets = |from: Offset, to: Offset| (to.0 - from.0).max(0);
+    let missing_at_start = first_expected.map_or(0, |first| offsets(first, own_start.min(bounds.log_end)));
+    let outside = Outside {
+        missing_at_start,
+        at_source: (offsets(bounds.log_start, bounds.log_end) - offsets(from, to) - missing_at_start).max(0),
+        here: offsets(here.log_start_offset, here.high_watermark) - offsets(from, to),
+    };
     if from >= to {
-        return Ok(Verified { from, to: from, tally: Tally::default(), until: None });
+        return Ok(Verified { from, to: from, tally: Tally::default(), until: None, outside });
     }
     let client_id = format!("broker-mirror-verifier-{}", client.mirror);
     let opened = client.open(&address, &client_id, LARGEST_ANSWER_BYTES).await.map_err(text)?;
@@ -97,7 +135,7 @@ pub async fn verify_partition(
     while comparison.advance().map_err(VerifyError::Records)? != Need::Done {
         if target.ends_at.is_some_and(|end| Instant::now() >= end) {
             let Progress { to: reached, tally } = comparison.settled();
-            return Ok(Verified { from, to: Offset(reached), tally, until: Some(to) });
+            return Ok(Verified { from, to: Offset(reached), tally, until: Some(to), outside });
         }
         let (wants_local, wants_source) = (comparison.wants(Side::Local), comparison.wants(Side::Source));
         let theirs = async {
@@ -122,7 +160,7 @@ pub async fn verify_partition(
         }
         tokio::task::yield_now().await;
     }
-    Ok(Verified { from, to, tally: comparison.tally(), until: None })
+    Ok(Verified { from, to, tally: comparison.tally(), until: None, outside })
 }
 
 fn text(failure: SourceFailure) -> VerifyError {

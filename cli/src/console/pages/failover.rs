@@ -49,7 +49,7 @@ pub fn question(wish: &Wish, outlook: &Result<Outlook, String>, token: Option<&s
                 @match outlook {
                     Ok(outlook) => {
                         @if let Some(source) = &outlook.alive_source {
-                            @let text = format!("{source} is alive. A switchover loses nothing.");
+                            @let text = format!("{source} is alive. If it runs Kagami, a switchover loses nothing.");
                             p.notice { (marked(Tone::Warning, &text)) }
                         }
                         h2 { (outlook.headline) }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::{NOT_KNOWN, Page, Wish, address, clusters, commands, facts, form, look, marked};
 use crate::console::chart::{self, LONG, SHORT, Span};
-use crate::console::watching::Seen;
+use crate::console::watching::{Seen, failed_over};
 use crate::status::advice::{self, SHOWN_GROUPS};
 use crate::status::mirror::{Condition, Kind, MirrorStatus};
 use crate::status::model::{Names, Next, Tone};
@@ -25,7 +25,7 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
     mirrors.sort_by_key(|(_, mirror)| Reverse(mirror.read_only().next().is_some()));
     let content = html! {
         div.stack {
-            @for (seen, mirror) in &mirrors { (block(seen, mirror, span, token)) }
+            @for (seen, mirror) in &mirrors { (block(all, seen, mirror, span, token)) }
             @if mirrors.is_empty() {
                 p.card.padded { "No cluster has told of a mirror. " code { "kagami mirror create" } " makes a mirror." }
             }
@@ -35,10 +35,10 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
     Page::new("Now", all.iter().map(|seen| seen.status.at_ms).min(), content)
 }
 
-fn block(seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
+fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
     let (here, tone) = (&seen.status.names, mirror.condition().tone());
     let copies = mirror.read_only().next().is_some();
-    let next = next(mirror, here);
+    let next = next(mirror, here, is_newest_release(all, seen, mirror));
     html! {
         section class={ "card mirror " (look(tone).0) } {
             div.lead {
@@ -129,8 +129,22 @@ fn partitions(mirror: &MirrorStatus, here: &Names) -> Markup {
     }
 }
 
+/// If the source has a failed-over mirror of this cluster too, production runs where the sides changed last.
+/// `None`: the histories do not tell.
+fn is_newest_release(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus) -> Option<bool> {
+    let released_ms = |seen: &Seen, mirror: &MirrorStatus| *seen.released_ms.get(&mirror.name)?;
+    for source in all.iter().filter(|other| other.status.names.name == mirror.source_name()) {
+        for back in failed_over(&source.status).filter(|back| back.source_name() == seen.status.names.name) {
+            if released_ms(source, back)? >= released_ms(seen, mirror)? {
+                return Some(false);
+            }
+        }
+    }
+    Some(true)
+}
+
 /// Failback and switchover need both clusters and a calm hour, so they are commands and not buttons.
-fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
+fn next(mirror: &MirrorStatus, here: &Names, is_newest_release: Option<bool>) -> Vec<Next> {
     let mut next = advice::next(mirror, here);
     let Some(source) = &mirror.source else { return next };
     let verb = |verb: &str, at: &Names, from: &Names, why: &str| {
@@ -138,7 +152,11 @@ fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
     };
     match mirror.condition() {
         Condition::Copying => next.push(verb("switchover", here, source, "checks a planned change of sides")),
-        Condition::FailedOver => {
+        Condition::FailedOver if is_newest_release.is_none() => {
+            next.push(Next::new(format!("mirror history {}", here.flags), "which cluster took over last?"));
+            next.push(Next::runbook("failback"));
+        }
+        Condition::FailedOver if is_newest_release == Some(true) => {
             next.push(verb("failback", source, here, "checks how the old source becomes a copy"));
             next.push(Next::runbook("failback"));
         }

@@ -4,7 +4,7 @@ use super::*;
 use crate::console::watching::Seen;
 use crate::mirror::gather::DescribedPartition;
 use crate::status::model::Status;
-use crate::status::tests::{disaster, names};
+use crate::status::tests::{disaster, failed_over, names};
 
 /// What a reader sees.
 fn words(page: &Page) -> String {
@@ -32,6 +32,26 @@ fn the_first_page_in_a_disaster() {
         page.contains("berlin healthy") && page.contains("paris needs a person NO BROKER ANSWERS"),
         "{page}"
     );
+}
+
+#[test]
+fn only_the_newest_change_of_sides_gets_a_failback() {
+    let side = |here, source, released_ms| {
+        let mut seen = Seen::new(failed_over(here, source));
+        seen.released_ms.insert("dr".to_owned(), released_ms);
+        Arc::new(seen)
+    };
+    let rows = [
+        (vec![side("berlin", "paris", None)], [true, false]),
+        (vec![side("berlin", "paris", Some(2)), side("paris", "berlin", Some(1))], [true, false]),
+        (vec![side("berlin", "paris", Some(1)), side("paris", "berlin", Some(2))], [false, true]),
+        (vec![side("berlin", "paris", Some(1)), side("paris", "berlin", None)], [false, false]),
+    ];
+    for (all, offered) in rows {
+        let page = words(&now::page(&all, &Wish::default(), None));
+        let is_offered = |at| page.contains(&format!("failback --cluster {at}"));
+        assert_eq!(["paris", "berlin"].map(is_offered), offered, "{page}");
+    }
 }
 
 #[test]

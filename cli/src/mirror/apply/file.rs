@@ -5,11 +5,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use common::config::mirror::validate_mirror_configs;
+use common::config::mirror::{ROUTE, validate_mirror_configs};
 use serde::Deserialize;
 use toml::Value;
 
-use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::mirror::wish::{Wish, is_secret};
 use crate::site::Site;
@@ -49,7 +48,8 @@ impl Entry {
     fn wish(self, mirror: &str) -> Result<Wish, Failure> {
         let mut configs = Site::parse(&self.source, "source")?.mirror_configs()?;
         for (key, value) in self.config {
-            if is_secret(&key) || key == BOOTSTRAP_SERVERS {
+            // The author of this file may not know the password, and must not decide how the password travels.
+            if is_secret(&key) || ROUTE.contains(&key.as_str()) {
                 return Err(Failure::usage(format!(
                     "{key} belongs in the properties file that `source` names"
                 )));

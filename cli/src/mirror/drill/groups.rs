@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use protocol::mirror::cut_detail::NO_CUTS;
+use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::{Instant, sleep};
 
 use super::report::Groups;
 use crate::mirror::gather::look_at;
+use crate::mirror::group_offsets::printable;
 use crate::mirror::history::milliseconds;
 use crate::mirror::switchover::copies_groups;
 use crate::session::Session;
@@ -35,17 +37,68 @@ pub async fn after_undo(session: &mut Session, mirror: &str, undone: Instant) ->
                 let hides_groups = round.more_left_alone > 0 && round.left_alone.len() < MOST_NAMED;
                 return if hides_groups { Groups::Unknown } else { Groups::Copied(round.groups_copied) };
             }
-            if found == Groups::Unknown {
-                let names = words::some_of(&own);
-                eprintln!("These groups still have their own offsets. Stop their consumers here: {names}");
+            // No round replaces such an offset.
+            let lasts = round.left_alone.iter().any(|group| group.cause.as_str() == "only_here");
+            if found == Groups::Unknown || lasts {
+                eprintln!("{}", advice(round, &session.site().bootstrap()).join("\n"));
             }
             found = Groups::Own(own.len());
-            // No round replaces such an offset.
-            if round.left_alone.iter().any(|group| group.cause.as_str() == "only_here") {
+            if lasts {
                 break;
             }
         }
         sleep(LOOK_AGAIN).await;
     }
     found
+}
+
+/// What to do about the groups that keep their own offsets.
+fn advice(round: &GroupOffsets, bootstrap: &str) -> Vec<String> {
+    let groups = |cause: &str| -> Vec<String> {
+        let found = round.left_alone.iter().filter(|group| group.cause.as_str() == cause);
+        found.map(|group| printable(&group.group_id)).collect()
+    };
+    let (in_use, only_here) = (groups("in_use"), groups("only_here"));
+    let mut lines = Vec::new();
+    if !in_use.is_empty() {
+        let names = words::some_of(&in_use);
+        lines.push(format!("These groups still have their own offsets. Stop their consumers here: {names}"));
+    }
+    if !only_here.is_empty() {
+        let names = words::some_of(&only_here);
+        lines.push(format!("These groups have an offset here that the source does not have: {names}"));
+        lines.push(
+            "Delete the groups here. Then the mirror writes the offsets of the source again:".to_owned(),
+        );
+        let flags: Vec<String> =
+            only_here.iter().map(|id| format!("--group {}", words::quoted(id))).collect();
+        let server = words::quoted(bootstrap);
+        lines.push(format!(
+            "  kafka-consumer-groups.sh --bootstrap-server {server} --delete {}",
+            flags.join(" ")
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::describe_mirrors::GroupLeftAlone;
+
+    use super::*;
+
+    #[test]
+    fn the_advice_follows_the_cause() {
+        let said = |cause: &'static str| {
+            let group = GroupLeftAlone { group_id: "a b".into(), cause: cause.into(), reason: "".into() };
+            advice(&GroupOffsets { left_alone: vec![group], ..Default::default() }, "here:1").join("\n")
+        };
+        let (in_use, only_here) = (said("in_use"), said("only_here"));
+        assert!(
+            in_use.ends_with("Stop their consumers here: a b") && !in_use.contains("--delete"),
+            "{in_use}"
+        );
+        assert!(only_here.ends_with("--bootstrap-server here:1 --delete --group 'a b'"), "{only_here}");
+        assert!(!only_here.contains("Stop"), "{only_here}");
+    }
 }

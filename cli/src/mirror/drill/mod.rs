@@ -23,7 +23,7 @@ use super::choice::MirrorChoice;
 use super::gather::{DescribedPartition, describe_all};
 use super::history::{self, Command, Ended, milliseconds};
 use super::pause::{check_drill, length};
-use super::{Selection, failover, rejoin};
+use super::{Selection, cuts, failover, rejoin};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::ServerTarget;
@@ -66,6 +66,8 @@ struct Run {
     failover: Option<Command>,
     undo: Command,
     report: Report,
+    /// Some topics cannot go back. The failure tells their way out, and another undo would not help.
+    is_stuck: bool,
 }
 
 pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
@@ -76,6 +78,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     let mirror = arguments.mirror.name(&mut session).await?;
     let running = check_drill(&mut session, &mirror).await?;
     let described = describe_all(&mut session, Some(&mirror)).await?;
+    selection.require_matches(described.iter().map(|of| &*of.topic), &format!("of mirror {mirror}"))?;
     let partitions = choose(&described, &selection, running.as_ref())?;
     let topics = Selection::Exactly(partitions.iter().map(|(topic, _)| topic.clone()).collect());
     output::fields(json!({ "partitions": partitions.len(), "joined": running.is_some() }));
@@ -118,7 +121,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         ..Report::default()
     };
     let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill(id));
-    let mut run = Run { session, mirror, id, topics, partitions, failover, undo, report };
+    let mut run = Run { session, mirror, id, topics, partitions, failover, undo, report, is_stuck: false };
     let result = Box::pin(run.steps(positive(left_ms))).await;
     let text = Box::pin(run.conclude(Ended::of(&result))).await;
     result.and(write_report(arguments.report.as_deref(), &text))
@@ -207,16 +210,24 @@ impl Run {
             let why = "another command has ended the drill, or has made its failover final. This command undid nothing";
             return Err(Failure::refused(why));
         }
-        let back =
-            rejoin::undo(&mut self.session, &self.mirror, &self.topics, &self.undo, &mut |_| {}).await?;
-        let checked = back.standing.check();
-        if checked.is_ok() {
-            (self.report.mirroring_after, self.report.cut_records) = (Some(back.took), back.cuts.records());
+        let rejoin::DrillEnd { back, stuck } =
+            Box::pin(rejoin::end_drill(&mut self.session, &self.mirror, &self.topics, &self.undo)).await?;
+        self.is_stuck = stuck.is_some();
+        let mut checked = Ok(());
+        if let Some(back) = back {
+            checked = back.standing.check();
+            if self.is_stuck {
+                let cuts = cuts::lines(&back.cuts.rows(now_ms()));
+                println!("The topics that can go back: {} MIRRORING.\n{cuts}", back.standing.share());
+            } else if checked.is_ok() {
+                (self.report.mirroring_after, self.report.cut_records) =
+                    (Some(back.took), back.cuts.records());
+            }
+            if self.failover.is_some() {
+                self.undo.ended(&mut self.session, &self.mirror, Ended::of(&checked), back.took, "").await;
+            }
         }
-        if self.failover.is_some() {
-            self.undo.ended(&mut self.session, &self.mirror, Ended::of(&checked), back.took, "").await;
-        }
-        checked?;
+        stuck.map_or(checked, Err)?;
         let undone = tokio::time::Instant::now();
         let partitions = std::mem::take(&mut self.partitions);
         self.report.verified =
@@ -233,7 +244,10 @@ impl Run {
         let text = self.report.text();
         println!("{text}");
         output::fields(self.report.as_value());
-        if how != Ended::Done && runs(&mut self.session, &self.mirror, self.id).await.unwrap_or(true) {
+        if how != Ended::Done
+            && !self.is_stuck
+            && runs(&mut self.session, &self.mirror, self.id).await.unwrap_or(true)
+        {
             println!("The drill is not over: its topics are not copied, and what you wrote here stays.");
             println!("To end the drill:       {}", output::next(self.command_line("failover", "--undo")));
             println!("If the source is lost:  {}", output::next(self.command_line("failover", "--all")));

@@ -76,11 +76,14 @@ impl Report {
         let after =
             |state: &str, took: Duration| format!("{partitions} {state} after {}", words::duration(took));
         let verified = self.verified.map(|totals| {
-            let differ = format!(
+            let mut differ = format!(
                 "{} of {} differ",
                 words::number(totals.differing),
                 words::count(totals.records, "record")
             );
+            if totals.missing_at_start > 0 {
+                differ += &format!("; the copy lacks the oldest {}", words::number(totals.missing_at_start));
+            }
             match totals.partitions_not_compared {
                 0 => differ,
                 left => format!("{differ}; {} could not be compared", words::count(left, "partition")),
@@ -111,7 +114,7 @@ impl Report {
     pub fn as_value(&self) -> Value {
         let verify = self.verified.map(|totals| {
             json!({
-                "records": totals.records, "differing": totals.differing,
+                "records": totals.records, "differing": totals.differing, "missing_at_start": totals.missing_at_start,
                 "partitions_not_compared": totals.partitions_not_compared,
             })
         });

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::cuts::Cuts;
 use super::gather::{MirrorLook, look_at};
+use super::group_offsets;
 use super::history::Command;
 use super::missing::Missing;
 use super::selection::Selection;
@@ -51,8 +52,10 @@ impl Preview {
         cuts: i8,
     ) -> Result<Preview, Failure> {
         let mut look = look_at(session, mirror, cuts).await?;
+        let names = look.partitions.iter().map(|partition| &*partition.topic);
+        selection.require_matches(names.clone(), &format!("of mirror {mirror}"))?;
         // What an expression means is settled once: a topic that comes while the command runs was not asked for.
-        let chosen = selection.choose(look.partitions.iter().map(|partition| &*partition.topic));
+        let chosen = selection.choose(names);
         if chosen.is_empty() && !(selection.is_all() && look.head.patterns_active) {
             return Err(Failure::refused(format!("no topic of mirror {mirror} matches")));
         }
@@ -133,6 +136,9 @@ impl Preview {
             untold.iter().map(|(why, names)| ("no answer", format!("{}: {why}", words::some_of(names)))),
         );
         rows.extend(self.drill_row().map(|text| ("drill", text)));
+        if !self.is_done() {
+            rows.extend(group_offsets::failover_rows(self.look.head.group_offsets.as_ref(), self.look.at_ms));
+        }
         let groups = words::some_of(self.look.groups_in_use());
         if !groups.is_empty() {
             let text =
@@ -144,6 +150,12 @@ impl Preview {
             format!("clients that still reach {source}. This command cannot stop them"),
         ));
         rows
+    }
+
+    /// After the failover of a topic, the mirror's report is of other topics.
+    pub fn group_offsets_value(&self) -> Value {
+        let told = self.look.head.group_offsets.as_ref().filter(|_| !self.is_done());
+        group_offsets::failover_value(told, self.look.at_ms)
     }
 
     pub fn missing_value(&self) -> Value {

@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
 use crate::mirror::cuts::lines;
 use crate::mirror::history::{self, Command};
+use crate::mirror::older::OlderConsent;
 use crate::mirror::rejoin;
 use crate::mirror::selection::Selection;
 use crate::mirror::wait::Standing;
@@ -39,12 +40,16 @@ pub struct FailoverArguments {
     /// With --undo: if a broker cannot save the records, it cuts them all the same.
     #[arg(long, requires = "undo")]
     no_salvage: bool,
+    /// With --undo: if the log of the source begins later, delete the older records here. No broker saves them.
+    #[arg(long, requires = "undo")]
+    delete_older_records: bool,
     #[command(flatten)]
     consent: Consent,
 }
 
 pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
-    let FailoverArguments { target, mirror, topic, all, undo, no_salvage, consent } = arguments;
+    let FailoverArguments { target, mirror, topic, all, undo, no_salvage, delete_older_records, consent } =
+        arguments;
     let selection = if all || topic.is_empty() { Selection::all() } else { Selection::new(&topic)? };
     if undo {
         consent.require()?;
@@ -55,7 +60,8 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let mirror = mirror.name(&mut session).await?;
     output::fields(json!({ "undo": undo }));
     if undo {
-        return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, consent).await;
+        let older = OlderConsent { delete_older_records };
+        return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
     if consent.dry_run || consent.will_ask() {
         let seen = preview(&mut session, &mirror, &selection).await?;
@@ -98,8 +104,10 @@ pub fn show(page: &str, consent: Consent) {
 
 fn page(preview: &Preview, rows: &[(&str, String)]) -> String {
     let source = preview.source();
-    let alive =
-        preview.missing.source_answers().then(|| format!("{source} is alive. `switchover` loses nothing.\n"));
+    let alive = preview
+        .missing
+        .source_answers()
+        .then(|| format!("{source} is alive. If it runs Kagami, `switchover` loses nothing.\n"));
     format!("{}{}\n{}", alive.unwrap_or_default(), preview.headline(&source), lines(rows))
 }
 
@@ -107,6 +115,7 @@ fn note(preview: &Preview, writable: usize) {
     output::fields(json!({
         "topics": preview.topics, "partitions": preview.partitions, "writable": writable, "took_ms": null,
         "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
+        "group_offsets": preview.group_offsets_value(),
     }));
 }
 
@@ -134,6 +143,5 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
 }
 
 async fn last_failover_ms(session: &mut Session, mirror: &str) -> Option<i64> {
-    let entries = history::read(session, Some(mirror)).await.ok()?;
-    entries.into_iter().rfind(history::is_release).map(|entry| entry.told.at_ms)
+    history::last_release_ms(session, mirror).await.ok()?
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use protocol::mirror::cut_detail::NO_CUTS;
+use protocol::mirror::mirror_commands::HistoryEntry;
 
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
@@ -12,14 +13,13 @@ use crate::mirror::history::{self, Entry};
 use crate::session::Session;
 use crate::{output, words};
 
-/// An entry of the history names at most so many of its topics.
-const NAMED_TOPICS: usize = 10;
-
 /// What one cluster has copied from the other cluster.
 #[derive(Default)]
 pub struct Past {
     pub mirrors: Vec<MirrorLook>,
-    releases: Vec<Entry>,
+    releases: Vec<HistoryEntry>,
+    /// The releases of deleted mirrors. The history does not tell their sources.
+    of_deleted: Vec<HistoryEntry>,
 }
 
 /// The commands that may have made topics writable, oldest first. Empty if the history cannot be read.
@@ -39,19 +39,74 @@ impl Past {
         for mirror in list_mirrors(session).await? {
             if mirror.source_cluster_id.as_deref() == Some(other_cluster_id) {
                 past.mirrors.push(look_at(session, &mirror.mirror_name, NO_CUTS).await?);
-                past.releases.extend(releases(session, &mirror.mirror_name).await);
             }
         }
+        past.take_history(history::read(session, None).await.unwrap_or_default());
         Ok(past)
     }
 
-    fn released_ms(&self, topic: &str) -> Option<i64> {
-        let entries = self.releases.iter().map(|entry| &entry.told);
-        let own = entries.filter(|told| {
-            told.topics.len() >= NAMED_TOPICS || told.topics.iter().any(|name| name.as_str() == topic)
-        });
-        own.map(|told| told.at_ms).max()
+    /// `entries` has the oldest first.
+    fn take_history(&mut self, entries: Vec<Entry>) {
+        let mut deleted = BTreeSet::new();
+        for entry in entries.into_iter().rev() {
+            let mirror = entry.told.mirror_name.to_string();
+            if &*entry.told.verb == "delete" {
+                deleted.insert(mirror);
+            } else if history::is_release(&entry) {
+                if deleted.contains(&mirror) {
+                    self.of_deleted.push(entry.told);
+                } else if self.mirrors.iter().any(|look| *look.head.mirror_name == *mirror) {
+                    self.releases.push(entry.told);
+                }
+            }
+        }
     }
+
+    fn topics(&self) -> BTreeSet<&str> {
+        self.mirrors.iter().flat_map(|look| &look.partitions).map(|one| one.topic.as_str()).collect()
+    }
+}
+
+fn released_ms<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &str) -> Option<i64> {
+    releases.into_iter().filter(|told| history::may_name(told, topic)).map(|told| told.at_ms).max()
+}
+
+/// The topics that this cluster has taken over last, and the topics for which no history tells that.
+fn taken_over_here<'a>(
+    ours: &'a Past,
+    theirs: &Past,
+    topics: &'a BTreeSet<String>,
+    is_here: impl Fn(&str) -> bool,
+) -> (Vec<&'a str>, Vec<&'a str>) {
+    let mut released: BTreeSet<&str> = ours.mirrors.iter().flat_map(writable).collect();
+    released.retain(|topic| topics.is_empty() || topics.contains(*topic));
+    let in_mirrors = ours.topics();
+    let without_mirror = topics.iter().map(String::as_str).filter(|topic| !in_mirrors.contains(topic));
+    released.extend(
+        without_mirror.filter(|topic| is_here(topic) && released_ms(&ours.of_deleted, topic).is_some()),
+    );
+    // A deleted mirror there speaks for the failback only if its entry shows that it had topics of the failback.
+    let is_related = |told: &&HistoryEntry| told.topics.iter().any(|name| topics.contains(name.as_str()));
+    let related: Vec<&HistoryEntry> = theirs.of_deleted.iter().filter(is_related).collect();
+    let copied = theirs.topics();
+    let (mut later_here, mut unknown) = (Vec::new(), Vec::new());
+    for topic in released {
+        let here_ms = match in_mirrors.contains(topic) {
+            true => released_ms(&ours.releases, topic),
+            false => released_ms(&ours.of_deleted, topic),
+        };
+        let there_ms = match copied.contains(topic) {
+            true => released_ms(&theirs.releases, topic),
+            false => released_ms(related.iter().copied(), topic),
+        };
+        match here_ms.zip(there_ms) {
+            Some((here_ms, there_ms)) if here_ms > there_ms => later_here.push(topic),
+            Some(_) => {}
+            None if copied.contains(topic) => unknown.push(topic),
+            None => later_here.push(topic),
+        }
+    }
+    (later_here, unknown)
 }
 
 /// `topics` is empty if the other cluster has copied nothing from here.
@@ -59,6 +114,7 @@ pub fn check_failback(
     (here, ours): (&Session, &Past),
     (there, theirs): (&Session, &Past),
     topics: &BTreeSet<String>,
+    is_here: impl Fn(&str) -> bool,
 ) -> Result<(), Failure> {
     let (name, other) = (here.site().name(), there.site().name());
     for look in &theirs.mirrors {
@@ -75,19 +131,7 @@ pub fn check_failback(
             )));
         }
     }
-    let copied: BTreeSet<&str> =
-        theirs.mirrors.iter().flat_map(|look| &look.partitions).map(|one| one.topic.as_str()).collect();
-    let (mut later_here, mut unknown) = (Vec::new(), Vec::new());
-    for topic in
-        ours.mirrors.iter().flat_map(writable).filter(|topic| topics.is_empty() || topics.contains(*topic))
-    {
-        match ours.released_ms(topic).zip(theirs.released_ms(topic)) {
-            _ if !copied.contains(topic) => later_here.push(topic),
-            Some((here_ms, there_ms)) if here_ms > there_ms => later_here.push(topic),
-            Some(_) => {}
-            None => unknown.push(topic),
-        }
-    }
+    let (later_here, unknown) = taken_over_here(ours, theirs, topics, is_here);
     if !unknown.is_empty() {
         let unknown = words::some_of(unknown);
         eprintln!(
@@ -131,8 +175,47 @@ pub async fn check_undo(
     }
     eprintln!(
         "warning: the failover of these topics was no drill: {real}. If production runs at {}, an undo cuts its \
-         records. Then you need `kagami runbook failback`",
+         records. In that case do not undo. If the source runs Kagami, follow `kagami runbook failback`",
         session.site().name()
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::change::text;
+
+    /// Each line is `at_ms verb topics...`, of a mirror that does not exist now.
+    fn past(lines: &[&str]) -> Past {
+        let entry = |line: &&str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            let (at_ms, topics) =
+                (words[0].parse().unwrap(), words[2..].iter().map(|name| text(name)).collect());
+            let (verb, mirror_name) = (text(words[1]), text("dr"));
+            Entry::from(HistoryEntry { at_ms, verb, topics, mirror_name, ..Default::default() })
+        };
+        let mut past = Past::default();
+        past.take_history(lines.iter().map(entry).collect());
+        past
+    }
+
+    #[test]
+    fn the_failover_of_a_deleted_mirror_still_tells_who_took_over_last() {
+        let topics = BTreeSet::from(["new".to_owned(), "t".to_owned()]);
+        let cases: [(&[&str], &[&str], &[&str]); 7] = [
+            (&["5 failover t", "6 delete"], &[], &["t"]),
+            (&["5 failover a b c d e f g h i j", "6 delete"], &[], &["t"]),
+            (&["5 failover other", "6 delete"], &[], &[]),
+            (&["5 add t", "6 delete"], &[], &[]),
+            (&["5 failover t", "6 delete"], &["3 failover t", "9 delete"], &["t"]),
+            (&["5 failover t", "6 delete"], &["7 failover t", "9 delete"], &[]),
+            (&["5 failover t", "6 delete"], &["7 failover a b c d e f g h i j", "9 delete"], &["t"]),
+        ];
+        for (here, there, expected) in cases {
+            let (ours, theirs) = (past(here), past(there));
+            let (later_here, _) = taken_over_here(&ours, &theirs, &topics, |topic| topic == "t");
+            assert_eq!(later_here, expected, "{here:?} {there:?}");
+        }
+    }
 }

@@ -11,6 +11,7 @@ use super::direction::{Past, check_failback};
 use super::{MayCut, Rejoin};
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
+use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
 use crate::mirror::selection::Selection;
 use crate::session::Session;
@@ -43,7 +44,9 @@ pub struct FailbackArguments {
     /// If a broker cannot save the records, it cuts them all the same.
     #[arg(long)]
     no_salvage: bool,
-    /// Go on even if this cluster seems to have taken over last, or the other cluster is in a drill.
+    #[command(flatten)]
+    older: OlderConsent,
+    /// Go on even if this cluster seems to have taken over last.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -66,7 +69,8 @@ async fn contents(session: &mut Session) -> Result<Contents, Failure> {
 }
 
 pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
-    let FailbackArguments { target, from, mirror, topic, configs, no_salvage, force, consent } = arguments;
+    let FailbackArguments { target, from, mirror, topic, configs, no_salvage, older, force, consent } =
+        arguments;
     let (site, from, configs) = (target.site()?, from.site()?, key_values(&configs)?);
     let selection = (!topic.is_empty()).then(|| Selection::new(&topic)).transpose()?;
     consent.require()?;
@@ -92,12 +96,18 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         past => past?,
     };
     let topics = match &selection {
-        Some(selection) => selection.choose(theirs.topics.keys().map(String::as_str)),
+        Some(selection) => {
+            let names = theirs.topics.keys().map(String::as_str);
+            selection.require_matches(names.clone(), &format!("of {}", from.name()))?;
+            selection.choose(names)
+        }
         None => failed_over(&there, &their_past)?,
     };
-    if !force && (selection.is_none() || !topics.is_empty()) {
+    if !force {
         let our_past = Box::pin(Past::read(&mut here, &theirs.cluster_id)).await?;
-        check_failback((&here, &our_past), (&there, &their_past), &topics)?;
+        check_failback((&here, &our_past), (&there, &their_past), &topics, |topic| {
+            ours.topics.contains_key(topic)
+        })?;
     }
     check_ids(&topics, &ours, &theirs, from.name())?;
     let new = theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
@@ -116,14 +126,15 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         None => Filters::default(),
     };
     let topics = topics.into_iter().collect();
-    let mut rejoin = Rejoin { no_salvage, filters, ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks) };
+    let mut rejoin =
+        Rejoin { no_salvage, older, filters, ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks) };
     if mirrors.iter().any(|mirror| *mirror.mirror_name == *name) {
         rejoin.filters.compare(&mut here, &name).await?;
         if !configs.is_empty() {
             eprintln!("warning: mirror {name} exists, so --config has no effect. Use `kagami mirror alter`");
         }
     } else {
-        rejoin.configs = from.mirror_configs()?.into_iter().chain(configs).collect();
+        rejoin.configs = from.mirror_configs_for(&site)?.into_iter().chain(configs).collect();
         rejoin.filters.announce(&name, &rejoin.configs);
     }
     rejoin.run(&mut here, "failback", consent, ("this cluster's name", site.name())).await?;

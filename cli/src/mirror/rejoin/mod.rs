@@ -3,10 +3,11 @@
 
 mod direction;
 pub mod failback;
+mod obstacles;
 mod plan;
 pub mod verb;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::messages::TopicName;
@@ -19,6 +20,7 @@ use super::change::{check_topics, text};
 use super::cuts::Cuts;
 use super::gather::look_at;
 use super::history::Command;
+use super::older::OlderConsent;
 use super::reverse::Filters;
 use super::selection::Selection;
 use super::wait::{OnProgress, Standing, Wanted, watch};
@@ -41,6 +43,23 @@ struct Rejoin {
     topics: Vec<String>,
     may_cut: MayCut,
     no_salvage: bool,
+    older: OlderConsent,
+    /// The drill that had some of the topics when the command began.
+    drill: Option<Drilled>,
+}
+
+struct Drilled {
+    id: Uuid,
+    topics: BTreeSet<String>,
+    /// No topic of the command had a real failover.
+    is_all: bool,
+}
+
+pub struct DrillEnd {
+    /// `None`: no topic could go back.
+    pub back: Option<Rejoined>,
+    /// Tells the topics that stay in the drill, and their way out.
+    pub stuck: Option<Failure>,
 }
 
 pub struct Rejoined {
@@ -60,11 +79,15 @@ impl Rejoin {
             topics,
             may_cut,
             no_salvage: false,
+            drill: None,
+            older: OlderConsent::default(),
         }
     }
 
     async fn undo(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Rejoin, Failure> {
         let look = look_at(session, mirror, NO_CUTS).await?;
+        let names = look.partitions.iter().map(|one| &*one.topic);
+        selection.require_matches(names, &format!("of mirror {mirror}"))?;
         // Other topics than those of the drill may have had a real failover.
         let drill = look.head.drill.as_ref().filter(|_| selection.is_all());
         let partitions = look.partitions.iter().filter(|one| one.partition >= 0);
@@ -74,7 +97,17 @@ impl Rejoin {
         if topics.is_empty() {
             return Err(Failure::refused(format!("no topic of mirror {mirror} matches")));
         }
-        Ok(Rejoin::new(mirror, topics.into_iter().collect(), MayCut::SinceTheFailover))
+        let drill = look.head.drill.as_ref().and_then(|drill| {
+            let chosen = look.partitions.iter().filter(|one| topics.contains(&one.topic));
+            let (drilled, others): (Vec<_>, Vec<_>) =
+                chosen.partition(|one| drill.topics.contains(&one.topic_id));
+            (!drilled.is_empty()).then(|| Drilled {
+                id: drill.id,
+                topics: drilled.iter().map(|one| one.topic.clone()).collect(),
+                is_all: others.iter().all(|one| !one.writable),
+            })
+        });
+        Ok(Rejoin { drill, ..Rejoin::new(mirror, topics.into_iter().collect(), MayCut::SinceTheFailover) })
     }
 
     async fn carry_out(
@@ -98,6 +131,7 @@ impl Rejoin {
             delete_local_records: self.may_cut == MayCut::WhatTheSourceLacks,
             undo: self.may_cut == MayCut::SinceTheFailover,
             no_salvage: self.no_salvage,
+            delete_older_records: self.older.delete_older_records,
             skip_mirrored: true,
             command: command.note(),
             ..Default::default()
@@ -114,17 +148,29 @@ impl Rejoin {
     }
 }
 
-/// Takes a failover back without a question. Topics that are copies already count as done.
-pub async fn undo(
+/// Takes the failover of a drill back, without a question. Topics that are copies already count as done. A topic that
+/// cannot go back must not leave the other topics without a copy. But if the source does not answer, the drill may be
+/// turning into a disaster, and nothing is undone.
+pub async fn end_drill(
     session: &mut Session,
     mirror: &str,
     selection: &Selection,
     command: &Command,
-    progress: OnProgress<'_>,
-) -> Result<Rejoined, Failure> {
-    let rejoin = Rejoin::undo(session, mirror, selection).await?;
-    rejoin.plan(session).await?;
-    rejoin.carry_out(session, command, progress).await
+) -> Result<DrillEnd, Failure> {
+    // Without the drill, the copy would have followed the source's log start too.
+    let older = OlderConsent { delete_older_records: true };
+    let mut rejoin = Rejoin { older, ..Rejoin::undo(session, mirror, selection).await? };
+    let (_, obstacles) = rejoin.survey(session).await?;
+    let flags = session.site().flags();
+    if obstacles.may_pass() {
+        obstacles.require_none(&rejoin, &flags)?;
+    }
+    let stuck = obstacles.left_in_drill(&rejoin, &flags);
+    rejoin.topics = obstacles.others(&rejoin.topics);
+    if rejoin.topics.is_empty() {
+        return Ok(DrillEnd { back: None, stuck });
+    }
+    Ok(DrillEnd { back: Some(rejoin.carry_out(session, command, &mut |_| {}).await?), stuck })
 }
 
 /// Makes the topics copies in a mirror that exists, without a question.
@@ -132,12 +178,11 @@ pub async fn fail_back(
     session: &mut Session,
     mirror: &str,
     topics: &[String],
-    may_delete: bool,
+    older: OlderConsent,
     command: &Command,
     progress: OnProgress<'_>,
 ) -> Result<Rejoined, Failure> {
-    let may_cut = if may_delete { MayCut::WhatTheSourceLacks } else { MayCut::Nothing };
-    let rejoin = Rejoin::new(mirror, topics.to_vec(), may_cut);
+    let rejoin = Rejoin { older, ..Rejoin::new(mirror, topics.to_vec(), MayCut::Nothing) };
     rejoin.plan(session).await?;
     rejoin.carry_out(session, command, progress).await
 }

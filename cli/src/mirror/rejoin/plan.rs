@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::create_mirror::MirrorConfig;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedPartition, PlannedTopic, TopicToPlan};
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::obstacles::Obstacles;
 use super::{MayCut, Rejoin};
 use crate::failure::Failure;
 use crate::mirror::change::text;
 use crate::mirror::cuts::{Cut, Cuts};
+use crate::mirror::leaders;
+use crate::mirror::older::Older;
 use crate::session::Session;
 use crate::{output, words};
 
@@ -24,6 +26,12 @@ pub struct Plan(Vec<PlannedTopic>);
 
 impl Rejoin {
     pub(super) async fn plan(&self, session: &mut Session) -> Result<Plan, Failure> {
+        let (plan, obstacles) = self.survey(session).await?;
+        obstacles.require_none(self, &session.site().flags())?;
+        Ok(plan)
+    }
+
+    pub(super) async fn survey(&self, session: &mut Session) -> Result<(Plan, Obstacles), Failure> {
         let topic = |name: &String| TopicToPlan { topic_id: Uuid::nil(), name: TopicName(text(name)) };
         let config =
             |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
@@ -37,46 +45,16 @@ impl Rejoin {
         };
         let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
         loop {
-            let response = session.call(request.clone()).await?;
+            let response = leaders::plan(session, &request).await?;
             let what = format!("mirror {}", self.mirror);
             Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-            let obstacles: Vec<(i16, String)> = response.topics.iter().flat_map(obstacles).collect();
-            let may_pass = |code: i16| ErrorCode::from_code(code).is_some_and(|code| code.retriable());
-            let lasting = obstacles.iter().find(|(code, _)| !may_pass(*code));
-            let Some((_, why)) = lasting.or(obstacles.first()) else { return Ok(Plan(response.topics)) };
-            if lasting.is_some() || Instant::now() >= until {
-                let more = (obstacles.len() > 1).then(|| format!(" (and {} more)", obstacles.len() - 1));
-                return Err(Failure::refused(format!(
-                    "{why}{}. Nothing was changed. With --topic you can choose other topics",
-                    more.unwrap_or_default()
-                )));
+            let obstacles = Obstacles::of(&response.topics);
+            if !obstacles.may_pass() || Instant::now() >= until {
+                return Ok((Plan(response.topics), obstacles));
             }
             sleep(LOOK_AGAIN).await;
         }
     }
-}
-
-/// Error codes with their texts.
-fn obstacles(topic: &PlannedTopic) -> Vec<(i16, String)> {
-    let name = topic.name.as_str();
-    if topic.error_code != 0 {
-        return vec![(
-            topic.error_code,
-            format!("{name}: {}", topic.error_message.as_deref().unwrap_or_default()),
-        )];
-    }
-    let obstacle = |one: &PlannedPartition| {
-        let why = match one.records_to_delete {
-            0 => return None,
-            ..0 => one.error_message.as_deref().unwrap_or_default(),
-            _ if one.cut.is_none() => {
-                "its leader cannot save records. Upgrade all nodes, then `kagami quorum upgrade`"
-            }
-            _ => return None,
-        };
-        Some((one.error_code, format!("{name}-{}: {why}", one.partition_index)))
-    };
-    topic.partitions.iter().filter_map(obstacle).collect()
 }
 
 fn cuts_of(topic: &PlannedTopic) -> impl Iterator<Item = Option<Cut>> {
@@ -89,6 +67,10 @@ fn cuts_of(topic: &PlannedTopic) -> impl Iterator<Item = Option<Cut>> {
 impl Plan {
     pub fn cuts(&self) -> Cuts {
         self.0.iter().flat_map(cuts_of).collect()
+    }
+
+    pub fn older(&self) -> Older {
+        Older::of(&self.0)
     }
 
     pub fn partitions(&self) -> usize {

@@ -9,6 +9,8 @@ use crate::failure::Failure;
 use crate::mirror::cuts::lines;
 use crate::mirror::failover::verb::show;
 use crate::mirror::history::Command;
+use crate::mirror::older::OlderConsent;
+use crate::mirror::pause::check_drill;
 use crate::mirror::selection::Selection;
 use crate::mirror::wait::Standing;
 use crate::session::Session;
@@ -20,9 +22,10 @@ pub async fn undo(
     mirror: &str,
     selection: &Selection,
     no_salvage: bool,
+    older: OlderConsent,
     consent: Consent,
 ) -> Result<(), Failure> {
-    let rejoin = Rejoin { no_salvage, ..Rejoin::undo(session, mirror, selection).await? };
+    let rejoin = Rejoin { no_salvage, older, ..Rejoin::undo(session, mirror, selection).await? };
     Box::pin(check_undo(session, mirror, &rejoin.topics, selection.is_all())).await?;
     rejoin.run(session, "undo", consent, ("the mirror's name", mirror)).await?;
     if !consent.dry_run {
@@ -34,6 +37,17 @@ pub async fn undo(
 }
 
 impl Rejoin {
+    /// The controller makes this check only for an undo that takes nothing but topics of the drill.
+    async fn require_same_drill(&self, session: &mut Session) -> Result<(), Failure> {
+        let Some(seen) = self.drill.as_ref().filter(|drill| !drill.is_all) else { return Ok(()) };
+        if check_drill(session, &self.mirror).await?.is_some_and(|drill| drill.id == seen.id) {
+            return Ok(());
+        }
+        Err(Failure::refused(
+            "another command has ended the drill, or has made its failover final. Nothing was undone",
+        ))
+    }
+
     /// `question`: what a person must type, and that text.
     pub(super) async fn run(
         self,
@@ -46,6 +60,8 @@ impl Rejoin {
         let plan = self.plan(session).await?;
         let seen = plan.cuts();
         let mut rows = seen.rows(now_ms);
+        let older = plan.older();
+        rows.extend(older.row());
         if self.no_salvage {
             rows.push(("--no-salvage", "records that cannot be saved are lost".to_owned()));
         }
@@ -53,8 +69,9 @@ impl Rejoin {
         show(&format!("{}\n{headline}\n{}", plan.table(now_ms), lines(&rows)), consent);
         output::fields(json!({
             "mirror": mirror, "topics": self.topics, "partitions": plan.partitions(), "mirroring": null,
-            "took_ms": null, "left": [], "cut": seen.as_value(),
+            "took_ms": null, "left": [], "cut": seen.as_value(), "older": older.as_value(),
         }));
+        older.check(session.site().name(), self.older)?;
         if consent.dry_run {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
@@ -62,19 +79,16 @@ impl Rejoin {
         if consent.will_ask() {
             consent.ask(question.0, question.1).await?;
             session.renew();
-            // The person has agreed to a number, and may have taken minutes for that.
-            let now = self.plan(session).await?.cuts();
-            if now.offsets() > seen.offsets() {
-                return Err(Failure::refused(format!(
-                    "clients still write here: now {} would be cut. Nothing was changed. Stop these clients, or give \
-                     --yes",
-                    now.amount()
-                )));
-            }
+            self.require_same_drill(session).await?;
+            self.plan(session).await?.cuts().require_within(&seen)?;
         }
         let status = format!("kagami status {}", session.site().flags());
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
-        let (command, mut progress) = (Command::new(verb), Progress::begin());
+        let command = match &self.drill {
+            Some(drill) if drill.is_all => Command::end_of_drill(drill.id),
+            _ => Command::new(verb),
+        };
+        let mut progress = Progress::begin();
         let mut on_progress = |standing: &Standing| progress.show(&standing.line("MIRRORING"));
         let Rejoined { topics, standing, cuts, took } =
             self.carry_out(session, &command, &mut on_progress).await?;
@@ -87,13 +101,12 @@ impl Rejoin {
             "{} MIRRORING after {}.\n{}",
             standing.share(),
             words::duration(took),
-            lines(&cuts.rows(now_ms))
+            lines(&[cuts.rows(now_ms), older.row().into_iter().collect()].concat())
         );
         if !standing.left.is_empty() {
             println!("The {verb} goes on. Look: {}", output::next(status));
         }
-        let cut = if cuts.offsets() > 0 { format!("cut: {}", cuts.amount()) } else { String::new() };
-        command.ended(session, &mirror, standing.ended(), took, &cut).await;
+        command.ended(session, &mirror, standing.ended(), took, &cuts.remark()).await;
         standing.check()
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::pair::{Pair, all_topics, and, partition_count, pause_since, topic_names};
 use super::survey::{Progress, survey};
-use super::{DONE_BEFORE, show_step, step_done};
+use super::{DONE_BEFORE, show_step, starts, step_done};
 use crate::failure::Failure;
 use crate::mirror::change::{configs_of, text};
 use crate::mirror::check::check_source;
@@ -42,16 +42,20 @@ pub async fn check(
     output::fields(json!({ "topics": topic_names(topics), "partitions": partition_count(topics) }));
     let way_back = way_back(pair).await?;
     output::fields(json!({ "reverse_mirror": way_back.mirror }));
+    // Also a switchover that has begun must hear of a refusal now, and not in its last step.
+    let configs =
+        (!way_back.exists).then(|| pair.copy.site().mirror_configs_for(pair.source.site())).transpose()?;
+    if progress == Progress::TakenOver {
+        // The copy takes writes, so its log start may have moved since the first run.
+        Box::pin(starts::check(pair, topics, &way_back)).await?;
+    }
     if progress != Progress::NotBegun {
         step_done(1, DONE_BEFORE).await;
         return Ok(way_back);
     }
-    let configs = if way_back.exists {
+    if way_back.exists {
         require_normal_mode(&mut pair.source, &way_back.mirror).await?;
-        None
-    } else {
-        Some(pair.copy.site().mirror_configs()?)
-    };
+    }
     let checks = Box::pin(check_source(&mut pair.source, &way_back.mirror, configs.as_ref(), &[])).await?;
     // An Add without topics changes nothing, but is refused where no state of a mirror can be recorded.
     let added = pair.source.change(&source, AddTopicsToMirrorRequest::default()).await?.response;
@@ -64,7 +68,12 @@ pub async fn check(
     } else {
         "; whether it can copy back is not known"
     };
-    let detail = match Box::pin(copy_is_healthy(pair, topics)).await {
+    let healthy = Box::pin(async {
+        let lag = copy_is_healthy(pair, topics).await?;
+        starts::check(pair, topics, &way_back).await.map(|()| lag)
+    });
+    let healthy = healthy.await;
+    let detail = match healthy {
         Ok(lag) => format!("lag {}; {source} is Kagami{way}", words::count(lag, "record")),
         Err(failure) => match Box::pin(survey(pair)).await {
             Ok((Progress::TakenOver | Progress::Reversed, _)) => DONE_BEFORE.to_owned(),
@@ -146,6 +155,8 @@ pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Resul
         }
         pause_since(began).await;
     };
+    Box::pin(super::configs::await_equal(pair, topics)).await?;
+    pair.renew();
     warn_of_what_stays(pair, &names).await?;
     Ok(lag)
 }
@@ -181,6 +192,7 @@ async fn warn_of_what_stays(pair: &mut Pair, moved: &BTreeSet<String>) -> Result
         );
     }
     output::fields(json!({ "topics_that_stay": staying, "groups_left_alone": groups }));
+    pair.known_to_stay.extend(staying);
     Ok(())
 }
 

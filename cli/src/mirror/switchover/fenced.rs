@@ -9,6 +9,7 @@ use protocol::mirror::alter_fence::{FenceAction, FenceStage, TopicStanding};
 use tokio::time::{Instant, sleep};
 
 use super::check::{copies_groups, require_normal_mode};
+use super::configs::Comparison;
 use super::pair::{Pair, Stop, and, partition_count, pause_since};
 use super::step_done;
 use super::survey::{Progress, survey};
@@ -32,12 +33,13 @@ pub async fn hand_over(
     interrupts: &mut Interrupts,
 ) -> Result<Option<Instant>, Failure> {
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
+    let configs = Comparison::new(pair, topics).await?;
     let (began, max_pause) = (Instant::now(), pair.arguments.max_pause);
     pair.go_on_for(max_pause + LIFT_PATIENCE);
     let waits_for = "the source has not confirmed the fence".to_owned();
     let mut run = Run { pair, machine: Switchover::new(topics.to_vec()), waits_for };
     let drained = tokio::select! {
-        drained = Box::pin(run.drain(began, with_groups)) => Some(drained),
+        drained = Box::pin(run.drain(began, with_groups, configs)) => Some(drained),
         () = interrupts.pressed() => Some(Err(Failure::Interrupted("interrupted".to_owned()).into())),
         () = sleep(max_pause) => None,
     };
@@ -103,7 +105,12 @@ impl Run<'_> {
             .map_err(|_| Stop::Outdated(format!("the fence was lifted; {}", self.waits_for)))
     }
 
-    async fn drain(&mut self, began: Instant, with_groups: bool) -> Result<(), Stop> {
+    async fn drain(
+        &mut self,
+        began: Instant,
+        with_groups: bool,
+        mut configs: Comparison,
+    ) -> Result<(), Stop> {
         self.ask(Side::Source, FenceAction::Set).await?;
         let ((source, _), since_ms) = (self.pair.names(), self.machine.fence.since_ms);
         let (topics, since) = (words::count(self.machine.topics.len(), "topic"), words::rfc3339(since_ms));
@@ -125,6 +132,13 @@ impl Run<'_> {
                 progress.show(&self.waits_for);
                 pause_since(began).await;
             }
+        }
+        // Step 1 has waited for the configs. So this loop waits only for a change since then.
+        self.waits_for = "the brokers have not told the configs of the topics".to_owned();
+        while let Some(why) = configs.hindrance(self.pair).await? {
+            self.waits_for = why;
+            progress.show(&self.waits_for);
+            pause_since(began).await;
         }
         terminal::clear_progress();
         self.waits_for = "no full round of group offsets has ended".to_owned();

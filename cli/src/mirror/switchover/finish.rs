@@ -10,8 +10,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::check::WayBack;
-use super::pair::{Pair, Stop, and, pause_since, topic_names};
-use super::step_done;
+use super::pair::{PEER_PATIENCE, Pair, Stop, and, pause_since, topic_names};
+use super::{left_behind, step_done};
 use crate::failure::Failure;
 use crate::mirror::describe_all;
 use crate::mirror::history::Ended;
@@ -60,7 +60,7 @@ pub async fn await_release(
     Ok(took)
 }
 
-/// The source may delete nothing. So this step also proves that the copy has kept every record.
+/// The source may cut nothing. So this step also proves that the copy has kept every record.
 pub async fn reverse(
     pair: &mut Pair,
     topics: &[TopicStanding],
@@ -81,15 +81,37 @@ pub async fn reverse(
         .ended(&mut pair.copy, &pair.mirror, ended(), pause, if result.is_ok() { "nothing" } else { "" })
         .await;
     pair.command.ended(&mut pair.source, &way_back.mirror, ended(), began.elapsed(), "").await;
-    let count = words::number(result.map_err(|failure| {
-        let (again, failback) = (pair.again(), pair.failback());
-        let outlook =
-            format!("{copy} takes writes, and {source} stays read-only. Run the switchover again: {again}");
-        and(failure, &format!("{outlook}. If only {source} has some records: {failback}"))
-    })?);
+    let count = match result {
+        Ok(count) => words::number(count),
+        Err(failure) => return Err(and(failure, &Box::pin(outlook(pair, topics)).await)),
+    };
     step_done(5, &format!("{source} copies from {copy}: {count} of {count} MIRRORING")).await;
     println!("Clients: bootstrap.servers={}", pair.copy.site().bootstrap());
+    Box::pin(left_behind::warn(pair, topics, Some(&way_back.mirror))).await;
     Ok(())
+}
+
+/// Says who takes writes after step 5 has failed. An `unfence` may have opened the source meanwhile.
+async fn outlook(pair: &mut Pair, topics: &[TopicStanding]) -> String {
+    let (source, copy) = pair.names();
+    pair.go_on_for(PEER_PATIENCE);
+    let at_source = match pair.look(Side::Source, named(topics)).await {
+        Ok(there) if there.iter().any(|topic| topic.released && topic.fence.is_none()) => {
+            return format!(
+                "BOTH clusters take writes, because another command has lifted the fence at {source}. Stop the \
+                 writers at {source}, then: {}",
+                pair.failback()
+            );
+        }
+        Ok(_) => "stays read-only",
+        Err(_) => "has not told whether it is still read-only",
+    };
+    format!(
+        "{copy} takes writes, and {source} {at_source}. Run the switchover again: {}. If only {source} has some \
+         records: {}",
+        pair.again(),
+        pair.failback()
+    )
 }
 
 async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack) -> Result<usize, Failure> {
@@ -97,14 +119,19 @@ async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
         begin_move(pair, topics).await?;
     }
     if !way_back.exists {
-        way_back
-            .filters
-            .create(&mut pair.source, &way_back.mirror, &pair.copy.site().mirror_configs()?)
-            .await?;
+        let configs = pair.copy.site().mirror_configs_for(pair.source.site())?;
+        way_back.filters.create(&mut pair.source, &way_back.mirror, &configs).await?;
     }
     let names = topic_names(topics);
-    let joined =
-        fail_back(&mut pair.source, &way_back.mirror, &names, false, &pair.command, &mut |_| {}).await?;
+    let joined = fail_back(
+        &mut pair.source,
+        &way_back.mirror,
+        &names,
+        pair.arguments.older,
+        &pair.command,
+        &mut |_| {},
+    )
+    .await?;
     joined.standing.check()?;
     Ok(joined.standing.partitions)
 }

@@ -2,11 +2,16 @@
 
 mod cancel;
 mod check;
+mod configs;
+mod earlier;
 mod fenced;
 mod finish;
+mod left_behind;
 mod notice;
 mod pair;
+mod starts;
 mod survey;
+mod unfence;
 mod writers_stopped;
 
 use std::time::Duration;
@@ -15,12 +20,13 @@ use clap::Args;
 use common::process::fault;
 use serde_json::json;
 
-pub use self::cancel::{UnfenceArguments, unfence};
 pub use self::check::copies_groups;
 pub use self::notice::notice;
 use self::pair::Pair;
 use self::survey::Progress;
+pub use self::unfence::{UnfenceArguments, unfence};
 use super::choice::MirrorChoice;
+use super::older::OlderConsent;
 use crate::failure::Failure;
 use crate::target::{FromTarget, ServerTarget};
 use crate::{interrupt, output};
@@ -49,6 +55,8 @@ pub struct SwitchoverArguments {
     /// Give up an interrupted switchover: the source takes writes again, and this cluster stays the copy.
     #[arg(long, conflicts_with_all = ["move_clients", "writers_stopped"])]
     cancel: bool,
+    #[command(flatten)]
+    older: OlderConsent,
     /// Make the checks, show the steps, and change nothing.
     #[arg(long)]
     dry_run: bool,

@@ -23,7 +23,9 @@ pub fn notice(listed: &ListedFence, here: &str) -> Notice {
             target(copy),
             words::quoted(source)
         );
-        (command, "ends the switchover; with --cancel, the source stays the source".to_owned())
+        // Each client that may alter a mirror can choose the name of the peer.
+        let doubt = if peer.contains(':') { ". First make sure that this address is yours" } else { "" };
+        (command, format!("ends the switchover; with --cancel, the source stays the source{doubt}"))
     };
     let (text, next) = match fence.stage {
         FenceStage::Closing | FenceStage::Closed => (

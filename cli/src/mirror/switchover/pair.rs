@@ -1,5 +1,6 @@
 //! The two clusters of a switchover, and the questions to them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::config::HostPort;
@@ -7,7 +8,8 @@ use common::switchover::{Ends, Side};
 use futures::future::join_all;
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse};
-use protocol::mirror::alter_fence::{TopicStanding, TopicToFence};
+use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
+use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
 use protocol::mirror::{AlterFenceRequest, DescribeDrainRequest, DescribeDrainResponse};
 use protocol::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
@@ -17,11 +19,13 @@ use crate::failure::Failure;
 use crate::mirror::change::text;
 use crate::mirror::choice::list_mirrors;
 use crate::mirror::history::Command;
-use crate::output;
 use crate::session::Session;
 use crate::topic::brokers;
+use crate::{output, words};
 
 const BROKER_PATIENCE: Duration = Duration::from_secs(3);
+/// For a cluster that is probably lost, while the clients wait.
+pub const PEER_PATIENCE: Duration = Duration::from_secs(3);
 const MOVE_CLIENTS_MS: i64 = 600_000;
 
 pub struct Pair {
@@ -32,6 +36,8 @@ pub struct Pair {
     pub copy_id: StrBytes,
     pub mirror: String,
     pub command: Command,
+    /// Step 1 has warned that these topics stay at the source.
+    pub known_to_stay: BTreeSet<String>,
 }
 
 /// Why a step was not done.
@@ -60,11 +66,17 @@ impl Pair {
     pub async fn open(arguments: SwitchoverArguments) -> Result<Pair, Failure> {
         let mut copy = arguments.target.session()?;
         let mut source = arguments.source.site()?.session(arguments.target.common.timeout())?;
-        let mirror = arguments.choice.name(&mut copy).await?;
-        let listed = list_mirrors(&mut copy).await?.into_iter().find(|listed| *listed.mirror_name == *mirror);
-        let listed = listed
-            .ok_or_else(|| Failure::refused(format!("{} has no mirror {mirror}", copy.site().name())))?;
         let copy_id = cluster_id(&mut copy).await?;
+        let listed = match Box::pin(chosen_mirror(&arguments, &mut copy)).await {
+            Err(failure @ Failure::Refused(_)) => {
+                return Err(match Box::pin(way_without_mirror(&mut source, &mut copy, &copy_id)).await {
+                    Some(way) => and(failure, &way),
+                    None => failure,
+                });
+            }
+            listed => listed?,
+        };
+        let mirror = listed.mirror_name.to_string();
         let source_id = cluster_id(&mut source).await.map_err(|failure| {
             let flags = copy.site().flags();
             let next =
@@ -78,7 +90,8 @@ impl Pair {
                 listed.source_bootstrap.as_str()
             )));
         }
-        Ok(Pair { arguments, source, copy, source_id, copy_id, mirror, command: Command::new("switchover") })
+        let (command, known_to_stay) = (Command::new("switchover"), BTreeSet::new());
+        Ok(Pair { arguments, source, copy, source_id, copy_id, mirror, command, known_to_stay })
     }
 
     /// Of the source and of the copy.
@@ -94,7 +107,8 @@ impl Pair {
             SwitchoverArguments { writers_stopped: true, .. } => " --writers-stopped",
             _ => "",
         };
-        output::next(format!("kagami mirror switchover {flags} {from} --mirror {}{flag}", self.mirror))
+        let older = if self.arguments.older.delete_older_records { " --delete-older-records" } else { "" };
+        output::next(format!("kagami mirror switchover {flags} {from} --mirror {}{flag}{older}", self.mirror))
     }
 
     pub fn failback(&self) -> String {
@@ -194,6 +208,34 @@ impl Pair {
         }
         Ok(answers)
     }
+}
+
+async fn chosen_mirror(arguments: &SwitchoverArguments, copy: &mut Session) -> Result<ListedMirror, Failure> {
+    let mirror = arguments.choice.name(copy).await?;
+    let listed = list_mirrors(copy).await?.into_iter().find(|listed| *listed.mirror_name == *mirror);
+    listed.ok_or_else(|| Failure::refused(format!("{} has no mirror {mirror}", copy.site().name())))
+}
+
+/// If somebody deletes the mirror between steps 4 and 5, only the fence at the source still names the topics.
+async fn way_without_mirror(source: &mut Session, copy: &mut Session, copy_id: &StrBytes) -> Option<String> {
+    let mirrors = list_mirrors(copy).await.ok()?;
+    source.go_on_until(Instant::now() + PEER_PATIENCE);
+    let mut fences = source.call(ListMirrorsRequest::default()).await.ok()?.fences;
+    fences.retain(|ListedFence { fence, .. }| {
+        let has_mirror = mirrors.iter().any(|listed| listed.mirror_name == fence.mirror_name);
+        fence.stage == FenceStage::Permanent && fence.peer_cluster_id == *copy_id && !has_mirror
+    });
+    let topics = fences.iter().flat_map(|listed| &listed.topics).map(|topic| words::quoted(&topic.name));
+    let topics = topics.reduce(|list, name| list + " " + &name)?;
+    let (source, copy) = (source.site(), copy.site());
+    let failback =
+        format!("kagami mirror failback {} {} --topic {topics} --dry-run", source.flags(), copy.as_from());
+    Some(format!(
+        "The fence of a switchover still keeps {0} read-only. Without the mirror, make {0} a copy of {1} with: {2}",
+        source.name(),
+        copy.name(),
+        output::next(failback)
+    ))
 }
 
 async fn cluster_id(session: &mut Session) -> Result<StrBytes, Failure> {

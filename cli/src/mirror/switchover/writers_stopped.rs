@@ -36,6 +36,9 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
     }
     let is_copying = topics.iter().any(|topic| topic.copied_from.is_some());
     topics.retain(|topic| topic.copied_from.is_some() == is_copying);
+    if !is_copying {
+        Box::pin(super::earlier::keep_switched(pair, &mut topics)).await?;
+    }
     output::fields(json!({ "topics": topic_names(&topics), "partitions": partition_count(&topics) }));
     if is_copying {
         interrupt::last_line("interrupted. Nothing was changed".to_owned());
@@ -51,12 +54,18 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
         despite(&mut interrupt::take_over(), Box::pin(hand_over(pair, &topics, is_copying))).await?;
     }
     show_step(5, "-", &format!("left out. {source} still takes writes: keep its writers stopped"));
+    if !pair.arguments.dry_run {
+        Box::pin(super::left_behind::warn(pair, &topics, None)).await;
+    }
     Ok(())
 }
 
 async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure> {
     let (source, _) = pair.names();
     let lag = words::count(Box::pin(copy_is_healthy(pair, topics)).await?, "record");
+    if let Err(why) = Box::pin(super::starts::warn(pair, topics)).await {
+        eprintln!("warning: whether the copy lacks the oldest records of {source} is not known: {why}");
+    }
     let (first, began) = (source_ends(pair, topics).await?, Instant::now());
     step_done(1, &format!("lag {lag}; you have stopped the writers at {source}")).await;
     pair.go_on_for(STILL_FOR + pair.arguments.max_pause + pair.arguments.target.common.timeout());
@@ -78,6 +87,7 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure>
         }
         pause_since(began).await;
     }
+    Box::pin(super::configs::await_equal(pair, topics)).await?;
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     if with_groups {
         copy_offsets(pair, topics).await?;

@@ -14,7 +14,7 @@ const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 
 /// These keys decide who receives a mirror's login, and in which form.
-const ROUTE: [&str; 5] = [
+pub const ROUTE: [&str; 5] = [
     BOOTSTRAP_SERVERS,
     PROTOCOL,
     MECHANISM,
@@ -26,6 +26,11 @@ const ROUTE: [&str; 5] = [
 pub fn client_properties(values: &Values) -> Properties {
     let value = |key: &str, default| values.get(key).map(String::as_str).or(default);
     MIRROR_CONFIGS.iter().filter_map(|def| Some((def.name, value(def.name, def.default)?))).collect()
+}
+
+/// Whether the values hold a password or a private key. Certificates are sealed too, but nobody can log in with them.
+pub fn has_login_secret(values: &Values) -> bool {
+    [JAAS, KEY, "ssl.key.password"].into_iter().any(|key| values.contains_key(key))
 }
 
 /// Checks the keys that need each other.
@@ -44,12 +49,16 @@ pub fn check_secrets(values: &Values) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// A changed key that can lead the mirror to another machine.
+pub fn redirecting_key(stored: &Values, next: &Values) -> Option<&'static str> {
+    let (before, after) = (client_properties(stored), client_properties(next));
+    ROUTE.into_iter().find(|key| before.get(key).map(str::trim) != after.get(key).map(str::trim))
+}
+
 /// Without this rule, a person who may change a mirror could lead the mirror to another machine and collect the
 /// password there. `stored` holds sealed secrets, so a secret that the request brings differs from the stored secret.
 pub fn check_redirection(stored: &Values, next: &Values) -> Result<(), ConfigError> {
-    let (before, after) = (client_properties(stored), client_properties(next));
-    let changed =
-        ROUTE.into_iter().find(|key| before.get(key).map(str::trim) != after.get(key).map(str::trim));
+    let changed = redirecting_key(stored, next);
     let kept =
         [JAAS, KEY].into_iter().find(|key| stored.contains_key(*key) && stored.get(*key) == next.get(*key));
     let Some((key, secret)) = changed.zip(kept) else { return Ok(()) };

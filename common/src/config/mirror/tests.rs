@@ -98,3 +98,10 @@ fn a_group_is_chosen_if_its_whole_id_is_included_and_not_excluded() {
     assert_eq!(ids.map(|id| some.is_chosen(id)), [true, true, false, false]);
     assert!(groups(&[(GROUPS_INCLUDE, "")]).is_off());
 }
+
+#[test]
+fn too_many_unicode_classes_are_refused_before_any_item_is_parsed() {
+    let value = format!("(,{}", r"\pL,".repeat(33));
+    let error = validate_mirror_config(GROUPS_INCLUDE, &value).unwrap_err();
+    assert!(error.to_string().contains("too large"), "{error}");
+}

@@ -64,12 +64,25 @@ impl Include {
     /// Turns the copying off, as the empty text does. For `kagami mirror alter`, an empty value means the default.
     pub const NONE: &str = "NONE";
 
+    fn rules(text: &str) -> impl Iterator<Item = &str> + Clone {
+        let items = text.split(',').map(str::trim);
+        items.filter(|rule| !rule.is_empty() && !rule.eq_ignore_ascii_case(Include::NONE))
+    }
+
+    /// Compiles nothing.
+    pub fn turns_off(text: &str) -> bool {
+        Include::rules(text).next().is_none()
+    }
+
+    /// A rule has two small expressions. The result counts expressions of the largest size.
+    pub fn programs_to_compile(text: &str) -> usize {
+        let rules = Include::rules(text).take(MOST_RULES).count();
+        (rules * 2 * PROGRAM_BYTES).div_ceil(crate::expression::PROGRAM_BYTES)
+    }
+
     /// Rules with commas between them.
     pub fn parse(text: &str) -> Result<Include, String> {
-        let rules = text
-            .split(',')
-            .map(str::trim)
-            .filter(|rule| !rule.is_empty() && !rule.eq_ignore_ascii_case(Include::NONE));
+        let rules = Include::rules(text);
         if rules.clone().count() > MOST_RULES {
             return Err(format!("at most {MOST_RULES} rules are allowed: join names with |"));
         }

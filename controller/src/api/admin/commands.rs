@@ -46,8 +46,8 @@ fn require_rights(call: &Call, request: &ControlMirrorRequest) -> Result<(), Den
     let verb = if request.action == action::CHECK_DELETE { Verb::Delete } else { Verb::Alter };
     call.require(verb, Kind::Mirror, mirror)?;
     if matches!(request.action, action::PAUSE | action::RESUME) {
-        for topic in mode::copied(&call.image, mirror) {
-            call.require(Verb::AlterConfigs, Kind::Topic, &topic.name)?;
+        for topic in mode::copied_or_pending(&call.image, mirror) {
+            call.require(Verb::AlterConfigs, Kind::Topic, topic)?;
         }
     }
     Ok(())

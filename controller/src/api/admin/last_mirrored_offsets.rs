@@ -4,6 +4,7 @@
 use common::ids::TopicId;
 use common::service::Call;
 use common::service::gate::Denied;
+use common::service::repeats::MOST_PARTITIONS;
 use protocol::error_code::ErrorCode;
 use protocol::mirror::last_mirrored_offsets::{OffsetResponsePartition, OffsetResponseTopic, TopicState};
 use protocol::mirror::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};
@@ -26,6 +27,11 @@ pub async fn handle(
         response.error_message = Some(text(code.message()));
         return response;
     }
+    if request.topics.iter().map(|topic| topic.partitions.len().max(1)).sum::<usize>() > MOST_PARTITIONS {
+        response.error_code = ErrorCode::InvalidRequest.code();
+        response.error_message = Some(format!("name at most {MOST_PARTITIONS} partitions").into());
+        return response;
+    }
     let image = context.image();
     let asker = match request.cluster_id {
         Some(id) => Asker::Cluster(id.to_string()),
@@ -39,7 +45,8 @@ pub async fn handle(
                 return denied_topic(topic, denied);
             }
             let mut answered = OffsetResponseTopic::default();
-            let name = topic.name.0.to_string();
+            // No topic has a longer name, and the answer for each partition may quote the name.
+            let name: String = topic.name.chars().take(250).collect();
             answered.topic_id = image.topic(&name).map_or(topic.topic_id, |topic| topic.id.0);
             answered.name = topic.name;
             answered.partitions = topic

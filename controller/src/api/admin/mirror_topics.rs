@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::{commands, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::mirror::before_add::{needed_state_topic, not_compared};
-use crate::control::mirror::mode::{after_addition, after_removal, copied, not_listed};
+use crate::control::mirror::mode::{after_addition, after_removal, copied_or_pending, not_listed};
 use crate::control::mirror::repeated::add_again;
 use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
 use crate::quorum::{Committed, WriteError};
@@ -131,7 +131,7 @@ fn may_mean_all(call: &Call, mirror: &str) -> bool {
     let drill = call.image.mirrors.get(mirror).and_then(|known| known.mode.drill.as_ref());
     let mut drilled =
         drill.into_iter().flat_map(|drill| &drill.topics).filter_map(|id| call.image.topic_by_id(*id));
-    drilled.all(|topic| may(&topic.name)) && copied(&call.image, mirror).all(|topic| may(&topic.name))
+    drilled.all(|topic| may(&topic.name)) && copied_or_pending(&call.image, mirror).all(may)
 }
 
 type Outcome = Result<Committed<TopicResults>, WriteError>;

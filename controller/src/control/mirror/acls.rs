@@ -101,7 +101,7 @@ fn needs_the_right_to_create_acls<T>() -> Result<T, ControlError> {
 }
 
 fn is_off(include: Option<&String>) -> bool {
-    include.is_some_and(|value| Include::parse(value).is_ok_and(|rules| rules.is_off()))
+    include.is_some_and(|value| Include::turns_off(value))
 }
 
 /// If a person may not create ACLs, then the mirror of that person copies no ACLs.

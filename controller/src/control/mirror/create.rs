@@ -14,6 +14,7 @@ use crate::control::placement::{PlacementSpec, place};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 use crate::control::settings::ControlSettings;
 use crate::control::topic::{Randomness, topic_records};
+use crate::control::work::Work;
 
 pub const BOOTSTRAP_SERVERS_CONFIG: &str = "bootstrap.servers";
 
@@ -37,6 +38,8 @@ pub fn create_mirror(
     }
     let name: Arc<str> = name.into();
     let mut records = vec![MetadataRecord::Mirror { name: name.clone() }];
+    let given = request.configs.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+    Work::default().take_for_mirror(given)?;
     let mut seen = BTreeSet::new();
     for (key, value) in &request.configs {
         if !seen.insert(key.as_str()) {

@@ -113,8 +113,11 @@ pub fn last_mirrored_offset(image: &MetadataImage, asker: &Asker, question: &Que
         ));
         return answer;
     }
-    match recorded {
-        Some((_, offset, preparing_cut)) => {
+    // A partition that was added after the failover was empty at its release. Each of its cuts came later.
+    let was_added = matches!(releases[..], [only] if by_cluster && topic.source_before_added(only).is_some());
+    let recorded = recorded.map(|(_, offset, preparing_cut)| (offset, preparing_cut));
+    match recorded.or(was_added.then_some((Offset::ZERO, created))) {
+        Some((offset, preparing_cut)) => {
             answer.offset = Some(since(preparing_cut).map_or(offset, |lowest| lowest.min(offset)));
             let had_loss =
                 partition.mirror.cuts.iter().any(|cut| cut.kind == CutKind::Loss && cut.id > preparing_cut);

@@ -170,9 +170,9 @@ fn counterexample_27_released_before_the_first_contact_is_not_nothing_recorded()
     assert_eq!(error(&ask(&image, "a")), Some(ErrorCode::ResourceNotFound));
 }
 
-/// Added here after the release, and perhaps there too: both may hold records the other has not.
+/// Added here after the release, and perhaps there too: the asker counts all its records as its own.
 #[test]
-fn a_partition_born_released_was_never_copied_from_its_sisters_source() {
+fn a_partition_born_released_shares_offset_0_with_its_sisters_source() {
     let mut image = image();
     mirror_and_stop(&mut image, "from-a", "a", 0, 100);
     let registration = registration(&[1], &[1], Some(1));
@@ -182,9 +182,23 @@ fn a_partition_born_released_was_never_copied_from_its_sisters_source() {
         let question = Question { partition: 1, ..question() };
         last_mirrored_offset(&image, &Asker::Cluster(cluster.to_owned()), &question)
     };
-    assert_eq!(error(&ask("a")), Some(ErrorCode::ResourceNotFound));
+    let answer = ask("a");
+    assert_eq!((answer.offset, answer.may_be_emptied, error(&answer)), (Some(Offset::ZERO), false, None));
     let other = ask("c");
     assert_eq!((other.offset, error(&other)), (None, None), "a cluster that has no part in it");
+}
+
+#[test]
+fn a_partition_born_released_beside_sisters_that_copied_nothing_has_no_offset() {
+    let mut image = image();
+    let association = set_mirror_name(&mut image, "t", "from-a");
+    set_mirror_name(&mut image, "t", "from-a.removed");
+    release(&mut image, association, -1, "a");
+    let registration = registration(&[1], &[1], Some(1));
+    replay(&mut image, vec![MetadataRecord::Partition { topic_id: topic_id(1), partition: 1, registration }]);
+    let question = Question { partition: 1, ..question() };
+    let answer = last_mirrored_offset(&image, &Asker::Cluster("a".to_owned()), &question);
+    assert_eq!((answer.offset, error(&answer)), (None, Some(ErrorCode::ResourceNotFound)));
 }
 
 #[test]

@@ -40,6 +40,12 @@ pub fn copied<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<It
     image.topics.by_id.values().map(|topic| &**topic).filter(move |topic| is_copied(topic, mirror))
 }
 
+/// The topics on which a client needs rights to act on the whole mirror. An Add makes a topic pending at first.
+pub fn copied_or_pending<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a str> {
+    let pending = image.pending_mirror_topics.iter().filter(move |(_, of)| ***of == *mirror);
+    copied(image, mirror).map(|topic| &*topic.name).chain(pending.map(|(topic, _)| &**topic))
+}
+
 fn is_copied(topic: &TopicImage, mirror: &str) -> bool {
     topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed)
 }

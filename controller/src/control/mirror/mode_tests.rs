@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::*;
 use crate::control::mirror::delete::delete_mirror;
-use crate::control::mirror::patterns;
 use crate::control::mirror::topics::{AddPermissions, add_topics, remove_topics};
+use crate::control::mirror::{patterns, source};
 use crate::control::testing::*;
 
 const ID: Uuid = Uuid::from_u128(77);
@@ -202,4 +202,65 @@ fn a_pattern_needs_the_rights_of_an_add_for_every_name_that_it_can_fit() {
     assert!(
         patterns::check(&image, "m", &config(INCLUDE, "one"), &|asked, _| asked != Operation::Alter).is_err()
     );
+}
+
+#[test]
+fn a_pending_topic_belongs_to_the_whole_mirror() {
+    let mut image = mirrored(2);
+    add_mirror(&mut image, "other", None);
+    for (topic, mirror) in [("c", "m"), ("d", "other")] {
+        let pending = MetadataRecord::PendingMirrorTopic { topic: topic.into(), mirror: Some(mirror.into()) };
+        replay(&mut image, vec![pending]);
+    }
+    assert_eq!(copied_or_pending(&image, "m").collect::<HashSet<_>>(), HashSet::from(["a", "b", "c"]));
+}
+
+#[test]
+fn threat_a_redirected_mirror_feeds_the_topics_of_others() {
+    let check = |image: &MetadataImage, (key, value), denied: &str| {
+        let may = |asked: Operation, resource: Resource<'_>| match resource {
+            Resource::Topic(name) => !name.starts_with(denied),
+            _ => denied != "mirror" || asked != Operation::Alter,
+        };
+        patterns::check(image, "m", &config(key, value), &may).map_err(|error| error.code)
+    };
+    let mut image = mirrored(2);
+    replay(&mut image, [config("bootstrap.servers", "s:1"), config(INCLUDE, "new-.*")].concat());
+    replay(
+        &mut image,
+        vec![MetadataRecord::PendingMirrorTopic { topic: "waits".into(), mirror: Some("m".into()) }],
+    );
+    let elsewhere = ("bootstrap.servers", "evil:1");
+    for change in [elsewhere, ("ssl.endpoint.identification.algorithm", "")] {
+        for denied in ["b", "waits", "new-"] {
+            assert_eq!(check(&image, change, denied), Err(ErrorCode::TopicAuthorizationFailed), "{denied}");
+        }
+        assert_eq!(check(&image, change, "mirror"), Err(ErrorCode::MirrorAuthorizationFailed));
+        assert_eq!(check(&image, change, "other"), Ok(false));
+    }
+    for harmless in
+        [("sasl.jaas.config", "new"), ("bootstrap.servers", "s:1"), ("security.protocol", "PLAINTEXT")]
+    {
+        for denied in ["", "mirror"] {
+            assert_eq!(check(&image, harmless, denied), Ok(false), "{harmless:?}");
+        }
+    }
+    assert_eq!(check(&mirrored(1), elsewhere, "other"), Ok(false), "a source can move before the upgrade");
+}
+
+#[test]
+fn the_topics_of_one_proposal_share_the_compiled_patterns() {
+    let (mut image, mut compiled) = (mirrored(2), source::CompiledPatterns::new());
+    let topic = source::SourceTopic {
+        mirror: "m".into(),
+        name: "c".into(),
+        topic_id: topic_id(3),
+        partitions: 1,
+        configs: Default::default(),
+    };
+    // A second compilation would see that the pattern no longer fits.
+    for pattern in ["c", "d"] {
+        replay(&mut image, config(INCLUDE, pattern));
+        source::create(&image, &settings(), &topic, &mut compiled, &mut Numbers::default()).unwrap();
+    }
 }

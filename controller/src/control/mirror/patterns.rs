@@ -1,8 +1,10 @@
 //! PURE: the rights for standing patterns. An Add needs ALTER on the mirror and ALTER_CONFIGS on its topics.
 //! A pattern adds topics later, so its author needs these rights for every name that the pattern can fit (ADR 38).
+//! A person who leads the mirror to another machine decides on the same topics, and so needs the same rights.
 
 use std::collections::BTreeSet;
 
+use common::config::mirror::redirecting_key;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
@@ -54,27 +56,37 @@ fn may_add_all(acl_names: &BTreeSet<&str>, start: &str, may: May<'_>) -> bool {
     })
 }
 
-/// Checks what the records do to the patterns of a mirror. True: the patterns change.
+/// Checks what the records do to the patterns of a mirror, and to where it connects. True: the patterns change.
 pub fn check(
     image: &MetadataImage,
     mirror: &str,
     records: &[MetadataRecord],
     may: May<'_>,
 ) -> Result<bool, ControlError> {
-    let before =
-        |key: &str| image.config(ConfigResourceType::Mirror, mirror).and_then(|values| values.get(key));
-    let (mut include, mut changes) = (before(INCLUDE), false);
+    let before = image.config(ConfigResourceType::Mirror, mirror).cloned().unwrap_or_default();
+    let mut after = (*before).clone();
     for (key, value) in records.iter().filter_map(|record| change_of(record, mirror)) {
-        include = if key == INCLUDE { value } else { include };
-        changes |= [INCLUDE, EXCLUDE].contains(&key) && value != before(key);
+        match value {
+            Some(value) => after.insert(key.to_owned(), value.clone()),
+            None => after.remove(key),
+        };
     }
-    if !changes {
-        return Ok(false);
+    let changes = [INCLUDE, EXCLUDE].into_iter().any(|key| before.get(key) != after.get(key));
+    let redirects = redirecting_key(&before, &after).filter(|_| image.mirrors.contains_key(mirror));
+    let Some(key) = redirects.or(changes.then_some(INCLUDE)) else { return Ok(false) };
+    if changes {
+        require_level(image, INCLUDE)?;
     }
-    require_level(image, INCLUDE)?;
     if !may(Operation::Alter, Resource::Mirror(mirror)) {
-        return refuse(ErrorCode::MirrorAuthorizationFailed, format!("{INCLUDE} needs ALTER on the mirror"));
+        return refuse(ErrorCode::MirrorAuthorizationFailed, format!("{key} needs ALTER on the mirror"));
     }
+    let may_alter = |topic: &str| may(Operation::AlterConfigs, Resource::Topic(topic));
+    if redirects.is_some() && !mode::copied_or_pending(image, mirror).all(may_alter) {
+        // The person may not even see the topic, so the text does not name it.
+        let why = format!("a change of {key} needs ALTER_CONFIGS on all topics of the mirror");
+        return refuse(ErrorCode::TopicAuthorizationFailed, why);
+    }
+    let include = after.get(INCLUDE);
     let acls = image.acls.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic);
     let acl_names: BTreeSet<&str> = acls.map(|(acl, _)| &*acl.name).collect();
     let starts: BTreeSet<_> =
@@ -87,10 +99,15 @@ pub fn check(
             false if start.is_empty() => "all topics".to_owned(),
             false => format!("all topics whose name begins with '{start}'"),
         };
-        let why = format!("this value of {INCLUDE} needs ALTER_CONFIGS on {lacking}");
+        let why = match redirects {
+            Some(key) => {
+                format!("with this mirror's {INCLUDE}, a change of {key} needs ALTER_CONFIGS on {lacking}")
+            }
+            None => format!("this value of {INCLUDE} needs ALTER_CONFIGS on {lacking}"),
+        };
         return refuse(ErrorCode::TopicAuthorizationFailed, why);
     }
-    Ok(true)
+    Ok(changes)
 }
 
 /// Takes out the changes that `check` refuses. If the operator removes the patterns, their stop goes with them.

@@ -78,6 +78,7 @@ pub fn propose(
     let mut records: Vec<MetadataRecord> = Vec::new();
     let mut touched = HashSet::new();
     let mut created_ids = HashSet::new();
+    let mut patterns = source::CompiledPatterns::new();
     let results = proposals
         .iter()
         .map(|proposal| {
@@ -109,7 +110,7 @@ pub fn propose(
                     if !created_ids.insert(topic.topic_id) {
                         return refuse(ErrorCode::TopicAlreadyExists, "two topics with one id");
                     }
-                    source::create(image, settings, topic, random)?
+                    source::create(image, settings, topic, &mut patterns, random)?
                 }
                 Proposal::Grow { mirror, topic_id, partitions } => {
                     source::grow_topic(image, mirror, *topic_id, *partitions, random)?

@@ -80,10 +80,12 @@ pub fn source_deleted(
     };
     match &topic.mirror {
         Some(mirror) if mirror.association == association => {
-            if mirror.removed {
-                return done(Vec::new());
-            }
             let why = MetadataRecord::MirrorSourceGone { topic_id, association, gone };
+            if mirror.removed {
+                // The source can make the new topic long after it has deleted the old topic.
+                let is_news = mirror.source_gone == Some(SourceGone::Deleted) && gone == SourceGone::MadeAnew;
+                return done(Vec::from_iter(is_news.then_some(why)));
+            }
             done(vec![removed(topic, &mirror.mirror), why])
         }
         _ => refuse(
@@ -103,11 +105,15 @@ pub struct SourceTopic {
     pub configs: BTreeMap<String, String>,
 }
 
+/// The patterns of each mirror, compiled once for all topics of a request.
+pub type CompiledPatterns = BTreeMap<Arc<str>, Option<StandingPatterns>>;
+
 /// Creates a pending topic with the source's id and partition count.
 pub fn create(
     image: &MetadataImage,
     settings: &ControlSettings,
     request: &SourceTopic,
+    compiled: &mut CompiledPatterns,
     random: &mut dyn Randomness,
 ) -> Outcome {
     validate_topic_name(&request.name)?;
@@ -123,10 +129,12 @@ pub fn create(
         );
     }
     // The broker has decided on an older image: a failover may have stopped the patterns since.
-    let takes = |patterns: StandingPatterns| patterns.takes(image, &request.name, request.topic_id);
-    if image.pending_mirror_topics.get(request.name.as_str()) != Some(&mirror)
-        && !StandingPatterns::in_force(image, &mirror).is_some_and(takes)
-    {
+    let mut is_taken = || {
+        let patterns =
+            compiled.entry(mirror.clone()).or_insert_with(|| StandingPatterns::in_force(image, &mirror));
+        patterns.as_ref().is_some_and(|patterns| patterns.takes(image, &request.name, request.topic_id))
+    };
+    if image.pending_mirror_topics.get(request.name.as_str()) != Some(&mirror) && !is_taken() {
         return refuse(
             ErrorCode::InvalidRequest,
             format!("topic '{}' does not wait to be created by mirror '{mirror}'", request.name),

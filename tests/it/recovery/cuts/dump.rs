@@ -1,4 +1,5 @@
 use std::fs;
+use std::os::unix::net::UnixListener;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -13,6 +14,8 @@ const HEADER: RecordHeader<'_> = RecordHeader { name: "h", value: None };
 #[test]
 fn a_dump_prints_what_is_whole_and_names_the_damage() -> Result<()> {
     let directory = tempfile::tempdir()?;
+    // The command must not open this file.
+    let _socket = UnixListener::bind(directory.path().join("no-file.log"))?;
     let whole = batch(&["a", "b"]).to_vec();
     let changed = |at: usize, byte: u8| [&whole[..at], &[byte], &whole[at + 1..]].concat();
     let mut not_gzip = changed(22, 1);

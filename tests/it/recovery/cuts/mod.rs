@@ -1,8 +1,11 @@
 //! Nothing is cut unseen: `failover`, `failover --undo`, `failback`, their salvage files, and `topic dump`.
 
+mod compacted;
 mod dump;
 mod failback;
 mod failover;
+mod grown;
+mod older;
 mod undo;
 mod wrong_side;
 

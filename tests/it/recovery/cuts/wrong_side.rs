@@ -34,6 +34,10 @@ async fn await_copy_of_new_topic(stage: &mut Stage, mirror: &str) -> Result<()> 
 #[tokio::test]
 async fn a_failback_or_a_repeated_undo_does_not_cut_production() -> Result<()> {
     let mut stage = stage().await?;
+    for verb in ["failover", "failover --undo", "add", "drill --for 1s", "failback --from paris"] {
+        let mistyped = format!("{verb} --cluster berlin --yes --topic orders pya");
+        ensure_refused(&stage, &mistyped, 1, "matches pya").await?;
+    }
     action(&stage, "failover --cluster berlin --topic payments", 0).await?;
     let mut drill = stage.sites.spawn("mirror drill --cluster berlin --for 1h --yes")?;
     drill.await_text("test now").await?;
@@ -56,7 +60,68 @@ async fn a_failback_or_a_repeated_undo_does_not_cut_production() -> Result<()> {
     // Now each cluster has taken over once.
     action(&stage, "failover --cluster paris --all", 0).await?;
     ensure_refused(&stage, AT_PARIS, 1, "made paris writable").await?;
-    action(&stage, AT_BERLIN, 0).await.map(drop)
+    action(&stage, AT_BERLIN, 0).await?;
+
+    // Both clusters have a mirror now, so the undo of berlin's drill also fits paris.
+    let mut drill = stage.sites.spawn("mirror drill --cluster berlin --topic orders --for 1h --yes")?;
+    drill.await_text("test now").await?;
+    drill.signal("KILL")?;
+    drill.finish().await?;
+    let production = stage.paris.write("orders", 0, batch(&["production"])).await?;
+    for verb in ["failover --undo", "add --delete-local-records", "failback --from berlin --force"] {
+        let line = format!("{verb} --cluster paris --topic orders --yes");
+        ensure_refused(&stage, &line, 1, "the source is only in a drill").await?;
+    }
+    assert_eq!(stage.paris.write("orders", 0, batch(&["production"])).await?, production + 1);
+
+    // The drill becomes a real failover while the question of its undo is open.
+    let mut asking = stage.sites.spawn_on_terminal("mirror failover --cluster berlin --undo")?;
+    asking.await_text("Type the mirror's name").await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    asking.type_keys("dr\n").await?;
+    let outcome = asking.finish().await?;
+    ensure!(outcome.code == 1 && outcome.output.contains("made its failover final"), "{outcome:?}");
+
+    stage.sites.kagami("mirror delete --cluster berlin").await?;
+    ensure_refused(&stage, &format!("{AT_BERLIN} --topic orders"), 1, "made berlin writable").await
+}
+
+#[tokio::test]
+async fn a_topic_that_cannot_go_back_does_not_keep_the_others_in_a_drill() -> Result<()> {
+    let mut stage = stage().await?;
+    let mut drill = stage.sites.spawn("mirror drill --cluster berlin --for 1h --yes")?;
+    drill.await_text("test now").await?;
+    stage.berlin.write("orders", 0, batch(&["test"])).await?;
+    stage.paris.delete_topic("payments").await?;
+    stage.paris.client.create_topic("payments", 1, 1, &[]).await?;
+    let undo = "mirror failover --cluster berlin --undo --dry-run";
+    let is_stuck = |errors: &str| errors.contains("another id") && errors.contains("--undo --topic orders\n");
+    stage.sites.run_until(undo, |told| told.code == 1 && is_stuck(&told.errors)).await?;
+    drill.signal("INT")?;
+    let told = drill.finish().await?;
+    ensure!(told.code == 1 && told.errors.contains("stay in the drill: payments"), "{told:?}");
+    ensure!(
+        told.output.contains("1 of 1 partition MIRRORING") && !told.output.contains("--undo"),
+        "{told:?}"
+    );
+    assert_eq!(stage.berlin.end("orders", 0).await?, 1);
+
+    // The way out that the drill names.
+    stage.sites.kagami("topic delete --cluster berlin --topic payments").await?;
+    stage.sites.kagami("mirror add --cluster berlin --topic payments --wait").await?;
+    action(&stage, "failover --cluster berlin --topic orders", 0).await?;
+
+    // The controller accepts a pause only after the end of the drill.
+    stage.sites.kagami("mirror pause --cluster berlin").await?;
+    for verb in ["failover --undo", "add", "failback --from paris --force"] {
+        let line = format!("mirror {verb} --cluster berlin --topic orders --dry-run");
+        let is_paused = |texts: [&str; 2]| texts.concat().contains("is paused");
+        stage
+            .sites
+            .run_until(&line, |told| told.code == 1 && is_paused([&told.output, &told.errors]))
+            .await?;
+    }
+    stage.sites.kagami("mirror add --cluster berlin --topic payments --dry-run").await.map(drop)
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ fn interpret(response: &Response, version: i16, trail: &mut Trail) {
             }
         }
         Response::Metadata(response) => {
-            let parsed = metadata::parse(response, version);
+            let Ok(parsed) = metadata::parse(response, version) else { return };
             trail.size(parsed.topics.len());
             for topic in parsed.topics.values() {
                 trail.note(topic.partitions.len().min(4) as i32);

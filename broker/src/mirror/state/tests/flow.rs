@@ -160,6 +160,33 @@ fn case_20_21_the_sources_epoch_is_adopted_and_never_falls() {
     assert_eq!(machine.shown(), MirrorState::Mirroring);
 }
 
+/// A restored source has its old epochs again, and would never reach the epoch that the leader here knows.
+#[test]
+fn a_source_that_stays_at_a_lower_epoch_is_judged_by_its_log() {
+    let fetches =
+        |machine: &Machine| machine.wants(|effect| matches!(effect, MirrorEffect::StartFetcher { .. }));
+    for (source_end, goes_on) in [(50, true), (45, false)] {
+        let restored = || SourceCheck { end_of_last_epoch: EpochEnd::At(Offset(source_end)), ..check(2, 50) };
+        let mut machine = Machine::mirroring();
+        machine.fetched();
+        machine.stopped(FetchStop::SourceMoved { epoch: Some(LeaderEpoch(4)) });
+        machine.checked(restored());
+        // A time without an answer does not count.
+        machine.tick_after(60_000);
+        let (token, result) = (machine.token(), Err(SourceFailure::CouldNotAsk("away".to_owned())));
+        machine.send(MirrorEvent::SourceChecked { token, result });
+        for _ in 0..2 {
+            machine.tick_after(20_000);
+            machine.checked(restored());
+            assert!(!fetches(&machine) && machine.saving().is_none(), "{:?}", machine.effects);
+        }
+        machine.tick_after(20_000);
+        machine.checked(restored());
+        let has_failed = machine.saving().is_some_and(|record| record.state == MirrorState::Failed);
+        assert_eq!((fetches(&machine), has_failed), (goes_on, !goes_on), "{:?}", machine.effects);
+    }
+}
+
 /// Case 55: removed while PREPARING waits with local records that were never cut.
 #[test]
 fn case_55_removed_before_the_preparing_cut_records_nothing() {

@@ -120,7 +120,8 @@ pub(super) fn position(last_mirrored: LastMirrored, log_end: i64) -> SourcePosit
         LastMirrored::Recorded(offset) => Some(offset),
         _ => None,
     };
-    SourcePosition { log_end: Offset(log_end), last_mirrored, newest_cut: None, local: log(0), shared_end }
+    let (log_start, log_end) = (Offset::ZERO, Offset(log_end));
+    SourcePosition { log_start, log_end, last_mirrored, newest_cut: None, local: log(0), shared_end }
 }
 
 pub(super) fn log(log_end: i64) -> LogRange {

@@ -31,6 +31,20 @@ fn what_follows_when_the_records_cannot_be_saved() {
 }
 
 #[test]
+fn a_failover_on_a_full_log_disk_tells_why_it_waits_and_goes_on() {
+    let mut machine = Machine::lead(stopping_cut());
+    machine.read(None);
+    machine.saved(MirrorState::Stopping);
+    machine.send(MirrorEvent::NoRoom { token: machine.token(), why: "No space left".to_owned() });
+    assert_eq!(machine.shown(), MirrorState::Stopping);
+    assert!(machine.state().shown().reason.contains("No space left"));
+    machine.tick_after(1_000);
+    machine.aligned(100);
+    machine.saved(MirrorState::Stopped);
+    assert_eq!(machine.state().shown().reason, "");
+}
+
+#[test]
 fn an_undo_cuts_only_what_was_written_after_the_release() {
     use CutDecision::{Cut, Wait};
     let table = [

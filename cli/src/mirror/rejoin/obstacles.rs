@@ -1,0 +1,164 @@
+//! PURE: what keeps topics from becoming copies again, and what the operator can do then.
+
+use std::collections::BTreeSet;
+
+use protocol::ErrorCode;
+use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
+
+use super::{MayCut, Rejoin};
+use crate::failure::Failure;
+use crate::{output, words};
+
+struct Obstacle {
+    topic: String,
+    /// Waiting does not help.
+    lasts: bool,
+    why: String,
+}
+
+/// Those that last come first.
+pub struct Obstacles(Vec<Obstacle>);
+
+fn of_topic(topic: &PlannedTopic) -> Vec<Obstacle> {
+    let name = topic.name.as_str();
+    let obstacle = |code: i16, why: String| {
+        // For Kafka's clients another topic id is only old metadata. Here the source has made the topic anew.
+        let may_pass = |code: ErrorCode| code.retriable() && code != ErrorCode::InconsistentTopicId;
+        Obstacle { topic: name.to_owned(), lasts: !ErrorCode::from_code(code).is_some_and(may_pass), why }
+    };
+    if topic.error_code != 0 {
+        let why = topic.error_message.as_deref().unwrap_or_default();
+        return vec![obstacle(topic.error_code, format!("{name}: {why}"))];
+    }
+    let of_partition = |one: &PlannedPartition| {
+        let why = match one.records_to_delete {
+            0 => return None,
+            ..0 => one.error_message.as_deref().unwrap_or_default(),
+            _ if one.cut.is_none() => {
+                "its leader cannot save records. Upgrade all nodes, then `kagami quorum upgrade`"
+            }
+            _ => return None,
+        };
+        Some(obstacle(one.error_code, format!("{name}-{}: {why}", one.partition_index)))
+    };
+    topic.partitions.iter().filter_map(of_partition).collect()
+}
+
+fn command(rejoin: &Rejoin, verb: &str, flags: &str, rest: &str) -> String {
+    format!("kagami mirror {verb} {flags} --mirror {} {rest}", words::quoted(&rejoin.mirror))
+}
+
+fn topic_flag(topics: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let names: Vec<String> = topics.into_iter().map(|topic| words::quoted(topic.as_ref())).collect();
+    format!("--topic {}", names.join(" "))
+}
+
+impl Obstacles {
+    pub fn of(topics: &[PlannedTopic]) -> Obstacles {
+        let mut all: Vec<Obstacle> = topics.iter().flat_map(of_topic).collect();
+        all.sort_by_key(|obstacle| !obstacle.lasts);
+        Obstacles(all)
+    }
+
+    fn stuck(&self) -> BTreeSet<&str> {
+        self.0.iter().filter(|obstacle| obstacle.lasts).map(|obstacle| obstacle.topic.as_str()).collect()
+    }
+
+    /// Whether some topic has only obstacles that may pass.
+    pub fn may_pass(&self) -> bool {
+        let stuck = self.stuck();
+        self.0.iter().any(|obstacle| !stuck.contains(obstacle.topic.as_str()))
+    }
+
+    /// Those of the topics that have no obstacle.
+    pub fn others(&self, topics: &[String]) -> Vec<String> {
+        let hindered: BTreeSet<&String> = self.0.iter().map(|obstacle| &obstacle.topic).collect();
+        topics.iter().filter(|topic| !hindered.contains(topic)).cloned().collect()
+    }
+
+    fn why(&self) -> Option<String> {
+        let more = (self.0.len() > 1).then(|| format!(" (and {} more)", self.0.len() - 1));
+        Some(format!("{}{}", self.0.first()?.why, more.unwrap_or_default()))
+    }
+
+    /// Only for the topics of a drill. Any other topic may hold production, and nobody should advise its deletion.
+    fn way_out(&self, rejoin: &Rejoin, flags: &str) -> String {
+        let mut stuck = self.stuck();
+        stuck.retain(|topic| rejoin.drill.as_ref().is_some_and(|drill| drill.topics.contains(*topic)));
+        let Some(first) = stuck.first() else { return String::new() };
+        let keep = command(rejoin, "failover", flags, &topic_flag(&stuck));
+        let (delete, add) = (topic_flag([first]), command(rejoin, "add", flags, &topic_flag(&stuck)));
+        let again = command(rejoin, "failover", flags, "--undo");
+        format!(
+            "\nThese topics cannot go back, and stay in the drill: {}. When all other topics are back, choose:\n\
+             If you can remove the cause, repeat the undo afterwards: {again}\n\
+             To keep them writable here, without a copy: {keep}\n\
+             If the source has all records that you need, delete each of them here: kagami topic delete {flags} \
+             {delete}\nThen copy them anew: {add}",
+            words::some_of(&stuck)
+        )
+    }
+
+    /// `flags` name the cluster.
+    pub(super) fn require_none(&self, rejoin: &Rejoin, flags: &str) -> Result<(), Failure> {
+        let Some(why) = self.why() else { return Ok(()) };
+        let others = self.others(&rejoin.topics);
+        let choice = if others.is_empty() {
+            String::new()
+        } else if rejoin.may_cut == MayCut::SinceTheFailover {
+            let undo = command(rejoin, "failover", flags, &format!("--undo {}", topic_flag(&others)));
+            format!(". The other topics can go back: {}", output::next(undo))
+        } else {
+            ". With --topic you can choose other topics".to_owned()
+        };
+        Err(Failure::refused(format!("{why}. Nothing was changed{choice}{}", self.way_out(rejoin, flags))))
+    }
+
+    /// The failure of a drill that undoes only the other topics.
+    pub(super) fn left_in_drill(&self, rejoin: &Rejoin, flags: &str) -> Option<Failure> {
+        Some(Failure::refused(format!("{}{}", self.why()?, self.way_out(rejoin, flags))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::TopicName;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::mirror::change::text;
+    use crate::mirror::rejoin::Drilled;
+
+    /// The topics a, b and c have one partition each.
+    fn obstacles(codes: [ErrorCode; 3]) -> Obstacles {
+        let topic = |(name, code): (&str, ErrorCode)| {
+            let records_to_delete = if code == ErrorCode::None { 0 } else { -1 };
+            let partition =
+                PlannedPartition { error_code: code.code(), records_to_delete, ..Default::default() };
+            PlannedTopic { name: TopicName(text(name)), partitions: vec![partition], ..Default::default() }
+        };
+        Obstacles::of(&["a", "b", "c"].into_iter().zip(codes).map(topic).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_refused_undo_names_the_topics_that_can_go_back_and_advises_a_deletion_only_in_a_drill() {
+        let (fine, anew, silent) =
+            (ErrorCode::None, ErrorCode::InconsistentTopicId, ErrorCode::NetworkException);
+        let topics = ["a", "b", "c"].map(str::to_owned);
+        for (codes, in_drill, may_pass, back, deletes) in [
+            ([fine, anew, fine], true, false, Some("a c"), true),
+            ([fine, anew, fine], false, false, Some("a c"), false),
+            ([silent, anew, fine], true, true, Some("c"), true),
+            ([silent, silent, silent], true, true, None, false),
+        ] {
+            let drill =
+                in_drill.then(|| Drilled { id: Uuid::nil(), topics: topics.clone().into(), is_all: true });
+            let rejoin = Rejoin { drill, ..Rejoin::new("dr", topics.to_vec(), MayCut::SinceTheFailover) };
+            let found = obstacles(codes);
+            let told = found.require_none(&rejoin, "--cluster berlin").unwrap_err().to_string();
+            let advised = told.split_once("--undo --topic ").and_then(|(_, rest)| rest.lines().next());
+            let deletion = told.contains("topic delete --cluster berlin --topic b");
+            assert_eq!((found.may_pass(), advised, deletion), (may_pass, back, deletes), "{told}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The mirror copies topic configs only at intervals. If the sides changed before that, the mirror back would put the
+//! old value on both sides, and an old `retention.ms` would delete records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::config::MirrorConfig;
+use common::config::mirror::TopicPropertiesExclude;
+use common::config::topic::validate_topic_config;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::mirror::alter_fence::TopicStanding;
+use tokio::time::Instant;
+
+use super::pair::{Pair, pause_since, topic_names};
+use crate::command_config::BOOTSTRAP_SERVERS;
+use crate::failure::Failure;
+use crate::mirror::change::{configs_of, text};
+use crate::session::Session;
+use crate::terminal;
+
+const EXCLUDE: &str = "mirror.topic.properties.exclude";
+const TOPIC_RESOURCE: i8 = 2;
+/// The source of a config that is set on the topic itself.
+const TOPIC_CONFIG: i8 = 1;
+/// An answer has all keys of each topic.
+const TOPICS_IN_A_REQUEST: usize = 1_000;
+/// The wait ends so long before the time limit. Otherwise a request would fail, and would not name the config.
+const LAST_LOOK: Duration = Duration::from_secs(1);
+
+type Configs = BTreeMap<String, String>;
+
+pub struct Comparison {
+    excluded: TopicPropertiesExclude,
+    /// The topics that have not been equal yet.
+    open: Vec<String>,
+}
+
+impl Comparison {
+    pub async fn new(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Comparison, Failure> {
+        let mut stored = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
+        Ok(Comparison { excluded: excluded(stored.remove(EXCLUDE).flatten())?, open: topic_names(topics) })
+    }
+
+    /// Says what the copy still lacks. `None`: nothing.
+    pub async fn hindrance(&mut self, pair: &mut Pair) -> Result<Option<String>, Failure> {
+        let (there, here) = tokio::try_join!(
+            Box::pin(own_configs(&mut pair.source, &self.open)),
+            Box::pin(own_configs(&mut pair.copy, &self.open))
+        )?;
+        let mut first = None;
+        for ((topic, there), here) in std::mem::take(&mut self.open).into_iter().zip(&there).zip(&here) {
+            if let Some(key) = differing_key(there, here, &self.excluded) {
+                first.get_or_insert_with(|| {
+                    format!("the mirror has not copied the config {key} of topic {topic}")
+                });
+                self.open.push(topic);
+            }
+        }
+        Ok(first)
+    }
+}
+
+/// Waits while the source still takes writes.
+pub async fn await_equal(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure> {
+    let mut comparison = Comparison::new(pair, topics).await?;
+    let (began, mut progress) = (Instant::now(), terminal::Progress::begin());
+    while let Some(why) = comparison.hindrance(pair).await? {
+        if pair.copy.time_left() < LAST_LOOK {
+            return Err(Failure::timed_out(format!(
+                "{why}. Nothing was changed. If that lasts, the log of the brokers at {} tells why. Then: {}",
+                pair.copy.site().name(),
+                pair.again()
+            )));
+        }
+        progress.show(&why);
+        pause_since(began).await;
+    }
+    terminal::clear_progress();
+    Ok(())
+}
+
+/// Reads the list as the brokers do. They never read it without an address, so any address stands in.
+fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, Failure> {
+    let mut values = Configs::from([(BOOTSTRAP_SERVERS.to_owned(), "source:9092".to_owned())]);
+    values.extend(list.map(|list| (EXCLUDE.to_owned(), list)));
+    let config = MirrorConfig::from_values(&values).map_err(|error| Failure::refused(error.to_string()))?;
+    Ok(config.topic_properties_exclude)
+}
+
+/// The mirror never copies an excluded key, or a value of Apache Kafka that Kagami refuses.
+fn differing_key<'a>(
+    there: &'a Configs,
+    here: &'a Configs,
+    excluded: &TopicPropertiesExclude,
+) -> Option<&'a str> {
+    there.keys().chain(here.keys()).map(String::as_str).find(|key| {
+        there.get(*key) != here.get(*key)
+            && !excluded.is_excluded(key)
+            && there.get(*key).is_none_or(|value| validate_topic_config(key, value).is_ok())
+    })
+}
+
+/// What is set on each topic itself, in the order of `topics`.
+async fn own_configs(session: &mut Session, topics: &[String]) -> Result<Vec<Configs>, Failure> {
+    let mut all = Vec::new();
+    for chunk in topics.chunks(TOPICS_IN_A_REQUEST) {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_configuration_keys(None);
+        let resources = chunk.iter().map(|topic| resource.clone().with_resource_name(text(topic))).collect();
+        let results =
+            session.call(DescribeConfigsRequest::default().with_resources(resources)).await?.results;
+        let by_name: BTreeMap<_, _> =
+            results.iter().map(|result| (result.resource_name.as_str(), result)).collect();
+        for topic in chunk {
+            let what = format!("the configs of topic {topic} at {}", session.site().name());
+            let result = by_name.get(topic.as_str()).ok_or_else(|| Failure::not_told(&what))?;
+            Failure::check(&what, result.error_code, result.error_message.as_deref())?;
+            let own = result.configs.iter().filter(|config| config.config_source == TOPIC_CONFIG);
+            let own = own.filter_map(|config| {
+                Some((config.name.to_string(), config.value.as_ref()?.trim().to_owned()))
+            });
+            all.push(own.collect());
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switchover_waits_only_for_configs_that_the_mirror_copies() {
+        let configs = |list: &str| -> Configs {
+            let pairs = list.split(' ').filter_map(|pair| pair.split_once('='));
+            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        };
+        for (there, here, list, key) in [
+            ("retention.ms=2", "retention.ms=2", None, None),
+            ("retention.ms=2", "retention.ms=1", None, Some("retention.ms")),
+            ("retention.ms=2", "", None, Some("retention.ms")),
+            ("", "retention.ms=1", None, Some("retention.ms")),
+            ("retention.ms=2", "retention.ms=1", Some("retention.*"), None),
+            ("min.insync.replicas=2", "", None, None),
+            ("min.insync.replicas=2", "", Some("retention.*"), Some("min.insync.replicas")),
+            ("only.in.kafka=1 retention.ms=x", "retention.ms=1", None, None),
+        ] {
+            let excluded = excluded(list.map(str::to_owned)).unwrap();
+            assert_eq!(differing_key(&configs(there), &configs(here), &excluded), key, "{there} | {here}");
+        }
+    }
+}

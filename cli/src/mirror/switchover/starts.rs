@@ -1,0 +1,108 @@
+//! Step 1: does the copy begin later than the source?
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use common::client::QUICK;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::create_mirror::MirrorConfig;
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
+use serde_json::json;
+
+use super::check::WayBack;
+use super::pair::{Pair, address_of, all_topics};
+use crate::failure::Failure;
+use crate::mirror::change::text;
+use crate::mirror::leaders;
+use crate::mirror::older::Older;
+use crate::session::Session;
+use crate::{output, words};
+
+const EARLIEST: i64 = -2;
+
+/// Refuses if step 5 would delete records that retention keeps. An unknown number needs only a warning, because the
+/// brokers count again in step 5.
+pub async fn check(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
+    let configs = if way_back.exists {
+        BTreeMap::new()
+    } else {
+        pair.copy.site().mirror_configs_for(pair.source.site())?
+    };
+    let config =
+        |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
+    let topic = |topic: &TopicStanding| TopicToPlan { topic_id: topic.topic_id, name: topic.name.clone() };
+    let request = PlanMirrorRequest {
+        mirror_name: text(&way_back.mirror),
+        topics: topics.iter().map(topic).collect(),
+        config: configs.iter().map(config).collect(),
+        ..Default::default()
+    };
+    let plan = leaders::plan(&mut pair.source, &request).await?;
+    pair.renew();
+    let mut older = Older::of(&plan.topics);
+    older.unknown_partitions += usize::from(plan.error_code != 0);
+    output::fields(json!({ "older": older.as_value() }));
+    older.check(&source, pair.arguments.older)?;
+    if let Some(text) = older.text() {
+        eprintln!("warning: in step 5 {source} deletes {text}");
+    }
+    if older.unknown_partitions > 0 {
+        eprintln!(
+            "warning: whether {copy} lacks the oldest records of {source} is not known. Step 5 checks again"
+        );
+    }
+    Ok(())
+}
+
+/// For a source that does not become a copy, and so keeps its records.
+pub async fn warn(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
+    // The copy follows the source's log start, so the command asks the copy first.
+    let here = log_starts(&mut pair.copy, topics).await?;
+    let there = log_starts(&mut pair.source, topics).await?;
+    let mut lacking: BTreeMap<&str, i64> = BTreeMap::new();
+    for (id, start) in &here {
+        if let Some(earlier) = there.get(id).filter(|earlier| *earlier < start) {
+            *lacking.entry(id.0.as_str()).or_default() += start - earlier;
+        }
+    }
+    if !lacking.is_empty() {
+        let counts = lacking.iter().map(|(topic, offsets)| format!("{topic} {}", words::number(offsets)));
+        eprintln!(
+            "warning: the logs at {copy} begin later. So many older offsets stay only at {source}: {}",
+            words::some_of(counts)
+        );
+    }
+    Ok(())
+}
+
+async fn log_starts(
+    session: &mut Session,
+    topics: &[TopicStanding],
+) -> Result<BTreeMap<(TopicName, i32), i64>, Failure> {
+    let metadata = all_topics(session).await?;
+    let names: BTreeSet<&TopicName> = topics.iter().map(|topic| &topic.name).collect();
+    let mut starts = BTreeMap::new();
+    for broker in &metadata.brokers {
+        let asked = metadata.topics.iter().filter_map(|topic| {
+            let name = topic.name.clone().filter(|name| names.contains(name))?;
+            let led = topic.partitions.iter().filter(|partition| partition.leader_id == broker.node_id);
+            let earliest = ListOffsetsPartition::default().with_timestamp(EARLIEST);
+            let partitions =
+                led.map(|partition| earliest.clone().with_partition_index(partition.partition_index));
+            Some(ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect()))
+        });
+        let request =
+            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(asked.collect());
+        for topic in session.call_at(&address_of(broker), request, QUICK).await?.topics {
+            for told in topic.partitions {
+                let what = format!("{}-{}", topic.name.as_str(), told.partition_index);
+                Failure::check(&what, told.error_code, None)?;
+                starts.insert((topic.name.clone(), told.partition_index), told.offset);
+            }
+        }
+    }
+    Ok(starts)
+}

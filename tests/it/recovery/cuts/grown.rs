@@ -1,0 +1,51 @@
+use anyhow::{Result, ensure};
+use kagami_tests::client::topic_name;
+use protocol::Response;
+use protocol::messages::CreatePartitionsRequest;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+
+use super::{action, ensure_refused, saved};
+use crate::recovery::Stage;
+use crate::support::{Side, batch, values_of};
+
+async fn add_partition(side: &mut Side, topic: &str) -> Result<()> {
+    let more =
+        CreatePartitionsTopic::default().with_name(topic_name(topic)).with_count(2).with_assignments(None);
+    let request = CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
+    let code_of = |response: &Response| match response {
+        Response::CreatePartitions(response) => response.results[0].error_code,
+        _ => -1,
+    };
+    ensure!(code_of(&side.call(request.into(), code_of).await?) == 0, "{topic} does not grow");
+    side.client.await_leaders(topic, 2).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_partition_that_only_one_side_has_is_saved_and_cut_after_the_source_has_grown() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("undone", 1), ("back", 1)]).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    for (topic, line) in
+        [("undone", "failover --cluster berlin --undo"), ("back", "failback --cluster paris --from berlin")]
+    {
+        let line = format!("{line} --topic {topic} --yes");
+        let is_undo = topic == "undone";
+        let here = if is_undo { &mut stage.berlin } else { &mut stage.paris };
+        add_partition(here, topic).await?;
+        here.write(topic, 1, batch(&["only here"])).await?;
+        ensure_refused(&stage, &line, 1, "Add partitions to the topic at the source").await?;
+
+        add_partition(if is_undo { &mut stage.paris } else { &mut stage.berlin }, topic).await?;
+        assert_eq!(action(&stage, &line, 0).await?["cut"]["records"], 1);
+        let (here, source) = if is_undo {
+            (&mut stage.berlin, &mut stage.paris)
+        } else {
+            (&mut stage.paris, &mut stage.berlin)
+        };
+        assert_eq!(values_of(&saved(here, 1, topic, 1)?)?, ["only here"]);
+        source.write(topic, 1, batch(&["new", "newer"])).await?;
+        here.await_end(topic, 1, 2).await?;
+    }
+    Ok(())
+}
