@@ -156,7 +156,7 @@ fn above_what_is_believed_the_work_of_a_cleaner_counts_only_below_an_equal_batch
     let whole = TestLog::of(&[(1, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 6), (1, 7)]);
     let here = TestLog { marks: whole.marks[..6].to_vec(), compacted_end: 0 };
     // The batches that the other log lacks, those with another CRC there, the belief -> the end, the proven end
-    let table: [(&[usize], &[usize], i64, i64, i64); 8] = [
+    let table: [(&[usize], &[usize], _, _, _); 8] = [
         (&[3, 4, 5], &[], 30, 30, 30),
         (&[], &[3, 4, 5], 30, 30, 30),
         (&[3], &[4, 5], 30, 30, 30),

@@ -46,6 +46,8 @@ pub trait LocalPartition: Send + Sync {
     fn log_range(&self) -> LogRange;
     /// Headers of at most `most` batches, from the one that holds `from` on, or from the next one.
     fn marks(&self, from: Offset, most: usize) -> Result<Vec<BatchMark>, LocalReadError>;
+    /// The leader epoch under which this offset was written.
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch>;
     /// Whether a cleaner works in the log, or ever did.
     fn compacts(&self) -> bool;
     /// Whole batches from the one that holds `from`, up to `upper`, at most `max_bytes` but at least

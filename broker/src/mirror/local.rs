@@ -129,6 +129,10 @@ impl LocalPartition for Partition {
         Partition::marks_from(self, from, most).map_err(|error| LocalReadError::Storage(error.to_string()))
     }
 
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.shared_log().read().epoch_at(offset)
+    }
+
     fn compacts(&self) -> bool {
         let (config, was_compacted) = self.cleaning();
         config.compact || was_compacted

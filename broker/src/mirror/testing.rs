@@ -14,9 +14,11 @@ use protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
+use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use protocol::messages::{
     BrokerId as WireBroker, FetchRequest, FetchResponse, MetadataRequest, MetadataResponse, TopicName,
 };
+use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use protocol::record_batch::{BatchBuilder, batches, check_crc};
 use protocol::{Request, Response, StrBytes};
 use tokio::sync::Notify;
@@ -83,6 +85,8 @@ pub struct SourceState {
     pub batches: Vec<Bytes>,
     pub log_start: i64,
     pub high_watermark: i64,
+    /// Each leader epoch with its first offset.
+    pub epoch_starts: Vec<(i32, i64)>,
     pub topic_id: AnyTopicId,
     pub scripts: VecDeque<FetchScript>,
     pub fetches: Vec<FetchRequest>,
@@ -213,6 +217,14 @@ impl SourceState {
         response
     }
 
+    fn epoch_end(&self, request: &OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+        let asked = request.topics[0].partitions[0].leader_epoch;
+        let next = self.epoch_starts.iter().find(|(epoch, _)| *epoch > asked);
+        let end = EpochEndOffset::default().with_end_offset(next.map_or(self.high_watermark, |next| next.1));
+        let topic = OffsetForLeaderTopicResult::default().with_topic(request.topics[0].topic.clone());
+        OffsetForLeaderEpochResponse::default().with_topics(vec![topic.with_partitions(vec![end])])
+    }
+
     /// What the request says of the session, kept whatever it is answered with.
     fn note(&mut self, request: &FetchRequest) -> i32 {
         let session_id = if request.session_id == 0 { 42 } else { request.session_id };
@@ -286,6 +298,9 @@ impl SourceConnection for FakeSource {
             match request {
                 Request::Metadata(request) => Ok(Response::Metadata(self.metadata(&request))),
                 Request::Fetch(request) => self.fetch(request).await,
+                Request::OffsetForLeaderEpoch(request) if !self.state.lock().epoch_starts.is_empty() => {
+                    Ok(Response::OffsetForLeaderEpoch(self.state.lock().epoch_end(&request)))
+                }
                 other => Err(SourceCallError(format!("{} is not scripted", other.key().name()))),
             }
         })
@@ -416,6 +431,10 @@ impl LocalPartition for FakePartition {
         let marks = BatchMark::of(&self.state.lock().log);
         let marks = marks.map_err(|error| LocalReadError::Storage(error.to_string()))?;
         Ok(marks.into_iter().filter(|mark| mark.last_offset >= from).take(most).collect())
+    }
+
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        Some(self.marks(offset, 1).ok()?.first()?.leader_epoch)
     }
 
     fn compacts(&self) -> bool {

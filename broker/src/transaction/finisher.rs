@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use common::config::TransactionConfig;
 use common::ids::{LeaderEpoch, Offset};
+use common::metadata::MetadataImage;
 use common::process::clock::Clock;
 use common::process::fault;
 use futures::StreamExt as _;
@@ -19,9 +20,12 @@ use tokio::time::sleep;
 use tracing::{debug, info};
 
 use super::marker_sender::MarkerSender;
+use super::partitions::is_torn;
 use super::shard::{Entry, TransactionShard};
+use super::state::Transaction;
 use super::steps::Deadline;
 use crate::coordinator::CoordinatorRuntime;
+use crate::metadata::MetadataCache;
 
 const WRITE_AGAIN: Duration = Duration::from_millis(100);
 /// So many overdue ids share a batch. The operations of clients find room between two such batches.
@@ -31,6 +35,7 @@ const OVERDUE_AT_ONCE: usize = 256;
 pub struct Finisher {
     pub runtime: Arc<CoordinatorRuntime<TransactionShard>>,
     pub markers: Arc<MarkerSender>,
+    pub metadata: Arc<MetadataCache>,
     pub clock: Arc<dyn Clock>,
     pub config: TransactionConfig,
     pub partition: i32,
@@ -99,19 +104,32 @@ impl Finisher {
     /// `None`: the leadership is over.
     async fn overdue(&self, deadline: Deadline) -> Option<Vec<TransactionalId>> {
         let shard = self.runtime.committed_when(self.partition, |_| true).await.ok()?;
-        let now_ms = self.clock.now_ms();
-        let overdue = shard.entries().filter(|entry| deadline.has_passed(&entry.transaction, now_ms));
+        let (now_ms, image) = (self.clock.now_ms(), self.metadata.image());
+        let is_overdue = |known: &Transaction| in_force(deadline, &image, known).has_passed(known, now_ms);
+        let overdue = shard.entries().filter(|entry| is_overdue(&entry.transaction));
         Some(overdue.map(|entry| entry.id.clone()).collect())
     }
 
     async fn enforce(&self, deadline: Deadline, id: &TransactionalId) {
         let key = id.clone();
         let enforced = self.runtime.write(self.partition, move |shard, _, at, caller| {
+            let deadline = shard.get(&key).map_or(deadline, |known| in_force(deadline, at.image, known));
             shard.step(&key, None, at, caller, |known, given| deadline.enforce(known, given))
         });
         // If the record cannot be stored now, the next search finds the id again.
         if enforced.await == Ok(Ok(true)) && matches!(deadline, Deadline::Timeout) {
-            info!(transactional_id = id.as_str(), "a transaction has run out of time and is aborted");
+            info!(
+                transactional_id = id.as_str(),
+                "a transaction is aborted: its time is over, or a mirror has taken one of its topics"
+            );
         }
+    }
+}
+
+/// A torn transaction must not outlast the mirror, because its producer could then commit the second half.
+fn in_force(deadline: Deadline, image: &MetadataImage, known: &Transaction) -> Deadline {
+    match deadline {
+        Deadline::Timeout if is_torn(image, known) => Deadline::Torn,
+        other => other,
     }
 }

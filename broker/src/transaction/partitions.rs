@@ -12,7 +12,7 @@ use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
 use protocol::outcome::added_partitions;
 
-use super::state::Partitions;
+use super::state::{Partitions, Status, Transaction};
 
 /// The coordinators of these topics are their only writers, and expect no markers.
 const CLOSED_TOPICS: [&str; 3] = [TRANSACTION_TOPIC, SHARE_STATE_TOPIC, MIRROR_STATE_TOPIC];
@@ -44,6 +44,15 @@ fn obstacle(image: &MetadataImage, name: &str, index: i32) -> Option<ErrorCode> 
 pub fn any_is_fenced(image: &MetadataImage, partitions: &Partitions) -> bool {
     let is_fenced = |name: &str| image.topic(name).is_some_and(|topic| image.fences.contains_key(&topic.id));
     !image.fences.is_empty() && partitions.iter().any(|(name, _)| is_fenced(name))
+}
+
+/// Whether a partition of an open transaction has become a copy. The mirror cuts the transaction's records there, so
+/// the rest must not commit.
+pub fn is_torn(image: &MetadataImage, known: &Transaction) -> bool {
+    let is_copy = |name: &str, index: i32| obstacle(image, name, index) == Some(ErrorCode::ReadOnlyTopic);
+    known.status == Status::Ongoing
+        && !image.mirrors.is_empty()
+        && known.partitions.iter().any(|(name, index)| is_copy(name, *index))
 }
 
 /// Where the markers have to go. The key `None` has the partitions without a leader.

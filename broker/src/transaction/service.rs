@@ -186,7 +186,14 @@ impl TransactionCoordinator {
         ending: Ending,
         version: i16,
     ) -> Result<Producer, TransactionError> {
-        self.run(id, move |known, given| steps::end(known, producer, ending, version, given)).await
+        let image = self.metadata.image();
+        self.run(id, move |known, given| {
+            if ending == Ending::Commit && known.is_some_and(|known| partitions::is_torn(&image, known)) {
+                return Err(TransactionError::InvalidState);
+            }
+            steps::end(known, producer, ending, version, given)
+        })
+        .await
     }
 
     pub fn describe(&self, id: TransactionalId) -> TransactionState {
@@ -263,6 +270,7 @@ impl TransactionCoordinator {
         let finisher = Finisher {
             runtime: self.runtime.clone(),
             markers: self.markers.clone(),
+            metadata: self.metadata.clone(),
             clock: self.clock.clone(),
             config: self.config.clone(),
             partition,

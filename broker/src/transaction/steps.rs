@@ -217,6 +217,8 @@ impl Transaction {
 pub enum Deadline {
     /// The coordinator aborts a transaction that is open for longer than its time-out.
     Timeout,
+    /// The coordinator aborts an open transaction at once, because a mirror cuts a part of that transaction.
+    Torn,
     /// The coordinator forgets an id that has had no transaction for so long.
     Expiry { after_ms: i64 },
 }
@@ -228,6 +230,7 @@ impl Deadline {
                 now_ms.saturating_sub(known.started_ms.unwrap_or(known.updated_ms))
                     > i64::from(known.timeout_ms)
             }
+            (Deadline::Torn, Status::Ongoing) => true,
             (Deadline::Expiry { after_ms }, Status::Empty | Status::Complete(_)) => {
                 now_ms.saturating_sub(known.updated_ms) >= after_ms
             }
@@ -239,7 +242,7 @@ impl Deadline {
     pub fn enforce(self, known: Option<&Transaction>, given: Given) -> Step<bool> {
         Ok(match (self, known.filter(|known| self.has_passed(known, given.now_ms))) {
             (_, None) => (Change::Keep, false),
-            (Deadline::Timeout, Some(known)) => (Change::Store(known.fenced(given)), true),
+            (Deadline::Timeout | Deadline::Torn, Some(known)) => (Change::Store(known.fenced(given)), true),
             (Deadline::Expiry { .. }, Some(_)) => (Change::Remove, true),
         })
     }

@@ -5,7 +5,10 @@ use crate::support::{MIRROR, Pair, Wanted, batch, values};
 
 #[tokio::test]
 async fn markers_are_written_before_the_cut_and_left_out_after_the_cut() -> Result<()> {
-    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    // The producers end their transactions, and the coordinator's search must not do so first.
+    let here =
+        ClusterSpec::new(1, 1).with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "3600000");
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), here).await?;
     pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
     pair.create_here(TOPIC, 1).await?;
     let here = &mut pair.here;
@@ -17,14 +20,15 @@ async fn markers_are_written_before_the_cut_and_left_out_after_the_cut() -> Resu
     here.add(MIRROR, TOPIC).await?;
     here.await_partitions(MIRROR, TOPIC, 1, Wanted::State("PREPARING")).await?;
     assert_eq!(error_in(&ask(here, early.produce(TOPIC, 1), ADDING).await?), ErrorCode::ReadOnlyTopic);
-    done(here, early.end(true), 5).await?;
+    assert_eq!(error_in(&ask(here, early.end(true), 5).await?), ErrorCode::InvalidTxnState);
+    done(here, early.end(false), 5).await?;
     await_stable_offset(here, 1).await?;
     done(here, Sender { id: 1, ..early }.abort_marker(TOPIC, 0), 2).await?;
     assert_eq!(here.end(TOPIC, 0).await?, 3, "no marker for a producer without a transaction");
 
     pair.source.write(TOPIC, 0, batch(&values("source", 10))).await?;
     pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::State("MIRRORING")).await?;
-    done(&mut pair.here, late.end(true), 5).await?;
+    done(&mut pair.here, late.end(false), 5).await?;
     // The coordinator gives the next epoch only when all partitions have answered the marker.
     Sender::start(&mut pair.here, late.name).await?;
     pair.caught_up(TOPIC, 0).await?;

@@ -116,6 +116,20 @@ fn refusal_of(topic: &PlannedTopic, may_delete: bool) -> Option<Refusal> {
 
 /// A copy follows its source's log start, and saves nothing on that way.
 fn refusal_for_older(topic: &PlannedTopic) -> Option<Refusal> {
+    // A topic of another id is never copied, so it loses nothing.
+    let is_known = [ErrorCode::None, ErrorCode::InconsistentTopicId].map(ErrorCode::code);
+    if let Some(partition) = topic.partitions.iter().find(|one| !is_known.contains(&one.error_code)) {
+        let why = format!(
+            "whether only this cluster has older records is not known: partition {}: {}. Try again, or give \
+             --delete-older-records",
+            partition.partition_index,
+            partition.error_message.as_deref().unwrap_or_default()
+        );
+        return Some((
+            ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError),
+            why,
+        ));
+    }
     let records: i64 = topic.partitions.iter().map(|partition| partition.older_records_retained.max(0)).sum();
     (records > 0).then(|| {
         let why = format!(
@@ -186,6 +200,12 @@ mod tests {
         not_known.partitions[0].error_code = ErrorCode::NetworkException.code();
         assert_eq!(refusal_of(&not_known, false).unwrap().0, ErrorCode::NetworkException);
         assert_eq!(refusal_of(&not_known, true), None);
+        assert_eq!(
+            refusal_for_older(&not_known).unwrap().0,
+            ErrorCode::NetworkException,
+            "another flag's matter"
+        );
+        assert_eq!(refusal_for_older(&topic(&[0, 30])), None);
         // A topic that the source copies from here stays as it is, whatever may be deleted.
         let copied = PlannedTopic { error_code: ErrorCode::InvalidRequest.code(), ..topic(&[0]) };
         assert!(refusal_of(&copied, true).is_some());

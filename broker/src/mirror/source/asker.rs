@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::state::{
     Comparison, EpochEnd, LastMirrored, MirrorEvent, MirrorFacts, SourceBounds, SourceCheck, SourceFailure,
-    SourceHistory, SourceLeader, SourcePosition, Token, shared_end,
+    SourceHistory, SourceLeader, SourcePosition, Token,
 };
 
 use super::client::SourceClient;
@@ -293,8 +293,7 @@ async fn position_of(
     let shared_end = match begin.map(|begin| begin.min(local.log_end).min(bounds.log_end)) {
         Some(begin) if local.log_end > Offset::ZERO && bounds.log_end > Offset::ZERO => {
             let at = at(pending);
-            let compared = comparison(client, address, &at, question);
-            shared_end(begin, compared.search(bounds, begin).await?.agreement, facts.recopy)
+            comparison(client, address, &at, question).shared_end(bounds, begin, facts.recopy).await?
         }
         _ => None,
     };

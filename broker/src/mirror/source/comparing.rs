@@ -10,11 +10,11 @@ use protocol::{ErrorCode, Request, Response, StrBytes};
 
 use crate::log::{Agreement, AgreementSearch, BatchMark, LogRange, MARKS_AT_ONCE, SearchStep};
 use crate::mirror::deps::LocalPartition;
-use crate::mirror::state::{SourceBounds, SourceFailure};
+use crate::mirror::state::{SourceBounds, SourceFailure, shared_end};
 use crate::mirror::verify::policy;
 
 use super::client::{SourceClient, unexpected};
-use super::lineage::At;
+use super::lineage::{At, epoch_ends};
 
 const CONSUMER: i32 = -1;
 /// Of a partition in one answer: the first batch comes whole, however large it is.
@@ -55,6 +55,32 @@ impl Compared<'_> {
         }
         let agreement = self.search_once(there, expected, true).await?;
         Ok(Found { agreement, source_compacts: true })
+    }
+
+    /// Where PREPARING may cut. An unclean election can have replaced records below `begin`, and a cleaner can hide
+    /// that. No cleaner changes the leader epochs, so they must confirm the part that no batch proves.
+    pub async fn shared_end(
+        &self,
+        there: SourceBounds,
+        begin: Offset,
+        recopy: bool,
+    ) -> Result<Option<Offset>, SourceFailure> {
+        let found = self.search(there, begin).await?.agreement;
+        let is_doubted =
+            recopy || found.end > found.proven && !self.has_same_epoch(found.end.plus(-1)).await?;
+        Ok(shared_end(begin, found, is_doubted))
+    }
+
+    async fn has_same_epoch(&self, offset: Offset) -> Result<bool, SourceFailure> {
+        let Some(LeaderEpoch(epoch)) = self.local.epoch_at(offset) else { return Ok(false) };
+        let began = if epoch > 0 { self.source_end_of(epoch - 1).await? } else { None };
+        let ended = self.source_end_of(epoch).await?;
+        Ok(began.is_none_or(|began| began <= offset) && ended.is_some_and(|ended| offset < ended))
+    }
+
+    async fn source_end_of(&self, epoch: i32) -> Result<Option<Offset>, SourceFailure> {
+        let asked = [(self.at.clone(), LeaderEpoch(epoch))];
+        epoch_ends(self.client, self.address, &asked).await.pop().unwrap_or(Ok(None))
     }
 
     async fn search_once(
@@ -177,5 +203,32 @@ mod tests {
         local.state.lock().compacts = true;
         let found = compared.search(there, Offset(6)).await.unwrap();
         assert_eq!(found.agreement.end, Offset(5), "no cleaner changes an epoch");
+    }
+
+    /// The source's cleaner has dropped the offsets 3 and 4, which the release at offset 5 calls shared.
+    #[tokio::test]
+    async fn the_epochs_tell_whether_a_gap_below_the_release_is_shared() {
+        let source = FakeSource::new(vec![batch(0, 3, 1), batch(5, 4, 9)]);
+        let (client, local) = (source.client(), FakePartition::new(5));
+        let at = At { topic: TOPIC.into(), partition: 0, epoch: LeaderEpoch(9) };
+        let compared = Compared {
+            client: &client,
+            address: "source:9092",
+            at: &at,
+            topic_id: topic_id(),
+            local: &*local,
+        };
+        let there = SourceBounds { log_start: Offset(0), log_end: Offset(9) };
+        // The epoch of both offsets here, and at the source -> the cut
+        for (here, at_source, cut) in [(1, 1, 5), (2, 2, 5), (2, 1, 3), (1, 2, 3), (3, 2, 3)] {
+            {
+                let mut state = local.state.lock();
+                (state.log, state.log_end) = ([batch(0, 3, 1), batch(3, 2, here)].concat(), 5);
+                state.compacts = true;
+            }
+            source.state.lock().epoch_starts = vec![(1, 0), (at_source, 3), (9, 5)];
+            let found = compared.shared_end(there, Offset(5), false).await;
+            assert_eq!(found, Ok(Some(Offset(cut))), "{here} {at_source}");
+        }
     }
 }

@@ -90,10 +90,10 @@ impl MirrorFacts {
 }
 
 /// The end of what both logs hold, from what the search found; `begin` lies within both. `None`: no batch agrees,
-/// though what was recorded says that some should. With `recopy` the operator doubts what was recorded, so batches
-/// that a cleaner has dropped count only below a batch that agrees.
-pub fn shared_end(begin: Offset, found: Agreement, recopy: bool) -> Option<Offset> {
-    let end = if recopy { found.proven } else { found.end };
+/// though what was recorded says that some should. If the operator or the leader epochs doubt what was recorded,
+/// batches that a cleaner has dropped count only below a batch that agrees.
+pub fn shared_end(begin: Offset, found: Agreement, is_doubted: bool) -> Option<Offset> {
+    let end = if is_doubted { found.proven } else { found.end };
     if found.shared {
         return Some(end);
     }

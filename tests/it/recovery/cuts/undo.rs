@@ -1,6 +1,8 @@
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::sites::PARIS;
+use kagami_tests::transactional::{Producer, Refused, Version, read_to_end};
+use protocol::{ApiKey, ErrorCode};
 
 use super::{action, ensure_refused, saved};
 use crate::recovery::{DR, Stage};
@@ -8,7 +10,9 @@ use crate::support::{LIMIT, Wanted, batch, values, values_of};
 
 #[tokio::test]
 async fn an_undo_saves_what_was_written_here_although_the_leader_dies_while_it_saves() -> Result<()> {
-    let mut stage = Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 3)).await?;
+    // If a stall shrank the ISR, a write could be repeated, or the leader could die as its only member.
+    let patient = ClusterSpec::new(1, 3).with("replica.lag.time.max.ms", "30000");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), patient).await?;
     // Partition 1 stays empty at paris.
     stage.mirror(&[("orders", 2)]).await?;
     stage.paris.write("orders", 0, batch(&values("paris", 50))).await?;
@@ -72,5 +76,29 @@ async fn case_17_an_undo_is_refused_after_an_unclean_election_at_the_source() ->
     let reason = "the source no longer has what was copied from offset 10 up to the failover at offset 30";
     ensure_refused(&stage, "failover --cluster berlin --undo --yes", 1, reason).await?;
     assert_eq!(stage.berlin.write("orders", 0, batch(&["still writable"])).await?, 30);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_that_an_undo_has_cut_cannot_commit_and_is_aborted() -> Result<()> {
+    // The coordinator searches only when it has loaded its shard.
+    let berlin =
+        ClusterSpec::new(1, 1).with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "3600000");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.berlin.client.create_topic("own", 1, 1, &[]).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    let mut producer = Producer::start(stage.berlin.client.another(), "torn", Version::Two, 900_000).await?;
+    for topic in ["orders", "own"] {
+        producer.send(topic, 0, &values(topic, 1)).await?;
+    }
+    assert_eq!(action(&stage, "failover --cluster berlin --undo --yes", 0).await?["cut"]["records"], 1);
+    let refused = producer.end(true).await.err().and_then(|error| error.downcast::<Refused>().ok());
+    assert_eq!(refused, Some(Refused(ApiKey::EndTxn, ErrorCode::InvalidTxnState)));
+
+    stage.berlin.stop(1)?;
+    stage.berlin.restart(1)?;
+    producer.await_state("CompleteAbort").await?;
+    assert_eq!(read_to_end(&mut stage.berlin.client, "own", 0).await?, []);
     Ok(())
 }
