@@ -29,3 +29,21 @@ pub trait Listener: Send + Sync + 'static {
     /// Leadership changed. It is told apart from the commits: an entry of a new term may come first.
     fn leader_change(&self, leadership: Leadership);
 }
+
+#[cfg(test)]
+pub(crate) struct Deaf;
+
+#[cfg(test)]
+impl Listener for Deaf {
+    fn commit(&self, _index: u64, _term: u64, _payload: Bytes) {}
+
+    fn load_snapshot(&self, _index: u64, _term: u64, _data: &[u8]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn leader_change(&self, _leadership: Leadership) {}
+}

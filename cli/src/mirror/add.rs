@@ -33,7 +33,7 @@ use crate::{interrupt, output};
 
 /// Without `--wait` the command waits so long for the leaders' cuts, because a partition may wait for ever.
 const CUTS_WITHIN: Duration = Duration::from_secs(10);
-/// After `--wait` the cuts are made, or the time is over.
+/// After a `--wait` that has failed, the time is over.
 const LAST_LOOK: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
@@ -115,7 +115,11 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
     let took = began.elapsed();
     let to_cut =
         counted.map(|counted| counted.partitions(|topic| copied.contains(topic))).unwrap_or_default();
-    let patience = if arguments.wait { LAST_LOOK } else { CUTS_WITHIN.min(session.time_left()) };
+    let patience = match (arguments.wait, &waited) {
+        (true, Ok(())) => CUTS_WITHIN,
+        (true, Err(_)) => LAST_LOOK,
+        (false, _) => CUTS_WITHIN.min(session.time_left()),
+    };
     let cuts = Box::pin(report_cuts(&mut session, mirror, &to_cut, patience)).await;
     if arguments.wait {
         command.ended(&mut session, mirror, Ended::of(&waited), took, &cuts.remark()).await;

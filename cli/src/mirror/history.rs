@@ -15,7 +15,7 @@ use crate::target::AnyTarget;
 use crate::{output, words};
 
 /// The work is done by then, so the history may hold up the exit only for a moment.
-const REPORT_PATIENCE: Duration = Duration::from_secs(2);
+const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// An entry names at most so many of its topics.
 const NAMED_TOPICS: usize = 10;

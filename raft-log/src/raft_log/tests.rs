@@ -11,24 +11,9 @@ use tonic::transport::server::TcpIncoming;
 use uuid::Uuid;
 
 use super::*;
+use crate::listener::Deaf;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-
-struct Deaf;
-
-impl Listener for Deaf {
-    fn commit(&self, _index: u64, _term: u64, _payload: Bytes) {}
-
-    fn load_snapshot(&self, _index: u64, _term: u64, _data: &[u8]) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        Vec::new()
-    }
-
-    fn leader_change(&self, _leadership: Leadership) {}
-}
 
 /// Controller 1 is the only voter, and controller 2 observes.
 async fn voter_and_observer(directory: &TempDir) -> [RaftLog; 2] {

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use openraft::entry::RaftEntry as _;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -16,8 +15,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::gate::Gate;
-use crate::leadership::Leadership;
-use crate::listener::Listener;
+use crate::listener::Deaf;
 use crate::network::check_entries;
 use crate::snapshot::Snapshots;
 use crate::state_machine::StateMachine;
@@ -28,22 +26,6 @@ impl From<u64> for VoterId {
     fn from(node_id: u64) -> VoterId {
         VoterId { node_id, directory_id: Uuid::nil() }
     }
-}
-
-struct Deaf;
-
-impl Listener for Deaf {
-    fn commit(&self, _index: u64, _term: u64, _payload: Bytes) {}
-
-    fn load_snapshot(&self, _index: u64, _term: u64, _data: &[u8]) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        Vec::new()
-    }
-
-    fn leader_change(&self, _leadership: Leadership) {}
 }
 
 struct Builder;

@@ -29,7 +29,9 @@ async fn last_mirrored(side: &Side, broker: i32, mirror: &str, topic: &str) -> R
 
 #[tokio::test]
 async fn cases_11_12_13_14_60_the_old_source_ends_with_the_records_of_the_copy() -> Result<()> {
-    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 2)).await?;
+    // If a busy machine fenced a leader during a write, the record could be there twice.
+    let steady = ClusterSpec::new(1, 2).with("broker.session.timeout.ms", "9000");
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), steady).await?;
     // For each partition: the records in each copied batch, and the records that only the source gets.
     let shapes: [(&[usize], usize); 3] = [(&[1, 1], 1), (&[1, 100], 1), (&[3], 2)];
     pair.source.client.create_topic("orders", 3, 1, &[]).await?;

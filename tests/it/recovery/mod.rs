@@ -20,7 +20,7 @@ use kagami_tests::process::Outcome;
 use kagami_tests::sites::{PARIS, Sites};
 use serde_json::Value;
 
-use crate::support::{Side, Wanted, slots};
+use crate::support::{Partition, Side, Wanted, slots};
 
 /// The mirror at berlin that copies from paris.
 pub const DR: &str = "dr";
@@ -48,7 +48,7 @@ impl Stage {
     }
 
     /// Creates the mirror `dr` over the link, and topics at paris with so many partitions each. Waits until all
-    /// partitions are MIRRORING.
+    /// partitions are MIRRORING and have heard of the source.
     pub async fn mirror(&mut self, topics: &[(&str, i32)]) -> Result<()> {
         self.berlin.create_mirror(DR, &self.sites.far_address(PARIS)).await?;
         let replicas = self.paris.cluster.brokers().len().min(3) as i16;
@@ -60,6 +60,11 @@ impl Stage {
             }
             self.berlin.add(DR, topic).await?;
             self.berlin.await_partitions(DR, topic, partitions as usize, Wanted::State("MIRRORING")).await?;
+            // An empty partition is MIRRORING before its leader has checked the source.
+            let has_heard = |all: &[Partition]| {
+                all.iter().filter(|one| one.topic == topic && one.lag >= 0).count() == partitions as usize
+            };
+            self.berlin.await_described(DR, "the first answer of the source", has_heard).await?;
         }
         Ok(())
     }

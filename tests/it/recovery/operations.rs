@@ -115,6 +115,7 @@ async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_rest
         "create:done add:accepted drill:done undo:done drill:accepted undo:done drill:accepted undo:done";
     let before = history(&stage, wanted).await?;
     assert_eq!(before[2]["report"], report.trim_end());
+    ensure!(before[7]["missing"].as_str().is_some_and(|cut| cut.starts_with("cut: 6 records")), "{before:?}");
     let is_named =
         |entry: &Value| entry["address"].as_str().is_some_and(|address| address.starts_with("127."));
     ensure!(before.iter().all(is_named), "{before:?}");

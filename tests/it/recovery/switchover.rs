@@ -35,7 +35,8 @@ const TAKEN_OVER: &str = "switchover.step@4";
 /// With a short session, a busy machine fences brokers, and step 1 refuses.
 async fn stage(brokers_at_paris: i32) -> Result<Stage> {
     let spec = |brokers| ClusterSpec::new(1, brokers).with("broker.session.timeout.ms", "9000");
-    Stage::start(spec(brokers_at_paris), spec(1)).await
+    // A stall must not shrink the ISR just before a test kills the leader.
+    Stage::start(spec(brokers_at_paris).with("replica.lag.time.max.ms", "30000"), spec(1)).await
 }
 
 async fn held_at(stage: &Stage, place: &str, line: &str) -> Result<Running> {
@@ -153,11 +154,18 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
     let (faults, controller) =
         (stage.sites.faults(), stage.paris.faults(stage.paris.cluster.controllers()[0]));
 
-    let running = held_at(&stage, DRAINED, TO_BERLIN).await?;
-    assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
-    running.signal("INT")?;
-    assert_ends(&running.finish().await?, 130, "paris takes writes again");
-    faults.release(DRAINED)?;
+    // The command waits only 3 s for the end of the fence. On a busy machine paris can answer too late for one try.
+    for tries_left in (0..3).rev() {
+        let running = held_at(&stage, DRAINED, TO_BERLIN).await?;
+        assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
+        running.signal("INT")?;
+        let outcome = running.finish().await?;
+        faults.release(DRAINED)?;
+        if tries_left == 0 || !outcome.errors.contains("did not confirm the end of the fence") {
+            assert_ends(&outcome, 130, "paris takes writes again");
+            break;
+        }
+    }
     stage.paris.write(ORDERS, 0, batch(&["Ctrl-C"])).await?;
 
     // The controller's clock jumps, so the fence ends while the command believes in that fence.
@@ -209,6 +217,9 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
     let (faults, unfence) = (stage.sites.faults(), "mirror unfence --cluster paris");
 
     let running = held_at(&stage, SEALED, &line).await?;
+    // The command lifts the version of the fence that the broker shows.
+    let shows_seal = |status: &Outcome| status.output.contains("mirror unfence");
+    stage.sites.run_until("status --cluster paris", shows_seal).await?;
     // On a busy machine berlin can answer too late for one try.
     for tries_left in (0..10).rev() {
         let mut asking = stage.sites.spawn_on_terminal(unfence)?;

@@ -27,7 +27,9 @@ fn plan_with(source: &str) -> PlanMirrorRequest {
 
 #[tokio::test]
 async fn threat_a_login_reaches_no_bare_address_and_no_other_broker() -> Result<()> {
-    let mut stage = Stage::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 1)).await?;
+    // If a busy machine fenced a broker of paris, the other broker would lead both partitions.
+    let steady = |brokers| ClusterSpec::new(1, brokers).with("broker.session.timeout.ms", "30000");
+    let mut stage = Stage::start(steady(2), steady(1)).await?;
     stage.mirror(&[("orders", 2)]).await?;
     let login = format!("security.protocol=PLAINTEXT\nsasl.jaas.config={}", jaas("PLAIN", "admin", "word"));
     std::fs::write(stage.sites.directory().join("login"), login)?;

@@ -68,6 +68,8 @@ struct Run {
     report: Report,
     /// Some topics cannot go back. The failure tells their way out, and another undo would not help.
     is_stuck: bool,
+    /// What the undo has cut, for the history.
+    cut: String,
 }
 
 pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
@@ -121,7 +123,18 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         ..Report::default()
     };
     let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill(id));
-    let mut run = Run { session, mirror, id, topics, partitions, failover, undo, report, is_stuck: false };
+    let mut run = Run {
+        session,
+        mirror,
+        id,
+        topics,
+        partitions,
+        failover,
+        undo,
+        report,
+        is_stuck: false,
+        cut: String::new(),
+    };
     let result = Box::pin(run.steps(positive(left_ms))).await;
     let text = Box::pin(run.conclude(Ended::of(&result))).await;
     result.and(write_report(arguments.report.as_deref(), &text))
@@ -223,8 +236,10 @@ impl Run {
                 (self.report.mirroring_after, self.report.cut_records) =
                     (Some(back.took), back.cuts.records());
             }
+            self.cut = back.cuts.remark();
             if self.failover.is_some() {
-                self.undo.ended(&mut self.session, &self.mirror, Ended::of(&checked), back.took, "").await;
+                let how = Ended::of(&checked);
+                self.undo.ended(&mut self.session, &self.mirror, how, back.took, &self.cut).await;
             }
         }
         stuck.map_or(checked, Err)?;
@@ -252,11 +267,10 @@ impl Run {
             println!("To end the drill:       {}", output::next(self.command_line("failover", "--undo")));
             println!("If the source is lost:  {}", output::next(self.command_line("failover", "--all")));
         }
-        let (command, took) = match self.failover {
-            Some(failover) => (failover, self.report.writable_after),
-            None => (self.undo, self.report.mirroring_after),
+        let (command, took, missing) = match self.failover {
+            Some(failover) => (failover, self.report.writable_after, self.report.missing.unwrap_or_default()),
+            None => (self.undo, self.report.mirroring_after, self.cut),
         };
-        let missing = self.report.missing.unwrap_or_default();
         command.with_report(text.clone()).ended(&mut self.session, &self.mirror, how, took, &missing).await;
         text
     }

@@ -94,7 +94,7 @@ pub async fn reverse(
 /// Says who takes writes after step 5 has failed. An `unfence` may have opened the source meanwhile.
 async fn outlook(pair: &mut Pair, topics: &[TopicStanding]) -> String {
     let (source, copy) = pair.names();
-    pair.go_on_for(PEER_PATIENCE);
+    pair.go_on_for(PEER_PATIENCE * 3);
     let at_source = match pair.look(Side::Source, named(topics)).await {
         Ok(there) if there.iter().any(|topic| topic.released && topic.fence.is_none()) => {
             return format!(

@@ -23,9 +23,13 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         return refuse(
             ErrorCode::InvalidRequest,
             format!(
-                "mirror '{name}' still has {} that are not released: {}{more}. `kagami mirror failover --mirror \
+                "mirror '{name}' still has {} not released: {}{more}. `kagami mirror failover --mirror \
                  {name} --all` stops the copying and makes them writable here; then the mirror can be deleted",
-                if held.len() == 1 { "1 topic".to_owned() } else { format!("{} topics", held.len()) },
+                if held.len() == 1 {
+                    "1 topic that is".to_owned()
+                } else {
+                    format!("{} topics that are", held.len())
+                },
                 held[..held.len().min(NAMED)].join(", ")
             ),
         );

@@ -11,7 +11,9 @@ use crate::support::{LIMIT, Wanted, keyed, records_of, values_of};
 
 #[tokio::test]
 async fn an_undo_cuts_what_was_written_here_although_the_source_has_compacted_those_offsets() -> Result<()> {
-    let cleans_every = |pause_ms| ClusterSpec::new(1, 1).with("log.cleaner.backoff.ms", pause_ms);
+    // With a short session, a busy machine fences brokers, and the switchover refuses.
+    let steady = || ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
+    let cleans_every = |pause_ms| steady().with("log.cleaner.backoff.ms", pause_ms);
     let mut stage = Stage::start(cleans_every("50"), cleans_every("3600000")).await?;
     let configs =
         [("cleanup.policy", "compact"), ("segment.ms", "50"), ("min.cleanable.dirty.ratio", "0.01")];
@@ -28,7 +30,9 @@ async fn an_undo_cuts_what_was_written_here_although_the_source_has_compacted_th
     let deadline = Instant::now() + LIMIT;
     loop {
         stage.paris.write("orders", 0, keyed(&[("hot", Some("v"))])).await?;
-        if !records_of(&stage.paris.consume("orders", 0).await?)?.iter().any(|(offset, ..)| *offset == 1) {
+        // A fetch reads only one segment, so it must begin at that offset.
+        let fetched = stage.paris.client.fetch("orders", 0, 1, true).await?;
+        if records_of(&fetched.records)?.first().is_some_and(|(offset, ..)| *offset > 1) {
             break;
         }
         ensure!(Instant::now() < deadline, "paris still has offset 1");

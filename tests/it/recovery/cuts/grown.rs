@@ -5,7 +5,7 @@ use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
 use super::{action, ensure_refused, saved};
-use crate::recovery::Stage;
+use crate::recovery::status::steady_stage;
 use crate::support::{Side, batch, values_of};
 
 async fn add_partition(side: &mut Side, topic: &str) -> Result<()> {
@@ -23,7 +23,8 @@ async fn add_partition(side: &mut Side, topic: &str) -> Result<()> {
 
 #[tokio::test]
 async fn a_partition_that_only_one_side_has_is_saved_and_cut_after_the_source_has_grown() -> Result<()> {
-    let mut stage = Stage::small().await?;
+    // A fenced broker gets no new partition.
+    let mut stage = steady_stage().await?;
     stage.mirror(&[("undone", 1), ("back", 1)]).await?;
     action(&stage, "failover --cluster berlin --all", 0).await?;
     for (topic, line) in

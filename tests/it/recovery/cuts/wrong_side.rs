@@ -26,6 +26,12 @@ async fn stage() -> Result<Stage> {
     Ok(stage)
 }
 
+/// The broker of berlin may see a deletion later than the controller confirms it.
+async fn await_unlisted(stage: &Stage, kind: &str, name: &str) -> Result<()> {
+    let (line, name) = (format!("{kind} list --cluster berlin -o json"), format!("\"{name}\""));
+    stage.sites.run_until(&line, |told| told.code == 0 && !told.output.contains(&name)).await.map(drop)
+}
+
 async fn await_copy_of_new_topic(stage: &mut Stage, mirror: &str) -> Result<()> {
     stage.berlin.client.create_topic("new-1", 1, 1, &[]).await?;
     stage.paris.await_partitions(mirror, "new-1", 1, Wanted::State("MIRRORING")).await.map(drop)
@@ -83,6 +89,7 @@ async fn a_failback_or_a_repeated_undo_does_not_cut_production() -> Result<()> {
     ensure!(outcome.code == 1 && outcome.output.contains("made its failover final"), "{outcome:?}");
 
     stage.sites.kagami("mirror delete --cluster berlin").await?;
+    await_unlisted(&stage, "mirror", DR).await?;
     ensure_refused(&stage, &format!("{AT_BERLIN} --topic orders"), 1, "made berlin writable").await
 }
 
@@ -108,6 +115,7 @@ async fn a_topic_that_cannot_go_back_does_not_keep_the_others_in_a_drill() -> Re
 
     // The way out that the drill names.
     stage.sites.kagami("topic delete --cluster berlin --topic payments").await?;
+    await_unlisted(&stage, "topic", "payments").await?;
     stage.sites.kagami("mirror add --cluster berlin --topic payments --wait").await?;
     action(&stage, "failover --cluster berlin --topic orders", 0).await?;
 

@@ -72,7 +72,9 @@ impl Operator {
         }
         let (line, code) = (self.localized(line), std::mem::take(&mut self.expected_code));
         // An operator looks again.
-        if (line.contains(" status ") || line.contains(" describe ")) && !line.contains("--wait") {
+        let asks_levels = line.contains(" upgrade ") && line.contains("--dry-run");
+        let only_looks = line.contains(" status ") || line.contains(" describe ") || asks_levels;
+        if only_looks && !line.contains("--wait") {
             let this = &*self;
             return eventually(&line, LIMIT, || async { this.shell(&line, code, prints).await.map(Some) })
                 .await;
