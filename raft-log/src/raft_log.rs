@@ -195,9 +195,14 @@ impl RaftLog {
             let target = raft.voter_ids().find(|voter| voter.node_id == node_id);
             let target = target.ok_or(RaftLogError::NotAVoter(node_id))?;
             self.inner.changer.begin_hand_over(target).await.map_err(|_| RaftLogError::Shutdown)?;
-            let wait = raft.wait(Some(self.inner.election_timeout * 4));
-            let moved = wait.metrics(|metrics| metrics.current_leader == Some(target), "transfer").await;
-            moved.map(drop).map_err(|_| RaftLogError::TimedOut)
+            // The consensus knows it earlier, but the caller would then still see this node as the leader.
+            let mut leadership = self.leadership();
+            let moved = async { leadership.wait_for(|now| now.leader == Some(target)).await.is_ok() };
+            match tokio::time::timeout(self.inner.election_timeout * 4, moved).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(RaftLogError::Shutdown),
+                Err(_) => Err(RaftLogError::TimedOut),
+            }
         })
     }
 
