@@ -140,7 +140,12 @@ impl<C: Types> Changer<C> {
         loop {
             let view = self.view()?;
             if view.voters.contains(&voter) {
-                return Err(MembershipError::AlreadyAVoter(voter));
+                // Half a change can still be lost, so a repeated call must not hear that the work is done.
+                return Err(if view.joint {
+                    MembershipError::InProgress
+                } else {
+                    MembershipError::AlreadyAVoter(voter)
+                });
             }
             if let Some(known) = view.voters.iter().find(|known| known.node_id == voter.node_id)
                 && view.answers(*known, self.me, self.silence)
@@ -320,7 +325,9 @@ impl<C: Types> Changer<C> {
             Ok(Ok(Ok(_))) => Ok(()),
             Ok(Ok(Err(RaftError::Fatal(_)))) => Err(MembershipError::Shutdown),
             Ok(Ok(Err(RaftError::APIError(error)))) => Err(match error {
-                ClientWriteError::ForwardToLeader(_) => MembershipError::Lost,
+                ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
+                    MembershipError::Lost
+                }
                 ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
                     MembershipError::InProgress
                 }

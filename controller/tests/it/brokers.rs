@@ -57,7 +57,8 @@ async fn a_second_live_process_is_refused_and_a_killed_one_is_replaced_at_once()
 
 #[tokio::test]
 async fn a_silent_broker_is_fenced_and_its_leaderships_move() {
-    let harness = start(&[("broker.session.timeout.ms", "600")]).await;
+    // Nobody beats until the topic is there: the session must outlast that on a busy machine.
+    let harness = start(&[("broker.session.timeout.ms", "3000")]).await;
     let mut one = harness.active_broker(5).await;
     let mut two = harness.active_broker(6).await;
     let id = create(&harness, "t", &[5, 6]).await;

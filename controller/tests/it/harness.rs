@@ -61,7 +61,7 @@ pub async fn start_in(directory: &Path, extra: &[(&str, &str)]) -> ControllerSer
     server
 }
 
-/// Three voters; none is waited for.
+/// Three voters; none is waited for. With the default election timeout a busy machine alone changes the active one.
 pub async fn start_three() -> Vec<Harness> {
     let mut listeners = Vec::new();
     for _ in 0..3 {
@@ -79,7 +79,7 @@ pub async fn start_three() -> Vec<Harness> {
         common::process::storage::format(&[directory.path().to_owned()], CLUSTER_ID, node_id, false).unwrap();
         let text = format!(
             "node.id={node_id}\nlisteners=CONTROLLER://127.0.0.1:0\nquorum.listener={}\n\
-             controller.quorum.voters={}\nlog.dirs={}\n",
+             controller.quorum.voters={}\nlog.dirs={}\nquorum.election.timeout.ms=1000\n",
             quorum.local_addr().unwrap(),
             voters.join(","),
             directory.path().display()

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use common::network::ports::unused_ports;
 use futures::future::join_all;
-use raft_log::{AppendError, Leadership, Listener, MembershipError, RaftLog, RaftLogConfig, VoterId};
+use raft_log::{
+    AppendError, Leadership, Listener, MembershipError, RaftLog, RaftLogConfig, RaftLogError, VoterId,
+};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
@@ -18,7 +20,8 @@ use tonic::transport::server::TcpIncoming;
 use uuid::Uuid;
 
 pub const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
-pub const PATIENCE: Duration = Duration::from_secs(10);
+/// Several elections of a steady quorum fit in.
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// State that is the list of all payloads, so that two listeners are equal only if they saw the same.
 #[derive(Default)]
@@ -116,6 +119,8 @@ pub struct Quorum {
     pub snapshot_every_bytes: u64,
     /// How many of them `controller.quorum.voters` lists; the others observe.
     pub listed: usize,
+    /// `None`: the default.
+    election_timeout_ms: Option<u64>,
 }
 
 impl Quorum {
@@ -129,7 +134,20 @@ impl Quorum {
             snapshot_every_entries: 10_000,
             snapshot_every_bytes: u64::MAX,
             listed: count,
+            election_timeout_ms: None,
         }
+    }
+
+    /// For a test that needs one leader throughout. With the default timeout a busy machine alone ends a leader's
+    /// lease, or brings an election.
+    pub fn steady(count: usize) -> Quorum {
+        Quorum { election_timeout_ms: Some(1000), ..Quorum::new(count) }
+    }
+
+    pub async fn started_steady(count: usize) -> Quorum {
+        let mut quorum = Quorum::steady(count);
+        quorum.start_all().await;
+        quorum
     }
 
     pub async fn started(count: usize) -> Quorum {
@@ -150,6 +168,11 @@ impl Quorum {
         config.address = Some(self.addresses[number].to_string());
         config.snapshot_every_entries = self.snapshot_every_entries;
         config.snapshot_every_bytes = self.snapshot_every_bytes;
+        if let Some(timeout_ms) = self.election_timeout_ms {
+            config.election_timeout_ms = timeout_ms;
+            // As in the defaults. It is also how long the answer to a heartbeat may take.
+            config.heartbeat_ms = timeout_ms / 4;
+        }
         config
     }
 
@@ -169,23 +192,56 @@ impl Quorum {
         VoterId { node_id: number as u64 + 1, directory_id: self.ids[number] }
     }
 
-    /// Changes the voters through the current leader.
     pub async fn add(&self, number: usize) -> Result<(), MembershipError> {
-        let (leader, _) = self.leader().await;
-        self.voter(leader).log.add_voter(self.id(number), PATIENCE).await
+        self.change(self.id(number), true).await
     }
 
     pub async fn remove(&self, voter: VoterId) -> Result<(), MembershipError> {
+        self.change(voter, false).await
+    }
+
+    /// Asks the present leader until the change is done, or is refused for a reason that lasts.
+    async fn change(&self, voter: VoterId, adds: bool) -> Result<(), MembershipError> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut may_have_happened = false;
+        loop {
+            let (leader, _) = self.leader().await;
+            let log = &self.voter(leader).log;
+            let asked = if adds { log.add_voter(voter, PATIENCE) } else { log.remove_voter(voter, PATIENCE) };
+            let Err(error) = asked.await else { return Ok(()) };
+            match error {
+                MembershipError::Lost => may_have_happened = true,
+                MembershipError::AlreadyAVoter(_) | MembershipError::NotAVoter(_) if may_have_happened => {
+                    if is_settled(log).await {
+                        return Ok(());
+                    }
+                }
+                MembershipError::NotLeader
+                | MembershipError::InProgress
+                | MembershipError::NoMajority { .. }
+                | MembershipError::HandedOver(_)
+                | MembershipError::NotHandedOver => {}
+                _ => return Err(error),
+            }
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Asks the present leader to hand over until `target` leads.
+    pub async fn hand_over(&self, target: usize) {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let (leader, _) = self.leader().await;
-            match self.voter(leader).log.remove_voter(voter, PATIENCE).await {
-                Err(MembershipError::HandedOver(_) | MembershipError::NotLeader)
-                    if Instant::now() < deadline =>
-                {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-                outcome => return outcome,
+            if leader == target {
+                return;
+            }
+            assert!(Instant::now() < deadline, "waited in vain for {target} to lead");
+            match self.voter(leader).log.transfer_leader(self.id(target).node_id).await {
+                Ok(()) | Err(RaftLogError::NotLeader | RaftLogError::TimedOut) => {}
+                Err(error) => panic!("{error}"),
             }
         }
     }
@@ -220,13 +276,24 @@ impl Quorum {
 
     /// The voter that leads and is ready, with its term.
     pub async fn leader(&self) -> (usize, u64) {
-        eventually("a leader that is ready", || {
-            self.voters.iter().enumerate().find_map(|(number, voter)| {
-                let leadership = *voter.as_ref()?.log.leadership().borrow();
-                leadership.ready.then_some((number, leadership.term))
-            })
-        })
-        .await
+        eventually("a leader that is ready", || self.newest_leader()).await
+    }
+
+    /// An earlier leader may not know yet of the next one.
+    fn newest_leader(&self) -> Option<(usize, u64)> {
+        let ready = self.voters.iter().enumerate().filter_map(|(number, voter)| {
+            let leadership = *voter.as_ref()?.log.leadership().borrow();
+            leadership.ready.then_some((number, leadership.term))
+        });
+        ready.max_by_key(|(_, term)| *term)
+    }
+
+    /// Whether the last append, of unknown outcome under `term`, counts. A ready leader of a later term has applied it,
+    /// or nobody ever will.
+    async fn has_survived(&self, term: u64, payload: &str) -> bool {
+        let later = || self.newest_leader().filter(|(_, newest)| *newest > term);
+        let (leader, _) = eventually("a leader of a later term", later).await;
+        self.voter(leader).recorder.seen().last().is_some_and(|last| last.as_slice() == payload.as_bytes())
     }
 
     /// Appends whatever happens, each payload until it is acknowledged.
@@ -237,6 +304,11 @@ impl Quorum {
                 let (number, term) = self.leader().await;
                 match self.voter(number).log.append(term, payload.clone().into()).await {
                     Ok(_) => break,
+                    Err(AppendError::Unknown) if Instant::now() < deadline => {
+                        if self.has_survived(term, &payload).await {
+                            break;
+                        }
+                    }
                     Err(AppendError::NotLeader { .. } | AppendError::TermChanged)
                         if Instant::now() < deadline =>
                     {
@@ -259,6 +331,15 @@ impl Quorum {
             assert!(voter.recorder.seen() == expected, "{} saw something else", voter.log.voter());
         }
     }
+}
+
+/// Whether this one leads, and no change of the voters is half done or uncommitted.
+async fn is_settled(log: &RaftLog) -> bool {
+    // Between the two steps of a change the answer is `InProgress`.
+    let nobody = VoterId::default();
+    let answer = log.remove_voter(nobody, PATIENCE).await;
+    let status = log.status();
+    answer == Err(MembershipError::NotAVoter(nobody)) && status.committed_end_index == status.log_end_index
 }
 
 pub fn payloads(prefix: &str, count: usize) -> Vec<String> {

@@ -7,7 +7,7 @@ use crate::quorum::{CLUSTER, Quorum, Voter, eventually, payloads};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn goes_on_without_its_leader_and_takes_it_back() {
-    let mut quorum = Quorum::started(3).await;
+    let mut quorum = Quorum::started_steady(3).await;
     let (first, term) = quorum.leader().await;
     let log = &quorum.voter(first).log;
     let mut expected = payloads("a", 1000);
@@ -65,7 +65,7 @@ async fn a_stop_of_all_at_once_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_handed_over() {
-    let quorum = Quorum::started(3).await;
+    let quorum = Quorum::started_steady(3).await;
     let (first, term) = quorum.leader().await;
     let target = (first + 1) % 3;
     // All must know the leader before one of them is told to take over.
@@ -83,7 +83,7 @@ async fn leadership_is_handed_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_with_an_empty_disk_is_not_the_old_one() {
-    let mut quorum = Quorum::started(3).await;
+    let mut quorum = Quorum::started_steady(3).await;
     quorum.append_all(payloads("a", 20)).await;
     let (leader, _) = quorum.leader().await;
     let wiped = (leader + 1) % 3;

@@ -13,9 +13,14 @@ async fn an_observer_joins_becomes_a_voter_and_another_leaves() {
     }
     quorum.append_all(payloads("a", 5)).await;
     assert_eq!(quorum.voter_ids().await, [1, 2, 3]);
-    let (leader, _) = quorum.leader().await;
-    let stranger = quorum.voter(leader).log.add_voter(quorum.id(3), std::time::Duration::from_millis(100));
-    assert_eq!(stranger.await, Err(MembershipError::NotAnObserver(quorum.id(3))));
+    let stranger = loop {
+        let (leader, _) = quorum.leader().await;
+        match quorum.voter(leader).log.add_voter(quorum.id(3), std::time::Duration::from_millis(100)).await {
+            Err(MembershipError::NotLeader) => {}
+            outcome => break outcome,
+        }
+    };
+    assert_eq!(stranger, Err(MembershipError::NotAnObserver(quorum.id(3))));
     quorum.start(3).await;
     quorum.add(3).await.unwrap();
     assert_eq!(quorum.voter_ids().await, [1, 2, 3, 4]);
@@ -88,19 +93,25 @@ async fn q08_what_would_end_the_quorum_is_refused() {
     let (leader, _) = quorum.leader().await;
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
     quorum.stop(dead).await;
-    let log = quorum.voter(leader).log.clone();
-    let alive = quorum.id(alive);
-    let refused = eventually("the dead one to be missed", || {
-        let silent = |replica: &raft_log::QuorumReplica| replica.last_fetch_ms;
-        let status = log.status();
-        let newest = status.voters.iter().filter_map(silent).max()?;
-        status.voters.iter().any(|voter| silent(voter).is_some_and(|at| newest - at > 1500)).then_some(())
-    });
-    refused.await;
-    assert_eq!(
-        log.remove_voter(alive, PATIENCE).await,
-        Err(MembershipError::NoMajority { answering: 1, voters: 2 })
-    );
+    // Whichever of the two leads, the dead one would be half of the voters.
+    let refused = loop {
+        let (leader, _) = quorum.leader().await;
+        let log = &quorum.voter(leader).log;
+        eventually("the dead one to be missed", || {
+            let voters = log.status().voters;
+            let heard =
+                |number| voters.iter().find(|replica| replica.voter == quorum.id(number))?.last_fetch_ms;
+            // A leader may never have heard it, and a follower hears nobody.
+            let Some(at) = heard(dead) else { return Some(()) };
+            (heard(leader)? - at > 1500).then_some(())
+        })
+        .await;
+        match log.remove_voter(quorum.id(alive), PATIENCE).await {
+            Err(MembershipError::NotLeader) => {}
+            outcome => break outcome,
+        }
+    };
+    assert_eq!(refused, Err(MembershipError::NoMajority { answering: 1, voters: 2 }));
     quorum.remove(quorum.id(dead)).await.unwrap();
     quorum.append_all(payloads("b", 3)).await;
     quorum.stop_all().await;
@@ -108,7 +119,7 @@ async fn q08_what_would_end_the_quorum_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn q08_one_change_at_a_time() {
-    let mut quorum = Quorum::new(5);
+    let mut quorum = Quorum::steady(5);
     quorum.listed = 3;
     quorum.start_all().await;
     quorum.append_all(payloads("a", 3)).await;

@@ -105,6 +105,9 @@ async fn of_two_survivors_the_one_with_more_is_kept() {
     quorum.all_saw(&payloads("a", 5)).await;
     quorum.stop(behind).await;
     quorum.append_all(payloads("b", 5)).await;
+    // Another one may lead by now, with a majority that lacks the one that is kept.
+    let expected = [payloads("a", 5), payloads("b", 5)].concat();
+    quorum.all_saw(&expected).await;
     quorum.stop_all().await;
 
     let id = |number: usize| number as u64 + 1;
@@ -122,7 +125,6 @@ async fn of_two_survivors_the_one_with_more_is_kept() {
     recover(&directory(leader), CLUSTER, quorum.id(leader), &plan(leader, less.position), 1).await.unwrap();
 
     quorum.start(leader).await;
-    let expected = [payloads("a", 5), payloads("b", 5)].concat();
     quorum.all_saw(&expected).await;
     // The other survivor was given up as well: its log ends before what counts.
     quorum.start(behind).await;
@@ -208,7 +210,7 @@ async fn of_two_recoveries_the_later_one_counts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_stranger_says_of_a_recovery_ends_no_leader() {
-    let mut quorum = Quorum::new(4);
+    let mut quorum = Quorum::steady(4);
     quorum.listed = 3;
     // An observer, which is there before the others and empty.
     quorum.start(3).await;

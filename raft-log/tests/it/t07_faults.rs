@@ -111,7 +111,7 @@ async fn q07_a_snapshot_that_is_cut_off_is_sent_again_and_never_half_installed()
     }
     // Another leader begins anew.
     let (leader, _) = quorum.leader().await;
-    quorum.voter(leader).log.transfer_leader((1 - leader) as u64 + 1).await.unwrap();
+    quorum.hand_over(1 - leader).await;
     assert!(quorum.voter(2).recorder.seen().len() <= known, "half a snapshot was installed");
     cutter.limit_bytes.store(u64::MAX, Ordering::Relaxed);
     quorum.all_saw(&expected).await;
@@ -194,7 +194,7 @@ async fn q08_a_leader_that_dies_during_a_change_leaves_one_membership() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn q09_calls_that_no_voter_makes_change_nothing() {
-    let quorum = Quorum::started(3).await;
+    let quorum = Quorum::started_steady(3).await;
     quorum.append_all(payloads("a", 3)).await;
     let (leader, term) = quorum.leader().await;
     let mut random = 0x2545_f491_4f6c_dd1d_u64;

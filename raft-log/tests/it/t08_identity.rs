@@ -77,7 +77,7 @@ async fn an_address_where_nobody_is_found_is_not_recorded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clone_of_the_quorum_is_refused_and_the_original_keeps_its_leader() {
-    let mut quorum = Quorum::started(3).await;
+    let mut quorum = Quorum::started_steady(3).await;
     quorum.append_all(payloads("a", 3)).await;
     quorum.stop_all().await;
     let copies: Vec<TempDir> = quorum.directories.iter().map(|directory| copy(directory.path())).collect();
@@ -150,7 +150,7 @@ async fn a_voter_that_is_newer_than_a_restored_quorum_stops_and_keeps_its_log() 
 async fn a_follower_that_is_restored_to_an_older_copy_gets_again_what_it_lost() {
     // With the log, and with a snapshot.
     for snapshot_every_entries in [10_000, 10] {
-        let mut quorum = Quorum::new(3);
+        let mut quorum = Quorum::steady(3);
         quorum.snapshot_every_entries = snapshot_every_entries;
         quorum.start_all().await;
         quorum.append_all(payloads("a", 3)).await;
