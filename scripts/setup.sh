@@ -20,7 +20,7 @@ command -v node >/dev/null 2>&1 || missing+=(nodejs npm)
 python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || missing+=(python3-venv)
 # For the console, the alerts and the package. What these packages recommend is large, and no test needs it.
 for need in chromium:chromium chromedriver:chromium-driver promtool:prometheus debootstrap:debootstrap \
-  lintian:lintian systemd-analyze:systemd dpkg-shlibdeps:dpkg-dev ip:iproute2; do
+  lintian:lintian systemd-analyze:systemd dpkg-shlibdeps:dpkg-dev ip:iproute2 buildah:buildah; do
   PATH=$PATH:/usr/sbin command -v "${need%:*}" >/dev/null 2>&1 || bare+=("${need#*:}")
 done
 [ $((${#missing[@]} + ${#bare[@]})) -gt 0 ] || exit 0

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # check.sh [PROGRAMS]: makes the package, and tries it in a fresh Debian 12 (case 38 of product-cases.md).
+# It also builds the Containerfile on that Debian, and runs a cluster in the image.
 # PROGRAMS is the folder of the built programs (default: target/release).
-# Needs root, debootstrap, lintian and systemd-analyze. The packages come from the mirror that apt uses.
+# Needs root, debootstrap, buildah, lintian and systemd-analyze. The packages come from the mirror that apt uses.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 programs=$(realpath "${1:-$here/../../target/release}")
@@ -37,6 +38,22 @@ TMPDIR=$PWD/tmp lintian --allow-root --suppress-tags initial-upload-closes-no-bu
 
 step "a fresh Debian"
 wait "$bootstrapping" || { tail -n 20 debootstrap.log >&2; exit 1; }
+
+step "the container file"
+# In a chroot, buildah needs no container engine. The fresh Debian stands for the base image, so nothing is pulled.
+builder() { TMPDIR=$PWD/tmp BUILDAH_ISOLATION=chroot buildah --root "$PWD/images" --runroot "$PWD/run" --storage-driver vfs "$@"; }
+base=$(builder from scratch)
+builder copy --quiet "$base" root /
+builder commit --quiet --rm "$base" fresh-debian >/dev/null
+http_proxy=${http_proxy:-} builder build --pull-never --from fresh-debian --file "$here/Containerfile" --tag kagami out \
+  >image.log 2>&1 || { tail -n 20 image.log >&2; exit 1; }
+command=$(builder inspect --type image --format '{{range .OCIv1.Config.Cmd}}{{.}} {{end}}' kagami)
+container=$(builder from --pull-never kagami)
+builder copy --quiet "$container" "$here/in-image.sh" /
+export -f builder
+timeout 120 unshare --net bash -ec 'ip link set lo up; builder run "$@"' - "$container" /in-image.sh "$command"
+rm -rf images
+
 # The package before the upgrade has the same programs and a lower version.
 dpkg-deb --raw-extract out/*.deb older
 sed -i '/^Version:/s/$/~older/' older/DEBIAN/control
