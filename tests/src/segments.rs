@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use protocol::record_batch::{BatchHeader, batches, check_crc};
@@ -24,12 +25,23 @@ pub fn files(directory: &Path, extension: &str) -> Result<Vec<PathBuf>> {
 }
 
 /// The batches of all segments, one after the other.
+///
+/// While a cleaner swaps segments, a listing lacks some segments or names files that are gone. Such a read is
+/// repeated, but not for ever: a killed broker can leave a swap behind.
 pub fn read(directory: &Path) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    for path in files(directory, "log")? {
-        bytes.extend(fs::read(&path).with_context(|| path.display().to_string())?);
+    let read_one = |path: &PathBuf| fs::read(path).with_context(|| path.display().to_string());
+    let deadline = Instant::now() + Duration::from_secs(1);
+    loop {
+        let listed = files(directory, "log")?;
+        let segments: Result<Vec<_>> = listed.iter().map(read_one).collect();
+        // In this order: a swap that ends between the two looks changes the second listing.
+        let is_whole =
+            segments.is_ok() && files(directory, "swap")?.is_empty() && files(directory, "log")? == listed;
+        if is_whole || Instant::now() > deadline {
+            return Ok(segments?.concat());
+        }
+        std::thread::sleep(Duration::from_millis(2));
     }
-    Ok(bytes)
 }
 
 /// What a log holds.

@@ -248,6 +248,7 @@ impl Writer {
                             break;
                         }
                         let Ok(operation) = operations.try_recv() else { break };
+                        fault::point("controller.operation", operation.name).await;
                         self.run_operation(operation);
                     }
                 }

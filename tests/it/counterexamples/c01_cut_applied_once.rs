@@ -36,6 +36,8 @@ async fn counterexample_01_a_replica_that_applied_the_cut_does_not_apply_it_agai
         here.write(TOPIC, 0, write(round).0).await?;
     }
     here.kill(r2)?;
+    // Otherwise the next wait ends with the ISR from before the kill.
+    here.await_isr_of(TOPIC, 0, &[r1, r3]).await?;
     here.restart(r2)?;
     here.client.await_isr(TOPIC, 3, LIMIT).await?;
     for round in 5..10 {
@@ -55,6 +57,8 @@ async fn counterexample_01_a_replica_that_applied_the_cut_does_not_apply_it_agai
     here.restart(r3)?;
     here.await_isr_of(TOPIC, 0, &[r2, r3]).await?;
     assert_eq!(here.leader(TOPIC, 0).await?, r2);
+    // Another broker can show the new ISR before r2 has moved its high watermark.
+    here.await_end(TOPIC, 0, expected.len() as i64).await?;
     assert_eq!(values_of(&here.consume(TOPIC, 0).await?)?, expected);
     here.restart(r1)?;
     here.client.await_isr(TOPIC, 3, LIMIT).await?;

@@ -66,6 +66,8 @@ async fn two_missed(mut pair: Pair, shared: &[String]) -> Result<()> {
     let noting = pair.here.place("log.cut.note", TOPIC, 0).await?;
     let faults = pair.here.faults(r3);
     faults.crash(&noting)?;
+    // r3 could die before it has answered the add.
+    pair.here.ignore(r3);
     pair.mirror(TOPIC, 1).await?;
     faults.crashed(&noting).await?;
     pair.here.cluster.await_exit(r3).await?;

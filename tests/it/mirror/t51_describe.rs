@@ -14,8 +14,9 @@ async fn case_51_each_partition_is_described_once() -> Result<()> {
     for partition in 0..6 {
         pair.source.write("orders", partition, batch(&["a", "b", "c"])).await?;
     }
-    pair.mirror("orders", 6).await?;
+    // First, so that each broker that copies a partition of `orders` knows this topic too.
     pair.here.add(MIRROR, "unborn").await?;
+    pair.mirror("orders", 6).await?;
     for partition in 0..6 {
         pair.caught_up("orders", partition).await?;
     }

@@ -28,7 +28,8 @@ async fn q12_all_controllers_get_new_addresses_at_once() -> Result<()> {
 
 #[tokio::test]
 async fn q13_a_clone_joins_no_quorum_and_disturbs_none() -> Result<()> {
-    let mut side = Side::start(ClusterSpec::new(3, 1)).await?;
+    // The start of three more controllers must not cost the leader its election timeout.
+    let mut side = Side::start(ClusterSpec::new(3, 1).with("quorum.election.timeout.ms", "1000")).await?;
     side.client.create_topic("before", 1, 1, &[]).await?;
     let controllers = side.cluster.controllers();
     for controller in &controllers {

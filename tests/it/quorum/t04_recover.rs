@@ -143,8 +143,10 @@ async fn of_two_survivors_of_five_the_one_with_less_is_refused() -> Result<()> {
     let others: Vec<i32> = side.cluster.controllers().into_iter().filter(|id| *id != most).collect();
     let (less, lost) = (others[0], &others[1..]);
     side.kill(less)?;
+    // With three of five, nothing is committed before it is on the disk of `most`.
+    side.kill(lost[0])?;
     let id = side.client.create_topic("later", 1, 1, &[]).await?;
-    for controller in side.cluster.controllers().into_iter().filter(|id| *id != less) {
+    for controller in [most, lost[1], lost[2]] {
         side.kill(controller)?;
     }
     for controller in lost {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use kagami_tests::client::Client;
@@ -13,6 +14,8 @@ use crate::support::{Side, slots};
 const REPLICATION_PORT: u16 = 9500;
 const REPLICATION_PROXY_PORT: u16 = 9600;
 const CONTROL_PROXY_PORT: u16 = 9700;
+/// Nothing listens on this port.
+const ANNOUNCED_CONTROL_PORT: u16 = 9799;
 
 pub struct Linked {
     pub side: Side,
@@ -30,27 +33,27 @@ impl Linked {
         let mut cluster = Cluster::format(spec)?;
         let controller = cluster.controllers()[0];
         let quorum = cluster.quorum_address(controller);
+        let host = quorum.split(':').next().context("host:port")?.to_owned();
+        // A broker learns the address that the quorum announces. At the real address, the broker would reach the
+        // controller past its broken link.
+        let announced = format!("controller.quorum.voters={controller}@{host}:{ANNOUNCED_CONTROL_PORT}\n");
+        replace_lines(cluster.properties(controller), &["controller.quorum.voters="], &announced)?;
         let (mut replication, mut control) = (BTreeMap::new(), BTreeMap::new());
         for id in cluster.brokers() {
             let clients = cluster.broker_address(id);
-            let host = clients.split(':').next().context("host:port")?.to_owned();
             let at = |port: u16| format!("{host}:{}", port + id as u16);
             let (own, seen) = (at(REPLICATION_PORT), at(REPLICATION_PROXY_PORT));
             replication.insert(id, Proxy::start(&seen, &own).await?);
             control.insert(id, Proxy::start(&at(CONTROL_PROXY_PORT), &quorum).await?);
-            let replaced = ["listeners=", "controller.quorum.voters="];
-            let text = fs::read_to_string(cluster.properties(id))?;
-            let kept = text.lines().filter(|line| !replaced.iter().any(|key| line.starts_with(key)));
-            let mut text = kept.collect::<Vec<_>>().join("\n");
-            text += &format!(
-                "\nlisteners=PLAINTEXT://{clients},REPLICATION://{own}\n\
+            let lines = format!(
+                "listeners=PLAINTEXT://{clients},REPLICATION://{own}\n\
                  advertised.listeners=PLAINTEXT://{clients},REPLICATION://{seen}\n\
                  listener.security.protocol.map=PLAINTEXT:PLAINTEXT,REPLICATION:PLAINTEXT\n\
                  inter.broker.listener.name=REPLICATION\n\
                  controller.quorum.voters={controller}@{}\n",
                 at(CONTROL_PROXY_PORT)
             );
-            fs::write(cluster.properties(id), text)?;
+            replace_lines(cluster.properties(id), &["listeners=", "controller.quorum.voters="], &lines)?;
         }
         cluster.start_node(controller)?;
         for id in cluster.brokers() {
@@ -82,4 +85,10 @@ impl Linked {
     pub fn ask_others(&mut self, broker: i32) {
         self.side.client = Client::new(&self.others(broker));
     }
+}
+
+fn replace_lines(file: &Path, beginnings: &[&str], lines: &str) -> Result<()> {
+    let text = fs::read_to_string(file)?;
+    let kept = text.lines().filter(|line| !beginnings.iter().any(|key| line.starts_with(key)));
+    Ok(fs::write(file, format!("{}\n{lines}", kept.collect::<Vec<_>>().join("\n")))?)
 }

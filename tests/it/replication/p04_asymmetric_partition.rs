@@ -17,10 +17,12 @@ async fn a_leader_without_followers_shrinks_its_isr_and_refuses() -> Result<()> 
     writer.more(20).await?;
     let leader = linked.side.leader("orders", 0).await?;
     linked.set_replication(leader, Link::Silent);
+    // The leader shrinks its ISR only when its own metadata says so.
+    let address = linked.side.cluster.broker_address(leader);
+    linked.side.client = Client::new(&address);
     linked.side.await_isr_of("orders", 0, &[leader]).await?;
     // An error, never an acknowledgement.
-    let mut client = Client::new(&linked.side.bootstrap());
-    let address = linked.side.cluster.broker_address(leader);
+    let mut client = Client::new(&address);
     let refused = produce_at(&mut client, &address, "orders", batch(&["too few"]), 1_000).await?;
     ensure!(refused.error_code == ErrorCode::NotEnoughReplicas.code(), "{refused:?}");
     linked.set_replication(leader, Link::Open);
@@ -37,9 +39,13 @@ async fn a_leader_without_the_controller_is_replaced_and_acknowledges_nothing() 
     linked.side.write("orders", 0, batch(&["before"])).await?;
     let leader = linked.side.leader("orders", 0).await?;
     linked.set_control(leader, Link::Silent);
-    linked.ask_others(leader);
     let others: Vec<i32> = linked.side.cluster.brokers().into_iter().filter(|id| *id != leader).collect();
-    linked.side.await_isr_of("orders", 0, &others).await?;
+    // A successor that has not heard of its election still copies from the old leader, and keeps those records.
+    for other in &others {
+        linked.side.client = Client::new(&linked.side.cluster.broker_address(*other));
+        linked.side.await_isr_of("orders", 0, &others).await?;
+    }
+    linked.ask_others(leader);
     let mut client = Client::new(&linked.side.bootstrap());
     let address = linked.side.cluster.broker_address(leader);
     let stale = produce_at(&mut client, &address, "orders", batch(&["stale"]), 1_000).await?;

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use kagami_tests::client::{Client, ProducerIdentity};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
 use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 
@@ -27,6 +28,11 @@ async fn a_batch_is_written_once_however_often_it_is_sent() -> Result<()> {
     let follower = side.follower("orders", 0).await?;
     let address = side.cluster.broker_address(leader);
     let (mut one, mut other) = (Client::new(&address), Client::new(&address));
+    // `produce_at` tries once, so the leader itself must know that it leads.
+    eventually("the leader serves", LIMIT, || async {
+        Ok(Client::new(&address).end_offset("orders", 0, false).await.ok())
+    })
+    .await?;
 
     // Twice at the same time on two connections.
     let (left, right) = tokio::join!(
