@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# groups.sh WORK_DIR OUT.jsonl [p1 p2 p3 p4 p5 p6 p7 p8 p9 p10]     coordinators of Kagami beside Kafka's, one broker each
+# groups.sh WORK_DIR OUT.jsonl [p1 ... p10 p8-groups]     coordinators of Kagami beside Kafka's, one broker each
 #
 # Starts one system after the other, runs the program `load` against it, appends the figures to OUT.jsonl, and prints
 # the medians of that file as a table. `load --help` tells what each target does. p7 needs p8 before it.
@@ -12,7 +12,7 @@ here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 [ $# -ge 2 ] || { echo "usage: groups.sh WORK_DIR OUT.jsonl [TARGET...]" >&2; exit 2; }
 work=$1; out=$2; shift 2
 # Memory and loading come first, while the broker holds nothing else.
-targets=${*:-p8 p7 p2 p9 p4 p5 p6 p10 p1 p3}
+targets=${*:-p8 p7 p2 p9 p4 p5 p6 p10 p1 p3 p8-groups}
 port=${PORT_BASE:-29600}
 program=${KAGAMI_BIN:-$here/../../target/release}/load
 [ -x "$program" ] || { echo "groups.sh: no $program: run cargo build --release, then the same with -p kagami-tests" >&2; exit 1; }
@@ -47,6 +47,12 @@ for system in ${SYSTEMS:-kafka kagami}; do
   for target in $targets; do
     [ "$system:$target" != kafka:p6 ] || continue
     echo "${SECONDS}s: $system $target" >&2
+    if [ "$target" = p8-groups ]; then
+      # The groups would fit into the memory that earlier loads have left free.
+      cluster down >/dev/null
+      dir=$(mktemp -d "$work/$system.XXXX")
+      cluster up >/dev/null
+    fi
     if [ "$target" = p7 ]; then
       cluster stop >/dev/null
       load p7 &
@@ -61,14 +67,14 @@ for system in ${SYSTEMS:-kafka kagami}; do
 done
 
 python3 - "$out" <<'PY'
-import json, statistics, sys
+import json, re, statistics, sys
 rows = {}
 def note(run, figures, prefix):
     for name, value in figures.items():
         if isinstance(value, dict):
             note(run, value, f"{prefix}{name}: ")
         elif value is not None:
-            rows.setdefault((int(run["target"][1:]), prefix + name), {}).setdefault(run["label"], []).append(value)
+            rows.setdefault((int(re.search(r"\d+", run["target"])[0]), prefix + name), {}).setdefault(run["label"], []).append(value)
 def shown(values):
     if not values:
         return "not measured"

@@ -27,6 +27,7 @@ pub mod metadata;
 pub mod mirror;
 pub mod offset_for_leader_epoch;
 pub mod produce;
+mod produce_limits;
 pub mod share;
 pub mod topic_bytes;
 pub mod topic_names;

@@ -28,6 +28,7 @@ use tracing::debug;
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
 use super::error::ApiError;
+use super::produce_limits::ProduceLimits;
 use super::topic_bytes::{TopicBytes, Traffic};
 use super::transaction::writes::{Verified, verify};
 use crate::log::{AppendError, AppendOrigin, RecordError};
@@ -70,10 +71,11 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
         verified: verified.unwrap_or_default(),
         leaders: CurrentLeaders::default(),
         waiting: Vec::new(),
+        limits: ProduceLimits::new(&image, &request.topics),
     };
     let mut responses = Vec::with_capacity(request.topics.len());
     for (place, topic) in request.topics.iter().enumerate() {
-        responses.push(produce.topic(topic, place, request.acks, refused, &mut body));
+        responses.push(produce.topic(topic, place, request.acks, refused, &mut body).await);
     }
     if let Some(counted) = &broker.topic_bytes {
         count_bytes(counted, &image, &request.topics, &responses);
@@ -196,10 +198,11 @@ struct Produce<'a> {
     verified: Verified,
     leaders: CurrentLeaders,
     waiting: Vec<Pending>,
+    limits: ProduceLimits,
 }
 
 impl Produce<'_> {
-    fn topic(
+    async fn topic(
         &mut self,
         topic: &ProduceTopic,
         place: usize,
@@ -218,6 +221,7 @@ impl Produce<'_> {
                 }
             };
             partitions.push(answered);
+            self.limits.pause_if_due().await;
         }
         TopicProduceResponse::default()
             .with_name(topic.name.clone().unwrap_or_default())
@@ -233,6 +237,10 @@ impl Produce<'_> {
         place: (usize, usize),
         body: &mut BytesMut,
     ) -> PartitionProduceResponse {
+        if self.limits.is_repeated(id) {
+            let why = "the request names this partition more than once";
+            return self.refused(id, ApiError::new(ErrorCode::InvalidRequest, why));
+        }
         let (origin, step) = match self.verified.get(&id).cloned() {
             None => (AppendOrigin::Client, None),
             Some(Ok(permit)) => (AppendOrigin::VerifiedClient, Some(TransactionStep::Write(permit))),
@@ -273,7 +281,10 @@ impl Produce<'_> {
             AppendError::InvalidRecord { records, .. } | AppendError::InvalidTimestamp { records, .. },
         ) = failure
         {
-            answer.record_errors = records.into_iter().map(record_error).collect();
+            let named = self.limits.take_record_errors(records.len());
+            answer.record_errors = records.into_iter().take(named).map(record_error).collect();
+            // `collect` keeps the room of all records.
+            answer.record_errors.shrink_to_fit();
         }
         answer
     }

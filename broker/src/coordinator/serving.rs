@@ -21,7 +21,7 @@ use crate::replica::permits::TransactionStep;
 /// From this size on a batch is appended, although more operations wait.
 const FULL_BATCH_BYTES: usize = 512 * 1024;
 /// Most that a record takes beside its key and value.
-const RECORD_OVERHEAD_BYTES: usize = 32;
+pub const RECORD_OVERHEAD_BYTES: usize = 32;
 /// Older states that are kept until they are committed. Beyond them the newest takes the place of the one
 /// before it, so that readers see fewer steps.
 const UNCOMMITTED_STATES: usize = 64;

@@ -1,5 +1,6 @@
 //! PURE: what a coordinator has to be, so that the runtime can keep it in the partitions of a topic.
 
+use std::hash::Hash;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ pub trait Shard: Clone + Default + Send + Sync + 'static {
     /// What needs no record: callers that wait, and until when. A new leader begins without it. When an append
     /// is refused, the state goes back and this does not: therefore never repeat here what records say.
     type Soft: Default + Send;
-    type Timer: Ord + Clone + Send;
+    type Timer: Ord + Hash + Clone + Send;
 
     fn replay(&mut self, record: &StoredRecord<'_>) -> Result<Replayed, ReplayError>;
 

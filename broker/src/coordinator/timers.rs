@@ -1,11 +1,13 @@
 //! PURE: when which key is due. The caller says what time it is, by a clock that never goes back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
+use std::hash::Hash;
 
 /// One time for each key.
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
-    keys: BTreeMap<K, Times>,
+    /// Each heartbeat looks here. A tree would compare the names of many groups, which lie all over the memory.
+    keys: HashMap<K, Times>,
     /// One entry for each key, by `queued_ms`.
     queue: BTreeSet<(i64, K)>,
 }
@@ -20,11 +22,11 @@ struct Times {
 
 impl<K> Default for Timers<K> {
     fn default() -> Timers<K> {
-        Timers { keys: BTreeMap::new(), queue: BTreeSet::new() }
+        Timers { keys: HashMap::new(), queue: BTreeSet::new() }
     }
 }
 
-impl<K: Ord + Clone> Timers<K> {
+impl<K: Ord + Hash + Clone> Timers<K> {
     /// Replaces the time that the key had.
     pub fn set(&mut self, key: K, due_ms: i64) {
         match self.keys.get_mut(&key) {
@@ -75,6 +77,8 @@ impl<K: Ord + Clone> Timers<K> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
 
     use super::*;

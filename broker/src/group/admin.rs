@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use protocol::ErrorCode;
-use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use protocol::messages::list_groups_response::ListedGroup;
 use protocol::messages::{GroupId, ListGroupsRequest};
@@ -13,8 +12,9 @@ use super::kind::GroupKind;
 use super::member::{CONSUMER, Members};
 use super::offsets::tombstone;
 use super::rebalance::{State, code, group_record, text};
-use super::shard::{AllMembers, GroupShard};
-use crate::coordinator::{Outcome, Responder};
+use super::shard::{AllMembers, Group, GroupShard, Timer};
+use super::tombstones::Tombstones;
+use crate::coordinator::{At, Outcome, Responder};
 
 const DEAD: &str = "Dead";
 
@@ -83,39 +83,44 @@ impl GroupShard {
         described.with_protocol_data(text(protocol)).with_members(listed.collect())
     }
 
+    /// One step. The caller hears `None` if the tombstones need another step.
     pub fn delete(
         &self,
         soft: &mut AllMembers,
+        at: &At<'_, Timer>,
         id: &GroupId,
-        caller: Responder<DeletableGroupResult>,
+        caller: Responder<Option<ErrorCode>>,
     ) -> Outcome {
-        let mut outcome = Outcome::default();
-        let why = match self.state_of(soft, id) {
-            None => ErrorCode::GroupIdNotFound,
+        // No limit of records: if one batch is enough, the group goes at once.
+        let mut step = Tombstones::new(usize::MAX, at.most_bytes);
+        let result = match self.state_of(soft, id) {
+            None => Some(ErrorCode::GroupIdNotFound),
             // `delete_share_group` came first, so a client has created this group a moment ago.
-            Some(_) if self.share_group(id).is_some() => ErrorCode::NonEmptyGroup,
-            Some(_) if !self.has_members(soft, id) => {
-                soft.classic.remove(id.as_str());
-                if let Some(group) = self.groups.get(id.as_str()) {
-                    let pending = group.pending.partitions();
-                    outcome.records.extend(pending.filter_map(|(topic, index)| tombstone(id, topic, index)));
-                    for (topic, partitions) in &group.topics {
-                        let keys = partitions.partitions();
-                        outcome.records.extend(keys.filter_map(|partition| tombstone(id, topic, partition)));
-                    }
-                    match &group.consumer {
-                        Some(consumers) => outcome.records.extend(consumers.tombstones(id)),
-                        None => outcome.records.extend(group_record(id, None)),
-                    }
-                }
-                ErrorCode::None
+            Some(_) if self.share_group(id).is_some() => Some(ErrorCode::NonEmptyGroup),
+            Some(_) if self.has_members(soft, id) => Some(ErrorCode::NonEmptyGroup),
+            Some(_) if self.groups.get(id.as_str()).is_some_and(|group| !add_all(&mut step, id, group)) => {
+                None
             }
-            Some(_) => ErrorCode::NonEmptyGroup,
+            Some(_) => {
+                soft.classic.remove(id.as_str());
+                Some(ErrorCode::None)
+            }
         };
-        outcome.answer(
-            caller,
-            DeletableGroupResult::default().with_group_id(id.clone()).with_error_code(code(why)),
-        );
+        let mut outcome = step.into_outcome();
+        outcome.answer(caller, result);
         outcome
     }
+}
+
+/// Whether the step has taken all tombstones of the group. The group's own records go last.
+fn add_all(step: &mut Tombstones, id: &str, group: &Group) -> bool {
+    group.pending.partitions().all(|(topic, index)| step.add(tombstone(id, topic, index)))
+        && group
+            .topics
+            .iter()
+            .all(|(topic, offsets)| offsets.partitions().all(|index| step.add(tombstone(id, topic, index))))
+        && match &group.consumer {
+            Some(consumers) => step.add(consumers.tombstones(id)),
+            None => step.add(group_record(id, None)),
+        }
 }

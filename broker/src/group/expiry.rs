@@ -7,9 +7,10 @@ use super::member::{CONSUMER, Members};
 use super::offsets::tombstone;
 use super::rebalance::{State, group_record};
 use super::shard::{AllMembers, Committed, Group, GroupShard, Timer};
+use super::tombstones::Tombstones;
 use crate::coordinator::{At, Outcome, Responder};
 
-/// Records of one step. The records of a step have to fit into one batch.
+/// Records of one step. Between two steps the shard serves its clients.
 const MOST_RECORDS: usize = 500;
 
 impl GroupShard {
@@ -17,15 +18,12 @@ impl GroupShard {
     pub fn expire(
         &self,
         soft: &AllMembers,
-        now_ms: i64,
+        at: &At<'_, Timer>,
         retention_ms: i64,
         caller: Responder<bool>,
     ) -> Outcome {
-        let mut outcome = Outcome::default();
-        for (id, group) in &self.groups {
-            if outcome.records.len() >= MOST_RECORDS {
-                break;
-            }
+        let mut step = Tombstones::new(MOST_RECORDS, at.most_bytes);
+        'groups: for (id, group) in &self.groups {
             // A tombstone would also delete the offset of an open transaction.
             if !group.pending.is_empty() {
                 continue;
@@ -34,44 +32,39 @@ impl GroupShard {
             let Some(rule) = Rule::of(group, members) else { continue };
             let mut is_empty = members.is_none() && !self.has_members(soft, id);
             let is_subscribed = self.subscribed(soft, id);
-            for (topic, partitions) in &group.topics {
+            for (topic, partitions) in group.topics.iter() {
                 let is_read = is_subscribed(topic);
                 for (partition, committed) in partitions.iter() {
-                    if is_read
-                        || !rule.has_expired(&committed, now_ms, retention_ms)
-                        || outcome.records.len() >= MOST_RECORDS
-                    {
+                    if is_read || !rule.has_expired(&committed, at.now_ms, retention_ms) {
                         is_empty = false;
-                    } else {
-                        outcome.records.extend(tombstone(id, topic, *partition));
+                    } else if !step.add(tombstone(id, topic, *partition)) {
+                        break 'groups;
                     }
                 }
             }
-            if is_empty && let Some(consumers) = &group.consumer {
-                outcome.records.extend(consumers.tombstones(id));
-            }
-            if is_empty && group.classic.is_some() {
-                outcome.records.extend(group_record(id, None));
+            if is_empty {
+                let consumers = group.consumer.iter().flat_map(|consumers| consumers.tombstones(id));
+                let classic = group.classic.iter().flat_map(|_| group_record(id, None));
+                if !step.add(consumers.chain(classic)) {
+                    break;
+                }
             }
         }
-        let has_more = outcome.records.len() >= MOST_RECORDS;
+        let has_more = step.has_more;
+        let mut outcome = step.into_outcome();
         outcome.answer(caller, has_more);
         outcome
     }
 
     /// The offsets of a deleted topic. A topic of the same name may have been made since.
     pub fn forget_topic(&self, at: &mut At<'_, Timer>, topic: &std::sync::Arc<str>, id: TopicId) -> Outcome {
-        let mut outcome = Outcome::default();
+        let mut step = Tombstones::new(MOST_RECORDS, at.most_bytes);
         for (group_id, group) in &self.groups {
             let offsets = group.topics.get(topic);
             let committed = offsets.into_iter().flat_map(|offsets| offsets.partitions());
             let pending =
                 group.pending.partitions().filter(|(name, _)| *name == topic).map(|(_, index)| index);
             for partition in committed.chain(pending) {
-                if outcome.records.len() >= MOST_RECORDS {
-                    at.timers.set(Timer::Forget(topic.clone(), id), at.steady_ms);
-                    return outcome;
-                }
                 // A tombstone deletes all offsets of the partition, so none may belong to a newer topic.
                 let committed = offsets.and_then(|offsets| offsets.get(partition));
                 if group
@@ -79,12 +72,14 @@ impl GroupShard {
                     .of(topic, partition)
                     .chain(committed.as_deref())
                     .all(|offset| offset.is_of(id))
+                    && !step.add(tombstone(group_id, topic, partition))
                 {
-                    outcome.records.extend(tombstone(group_id, topic, partition));
+                    at.timers.set(Timer::Forget(topic.clone(), id), at.steady_ms);
+                    return step.into_outcome();
                 }
             }
         }
-        outcome
+        step.into_outcome()
     }
 }
 

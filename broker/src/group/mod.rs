@@ -8,6 +8,7 @@
 //! - `rebalance.rs`: the steps that all members take together. `join.rs`, `sync.rs` and `leave.rs` are the members'
 //!   requests.
 //! - `offsets.rs`, `expiry.rs`, `admin.rs`: commits, the end of offsets, and what administrators ask.
+//! - `tombstones.rs`: deletions that need several batches.
 //! - `pending.rs`: offsets of open transactions.
 //! - `mirrored/`: offsets that a mirror writes, and offsets of partitions that were cut.
 //! - `share/`: the members of share groups.
@@ -17,6 +18,7 @@ mod admin;
 mod consumer;
 mod expiry;
 mod fencing;
+mod group_offsets;
 mod join;
 mod kind;
 mod leave;
@@ -30,6 +32,7 @@ mod service;
 mod shard;
 pub mod share;
 mod sync;
+mod tombstones;
 mod topic_offsets;
 
 pub use consumer::Heartbeat as ConsumerHeartbeat;

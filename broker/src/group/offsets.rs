@@ -176,7 +176,7 @@ impl GroupShard {
                 .collect::<Vec<_>>(),
             None => group
                 .iter()
-                .flat_map(|group| &group.topics)
+                .flat_map(|group| group.topics.iter())
                 .map(|(name, offsets)| {
                     let topic_id = image.topic(name).map_or(TopicId::ZERO, |topic| topic.id);
                     let offsets = offsets.iter().filter(|(_, committed)| committed.is_of(topic_id));

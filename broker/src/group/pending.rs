@@ -113,7 +113,7 @@ impl GroupShard {
         for id in self.transactions.remove(&producer).into_iter().flatten() {
             self.change(&id, |group| {
                 group.pending.end(producer, committed, |topic, index, offset| {
-                    Arc::make_mut(group.topics.entry(topic.clone()).or_default()).insert(index, offset);
+                    group.topics.insert(topic, index, offset);
                 });
             });
         }

@@ -213,7 +213,18 @@ impl GroupCoordinator {
     }
 
     pub async fn delete(&self, group: GroupId) -> Result<DeletableGroupResult, ErrorCode> {
-        self.run(&group.clone(), move |shard, soft, _, caller| shard.delete(soft, &group, caller)).await
+        let mut has_begun = false;
+        let result = loop {
+            let id = group.clone();
+            match self.run(&group, move |shard, soft, at, caller| shard.delete(soft, at, &id, caller)).await?
+            {
+                None => has_begun = true,
+                // A group that has only offsets ends with its last offset.
+                Some(ErrorCode::GroupIdNotFound) if has_begun => break ErrorCode::None,
+                Some(result) => break result,
+            }
+        };
+        Ok(DeletableGroupResult::default().with_group_id(group).with_error_code(result.code()))
     }
 
     pub(super) async fn run<R: Send + 'static>(
@@ -262,7 +273,7 @@ async fn expire(runtime: Arc<CoordinatorRuntime<GroupShard>>, config: GroupConfi
         for partition in runtime.partitions() {
             let expire = || {
                 runtime.write(partition, move |shard, soft, at, caller| {
-                    shard.expire(soft, at.now_ms, retention_ms, caller)
+                    shard.expire(soft, at, retention_ms, caller)
                 })
             };
             // What could not be removed now is found again after the interval.

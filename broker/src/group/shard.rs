@@ -1,6 +1,6 @@
 //! PURE: the groups whose ids hash to one partition of `__consumer_offsets`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::config::GroupConfig;
@@ -11,13 +11,13 @@ use protocol::consumer_offsets::share_group::ShareRecord;
 use protocol::consumer_offsets::{GroupValue, Key, OffsetValue};
 
 use super::consumer::{ConsumerGroup, Seen};
+use super::group_offsets::GroupOffsets;
 use super::kind::GroupKind;
 use super::member::{MemberId, Members};
 use super::mirrored::LastUses;
 use super::pending::{OpenTransactions, PendingOffsets};
 use super::rebalance::{Room, State, is_stored};
 use super::share::{ShareGroup, ShareTimer};
-use super::topic_offsets::TopicOffsets;
 use crate::coordinator::{At, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 
 /// What the records say.
@@ -35,7 +35,7 @@ pub struct Group {
     pub classic: Option<Arc<GroupValue>>,
     pub consumer: Option<Arc<ConsumerGroup>>,
     pub share: Option<Arc<ShareGroup>>,
-    pub topics: BTreeMap<Arc<str>, Arc<TopicOffsets>>,
+    pub topics: GroupOffsets,
     pub pending: PendingOffsets,
 }
 
@@ -89,7 +89,7 @@ pub struct AllMembers {
     pub(super) last_uses: LastUses,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
     /// The member was not heard.
     Session(Arc<str>, MemberId),
@@ -214,21 +214,9 @@ impl GroupShard {
     fn replay_offset(&mut self, group: &str, topic: &str, partition: i32, committed: Option<Committed>) {
         self.change(group, |group| {
             group.pending.overtake(topic, partition, committed.is_none());
-            match (committed, group.topics.get_mut(topic)) {
-                (Some(committed), Some(partitions)) => {
-                    Arc::make_mut(partitions).insert(partition, committed);
-                }
-                (Some(committed), None) => {
-                    Arc::make_mut(group.topics.entry(topic.into()).or_default()).insert(partition, committed);
-                }
-                (None, Some(partitions)) => {
-                    let partitions = Arc::make_mut(partitions);
-                    partitions.remove(partition);
-                    if partitions.is_empty() {
-                        group.topics.remove(topic);
-                    }
-                }
-                (None, None) => {}
+            match committed {
+                Some(committed) => group.topics.insert(topic, partition, committed),
+                None => group.topics.remove(topic, partition),
             }
         });
     }

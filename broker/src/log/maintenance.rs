@@ -18,21 +18,32 @@ use super::segment::{MAX_RELATIVE, Segment};
 /// Bytes of an offset index entry, by which `segment.index.bytes` is counted.
 const OFFSET_ENTRY_BYTES: u32 = 8;
 const TIME_ENTRY_BYTES: u32 = 12;
+/// A flush holds three descriptors for each segment, and a producer can cause thousands of segments between two
+/// flushes. Above so many segments, the flush syncs the file system, which needs one descriptor and is faster.
+const SEGMENT_SYNCS: usize = 64;
 
 /// What has to be synced for a flush; done without the log's lock.
 #[derive(Debug)]
 pub(crate) struct FlushJob {
     files: Vec<(PathBuf, Arc<File>)>,
     directories: Vec<PathBuf>,
+    /// A path in the file system that is synced in place of the segments' files.
+    file_system: Option<PathBuf>,
     up_to: i64,
     truncations: u64,
 }
 
 impl FlushJob {
+    #[cfg(test)]
+    pub fn descriptors(&self) -> usize {
+        self.files.len()
+    }
+
     /// Names before contents: a shortened file must not become durable before the removal of what stood
     /// behind it.
     pub fn run(&self) -> Result<(), LogError> {
         self.directories.iter().try_for_each(|directory| disk::sync_directory(directory))?;
+        self.file_system.iter().try_for_each(|path| disk::sync_file_system(path))?;
         self.files.iter().try_for_each(|(path, file)| disk::sync(file, path))
     }
 }
@@ -177,32 +188,39 @@ impl Log {
         forced: bool,
         durability: Durability,
     ) -> Result<FlushJob, LogError> {
-        let mut files = Vec::new();
+        let (mut files, mut file_system) = (Vec::new(), None);
         if forced || up_to > self.recovery_point {
             // Epochs first: recovery reads batches from the recovery point on only.
             self.epochs.save(&self.directory, durability)?;
             let first = self.segment_for(self.recovery_point);
-            for index in first..self.segments.len() {
-                if self.segments[index].base_offset() >= up_to && !forced {
-                    break;
-                }
-                self.segments[index].write_out()?;
-                if durability == Durability::Power {
-                    files.extend(self.segments[index].files()?);
+            let segments = &mut self.segments[first..];
+            let count = segments.partition_point(|segment| forced || segment.base_offset() < up_to);
+            if durability == Durability::Power && count > SEGMENT_SYNCS {
+                file_system = Some(self.directory.to_path_buf());
+            }
+            for segment in &mut segments[..count] {
+                segment.write_out()?;
+                if durability == Durability::Power && file_system.is_none() {
+                    files.extend(segment.files()?);
                 }
             }
         }
+        let is_first = self.newly_made && (!files.is_empty() || file_system.is_some());
+        if is_first {
+            files.extend(PartitionMetadata::files(&self.directory)?);
+        }
+        // Nothing fails from here on. So if descriptors have run out, the next flush still knows what is owed.
         let mut directories = Vec::new();
         if std::mem::take(&mut self.directory_changed) {
             directories.push(self.directory.to_path_buf());
         }
-        if durability == Durability::Process {
-            self.newly_made = false;
-        } else if !files.is_empty() && std::mem::take(&mut self.newly_made) {
-            files.extend(PartitionMetadata::files(&self.directory)?);
+        if is_first {
             directories.extend(self.directory.parent().map(Path::to_path_buf));
         }
-        Ok(FlushJob { files, directories, up_to, truncations: self.truncations })
+        if is_first || durability == Durability::Process {
+            self.newly_made = false;
+        }
+        Ok(FlushJob { files, directories, file_system, up_to, truncations: self.truncations })
     }
 
     /// Second half. A failed sync is final: the kernel may have dropped the pages.

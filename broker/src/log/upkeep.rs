@@ -90,6 +90,15 @@ impl LogManager {
     }
 
     fn checkpoint_directory(&self, directory: &LogDirectory, now_ms: i64) -> Result<(), LogError> {
+        // While the disk works, one failure must not keep the other logs and the checkpoints from the disk.
+        let mut first_error = None;
+        let mut go_on = |result: Result<(), LogError>| match result {
+            Err(error) if !error.is_fatal_to_directory() => {
+                first_error.get_or_insert(error);
+                Ok(())
+            }
+            other => other,
+        };
         if directory.written.swap(false, Ordering::Relaxed) {
             let mut owing = Vec::new();
             for log in self.logs_in(directory) {
@@ -113,22 +122,20 @@ impl LogManager {
                     match log.flush_up_to(up_to, false) {
                         // Deleted or moved meanwhile, or refused until a restart: the others are flushed.
                         Err(LogError::Offline { .. }) => {}
-                        other => {
-                            other.inspect_err(|_| log.keep_written())?;
-                        }
+                        other => go_on(other.map(drop).inspect_err(|_| log.keep_written()))?,
                     }
                 }
             }
-            flush_owed(directory, &owing)?;
+            go_on(flush_owed(directory, &owing))?;
             // On a full disk the next pass tries again.
             let again = |_: &LogError| directory.written.store(true, Ordering::Relaxed);
-            self.write_recovery_points(directory).inspect_err(again)?;
+            go_on(self.write_recovery_points(directory).inspect_err(again))?;
         }
         if directory.high_watermark_moved.swap(false, Ordering::Relaxed) {
             let again = |_: &LogError| directory.high_watermark_moved.store(true, Ordering::Relaxed);
             self.write_high_watermarks(directory).inspect_err(again)?;
         }
-        Ok(())
+        first_error.map_or(Ok(()), Err)
     }
 
     pub(super) fn write_high_watermarks(&self, directory: &LogDirectory) -> Result<(), LogError> {

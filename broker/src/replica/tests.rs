@@ -5,6 +5,7 @@ mod cluster;
 mod copied_transactions;
 mod cuts;
 mod fetching;
+mod hostile;
 mod identity;
 mod moves;
 mod read_replicas;

@@ -5,14 +5,14 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use futures::StreamExt;
-use futures::stream::FuturesOrdered;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::limits::Limits;
+use super::pending::Pending;
 use super::read::{Frame, FrameReader, ReadError};
 use super::stream::Stream;
 use super::write::Chunk;
@@ -25,6 +25,8 @@ const MAX_GATHERED_BYTES: usize = 256 << 10;
 const SHARE_OF_BUDGET: usize = 4;
 /// Length prefixes are cut from a buffer of this size.
 const PREFIX_BYTES: usize = 1 << 10;
+/// After so much work for one client, a task lets the other tasks of its thread run.
+pub const TIME_SLICE: Duration = Duration::from_millis(5);
 
 type ReplyFuture = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
@@ -35,7 +37,7 @@ pub(super) struct Connection<H: Handler> {
     limits: Arc<Limits>,
     reader: FrameReader,
     /// Requests that are not answered yet, in their order.
-    pending: FuturesOrdered<Slot>,
+    pending: Pending<Slot>,
     pending_bytes: usize,
     /// Answers to be written next.
     out: Vec<Chunk>,
@@ -47,6 +49,8 @@ pub(super) struct Connection<H: Handler> {
     /// `false` once a write failed. What was begun is still brought to its end.
     writing: bool,
     last_active: Instant,
+    /// Since then the task has handled requests without a pause.
+    busy_since: Option<Instant>,
     timer: Pin<Box<Sleep>>,
     /// While it runs, the connection begins no new frame.
     mute: Option<Pin<Box<Sleep>>>,
@@ -77,7 +81,7 @@ impl<H: Handler> Connection<H> {
             handler,
             context,
             reader: FrameReader::new(),
-            pending: FuturesOrdered::new(),
+            pending: Pending::new(),
             pending_bytes: 0,
             out: Vec::new(),
             out_bytes: 0,
@@ -86,6 +90,7 @@ impl<H: Handler> Connection<H> {
             reading: true,
             writing: true,
             last_active: now,
+            busy_since: None,
             timer: Box::pin(sleep_until(now + limits.idle_timeout)),
             mute: None,
             shutdown: Box::pin(shutdown.cancelled_owned()),
@@ -125,7 +130,7 @@ impl<H: Handler> Connection<H> {
     }
 
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Event> {
-        if let Poll::Ready(Some(answered)) = self.pending.poll_next_unpin(context) {
+        if let Poll::Ready(Some(answered)) = self.pending.poll_next(context) {
             return Poll::Ready(Event::Reply(answered));
         }
         self.mute.take_if(|mute| mute.as_mut().poll(context).is_ready());
@@ -147,6 +152,7 @@ impl<H: Handler> Connection<H> {
         if !self.reading && self.pending.is_empty() {
             return Poll::Ready(Event::Done);
         }
+        self.busy_since = None;
         self.poll_timer(context)
     }
 
@@ -203,6 +209,11 @@ impl<H: Handler> Connection<H> {
     async fn handle(&mut self, frame: Frame) {
         let bytes = frame.body.len();
         self.last_active = Instant::now();
+        // One read can bring hundreds of small requests, and each can be much work.
+        if self.last_active - *self.busy_since.get_or_insert(self.last_active) >= TIME_SLICE {
+            tokio::task::yield_now().await;
+            self.busy_since = Some(Instant::now());
+        }
         self.limits.metrics.bytes_in.inc_by(bytes as u64 + 4);
         let mut future: ReplyFuture = Box::pin(self.handler.handle(&self.context, frame));
         let first = poll_fn(|context| Poll::Ready(future.as_mut().poll(context))).await;

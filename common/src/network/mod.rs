@@ -21,12 +21,14 @@ pub mod grpc;
 mod limits;
 mod listener;
 mod lobby;
+mod pending;
 pub mod ports;
 mod read;
 mod stream;
 mod tls_stream;
 mod write;
 
+pub use connection::TIME_SLICE;
 pub use entrance::{Entrance, Entrances};
 pub use limits::{InFlightBytes, Limits, Share};
 pub use listener::{bind, serve};

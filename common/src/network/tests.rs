@@ -27,6 +27,8 @@ const GATED_WITHOUT_SHARE: u8 = b'w';
 /// Answers with a mebibyte.
 const LARGE: u8 = b'l';
 const PANIC: u8 = b'p';
+/// Keeps its thread for a time slice, then echoes.
+const BUSY: u8 = b'b';
 
 struct TestHandler {
     gate: Arc<Semaphore>,
@@ -74,6 +76,10 @@ impl Handler for TestHandler {
                     Chunk::File { file, position: 0, length: 3 },
                 ]),
                 Some(LARGE) => Reply::from(Bytes::from(vec![b'x'; 1 << 20])),
+                Some(BUSY) => {
+                    std::thread::sleep(TIME_SLICE);
+                    Reply::from(frame)
+                }
                 Some(PANIC) => panic!("expected by this test"),
                 _ => Reply::from(frame),
             }
@@ -446,4 +452,16 @@ async fn an_empty_host_listens_on_every_address() {
     let listener = bind("", 0).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+}
+
+#[tokio::test]
+async fn threat_costly_requests_in_a_row_leave_room_for_other_tasks() {
+    let server = start(Limits::default()).await;
+    let mut client = server.connect().await;
+    client.stream.write_all(&request(BUSY, b"").repeat(10)).await.unwrap();
+    // The server and this test share one thread.
+    while server.begun.lock().is_empty() {
+        tokio::task::yield_now().await;
+    }
+    assert!(server.begun.lock().len() < 10);
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::{ApiSpec, DecodeError, Request, RequestHeader};
 
-use super::Authorizer;
 use super::session::Session;
+use super::{Authorizer, long_names};
 use crate::metadata::MetadataImage;
 
 /// What every handler is given beside the request's body.
@@ -33,6 +33,8 @@ impl Call {
     }
 
     pub fn decode(&self, body: Bytes) -> Result<Request, DecodeError> {
-        protocol::decode_request(self.spec.key, self.version(), body)
+        let request = protocol::decode_request(self.spec.key, self.version(), body)?;
+        long_names::check(&request)?;
+        Ok(request)
     }
 }

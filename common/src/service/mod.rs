@@ -12,6 +12,7 @@ pub mod forwarding;
 pub mod gate;
 mod key_files;
 pub mod login;
+mod long_names;
 pub mod mirror_states;
 mod quota;
 pub mod repeats;

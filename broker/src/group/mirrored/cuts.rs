@@ -146,10 +146,10 @@ impl GroupShard {
             self.lowered(image.topic(topic)?, partition, committed.offset, committed.leader_epoch)
         };
         let mut above: BTreeSet<(&str, i32)> = BTreeSet::new();
-        for (topic, partitions) in &group.topics {
+        for (topic, partitions) in group.topics.iter() {
             let found =
                 partitions.iter().filter(|(index, committed)| lowered(topic, **index, committed).is_some());
-            above.extend(found.map(|(index, _)| (&**topic, *index)));
+            above.extend(found.map(|(index, _)| (topic, *index)));
         }
         for (topic, partition, pending) in group.pending.offsets() {
             if lowered(topic, partition, pending).is_some() {

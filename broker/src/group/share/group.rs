@@ -35,7 +35,7 @@ pub struct ShareGroup {
     pub(super) partitions: Arc<Partitions>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ShareTimer {
     /// The member was not heard.
     Session(Arc<str>),

@@ -33,9 +33,9 @@ impl Coordinator {
 
     fn delete(&mut self) -> ErrorCode {
         let id = GroupId(GROUP.into());
-        let mut answered = self.leader.run(|shard, soft, _, caller| shard.delete(soft, &id, caller));
+        let mut answered = self.leader.run(|shard, soft, at, caller| shard.delete(soft, at, &id, caller));
         self.settle();
-        error(now(&mut answered).error_code)
+        now(&mut answered).expect("one step")
     }
 }
 

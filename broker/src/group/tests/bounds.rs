@@ -1,7 +1,9 @@
 //! One request cannot keep a shard busy, or fill the memory.
 
-use super::offsets::commit;
+use super::offsets::{RETENTION_MS, commit};
 use super::*;
+use crate::coordinator::testing::leader::replayed;
+use crate::coordinator::testing::topic_id;
 use crate::group::offsets::Commit;
 
 #[test]
@@ -28,4 +30,43 @@ fn a_commit_builds_little_more_than_one_batch() {
     coordinator.settle();
     assert!(matches!(answer(&mut answered), Some(Err(_))));
     assert!(coordinator.leader.log.is_empty());
+}
+
+#[test]
+fn threat_the_tombstones_of_a_group_exceed_one_batch() {
+    fn id() -> GroupId {
+        GroupId(text(&"g".repeat(30_000)))
+    }
+    let deletions: [fn(&mut Coordinator); 3] = [
+        |coordinator| {
+            coordinator.leader.now_ms += RETENTION_MS;
+            assert_eq!([coordinator.expire(), coordinator.expire()], [true, false]);
+        },
+        |coordinator| {
+            for expected in [None, Some(ErrorCode::None)] {
+                let mut answered =
+                    coordinator.leader.run(|shard, soft, at, caller| shard.delete(soft, at, &id(), caller));
+                coordinator.settle();
+                assert_eq!(now(&mut answered), expected);
+            }
+        },
+        |coordinator| {
+            drop(
+                coordinator
+                    .leader
+                    .run::<()>(|shard, _, at, _| shard.forget_topic(at, &"t".into(), topic_id(1))),
+            );
+            coordinator.settle();
+        },
+    ];
+    for delete in deletions {
+        let mut coordinator = Coordinator::new();
+        for index in 0..50 {
+            let mut request = commit("t", 1, 5).with_group_id(id());
+            request.topics[0].partitions[0].partition_index = index;
+            assert_eq!(coordinator.commit(request), ErrorCode::None);
+        }
+        delete(&mut coordinator);
+        assert!(replayed::<GroupShard>(&coordinator.leader.log).groups.is_empty());
+    }
 }

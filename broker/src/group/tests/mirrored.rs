@@ -216,7 +216,7 @@ fn a_transaction_that_commits_after_a_cut_brings_no_offset_above_the_cut() {
         shard.replay(&record.stored(Offset::ZERO, 0)).unwrap();
     }
     shard.transaction_ended(ProducerId(1), true);
-    assert_eq!(shard.groups[GROUP].topics[TOPIC].get(0).unwrap().offset, 50);
+    assert_eq!(shard.groups[GROUP].topics.get(TOPIC).unwrap().get(0).unwrap().offset, 50);
 }
 
 #[test]
@@ -262,7 +262,11 @@ fn more_offsets_are_lowered_than_one_batch_holds() {
     copying.stop(80);
     let stored: GroupShard = replayed(&copying.0.leader.log);
     assert_eq!(
-        stored.groups.values().filter(|group| group.topics[TOPIC].get(0).unwrap().offset == 80).count(),
+        stored
+            .groups
+            .values()
+            .filter(|group| group.topics.get(TOPIC).unwrap().get(0).unwrap().offset == 80)
+            .count(),
         300
     );
 }

@@ -63,7 +63,7 @@ impl Coordinator {
 
     pub fn expire(&mut self) -> bool {
         let mut answered =
-            self.leader.run(|shard, soft, at, caller| shard.expire(soft, at.now_ms, RETENTION_MS, caller));
+            self.leader.run(|shard, soft, at, caller| shard.expire(soft, at, RETENTION_MS, caller));
         self.settle();
         now(&mut answered)
     }

@@ -126,7 +126,7 @@ fn deletions_take_the_offsets_of_open_transactions_too() {
         |coordinator| assert_eq!(coordinator.delete_offset("t").1, Some(ErrorCode::None)),
         |coordinator| {
             let group = GroupId(GROUP.into());
-            drop(coordinator.leader.run(|shard, soft, _, caller| shard.delete(soft, &group, caller)));
+            drop(coordinator.leader.run(|shard, soft, at, caller| shard.delete(soft, at, &group, caller)));
         },
     ];
     for delete in deletions {

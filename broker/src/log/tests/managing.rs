@@ -48,7 +48,7 @@ pub(super) fn placement(number: u128, partition: i32) -> LogPlacement {
     }
 }
 
-fn fill(log: &SharedLog, count: i64) {
+pub(super) fn fill(log: &SharedLog, count: i64) {
     for number in 0..count {
         let append = LeaderAppend {
             leader_epoch: common::ids::LeaderEpoch(0),

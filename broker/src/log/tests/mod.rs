@@ -8,6 +8,7 @@ mod crash_points;
 mod cut_points;
 mod damage;
 mod dump;
+mod flushing;
 mod managing;
 mod marking;
 mod model;

@@ -8,6 +8,7 @@ use protocol::record_batch::{
 
 use super::support::*;
 use crate::log::compression::{compress, decompressor};
+use crate::log::validator::expansion_cap;
 use crate::log::{AppendError, AppendOrigin, LogConfig};
 
 const CODECS: [Compression; 5] =
@@ -97,4 +98,10 @@ fn the_limit_holds_for_what_is_sent_and_for_what_is_stored() {
     let config = LogConfig { max_message_bytes: sent.len() as u32, ..stored_as(Compression::None) };
     let refused = TestLog::new(config).produce(sent).unwrap_err();
     assert!(matches!(refused, AppendError::MessageTooLarge { .. }), "{refused}");
+}
+
+#[test]
+fn threat_a_topic_raises_the_limit_of_unpacked_bytes() {
+    let cap_mib = |max_message_bytes| expansion_cap(&LogConfig { max_message_bytes, ..config() }) >> 20;
+    assert_eq!([1_000, 2 << 20, 2_000_000_000].map(cap_mib), [64, 128, 256]);
 }

@@ -33,7 +33,7 @@ pub struct Stored {
 
 /// The states of a deleted topic are to be removed. A mirror may bring back a topic with the same id, so the states
 /// that begin later stay.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Forget {
     topic: TopicId,
     before_offset: i64,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes};
-use common::client::Connection;
+use common::client::{Connection, Dialer};
 use futures::future::try_join_all;
 use protocol::StrBytes;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, interval_at, sleep_until};
 
 use crate::Run;
+use crate::bare::BareServer;
 use crate::meter::{Meter, percentile_ms};
 use crate::wire::{GROUP, call, coordinators, unique};
 
@@ -107,19 +108,46 @@ pub async fn heartbeats(run: &Run) -> Result<Value> {
         anyhow::Ok(members)
     });
     let formed = try_join_all(forming).await?;
-    let meter = &Meter::start(run);
-    let workers =
-        (0_u32..).zip(formed).zip(connections).map(|((worker, members), mut connection)| async move {
-            let pause = HEARTBEAT_INTERVAL / members.len() as u32;
-            let mut ticks = interval_at(Instant::now() + pause * worker / WORKERS as u32, pause);
-            for member in members.iter().cycle() {
-                ticks.tick().await;
-                let Some(started) = meter.turn() else { break };
-                call(&mut connection, member, 4).await?;
-                meter.done(started);
+    let mut figures = beat(run, Meter::start(run), &formed, &mut connections, true).await?;
+
+    let mut nameless = formed.clone();
+    nameless.iter_mut().flatten().for_each(|member| member.group_id = GroupId::default());
+    figures["refused at once"] = beat(run, Meter::start(run), &nameless, &mut connections, false).await?;
+
+    let bare = BareServer::start().await?;
+    let (dialer, address) = (Dialer::new("load"), bare.address.to_string());
+    let mut connections = try_join_all(formed.iter().map(|_| dialer.connect(&address))).await?;
+    let mut meter = Meter::start(run);
+    meter.server = Some(bare.thread.clone());
+    let floor = beat(run, meter, &formed, &mut connections, true).await?;
+    figures["bare server"] = json!({"per_second": floor["per_second"], "cores": floor["broker_cores"]});
+    Ok(figures)
+}
+
+/// Each list of members has one connection. With `must_succeed`, an error in an answer ends the run.
+async fn beat(
+    run: &Run,
+    meter: Meter,
+    lists: &[Vec<Member>],
+    connections: &mut [Connection],
+    must_succeed: bool,
+) -> Result<Value> {
+    let meter = &meter;
+    let workers = (0_u32..).zip(lists).zip(connections).map(|((worker, members), connection)| async move {
+        let pause = HEARTBEAT_INTERVAL / members.len() as u32;
+        let mut ticks = interval_at(Instant::now() + pause * worker / lists.len() as u32, pause);
+        for member in members.iter().cycle() {
+            ticks.tick().await;
+            let Some(started) = meter.turn() else { break };
+            if must_succeed {
+                call(connection, member, 4).await?;
+            } else {
+                connection.call(member.clone().into(), 4).await?;
             }
-            Ok(())
-        });
+            meter.done(started);
+        }
+        Ok(())
+    });
     meter.measure(run, 1, workers).await
 }
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Run;
-use crate::meter::{cpu_seconds, growth};
+use crate::meter::ThreadTimes;
 use crate::wire::{self, GROUP, call, coordinators, unique};
 
 /// More than the default of `group.consumer.assignment.interval.ms`.
@@ -77,6 +77,8 @@ async fn settle(connection: &mut Connection, members: &mut [Member], partitions:
     Ok(rounds)
 }
 
+/// `broker_cpu_ms` is all that the broker uses from the join until the group is stable, with the heartbeats of all
+/// members. `idle_broker_cpu_ms` is what the broker uses in an equally long time without requests.
 pub async fn joins(run: &Run) -> Result<Value> {
     let partitions = run.scaled(1_000);
     let topic = wire::topic(run, partitions).await?;
@@ -86,16 +88,19 @@ pub async fn joins(run: &Run) -> Result<Value> {
         members.push(Member::join(&mut connection, &topic, number).await?);
     }
     settle(&mut connection, &mut members, partitions).await?;
-    let (mut rounds, mut cpu) = (0, Vec::new());
+    let (mut rounds, mut cpu_ms, mut idle_ms) = (0, Vec::new(), Vec::new());
     for _ in 0..JOINS {
+        let rested = ThreadTimes::of(run.pid);
         sleep(BETWEEN_JOINS).await;
-        let before = cpu_seconds(run.pid);
+        let (before, begin) = (ThreadTimes::of(run.pid), Instant::now());
         members.push(Member::join(&mut connection, &topic, members.len()).await?);
         rounds = settle(&mut connection, &mut members, partitions).await?.max(rounds);
-        cpu.push(growth(before, cpu_seconds(run.pid), JOINS as f64));
+        cpu_ms.push(ThreadTimes::ms_between(&before, &ThreadTimes::of(run.pid)));
+        let share = begin.elapsed().div_duration_f64(BETWEEN_JOINS);
+        idle_ms.push(ThreadTimes::ms_between(&rested, &before).map(|ms| ms * share));
     }
-    let cpu: Option<f64> = cpu.into_iter().sum();
-    Ok(json!({"most_heartbeats": rounds, "broker_cpu_ms": cpu.map(|seconds| seconds * 1e3)}))
+    let mean = |all: Vec<Option<f64>>| all.into_iter().sum::<Option<f64>>().map(|sum| sum / JOINS as f64);
+    Ok(json!({"most_heartbeats": rounds, "broker_cpu_ms": mean(cpu_ms), "idle_broker_cpu_ms": mean(idle_ms)}))
 }
 
 pub fn assignments(run: &Run) -> Value {

@@ -5,6 +5,7 @@
 #![allow(clippy::print_stdout)]
 
 mod acls;
+mod bare;
 mod classic;
 mod consumer;
 mod meter;
@@ -23,7 +24,8 @@ const LONGEST_RUN: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Target {
-    /// Heartbeats of 10,000 classic groups with 3 members each.
+    /// Heartbeats of 10,000 classic groups with 3 members each. Then two floors at the same rate: heartbeats that the
+    /// broker refuses without a look at a group, and a bare server in place of the broker.
     P1,
     /// Commits of one partition on 64 connections.
     P2,
@@ -39,6 +41,9 @@ enum Target {
     P7,
     /// Memory for a million offsets, and for 10,000 idle groups.
     P8,
+    /// Memory for 100,000 idle groups, on a new broker. A process grows in steps of up to 2 MiB, and one such step is
+    /// 210 bytes for each of the groups of p8.
+    P8Groups,
     /// Transactions of one record, by 50 producers and by one producer.
     P9,
     /// 10 members of a share group acknowledge the records of one partition one by one.
@@ -82,6 +87,7 @@ impl Run {
             Target::P6 => Ok(consumer::assignments(self)),
             Target::P7 => offsets::loading(self).await,
             Target::P8 => offsets::memory(self).await,
+            Target::P8Groups => offsets::many_groups(self).await,
             Target::P9 => Ok(json!({
                 "50 producers": transactions::commits(self, 50).await?,
                 "1 producer": transactions::commits(self, 1).await?,
@@ -96,7 +102,7 @@ impl Run {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let run = Run::parse();
-    let limit = LONGEST_RUN + Duration::from_secs(4) * run.seconds;
+    let limit = LONGEST_RUN + Duration::from_secs(8) * run.seconds;
     let figures =
         tokio::time::timeout(limit, run.figures()).await.context("the load did not come to its end")??;
     let target = format!("{:?}", run.target);

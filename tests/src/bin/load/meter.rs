@@ -1,6 +1,9 @@
 //! Counts operations, their times, and what the broker's process uses.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt::Display;
 use std::fs;
 use std::time::Duration;
 
@@ -15,10 +18,33 @@ use crate::Run;
 /// Linux shows CPU time to programs in this unit.
 const TICKS_A_SECOND: f64 = 100.0;
 
-pub fn cpu_seconds(pid: Option<u32>) -> Option<f64> {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", pid?)).ok()?;
+/// `task`: the name of a process or a thread below `/proc`.
+pub fn cpu_seconds(task: Option<impl Display>) -> Option<f64> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", task?)).ok()?;
     let user_and_system = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     user_and_system.map(|ticks| Some(ticks.parse::<f64>().ok()? / TICKS_A_SECOND)).sum()
+}
+
+/// The CPU time of each thread in nanoseconds, for work that takes only a few ticks.
+pub struct ThreadTimes(BTreeMap<OsString, u64>);
+
+impl ThreadTimes {
+    pub fn of(pid: Option<u32>) -> Option<ThreadTimes> {
+        let threads = fs::read_dir(format!("/proc/{}/task", pid?)).ok()?.flatten();
+        let times = threads.filter_map(|thread| {
+            let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            Some((thread.file_name(), stat.split_whitespace().next()?.parse().ok()?))
+        });
+        // A kernel that does not keep these times has no such file, or shows 0.
+        Some(ThreadTimes(times.collect())).filter(|times| times.0.values().any(|time| *time > 0))
+    }
+
+    /// A thread that has ended meanwhile does not count. So use this only for a time of a few seconds at most.
+    pub fn ms_between(before: &Option<ThreadTimes>, after: &Option<ThreadTimes>) -> Option<f64> {
+        let (before, after) = (&before.as_ref()?.0, &after.as_ref()?.0);
+        let used = after.iter().map(|(thread, time)| time.saturating_sub(*before.get(thread).unwrap_or(&0)));
+        Some(used.sum::<u64>() as f64 / 1e6)
+    }
 }
 
 pub fn resident_bytes(pid: Option<u32>) -> Option<f64> {
@@ -39,6 +65,8 @@ pub fn percentile_ms(times: &mut [Duration], percent: usize) -> Option<f64> {
 pub struct Meter {
     begin: Instant,
     end: Instant,
+    /// The name of the server below `/proc`.
+    pub server: Option<String>,
     times: RefCell<Vec<Duration>>,
 }
 
@@ -46,7 +74,8 @@ impl Meter {
     pub fn start(run: &Run) -> Meter {
         let length = Duration::from_secs(run.seconds.into());
         let begin = Instant::now() + length;
-        Meter { begin, end: begin + length, times: RefCell::default() }
+        let server = run.pid.map(|pid| pid.to_string());
+        Meter { begin, end: begin + length, server, times: RefCell::default() }
     }
 
     /// The start of the next operation. `None`: the time is over.
@@ -70,7 +99,7 @@ impl Meter {
     ) -> Result<Value> {
         let cpu_at = |moment| async move {
             sleep_until(moment).await;
-            anyhow::Ok([run.pid, Some(std::process::id())].map(cpu_seconds))
+            anyhow::Ok([self.server.as_deref(), Some("self")].map(cpu_seconds))
         };
         let (before, after, _) =
             tokio::try_join!(cpu_at(self.begin), cpu_at(self.end), try_join_all(workers))?;

@@ -55,28 +55,44 @@ async fn store(run: &Run, groups: &[String], topic: &str, partitions: i32) -> Re
     try_join_all(workers).await.map(drop)
 }
 
+fn names(kind: &'static str) -> impl Iterator<Item = String> {
+    (0_u32..).map(move |number| format!("load-{kind}-{number}"))
+}
+
+/// Stores groups with one offset each, and gives the resident bytes of one such group.
+async fn idle_groups(run: &Run, topic: &str, count: i32) -> Result<Option<f64>> {
+    // The first write to each partition takes memory that has nothing to do with the number of groups.
+    store(run, &names("first").take(500).collect::<Vec<_>>(), topic, 1).await?;
+    let empty = resident_bytes(run.pid);
+    store(run, &names("idle").take(count as usize).collect::<Vec<_>>(), topic, 1).await?;
+    Ok(growth(empty, resident_bytes(run.pid), count))
+}
+
 /// The large groups all lie in one partition of the offsets topic, for `loading`.
 pub async fn memory(run: &Run) -> Result<Value> {
-    let (size, idle) = (run.scaled(1_000), run.scaled(10_000));
+    let size = run.scaled(1_000);
     let topic = wire::topic(run, size).await?;
     coordinators(run, GROUP, 0).await?;
     let shards = Client::new(&run.bootstrap).topic(OFFSETS_TOPIC).await?.partitions.len().try_into()?;
-    let names = |kind: &'static str| (0_u32..).map(move |number| format!("load-{kind}-{number}"));
     let shard = partition_for(FIRST_STORED_GROUP, shards);
     let large: Vec<_> =
         names("stored").filter(|name| partition_for(name, shards) == shard).take(size as usize).collect();
 
-    // The first write to each partition takes memory that has nothing to do with the number of groups.
-    store(run, &names("first").take(500).collect::<Vec<_>>(), &topic, 1).await?;
-    let empty = resident_bytes(run.pid);
     // The small groups come first. Else they would fit into the memory that the large requests have left free.
-    store(run, &names("idle").take(idle as usize).collect::<Vec<_>>(), &topic, 1).await?;
+    let an_idle_group = idle_groups(run, &topic, run.scaled(10_000)).await?;
     let with_idle = resident_bytes(run.pid);
     store(run, &large, &topic, size).await?;
     Ok(json!({
         "resident_bytes_an_offset": growth(with_idle, resident_bytes(run.pid), size * size),
-        "resident_bytes_an_idle_group": growth(empty, with_idle, idle),
+        "resident_bytes_an_idle_group": an_idle_group,
     }))
+}
+
+pub async fn many_groups(run: &Run) -> Result<Value> {
+    let topic = wire::topic(run, 1).await?;
+    coordinators(run, GROUP, 0).await?;
+    let an_idle_group = idle_groups(run, &topic, run.scaled(100_000)).await?;
+    Ok(json!({"resident_bytes_an_idle_group_of_many": an_idle_group}))
 }
 
 /// The time from the first answer "still loading" to the first answer with offsets.

@@ -79,7 +79,7 @@ async fn serve(
     offset: i64,
 ) -> Reply<()> {
     match kind {
-        0 => drop(host.run(|shard, soft, _, caller| shard.delete(soft, &group_id(), caller)).await?),
+        0 => drop(host.run(|shard, soft, at, caller| shard.delete(soft, at, &group_id(), caller)).await?),
         1..=8 => {
             let intent = Intent { producer, sequence: None, has_own_epoch: false };
             let (request, permit) =

@@ -223,7 +223,7 @@ fn a_member_whose_leave_was_refused_goes_with_its_session() {
 #[test]
 fn offsets_expire_only_after_the_subscription_has_ended() {
     let expire = |coordinator: &mut Coordinator| {
-        coordinator.ask(|shard, soft, at, caller| shard.expire(soft, at.now_ms, 1, caller)).unwrap();
+        coordinator.ask(|shard, soft, at, caller| shard.expire(soft, at, 1, caller)).unwrap();
         (has_offset(coordinator), coordinator.kind())
     };
     let mut coordinator = with_offset();
@@ -248,8 +248,8 @@ fn administrators_list_describe_and_delete() {
         assert_eq!(described.members[1].target_assignment.topic_partitions[0].partitions, [3, 4, 5]);
     });
     for expected in [ErrorCode::NonEmptyGroup, ErrorCode::None, ErrorCode::GroupIdNotFound] {
-        let deleted = coordinator.ask(|shard, soft, _, caller| shard.delete(soft, &id, caller)).unwrap();
-        assert_eq!(deleted.error_code, expected.code());
+        let deleted = coordinator.ask(|shard, soft, at, caller| shard.delete(soft, at, &id, caller)).unwrap();
+        assert_eq!(deleted, Some(expected));
         coordinator.wait_ms(SESSION_MS);
     }
 }

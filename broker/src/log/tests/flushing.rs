@@ -1,0 +1,48 @@
+//! Flushes while descriptors are scarce.
+
+use common::ids::Offset;
+
+use super::managing::{fill, placement};
+use super::support::*;
+use crate::log::checkpoint::{HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
+use crate::log::disk::faults::Faults;
+use crate::log::{LogConfig, LogPlacement};
+
+#[test]
+fn threat_a_producer_causes_many_segments_between_two_flushes() {
+    let directory = directory();
+    let manager = open_one(directory.path());
+    let faults = Faults::watch(directory.path());
+    faults.model_power();
+    let config = LogConfig { segment_bytes: plain(3, 999).len() as u32, ..config() }.into();
+    let log = manager.create(LogPlacement { config, ..placement(1, 0) }, NOW).unwrap();
+    fill(&log, 100);
+    let job = log.write().begin_flush(300, false).unwrap();
+    assert!(job.descriptors() < 10, "{} descriptors", job.descriptors());
+    let synced = job.run();
+    assert_eq!(log.write().finish_flush(&job, synced).unwrap(), Offset(300));
+    let id = log.id();
+    drop((job, log, manager));
+    faults.cut_power();
+    assert_eq!(open_one(directory.path()).log(id).unwrap().read().log_end_offset(), Offset(300));
+}
+
+#[test]
+fn a_log_that_cannot_be_flushed_does_not_hold_up_the_others() {
+    let directory = directory();
+    let manager = open_one(directory.path());
+    let logs = [0, 1].map(|partition| manager.create(placement(1, partition), NOW).unwrap());
+    logs.iter().for_each(|log| fill(log, 20));
+    let faults = Faults::watch(logs[0].read().directory());
+    faults.fail_opens(true);
+    manager.checkpoint(NOW);
+    let recovery_points = || logs.each_ref().map(|log| log.read().recovery_point());
+    let [stuck, flushed] = recovery_points();
+    assert!(stuck == Offset(0) && flushed > Offset(0), "{stuck} and {flushed}");
+    let checkpoint = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
+    assert!(checkpoint(RECOVERY_POINT_CHECKPOINT).ends_with(&format!("\n1\ntopic-1 1 {flushed}\n")));
+    assert!(checkpoint(HIGH_WATERMARK_CHECKPOINT).contains("topic-1 1 60"));
+    faults.fail_opens(false);
+    manager.checkpoint(NOW);
+    assert_eq!(recovery_points(), [flushed; 2]);
+}
