@@ -7,7 +7,8 @@ failback    Both sites have written since the failover. Measures the command, wh
 switchover  A Java producer writes 2,000 records/s to 12 partitions. The pause lasts from its last acknowledgement at
             the old source to the first acknowledgement at the new source.
 
-With fewer than 100 runs, p99 is the slowest run. No run is left out as a warm-up.
+With fewer than 100 runs, p99 is the slowest run. No run is left out as a warm-up. The host of a virtual machine can
+stop a core for longer than a failover takes, so each failover also shows the CPU time that the host has withheld.
 """
 import argparse
 import contextlib
@@ -157,6 +158,8 @@ def failover(options, java):
             runs = [fail_over_once(java, paris, berlin, probed) for _ in range(options.runs)]
             names = ["first acknowledged write", "a write to each probed partition", "end of the command"]
             report(f"failover of {size} partitions", names, runs)
+            each = " ".join(f"{first * 1000:.0f} ({stolen * 1000:.0f})" for first, *_, stolen in runs)
+            print(f"  each first write (and CPU time that the host withheld), ms: {each}", flush=True)
             berlin.cluster("start", "broker-3")
 
 
@@ -165,14 +168,16 @@ def fail_over_once(java, paris, berlin, probed):
     berlin.await_copy()
     paris.kill()
     java.ask("try", berlin.bootstrap, *probed)
+    _, stolen_before = bench.machine()
     began = time.time()
     berlin.kagami("mirror failover --all")
     ended = time.time()
+    _, stolen = bench.machine()
     opened = java.ask("opened")
     paris.start()
     paris.await_isr(1)
     berlin.kagami("mirror failover --all --undo --yes")
-    return min(opened) - began, max(opened) - began, ended - began
+    return min(opened) - began, max(opened) - began, ended - began, stolen - stolen_before
 
 
 def failback(options, java):

@@ -27,6 +27,7 @@ import kprobe
 PROGRAMS = os.environ.get("KAGAMI_BIN", os.path.join(HERE, "..", "..", "target", "release"))
 CLUSTER = os.path.join(HERE, "..", "cluster.sh")
 RECORD_BYTES = 100_000
+UNUSED_BUFFER = bytearray(1 << 20)
 NEAR, FAR = "10.77.0.1", "10.77.0.2"
 
 
@@ -124,22 +125,43 @@ def memory(stack):
     print(f"memory: {count} idle sources with {partitions} partitions each: {more:.0f} MiB more (goal: 200)")
 
 
+def fetch_and_drop(connection, topic, partition, offset):
+    """Costs the source as much as a mirror's fetch. The kernel drops the answer, so the reader costs almost nothing."""
+    limits = struct.pack(">iiiibii", -1, 0, 1, 1 << 20, 1, 0, -1)
+    wanted = kprobe.A([kprobe.S(topic) + kprobe.A([struct.pack(">iiqqi", partition, -1, offset, -1, 1 << 20)])])
+    connection.send(1, 11, limits + wanted + kprobe.A([]) + kprobe.S(""))
+    left, = struct.unpack(">i", connection._n(4))
+    assert left > RECORD_BYTES, "the source sent no records"
+    while left:
+        dropped = connection.s.recv_into(UNUSED_BUFFER, left, socket.MSG_TRUNC)
+        assert dropped, "the source closed the connection"
+        left -= dropped
+
+
 def latency(stack):
     source, here = Cluster(stack, 0), Cluster(stack, 1, brokers=3)
     bench.fresh_topic(here.address, "local", 3, 3)
     bench.fresh_topic(source.address, "flood", 3, 1)
     here.mirror("flood", source.address, "--wait")
     batch = kprobe.record_batch([os.urandom(RECORD_BYTES)] * 5)
+    stolen_ms = []
 
     def p99():
         load = f"e2e -b {here.address} -t local -r 1000 -d {sized(3, 1)} -w 1 -s 1000 -P acks=all -P linger.ms=0"
-        return bench.run_json([bench.rkperf(), *load.split()])["lat_ms"]["p99"]
+        _, before = bench.machine()
+        found = bench.run_json([bench.rkperf(), *load.split()])["lat_ms"]["p99"]
+        stolen_ms.append(round(1000 * (bench.machine()[1] - before)))
+        return found
 
     def flood(topic, ended):
         with kprobe.first_up(source.address, 30) as connection:
             due = time.monotonic()
             while not ended.wait(max(0, due - time.monotonic())):
-                connection.produce(topic, random.randrange(3), None, batch=batch)
+                partition = random.randrange(3)
+                error, offset = connection.produce(topic, partition, None, batch=batch)
+                assert not error, f"the source refused the flood with error {error}"
+                if topic == "unmirrored":
+                    fetch_and_drop(connection, topic, partition, offset)
                 due += len(batch) / (options.flood_mb * 10**6)
 
     def p99_beside_flood(topic):
@@ -147,15 +169,17 @@ def latency(stack):
         writer = threading.Thread(target=flood, args=(topic, ended), daemon=True)
         writer.start()
         found = p99()
+        assert writer.is_alive(), "the flood has ended early"
         ended.set()
         writer.join()
         return found
 
-    # The source shares this machine. So the flood is compared with the same writes to a topic that nobody mirrors.
+    # The source shares this machine. So the flood is compared with the same writes and reads of a topic that nobody
+    # mirrors. All work of the copy counts against the mirror, also the replication of the flood to three brokers.
     bench.fresh_topic(source.address, "unmirrored", 3, 1)
     # The floods come last, because the kernel still writes their bytes afterwards.
     rounds = []
-    for _ in range(sized(3, 1)):
+    for _ in range(sized(options.rounds, 1)):
         here.kagami("mirror", "add", "--mirror", "flood", "--topic", "flood", "--wait")
         quiet = p99()
         source.signal(signal.SIGSTOP)
@@ -167,6 +191,9 @@ def latency(stack):
         change = 100 * (found / without - 1)
         print(f"latency: the source {name}: p99 {found:.2f} ms, without {without:.2f} ms: {change:+.0f} % (goal: 10)")
     print(f"latency: each round (quiet, hung, not mirrored, mirrored): {rounds}")
+    calm, loaded = stolen_ms[:2 * len(rounds)], stolen_ms[2 * len(rounds):]
+    withheld = list(zip(calm[::2], calm[1::2], loaded[::2], loaded[1::2]))
+    print(f"latency: CPU time that the host withheld meanwhile, ms: {withheld}")
 
 
 def reflect(tun, one_way_seconds=0.05, loss=0.01, bytes_per_second=5e6, longest_queue_seconds=0.1):
@@ -259,6 +286,7 @@ parser.add_argument("--smoke", action="store_true")
 parser.add_argument("--work", default=tempfile.gettempdir())
 parser.add_argument("--port-base", type=int, default=23600)
 parser.add_argument("--flood-mb", type=int, default=30, help="megabytes a second that the flooding source sends")
+parser.add_argument("--rounds", type=int, default=5, help="of each latency (%(default)s)")
 parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
 parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
 options = parser.parse_args()

@@ -7,7 +7,8 @@
 //!
 //! A cleaner drops batches and changes CRCs, so it also hides where two logs have parted. Up to the offset at which
 //! the search begins, the caller believes that both logs are equal, and the cleaner's work counts as shared. Above
-//! that offset, the cleaner's work counts only if a later batch agrees in its CRC too.
+//! that offset, the cleaner's work counts only if a later batch agrees in its CRC too. Another CRC is a cleaner's work
+//! only if the headers allow that (`BatchMark::may_be`).
 
 use common::ids::Offset;
 
@@ -202,7 +203,7 @@ impl AgreementSearch {
         loop {
             match (here.first(), there.first()) {
                 (None, None) => break,
-                (Some(one), Some(other)) if self.may_agree(one, other) => {
+                (Some(one), Some(other)) if one.may_be(other, one.last_offset.0 < self.compacted_end) => {
                     let end = one.end_offset().0;
                     // Two clusters that both take writes can use the same offsets under the same epoch.
                     if one.crc == other.crc || end <= self.begin {
@@ -227,14 +228,6 @@ impl AgreementSearch {
             }
         }
         Look { agreed: agreed.map(|agreed| agreed.max(reached)), proven, differs: None, reached }
-    }
-
-    /// A cleaner keeps a batch's offsets and epoch, but takes records from it, and so changes the CRC.
-    fn may_agree(&self, one: &BatchMark, other: &BatchMark) -> bool {
-        one.base_offset == other.base_offset
-            && one.last_offset == other.last_offset
-            && one.leader_epoch == other.leader_epoch
-            && (one.crc == other.crc || one.last_offset.0 < self.compacted_end)
     }
 }
 

@@ -26,6 +26,7 @@ impl TestLog {
             last_offset: Offset(base + offsets - 1),
             leader_epoch: LeaderEpoch(epoch),
             crc,
+            origin: None,
         });
     }
 

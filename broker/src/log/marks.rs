@@ -14,6 +14,24 @@ pub struct BatchMark {
     pub last_offset: Offset,
     pub leader_epoch: LeaderEpoch,
     pub crc: u32,
+    /// `None`: not told. DescribeBatches tells instead how far the leader's cleaner has come.
+    pub origin: Option<BatchOrigin>,
+}
+
+/// What the header tells of the batch as its producer wrote it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchOrigin {
+    /// Id, epoch and first sequence. A cleaner keeps all three, even in a batch that it empties.
+    producer: (i64, i16, i32),
+    has_all_records: bool,
+    has_delete_horizon: bool,
+}
+
+impl BatchOrigin {
+    /// Kafka's cleaner and ours rewrite a batch only to drop records or to set a delete horizon.
+    fn is_untouched(self) -> bool {
+        self.has_all_records && !self.has_delete_horizon
+    }
 }
 
 impl From<&BatchHeader> for BatchMark {
@@ -23,6 +41,11 @@ impl From<&BatchHeader> for BatchMark {
             last_offset: Offset(header.last_offset()),
             leader_epoch: LeaderEpoch(header.leader_epoch),
             crc: header.crc,
+            origin: Some(BatchOrigin {
+                producer: (header.producer_id, header.producer_epoch, header.base_sequence),
+                has_all_records: header.records_count > header.last_offset_delta,
+                has_delete_horizon: header.has_delete_horizon(),
+            }),
         }
     }
 }
@@ -45,6 +68,24 @@ impl BatchMark {
     /// The first offset behind the batch.
     pub fn end_offset(&self) -> Offset {
         Offset(self.last_offset.0.saturating_add(1))
+    }
+
+    /// Whether the batch is known to hold a record at each of its offsets.
+    pub fn has_all_records(&self) -> bool {
+        self.origin.is_some_and(|origin| origin.has_all_records)
+    }
+
+    /// Whether both can be one batch in two logs. `may_be_cleaned`: a cleaner may have passed it in one of the logs.
+    /// Two cleaned batches with equally many records can have other CRCs: horizons and compressors differ.
+    pub fn may_be(&self, other: &BatchMark, may_be_cleaned: bool) -> bool {
+        let is_explained = |(one, other): (BatchOrigin, BatchOrigin)| {
+            one.producer == other.producer && !(one.is_untouched() && other.is_untouched())
+        };
+        self.base_offset == other.base_offset
+            && self.last_offset == other.last_offset
+            && self.leader_epoch == other.leader_epoch
+            && (self.crc == other.crc
+                || may_be_cleaned && self.origin.zip(other.origin).is_none_or(is_explained))
     }
 }
 

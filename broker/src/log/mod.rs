@@ -41,6 +41,7 @@ mod recent_batches;
 mod recompress;
 mod record_walk;
 mod recovery;
+mod reopened;
 mod replaced_files;
 mod retention;
 mod salvage;
@@ -73,7 +74,7 @@ pub use error::{AppendError, LogError, ReadError, RecordError};
 pub use future::{CopyStep, MoveError, is_movable};
 pub use log::{Log, OpenState};
 pub use manager::{FoundLog, LogManager, LogManagerConfig, LogPlacement, PendingCut};
-pub use marks::BatchMark;
+pub use marks::{BatchMark, BatchOrigin};
 pub use producer_state::{
     ActiveProducer, BatchContent, ProducerBatch, ProducerEntry, ProducerState, RememberedBatch,
 };

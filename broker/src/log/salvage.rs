@@ -17,6 +17,8 @@ use uuid::Uuid;
 
 use super::disk;
 use super::error::LogError;
+use super::read::LogSlice;
+use super::reopened::Reopened;
 use super::tail::{Tail, TailError, Tally};
 
 const PARTIAL: &str = "partial";
@@ -25,7 +27,8 @@ const COPY_BYTES: usize = 1 << 20;
 const RESERVE_BYTES: u64 = 1 << 30;
 
 impl Tail {
-    /// Blocks until the batches are durable in a file below `root`.
+    /// Blocks until the batches are durable in a file below `root`. The file begins with the batches of the committed
+    /// transactions that the cut reopens.
     pub fn save(
         &self,
         root: &Path,
@@ -37,10 +40,12 @@ impl Tail {
         let made = fs::DirBuilder::new().recursive(true).mode(0o750).create(&directory);
         made.map_err(|error| LogError::io("create", &directory, error))?;
         remove_partial_files(&directory)?;
-        check_room(&directory, self.bytes()?)?;
+        let reopened = self.reopened(&|| stop.is_cancelled())?;
+        check_room(&directory, reopened.bytes + self.bytes()?)?;
         let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
-        let named = self.copy_to(&partial, stop).and_then(|(detail, digest)| {
-            let path = directory.join(format!("{:020}.{}.{digest:016x}.log", self.from.0, association.0));
+        let named = self.copy_to(&partial, &reopened, stop).and_then(|(detail, digest)| {
+            let first = reopened.first_offset.unwrap_or(self.from);
+            let path = directory.join(format!("{:020}.{}.{digest:016x}.log", first.0, association.0));
             if !path.exists() {
                 disk::rename(&partial, &path)?;
             }
@@ -58,24 +63,43 @@ impl Tail {
         if self.is_current() { Ok(detail) } else { Err(TailError::Changed) }
     }
 
-    fn copy_to(&self, path: &Path, stop: &CancellationToken) -> Result<(CutDetail, u64), TailError> {
+    fn copy_to(
+        &self,
+        path: &Path,
+        reopened: &Reopened,
+        stop: &CancellationToken,
+    ) -> Result<(CutDetail, u64), TailError> {
         let file = disk::open(path)?;
         let (mut tally, mut digest, mut position) =
             (Tally::new(self), Digest::new(CrcAlgorithm::Crc64Nvme), 0);
-        self.each_slice(COPY_BYTES, |slice| {
+        let read = |slice: LogSlice| {
             fault::point_blocking("mirror.salvage.write", self.log.id());
             if stop.is_cancelled() {
                 return Err(TailError::GivenUp);
             }
-            let bytes = slice.read().map_err(|error| LogError::io("read the log for", path, error))?;
-            record_batch::batches(&bytes).map_while(Result::ok).for_each(|batch| tally.add(&batch.header));
-            digest.update(&bytes);
-            disk::write_at(&file, path, &bytes, position)?;
+            Ok(slice.read().map_err(|error| LogError::io("read the log for", path, error))?)
+        };
+        let mut write = |bytes: &[u8]| -> Result<(), TailError> {
+            digest.update(bytes);
+            disk::write_at(&file, path, bytes, position)?;
             position += bytes.len() as u64;
             Ok(())
+        };
+        if let Some(first) = reopened.first_offset {
+            // The other batches keep their outcome. An operator who sent them again would double them.
+            self.below_from(first).each_slice(COPY_BYTES, |slice| {
+                let bytes = read(slice)?;
+                let batches = record_batch::batches(&bytes).map_while(Result::ok);
+                batches.filter(|batch| reopened.has(&batch.header)).try_for_each(|batch| write(batch.bytes))
+            })?;
+        }
+        self.each_slice(COPY_BYTES, |slice| {
+            let bytes = read(slice)?;
+            record_batch::batches(&bytes).map_while(Result::ok).for_each(|batch| tally.add(&batch.header));
+            write(&bytes)
         })?;
         disk::sync(&file, path)?;
-        Ok((tally.finish(), digest.finalize()))
+        Ok((tally.finish(reopened.records), digest.finalize()))
     }
 }
 

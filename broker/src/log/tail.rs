@@ -1,6 +1,8 @@
-//! The end of a log that a cut would remove. The log's lock is held only while the next slice is looked up.
+//! The end of a log that a cut would remove, or the beginning that a new copy would delete. The log's lock is held only
+//! while the next slice is looked up.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,9 +39,12 @@ pub struct Tail {
     cut: Offset,
     pub(super) from: Offset,
     end: Offset,
+    log_end: Offset,
     truncations: u64,
     /// The first offset of each open transaction, by producer id.
     open: BTreeMap<i64, Offset>,
+    /// Batches stay below the cut, and the cut may remove the markers of their transactions.
+    pub(super) may_reopen: bool,
 }
 
 impl Log {
@@ -57,7 +62,9 @@ impl Tail {
     /// What a cut at `cut` removes.
     pub fn behind(shared: &Arc<SharedLog>, cut: Offset) -> Tail {
         let log = shared.read();
-        Tail::of(shared, &log, cut, log.removed_from(cut))
+        let from = log.removed_from(cut);
+        let may_reopen = log.log_start < from.0 && from.0 < log.log_end;
+        Tail { may_reopen, ..Tail::of(shared, &log, cut, from) }
     }
 
     /// What lies behind the last stable offset. `cut`: where the failover cuts, if that is decided already.
@@ -68,9 +75,44 @@ impl Tail {
         Ok(Tail::of(shared, &log, cut, log.last_stable_offset(end).min(log.removed_from(cut))))
     }
 
+    /// What a cut at `cut` leaves below the log start of a source that holds the offsets `source`. `None`: retention
+    /// here would keep none of these records, so they may go at any moment anyway. Blocks.
+    pub fn older(
+        shared: &Arc<SharedLog>,
+        cut: Offset,
+        source: Range<Offset>,
+        now_ms: i64,
+    ) -> Result<Option<Tail>, ReadError> {
+        let log = shared.read();
+        let (from, below) = (log.log_start_offset(), source.start.min(log.removed_from(cut)));
+        let grown_end = below.plus(source.end.0 - source.start.0);
+        if below <= from || log.retained_below(below, grown_end, now_ms)? == 0 {
+            return Ok(None);
+        }
+        // The source's log start can lie inside a batch.
+        let last = log.read(below.plus(-1), 1, log.log_end_offset(), true)?;
+        let end = last.filter(|last| last.first_offset < below).map_or(below, |last| last.end_offset);
+        Ok(Some(Tail { end, ..Tail::of(shared, &log, from, from) }))
+    }
+
     fn of(shared: &Arc<SharedLog>, log: &Log, cut: Offset, from: Offset) -> Tail {
         let open = log.producers.open_transactions().map(|(first, id)| (id.0, first)).collect();
-        Tail { log: shared.clone(), cut, from, end: log.log_end_offset(), truncations: log.truncations, open }
+        let end = log.log_end_offset();
+        Tail {
+            log: shared.clone(),
+            cut,
+            from,
+            end,
+            log_end: end,
+            truncations: log.truncations,
+            open,
+            may_reopen: false,
+        }
+    }
+
+    /// The batches between `from` and this tail.
+    pub(super) fn below_from(&self, from: Offset) -> Tail {
+        Tail { from, end: self.from, may_reopen: false, ..self.clone() }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -83,7 +125,7 @@ impl Tail {
     }
 
     pub fn log_end(&self) -> Offset {
-        self.end
+        self.log_end
     }
 
     /// What is known without a look at the disk.
@@ -94,6 +136,7 @@ impl Tail {
             records: unknown,
             offsets: self.end.0 - self.from.0,
             bytes: unknown,
+            reopened_records: if self.may_reopen { -1 } else { 0 },
             stays: !self.is_empty() && !self.goes(),
             ..CutDetail::default()
         }
@@ -101,23 +144,38 @@ impl Tail {
 
     /// Reads the headers of the batches. If that fails or lasts beyond `until`, the number of records stays unknown.
     pub fn count(&self, until: Instant) -> CutDetail {
-        let mut tally = Tally::new(self);
-        let counted = self.each_slice(SLICE_BYTES, |slice| {
-            if Instant::now() > until {
+        let (mut tally, mut has_markers) = (Tally::new(self), false);
+        let is_late = || Instant::now() > until;
+        let counted = self.each_header(&is_late, |_, _, header| {
+            has_markers |= header.is_control();
+            tally.add(header);
+            Ok(())
+        });
+        match counted {
+            Ok(()) if has_markers => tally.finish(self.reopened(&is_late).map_or(-1, |found| found.records)),
+            Ok(()) => tally.finish(0),
+            Err(_) => CutDetail { bytes: self.bytes().map_or(-1, |bytes| bytes as i64), ..self.uncounted() },
+        }
+    }
+
+    /// `visit` also gets the scanner and the position of the batch, with which it can read a marker.
+    pub(super) fn each_header(
+        &self,
+        gives_up: &dyn Fn() -> bool,
+        mut visit: impl FnMut(&HeaderScanner, u64, &BatchHeader) -> Result<(), TailError>,
+    ) -> Result<(), TailError> {
+        self.each_slice(SLICE_BYTES, |slice| {
+            if gives_up() {
                 return Err(TailError::GivenUp);
             }
             let end = slice.position + slice.length as u64;
             let mut scanner =
                 HeaderScanner::new(slice.file, PathBuf::new(), slice.position, end, SWEEP_BYTES);
-            while let Some((_, header)) = scanner.next()? {
-                tally.add(&header);
+            while let Some((position, header)) = scanner.next()? {
+                visit(&scanner, position, &header)?;
             }
             Ok(())
-        });
-        match counted {
-            Ok(()) => tally.finish(),
-            Err(_) => CutDetail { bytes: self.bytes().map_or(-1, |bytes| bytes as i64), ..self.uncounted() },
-        }
+        })
     }
 
     pub(super) fn bytes(&self) -> Result<u64, TailError> {
@@ -153,7 +211,7 @@ impl Tail {
     /// Whether the cut would still remove nothing but these batches. The cleaner may have passed the cut.
     pub(super) fn is_current(&self) -> bool {
         let log = self.log.read();
-        log.log_end_offset() == self.end && log.removed_from(self.cut) >= self.from
+        log.log_end_offset() == self.log_end && log.removed_from(self.cut) >= self.from
     }
 }
 
@@ -191,7 +249,8 @@ impl Tally<'_> {
         }
     }
 
-    pub(super) fn finish(self) -> CutDetail {
-        CutDetail { open_transactions: self.transactions.into_values().collect(), ..self.detail }
+    pub(super) fn finish(self, reopened_records: i64) -> CutDetail {
+        let open_transactions = self.transactions.into_values().collect();
+        CutDetail { open_transactions, reopened_records, ..self.detail }
     }
 }

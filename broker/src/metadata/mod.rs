@@ -12,12 +12,14 @@ mod peer_address;
 pub mod publisher;
 pub mod separation;
 pub mod store;
+mod topic_configs;
 
 pub use cache::MetadataCache;
 pub use controller_channel::{ChannelError, ControllerChannel, QuorumVoter};
 pub use dynamic_config::DynamicBrokerConfig;
 pub use peer_address::peer_address;
 pub use publisher::{MetadataPublisher, MetadataSubscriber};
+pub use topic_configs::topic_config_sources;
 
 #[cfg(test)]
 mod tests;

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use common::ids::*;
 use common::metadata::record::CutKind;
 use parking_lot::Mutex;
-use protocol::mirror::cut_detail::CutDetail;
+use protocol::mirror::cut_detail::{CutDetail, SavedOlder};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::state::{NotSaved, Token};
+use super::state::{NotSaved, SourceBounds, Token};
 use crate::log::{SharedLog, Tail};
 
 /// Files that are written at the same time. Their syncs share the commits of the file system.
@@ -35,6 +35,7 @@ pub struct Wanted {
     pub token: Token,
     pub kind: CutKind,
     pub offset: Offset,
+    pub later_source: Option<SourceBounds>,
     /// The machine goes on without a file, so a disk that hangs must not hold the machine.
     pub is_optional: bool,
 }
@@ -84,33 +85,37 @@ impl Salvage {
     }
 
     /// If the future is dropped, the copying ends.
-    pub async fn save(&self, log: &Arc<SharedLog>, wanted: Wanted) -> Result<(), NotSaved> {
+    pub async fn save(&self, log: &Arc<SharedLog>, wanted: Wanted, now_ms: i64) -> Result<(), NotSaved> {
         let is_failover = wanted.kind == CutKind::Stopping;
         let of_failover = is_failover.then(|| Tail::of_failover(log, Some(wanted.offset)).ok()).flatten();
         let tail = of_failover.unwrap_or_else(|| Tail::behind(log, wanted.offset));
-        if self.is_saved(log.id(), wanted, &tail.uncounted()) {
-            return Ok(());
-        }
-        let mut detail = match tail.is_empty() {
-            true => tail.uncounted(),
-            false => self.with_directory(&tail, Box::pin(self.count_and_save(&tail, wanted)).await),
+        let repeated = self.repeated(log.id(), wanted, &tail.uncounted()).unwrap_or_default();
+        // If the source's log start has risen since that file, the copy follows as every copy does.
+        let older = repeated.older.clone().filter(|older| older.file.is_some());
+        let mut detail = match repeated.file {
+            Some(_) => repeated,
+            None if tail.is_empty() => tail.uncounted(),
+            None => self.with_directory(&tail, self.save_part(log, &tail, wanted).await),
         };
-        let (topic, partition) = (log.topic(), log.id().partition);
-        if let Some(file) = detail.file.as_deref() {
-            info!(%topic, partition, records = detail.records, file, "saved the records of a cut");
-        }
-        let why = detail.not_saved.as_deref().map(str::to_owned);
-        detail.stays |= is_failover && why.is_some();
+        detail.stays |= is_failover && detail.not_saved.is_some();
+        detail.older = match (older, wanted.later_source) {
+            (None, Some(source)) if wanted.is_optional || detail.not_saved.is_none() => {
+                self.save_older(log, source, wanted, now_ms).await
+            }
+            (older, _) => older,
+        };
+        let why = why_not_saved(&detail).map(str::to_owned);
         let earlier = self.attempts.lock().insert(log.id(), (wanted, detail));
         let Some(why) = why else { return Ok(()) };
-        if wanted.is_optional || earlier.is_none_or(|(_, earlier)| earlier.not_saved.is_none()) {
+        if wanted.is_optional || earlier.is_none_or(|(_, earlier)| why_not_saved(&earlier).is_none()) {
+            let (topic, partition) = (log.topic(), log.id().partition);
             warn!(%topic, partition, why, "could not save the records of a cut");
         }
         Err(NotSaved { why, log_end: tail.log_end() })
     }
 
-    /// A machine repeats its steps for as long as the controller does not answer.
-    fn is_saved(&self, id: TopicIdPartition, wanted: Wanted, now: &CutDetail) -> bool {
+    /// The earlier attempt for the same cut. A machine repeats its steps for as long as the controller does not answer.
+    fn repeated(&self, id: TopicIdPartition, wanted: Wanted, now: &CutDetail) -> Option<CutDetail> {
         let key = |wanted: &Wanted, detail: &CutDetail| {
             (
                 wanted.token.leadership,
@@ -121,9 +126,38 @@ impl Salvage {
             )
         };
         let attempts = self.attempts.lock();
-        attempts
-            .get(&id)
-            .is_some_and(|(earlier, saved)| saved.file.is_some() && key(earlier, saved) == key(&wanted, now))
+        let (earlier, detail) = attempts.get(&id)?;
+        (key(earlier, detail) == key(&wanted, now)).then(|| detail.clone())
+    }
+
+    async fn save_older(
+        &self,
+        log: &Arc<SharedLog>,
+        source: SourceBounds,
+        wanted: Wanted,
+        now_ms: i64,
+    ) -> Option<SavedOlder> {
+        let shared = log.clone();
+        let find = move || {
+            let found = Tail::older(&shared, wanted.offset, source.log_start..source.log_end, now_ms);
+            found.map_err(|error| error.to_string())
+        };
+        Some(match spawn_blocking(find).await.unwrap_or_else(|error| Err(error.to_string())) {
+            Ok(older) => {
+                let CutDetail { records, file, not_saved, .. } = self.save_part(log, &older?, wanted).await;
+                SavedOlder { records, file, not_saved }
+            }
+            Err(why) => SavedOlder { not_saved: Some(why.into()), ..SavedOlder::default() },
+        })
+    }
+
+    async fn save_part(&self, log: &SharedLog, part: &Tail, wanted: Wanted) -> CutDetail {
+        let detail = Box::pin(self.count_and_save(part, wanted)).await;
+        if let Some(file) = detail.file.as_deref() {
+            let (topic, partition) = (log.topic(), log.id().partition);
+            info!(%topic, partition, records = detail.records, file, "saved the records of a cut");
+        }
+        detail
     }
 
     async fn count_and_save(&self, tail: &Tail, wanted: Wanted) -> CutDetail {
@@ -159,4 +193,8 @@ impl Salvage {
         };
         result.unwrap_or_else(|why| CutDetail { not_saved: tail.goes().then(|| why.into()), ..counted })
     }
+}
+
+fn why_not_saved(detail: &CutDetail) -> Option<&str> {
+    detail.not_saved.as_deref().or_else(|| detail.older.as_ref()?.not_saved.as_deref())
 }

@@ -315,6 +315,7 @@ pub struct LocalState {
     pub leader_epoch: i32,
     pub appends: usize,
     pub compacts: bool,
+    pub compacted_end: i64,
     /// `None`: at the log's end.
     pub high_watermark: Option<i64>,
 }
@@ -423,7 +424,7 @@ impl LocalPartition for FakePartition {
         LogRange {
             log_start: Offset(state.log_start),
             log_end: Offset(state.log_end),
-            compacted_end: Offset::ZERO,
+            compacted_end: Offset(state.compacted_end),
         }
     }
 

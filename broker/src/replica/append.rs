@@ -8,7 +8,7 @@ use super::error::{AppendFailure, WaitFailure};
 use super::partition::{Inner, Partition};
 use super::permits::TransactionStep;
 use super::purgatory::{ProduceWait, WaitKey};
-use super::state::{ReplicaEvent, ReplicaState};
+use super::state::{ReplicaEvent, ReplicaState, Role};
 use crate::log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend};
 
 /// How a produce or a coordinator appends.
@@ -42,9 +42,14 @@ impl Partition {
         records: &mut [u8],
         append: Append,
     ) -> Result<(AppendInfo, LeaderEpoch), AppendFailure> {
-        Partition::check_leader(inner, append.expected_leader_epoch)?;
+        let is_read_only = append.origin.is_client() && !inner.writable;
+        // While a leader applies a cut, it has no role. After NOT_LEADER a producer would wait out its back-off, which
+        // lasts longer than the rest of a failover.
+        if !(is_read_only && *inner.state.role() == Role::Suspended { led: true }) {
+            Partition::check_leader(inner, append.expected_leader_epoch)?;
+        }
         super::fence::admit(inner.fence, append.origin)?;
-        if append.origin.is_client() && !inner.writable {
+        if is_read_only {
             return Err(AppendFailure::ReadOnlyTopic);
         }
         if append.all_in_sync && !inner.state.has_enough_in_sync() {

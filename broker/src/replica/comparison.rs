@@ -93,6 +93,7 @@ mod tests {
             last_offset: Offset(offset as i64),
             leader_epoch: LeaderEpoch(*epoch),
             crc: 1,
+            origin: None,
         };
         epochs.iter().enumerate().map(mark).collect()
     }

@@ -46,6 +46,8 @@ pub struct PartitionStatus {
     pub min_insync_replicas: usize,
     /// Elected uncleanly; serves nothing until its LOSS cut is committed.
     pub recovering: bool,
+    /// Not a read-only copy, as far as this replica has heard.
+    pub writable: bool,
 }
 
 impl PartitionStatus {
@@ -172,6 +174,7 @@ impl Partition {
             isr: inner.state.isr().to_vec(),
             min_insync_replicas: inner.state.effective_min_isr(),
             recovering: inner.state.leader().is_some_and(LeaderState::is_recovering),
+            writable: inner.writable,
         }
     }
 

@@ -3,32 +3,15 @@
 use std::sync::Arc;
 
 use common::config::topic::TimestampType as ConfiguredTimestampType;
-use common::config::{BrokerConfig, TopicConfig, TopicConfigSources};
-use common::ids::BrokerId;
-use common::metadata::MetadataImage;
+use common::config::{BrokerConfig, TopicConfig};
 use common::metadata::record::ConfigResourceType;
 
 use crate::log::{LogConfig, TimestampType};
+use crate::metadata::topic_config_sources;
 use crate::replica::manager::{
     ReplicationRates, ResolveReplicationRates, ResolveTopicSettings, TopicSettings,
 };
 use crate::replica::throttle::ThrottledReplicas;
-
-/// The levels of one topic's values in an image.
-pub fn sources<'a>(
-    image: &'a MetadataImage,
-    broker_id: BrokerId,
-    file: &'a BrokerConfig,
-    topic: &str,
-) -> TopicConfigSources<'a> {
-    let level = |resource_type, name: &str| image.config(resource_type, name).map(|configs| &**configs);
-    TopicConfigSources {
-        topic: level(ConfigResourceType::Topic, topic),
-        broker: level(ConfigResourceType::Broker, &broker_id.to_string()),
-        cluster: level(ConfigResourceType::Broker, ""),
-        file: &file.properties,
-    }
-}
 
 pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i32) -> LogConfig {
     // Ranges are the definitions': none of these is negative.
@@ -65,7 +48,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i32) -> LogCon
 
 pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
     Arc::new(move |image, topic| {
-        let resolved = TopicConfig::resolve(&sources(image, config.node_id, &config, topic));
+        let resolved = TopicConfig::resolve(&topic_config_sources(image, config.node_id, &config, topic));
         TopicSettings {
             log: Arc::new(log_config(&resolved, config.producer_id_expiration_ms)),
             min_insync_replicas: usize::try_from(resolved.min_insync_replicas).unwrap_or(1),

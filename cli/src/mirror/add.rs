@@ -53,7 +53,7 @@ pub struct AddArguments {
     /// Wait until everything that the source has now is here.
     #[arg(long)]
     pub wait: bool,
-    /// Delete the records of partitions that wait, and copy them from the source again.
+    /// Delete the records of partitions that wait and of compacted topics, and copy them from the source again.
     #[arg(long)]
     pub recopy: bool,
     /// Delete records that were written here and that the source does not have. Look with --dry-run first.

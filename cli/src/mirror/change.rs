@@ -13,9 +13,11 @@ use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
+use super::check::require_same_source;
 use super::choice::MirrorChoice;
 use super::pause::check_delete;
 use super::wish::Stored;
+use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
@@ -112,6 +114,11 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     let given = key_values(&arguments.configs)?.into_iter();
     changes.extend(given.map(|(key, value)| (key, (!value.is_empty()).then_some(value))));
     let mirror = arguments.mirror.name(&mut session).await?;
+    if changes.contains_key(BOOTSTRAP_SERVERS) {
+        // No broker tries an address that the controller would refuse.
+        alter_mirror(&mut session, &mirror, &changes, true).await?;
+        Box::pin(require_same_source(&mut session, &mirror, &changes)).await?;
+    }
     alter_mirror(&mut session, &mirror, &changes, arguments.dry_run).await?;
     let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });
     if arguments.dry_run {

@@ -6,6 +6,7 @@ use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
 use serde_json::{Value, json};
 
 use super::gather::{DescribedPartition, not_negative};
+use super::older::OlderFiles;
 use crate::failure::Failure;
 use crate::words::{self, count};
 
@@ -18,12 +19,19 @@ pub struct Cut {
     pub detail: CutDetail,
 }
 
+impl Cut {
+    pub fn on_broker(&self) -> String {
+        self.broker.map(|broker| format!(" on broker {broker}")).unwrap_or_default()
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Cuts {
     /// Without the partitions that lose nothing.
     cuts: Vec<Cut>,
     /// The number of partitions whose leaders have not told their cuts.
     unknown: usize,
+    pub older: OlderFiles,
 }
 
 impl FromIterator<Option<Cut>> for Cuts {
@@ -31,6 +39,9 @@ impl FromIterator<Option<Cut>> for Cuts {
         let mut all = Cuts::default();
         for cut in told {
             all.unknown += usize::from(cut.is_none());
+            if let Some(cut) = &cut {
+                all.older.note(cut);
+            }
             all.cuts.extend(cut.filter(|cut| cut.detail.offsets > 0));
         }
         all
@@ -64,6 +75,11 @@ impl Cuts {
         self.sum_of_removed(|detail| detail.records)
     }
 
+    /// Committed records that stay in the logs, but lose their commit marker. `None`: not known for some partition.
+    fn reopened_records(&self) -> Option<i64> {
+        self.sum_of_removed(|detail| detail.reopened_records)
+    }
+
     /// Records and markers of transactions, as far as the leaders have told them.
     pub fn offsets(&self) -> i64 {
         self.details().map(|detail| detail.offsets).sum()
@@ -88,7 +104,10 @@ impl Cuts {
 
     /// For the history. Empty if nothing was cut.
     pub fn remark(&self) -> String {
-        if self.offsets() > 0 { format!("cut: {}", self.amount()) } else { String::new() }
+        let reopened = self.reopened_records().filter(|records| *records > 0);
+        let reopened =
+            reopened.map(|records| format!("; reopened: {}", count(records, "record"))).unwrap_or_default();
+        if self.offsets() > 0 { format!("cut: {}{reopened}", self.amount()) } else { String::new() }
     }
 
     pub fn files(&self) -> Vec<String> {
@@ -149,10 +168,7 @@ impl Cuts {
 
     /// Where the files are, or will be.
     fn places(&self) -> String {
-        let place = |cut: &Cut| {
-            let broker = cut.broker.map(|broker| format!(" on broker {broker}")).unwrap_or_default();
-            Some(format!("{}{broker}", cut.detail.directory.as_deref()?))
-        };
+        let place = |cut: &Cut| Some(format!("{}{}", cut.detail.directory.as_deref()?, cut.on_broker()));
         words::some_of(self.cuts.iter().filter_map(place).collect::<BTreeSet<_>>())
     }
 
@@ -174,6 +190,7 @@ impl Cuts {
                 format!("not known for {partitions}; look into mirror.salvage.dir afterwards"),
             ));
         }
+        rows.extend(reopened_row(removed.reopened_records()));
         let saved = removed.only(|detail| detail.not_saved.is_none());
         if !saved.cuts.is_empty() {
             let label = if saved.files().is_empty() { "to be saved" } else { "saved" };
@@ -198,7 +215,22 @@ impl Cuts {
                 format!("{open}; they stay in the log, and read_committed skips them"),
             ));
         }
+        rows.extend(self.older.rows());
         rows
+    }
+
+    /// For cuts that an earlier command has caused. That command may have died before it could name the files.
+    pub fn rows_as_earlier(&self) -> Vec<(&'static str, String)> {
+        let removed = self.only(|detail| !detail.stays);
+        let saved = removed.only(|detail| detail.not_saved.is_none());
+        let fate = match (saved.cuts.len(), removed.cuts.len()) {
+            (_, 0) => return self.older.rows(),
+            (0, _) => "Not saved".to_owned(),
+            (saved_cuts, all) if saved_cuts < all => format!("Saved only in part, in {}", saved.places()),
+            _ => format!("Saved in {}", saved.places()),
+        };
+        let row = ("cut earlier", format!("{}, by an earlier command. {fate}", removed.amount()));
+        [vec![row], Vec::from_iter(reopened_row(removed.reopened_records())), self.older.rows()].concat()
     }
 
     pub fn as_value(&self) -> Value {
@@ -215,8 +247,23 @@ impl Cuts {
             "oldest": times.map(|times| words::rfc3339(times.0)), "newest": times.map(|times| words::rfc3339(times.1)),
             "open_transactions": self.open_transactions(), "aborted_records": self.aborted_records(),
             "unknown_partitions": self.unknown, "partitions": self.cuts.iter().map(row).collect::<Value>(),
+            "reopened_records": self.reopened_records(), "older_files": self.older.as_value(),
         })
     }
+}
+
+/// `records` is `None` if the number is not known.
+pub fn reopened_row(records: Option<i64>) -> Option<(&'static str, String)> {
+    let text = match records {
+        Some(0) => return None,
+        Some(records) => format!(
+            "{} below the cut, whose commit marker goes. If the new source has aborted that transaction, it counts as \
+             aborted here too",
+            count(records, "committed record")
+        ),
+        None => "not known how many committed records lose their commit marker".to_owned(),
+    };
+    Some(("reopened here", text))
 }
 
 /// The rows as indented lines.
@@ -244,6 +291,23 @@ mod tests {
         );
         let told = "7 records (200 bytes), among them 4 records of 1 transaction without an end (oldest 4 s)";
         assert_eq!(cuts.rows(5_000)[0].1, told);
+    }
+
+    #[test]
+    fn reopened_records_have_a_row_of_their_own() {
+        for (reopened_records, words) in
+            [(0, None), (2, Some("2 committed records")), (-1, Some("not known"))]
+        {
+            let mut one = cut(0, false);
+            one.detail.reopened_records = reopened_records;
+            let cuts: Cuts = [Some(one)].into_iter().collect();
+            assert_eq!(cuts.as_value()["reopened_records"], json!(not_negative(reopened_records)));
+            for rows in [cuts.rows(0), cuts.rows_as_earlier()] {
+                let row = rows.iter().find(|(label, _)| *label == "reopened here");
+                assert_eq!(row.is_some(), words.is_some(), "{rows:?}");
+                assert!(row.zip(words).is_none_or(|((_, text), words)| text.starts_with(words)), "{rows:?}");
+            }
+        }
     }
 
     #[test]

@@ -60,6 +60,12 @@ impl DescribedPartition {
     }
 }
 
+/// Whether a broker's reason says that the mirror's address leads to a wrong cluster. Then the name of that address is
+/// not the name of the source. The answer of a broker has no other mark for this.
+pub fn tells_of_wrong_cluster(reason: &str) -> bool {
+    ["source is another cluster", "source is this cluster"].iter().any(|words| reason.starts_with(words))
+}
+
 /// Every partition of the mirror (or of all mirrors), once, in order.
 pub async fn describe_all(
     session: &mut Session,

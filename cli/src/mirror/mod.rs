@@ -21,6 +21,7 @@ pub mod pause;
 mod plan;
 pub mod rejoin;
 mod remove;
+mod resumption;
 mod reverse;
 mod selection;
 pub mod switchover;

@@ -1,16 +1,23 @@
 //! PURE: the records below the log start of the new source. A copy follows that log start, so a topic loses these
-//! records when it becomes a copy, and no broker saves them (ADR 36).
+//! records when it becomes a copy. If retention would keep some of them, the leader first saves them (ADR 36).
+//! A copy also takes the configs of its source, and these configs can delete more records.
+
+use std::collections::BTreeSet;
 
 use clap::Args;
+use protocol::mirror::cut_detail::SavedOlder;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};
 
+use super::cuts::Cut;
+use super::gather::not_negative;
 use crate::failure::Failure;
 use crate::words;
 
 #[derive(Args, Clone, Copy, Default)]
 pub struct OlderConsent {
-    /// If the log of the new source begins later, delete the older records of the new copy. No broker saves them.
+    /// Let the new copy delete records below the log start of the new source, which the brokers save first. Also accept
+    /// configs of the new source that delete more records.
     #[arg(long)]
     pub delete_older_records: bool,
 }
@@ -22,6 +29,8 @@ pub struct Older {
     /// Retention would keep so many of the records. The other records may go at any moment anyway.
     pub retained: i64,
     pub unknown_partitions: usize,
+    /// The configs that would delete more: topic, key, old value, new value.
+    configs: BTreeSet<[String; 4]>,
 }
 
 impl Older {
@@ -33,6 +42,10 @@ impl Older {
                 records += one.older_records.max(0);
                 older.retained += one.older_records_retained.max(0);
                 older.unknown_partitions += usize::from(one.older_records < 0);
+                older.configs.extend(one.stricter_configs.iter().map(|config| {
+                    [&topic.name.0, &config.name, &config.old_value, &config.new_value]
+                        .map(|text| text.to_string())
+                }));
             }
             older.topics.extend((records > 0).then(|| (topic.name.to_string(), records)));
         }
@@ -43,7 +56,25 @@ impl Older {
         self.topics.iter().map(|(_, records)| records).sum()
     }
 
-    fn amount(&self) -> String {
+    /// The topics that lose records, or may lose some.
+    pub fn topics(&self) -> BTreeSet<&str> {
+        let stricter = self.configs.iter().map(|[topic, ..]| topic.as_str());
+        self.topics.iter().map(|(topic, _)| topic.as_str()).chain(stricter).collect()
+    }
+
+    /// `None`: the mirror copies no config that deletes more.
+    pub fn stricter_configs(&self) -> Option<String> {
+        let changes =
+            self.configs.iter().map(|[topic, key, old, new]| format!("{key} of {topic} from {old} to {new}"));
+        (!self.configs.is_empty()).then(|| {
+            format!(
+                "the mirror copies configs that delete more records: {}. No broker counts or saves these records",
+                words::some_of(changes)
+            )
+        })
+    }
+
+    pub fn amount(&self) -> String {
         let topics = self.topics.iter().map(|(topic, records)| format!("{topic} {}", words::number(records)));
         format!("up to {} ({})", words::count(self.records(), "older record"), words::some_of(topics))
     }
@@ -51,12 +82,12 @@ impl Older {
     /// What the new copy deletes. `None`: no such record is known.
     pub fn text(&self) -> Option<String> {
         let kept = match self.retained {
-            0 => "Retention gives them up anyway".to_owned(),
-            records => format!("Retention would keep {}", words::number(records)),
+            0 => "Retention gives them up anyway, so no broker saves them".to_owned(),
+            records => {
+                format!("Retention would keep {}, and the brokers first save those", words::number(records))
+            }
         };
-        (self.records() > 0).then(|| {
-            format!("{} that the new source no longer has. No broker saves them. {kept}", self.amount())
-        })
+        (self.records() > 0).then(|| format!("{} that the new source no longer has. {kept}", self.amount()))
     }
 
     /// The row of a page.
@@ -65,14 +96,28 @@ impl Older {
         Some(("deleted here", self.text().or_else(|| (self.unknown_partitions > 0).then(unknown))?))
     }
 
+    /// `row`, and a row for the configs.
+    pub fn rows(&self) -> Vec<(&'static str, String)> {
+        self.row().into_iter().chain(self.stricter_configs().map(|text| ("configs", text))).collect()
+    }
+
     /// `cluster` is the new copy.
     pub fn check(&self, cluster: &str, consent: OlderConsent) -> Result<(), Failure> {
+        if let Some(configs) = self.stricter_configs().filter(|_| !consent.delete_older_records) {
+            let older =
+                self.text().map(|text| format!(" {cluster} would also delete {text}.")).unwrap_or_default();
+            return Err(Failure::refused(format!(
+                "if {cluster} becomes the copy, {configs}. To keep them, first set the old values at the new source.\
+                 {older} Nothing was changed. To go on, add --delete-older-records"
+            )));
+        }
         if self.retained == 0 || consent.delete_older_records {
             return Ok(());
         }
         Err(Failure::refused(format!(
-            "only {cluster} has {}. As a copy, {cluster} would delete these records and would not save them. Nothing \
-             was changed. If you need the records, read them at {cluster} first. Then add --delete-older-records",
+            "only {cluster} has {}. As a copy, {cluster} would delete these records. Its brokers first save them in \
+             salvage files, which need room and which no consumer can read. Nothing was changed. To go on, add \
+             --delete-older-records",
             self.amount()
         )))
     }
@@ -80,17 +125,85 @@ impl Older {
     pub fn as_value(&self) -> Value {
         let known = |records: i64| (self.unknown_partitions == 0).then_some(records);
         let topics = self.topics.iter().map(|(topic, records)| json!({ "topic": topic, "records": records }));
+        let config = |[topic, key, old, new]: &[String; 4]| json!({ "topic": topic, "key": key, "old": old, "new": new });
         json!({
             "records": known(self.records()), "retained": known(self.retained), "topics": topics.collect::<Value>(),
+            "configs": self.configs.iter().map(config).collect::<Value>(),
         })
+    }
+}
+
+/// What the leaders have done with the older records.
+#[derive(Clone, Debug, Default)]
+pub struct OlderFiles(Vec<(Cut, SavedOlder)>);
+
+impl OlderFiles {
+    pub fn note(&mut self, cut: &Cut) {
+        self.0.extend(cut.detail.older.clone().map(|older| (cut.clone(), older)));
+    }
+
+    /// Rows of a page: a label and its text.
+    pub fn rows(&self) -> Vec<(&'static str, String)> {
+        let (saved, lost): (Vec<_>, Vec<_>) = self.0.iter().partition(|(_, older)| older.file.is_some());
+        let amount = |some: &[&(Cut, SavedOlder)]| {
+            let records = some.iter().map(|(_, older)| not_negative(older.records)).sum::<Option<i64>>();
+            records.map_or("the older records".to_owned(), |records| words::count(records, "older record"))
+        };
+        let mut rows = Vec::new();
+        if !saved.is_empty() {
+            let files = words::some_of(saved.iter().map(|(cut, older)| {
+                format!("{}{}", older.file.as_deref().unwrap_or_default(), cut.on_broker())
+            }));
+            rows.push((
+                "saved",
+                format!("{} in {files}. Read them there: kagami topic dump FILE", amount(&saved)),
+            ));
+        }
+        if let Some((_, first)) = lost.first() {
+            let names =
+                words::some_of(lost.iter().map(|(cut, _)| format!("{}-{}", cut.topic, cut.partition)));
+            let why = first.not_saved.as_deref().unwrap_or_default();
+            rows.push(("not saved", format!("{} of {names}: {why}. They are lost", amount(&lost))));
+        }
+        rows
+    }
+
+    pub fn as_value(&self) -> Value {
+        let row = |(cut, older): &(Cut, SavedOlder)| {
+            json!({
+                "topic": cut.topic, "partition": cut.partition, "broker": cut.broker,
+                "records": not_negative(older.records), "file": older.file.as_deref(),
+                "not_saved": older.not_saved.as_deref(),
+            })
+        };
+        self.0.iter().map(row).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::mirror::cut_detail::CutDetail;
     use protocol::mirror::plan_mirror::PlannedPartition;
 
     use super::*;
+    use crate::mirror::cuts::Cuts;
+
+    #[test]
+    fn saved_and_lost_older_records_are_told_although_nothing_was_cut() {
+        let saved = SavedOlder { records: 30, file: Some("/s/0.log".into()), not_saved: None };
+        let lost = SavedOlder { not_saved: Some("full".into()), ..Default::default() };
+        let cut = |older| {
+            let detail = CutDetail { older: Some(older), ..Default::default() };
+            Some(Cut { topic: "t".to_owned(), partition: 0, broker: Some(1), detail })
+        };
+        let cuts: Cuts = [saved, lost].map(cut).into_iter().collect();
+        let expected = [
+            "nothing",
+            "30 older records in /s/0.log on broker 1. Read them there: kagami topic dump FILE",
+            "the older records of t-0: full. They are lost",
+        ];
+        assert_eq!(cuts.rows(0).into_iter().map(|(_, text)| text).collect::<Vec<_>>(), expected);
+    }
 
     #[test]
     fn all_older_records_are_shown_and_only_the_retained_ones_need_the_flag() {

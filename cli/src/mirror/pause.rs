@@ -10,6 +10,7 @@ use serde_json::json;
 use super::change::text;
 use super::choice::MirrorChoice;
 use super::history::{Command, milliseconds};
+use super::resumption::Resumption;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
@@ -45,6 +46,10 @@ pub struct ResumeArguments {
     target: AnyTarget,
     #[command(flatten)]
     mirror: MirrorChoice,
+    /// Let the copy delete the records that the source has deleted in the pause, and accept configs that delete more
+    /// records. No broker saves them.
+    #[arg(long)]
+    delete_older_records: bool,
     /// Make the same checks, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -83,7 +88,18 @@ pub async fn pause(
     send(session, request).await.map(drop)
 }
 
+/// The controller makes all its checks of a resume, and changes nothing.
+async fn is_paused(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
+    let request = ControlMirrorRequest { validate_only: true, ..request(mirror, action::RESUME, None) };
+    Ok(send(session, request).await?.changed)
+}
+
+/// Refuses as `resume` without `--delete-older-records` does.
 pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> Result<(), Failure> {
+    if !is_paused(session, mirror).await? {
+        return Ok(());
+    }
+    Resumption::count(session, mirror).await.check(&session.site().flags(), mirror)?;
     let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::RESUME, None) };
     send(session, request).await.map(drop)
 }
@@ -125,9 +141,18 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
 pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
-    let request =
-        ControlMirrorRequest { validate_only: arguments.dry_run, ..request(&mirror, action::RESUME, None) };
-    let changed = send(&mut session, request).await?.changed;
+    let mut changed = is_paused(&mut session, &mirror).await?;
+    if changed {
+        let counted = Resumption::count(&mut session, &mirror).await;
+        output::fields(json!({ "older": counted.as_value() }));
+        if !arguments.delete_older_records {
+            counted.check(&session.site().flags(), &mirror)?;
+        }
+        counted.show();
+        if !arguments.dry_run {
+            changed = send(&mut session, request(&mirror, action::RESUME, None)).await?.changed;
+        }
+    }
     let does = match (changed, arguments.dry_run) {
         (false, _) => "is not paused",
         (true, true) => "would copy again",

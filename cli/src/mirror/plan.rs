@@ -1,5 +1,7 @@
 //! `add --dry-run`: what Add would delete here, partition by partition. Nothing is changed.
 
+use std::collections::BTreeMap;
+
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::cut_detail::CutDetail;
@@ -8,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::add::{AddArguments, Chosen};
 use super::change::{plural, text};
-use super::cuts::{Cut, Cuts};
+use super::cuts::{Cut, Cuts, lines, reopened_row};
 use super::older::Older;
 use crate::failure::Failure;
 use crate::output;
@@ -28,6 +30,10 @@ struct Row {
     to_delete: Option<i64>,
     /// Below the source's log start. `None`: not known.
     older: Option<i64>,
+    /// The mirror would copy a config that deletes more.
+    has_stricter_config: bool,
+    /// Committed records whose commit marker is deleted. `None`: not known.
+    reopened: Option<i64>,
     note: Option<String>,
     /// Add would be refused because of it, whatever it may delete.
     refused: bool,
@@ -54,6 +60,8 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
                 keeps_up_to: None,
                 to_delete: (!refused).then_some(0),
                 older: (!refused).then_some(0),
+                has_stricter_config: false,
+                reopened: (!refused).then_some(0),
                 note: note.or_else(|| Some("no records here".to_owned())),
                 refused,
             });
@@ -65,6 +73,11 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
             keeps_up_to: known(partition.keeps_up_to),
             to_delete: known(partition.records_to_delete),
             older: known(partition.older_records),
+            has_stricter_config: !partition.stricter_configs.is_empty(),
+            reopened: match &partition.cut {
+                Some(cut) => known(cut.reopened_records),
+                None => (partition.records_to_delete == 0).then_some(0),
+            },
             note: message(partition.error_code, partition.error_message.as_deref()),
             refused: partition.error_code != 0,
         }));
@@ -95,7 +108,8 @@ fn verdict(rows: &[Row], may_delete: bool) -> Result<String, String> {
             0 => String::new(),
             _ => format!(" {waiting} partition{} would be read-only and copy nothing.", plural(waiting)),
         };
-        let other = if rows.iter().any(|row| row.older > Some(0)) { " other" } else { "" };
+        let other =
+            if rows.iter().any(|row| row.older > Some(0) || row.has_stricter_config) { " other" } else { "" };
         return Ok(format!("No{other} record here would be deleted.{more} Nothing was changed."));
     }
     let all: i64 = topics.iter().map(|(_, count)| count).sum();
@@ -127,9 +141,31 @@ async fn ask(
         recopy,
         ..Default::default()
     };
-    let response = session.call(request).await?;
+    let mut response = session.call(request.clone()).await?;
     Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
+    count_cuts(session, request, &mut response.topics).await;
     Ok((Older::of(&response.topics), rows(response.topics)))
+}
+
+/// Only a look at the batches shows which transactions a cut reopens. At metadata level 1 the brokers refuse that look,
+/// so it is a question of its own. Without an answer, the number stays unknown.
+async fn count_cuts(session: &mut Session, mut request: PlanMirrorRequest, topics: &mut [PlannedTopic]) {
+    let is_cut = |topic: &&mut PlannedTopic| topic.partitions.iter().any(|one| one.records_to_delete > 0);
+    let mut cut: BTreeMap<_, _> =
+        topics.iter_mut().filter(is_cut).map(|topic| (topic.name.clone(), topic)).collect();
+    if cut.is_empty() {
+        return;
+    }
+    request.topics.retain(|asked| cut.contains_key(&asked.name));
+    let Ok(response) = session.call(PlanMirrorRequest { include_cuts: true, ..request }).await else {
+        return;
+    };
+    for counted in response.topics {
+        let Some(topic) = cut.get_mut(&counted.name) else { continue };
+        let mut told: BTreeMap<_, _> =
+            counted.partitions.into_iter().map(|one| (one.partition_index, one.cut)).collect();
+        topic.partitions.iter_mut().for_each(|one| one.cut = told.remove(&one.partition_index).flatten());
+    }
 }
 
 /// What Add is about to delete.
@@ -185,7 +221,10 @@ pub fn warn(counted: &Counted) -> bool {
     if let Some(text) = older.text() {
         println!("The copying deletes {text}.");
     }
-    !rows.is_empty() || older.records() > 0
+    if let Some(text) = older.stricter_configs() {
+        println!("After the add, {text}.");
+    }
+    !rows.is_empty() || !older.topics().is_empty()
 }
 
 pub async fn show(
@@ -203,6 +242,9 @@ pub async fn show(
         if let Some(text) = older.text() {
             println!("The copying would delete {text}.");
         }
+        if let Some(text) = older.stricter_configs() {
+            println!("After an add, {text}.");
+        }
         if let Ok(line) = &verdict {
             println!("{line}");
         }
@@ -215,7 +257,7 @@ fn as_value(row: &Row) -> Value {
     json!({
         "topic": row.topic, "partition": row.partition, "log_end_offset": row.log_end,
         "keeps_up_to": row.keeps_up_to, "records_to_delete": row.to_delete, "note": row.note,
-        "older_records": row.older,
+        "older_records": row.older, "reopened_records": row.reopened,
     })
 }
 
@@ -235,6 +277,10 @@ fn print(rows: &[Row]) {
     });
     let headings = ["topic", "partition", "log-end", "keeps-up-to", "records-to-delete", "note"];
     output::print_table(&headings, cells.collect());
+    let reopened = rows.iter().filter(|row| row.to_delete > Some(0)).map(|row| row.reopened).sum();
+    if let Some(row) = reopened_row(reopened) {
+        println!("{}", lines(&[row]));
+    }
 }
 
 #[cfg(test)]

@@ -12,13 +12,14 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::words;
 
+const EXCLUDED_CONFIGS: &str = "mirror.topic.properties.exclude";
 const KEYS: [&str; 6] = [
     topics::INCLUDE,
     topics::EXCLUDE,
     acls::INCLUDE,
     "mirror.groups.include",
     "mirror.groups.exclude",
-    "mirror.topic.properties.exclude",
+    EXCLUDED_CONFIGS,
 ];
 
 /// The configs with which a mirror chooses what to copy.
@@ -42,6 +43,15 @@ impl Filters {
         for (key, value) in self.0.iter().filter(|(key, _)| !configs.contains_key(*key)) {
             println!("The new mirror {mirror} inherits {key}={value}");
         }
+    }
+
+    /// The configs for the plan of a new mirror. A plan must not warn of a topic config that the mirror will not copy.
+    /// Empty `configs` stand for a mirror that exists.
+    pub fn for_plan(&self, mut configs: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        if let Some(list) = self.0.get(EXCLUDED_CONFIGS).filter(|_| !configs.is_empty()) {
+            configs.entry(EXCLUDED_CONFIGS.to_owned()).or_insert_with(|| list.clone());
+        }
+        configs
     }
 
     /// Patterns and ACL rules need more rights than a mirror. Without these rights the records still get their copy.
@@ -86,5 +96,23 @@ impl Filters {
                  kagami mirror alter {flags} --mirror {mirror} --config {config}"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_of_a_new_mirror_knows_the_excluded_configs() {
+        let map = |pairs: &[(&str, &str)]| -> BTreeMap<_, _> {
+            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let (source, inherited) = (("bootstrap.servers", "paris:9092"), (EXCLUDED_CONFIGS, "retention.*"));
+        let filters = Filters(map(&[inherited, (topics::INCLUDE, ".*")]));
+        assert_eq!(filters.for_plan(map(&[source])), map(&[source, inherited]));
+        let own = map(&[source, (EXCLUDED_CONFIGS, "segment.ms")]);
+        assert_eq!(filters.for_plan(own.clone()), own);
+        assert_eq!(filters.for_plan(map(&[])), map(&[]));
     }
 }

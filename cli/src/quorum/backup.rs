@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use common::metadata::snapshot;
+use common::metadata::{codec, snapshot};
 use protocol::quorum::BackUpMetadataRequest;
 use serde_json::json;
 
@@ -48,14 +48,19 @@ pub async fn run(BackupArgs { to, dry_run, target }: BackupArgs) -> Result<(), F
         Failure::refused(format!("cannot check the backup ({error}). Use a command of the cluster's version"))
     })?;
     let cluster_id = image.cluster_id.as_deref().ok_or_else(|| Failure::not_told("the cluster id"))?;
-    if let Some(why) = obstacle(&to, cluster_id) {
-        return Err(Failure::refused(format!(
+    let damage = examine(&to, cluster_id).map_err(|why| {
+        Failure::refused(format!(
             "{file} {why}. Nothing was written. Name another file with --to, or move that file away"
-        )));
-    }
+        ))
+    })?;
+    let kept_as = damage.is_some().then(|| format!("{file}.damaged-{}", crate::storage::random_uuid()));
     if !dry_run {
-        let written = replace(directory, &to, &response.snapshot);
+        let written = replace(directory, &to, &response.snapshot, kept_as.as_deref());
         written.map_err(|error| Failure::refused(format!("cannot write {file}: {error}")))?;
+    }
+    if let (Some(why), Some(name)) = (damage, &kept_as) {
+        let keeps = if dry_run { "would keep" } else { "has kept" };
+        eprintln!("warning: the old {file} cannot be read ({why}). This command {keeps} that file as {name}");
     }
     let (topics, size) = (image.topics.by_id.len(), response.snapshot.len() as u64);
     let line = format!(
@@ -67,29 +72,44 @@ pub async fn run(BackupArgs { to, dry_run, target }: BackupArgs) -> Result<(), F
     );
     let fields = json!({
         "file": file, "cluster_id": cluster_id, "offset": image.offset.0, "topics": topics, "size_bytes": size,
+        "damaged_file": kept_as,
     });
     output::done(&line, fields)
 }
 
-/// Why the backup must not replace the file. It may replace an empty file, and a snapshot of the same cluster.
-fn obstacle(path: &Path, cluster_id: &str) -> Option<String> {
+/// The backup may replace an empty file, and a snapshot of the same cluster. `Some`: why the file counts as a damaged
+/// backup, which must not stop all later backups. The error tells why the command must leave the file alone.
+fn examine(path: &Path, cluster_id: &str) -> Result<Option<String>, String> {
     let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_end(&mut bytes)) {
-        Ok(0) => None,
-        Ok(_) => match snapshot::read(&bytes).ok().and_then(|image| image.cluster_id) {
-            Some(id) => (*id != *cluster_id).then(|| format!("is a backup of another cluster ({id})")),
-            None => Some("exists, and is no backup that this command can read".to_owned()),
+    let why = match File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_end(&mut bytes)) {
+        Ok(0) => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => error.to_string(),
+        Ok(_) => match snapshot::read(&bytes).map(|image| image.cluster_id) {
+            Ok(Some(id)) if *id == *cluster_id => return Ok(None),
+            Ok(Some(id)) => return Err(format!("is a backup of another cluster ({id})")),
+            Ok(None) | Err(_) => "it is damaged, or a newer version has written it".to_owned(),
         },
-        Err(error) => (error.kind() != io::ErrorKind::NotFound).then(|| format!("cannot be read ({error})")),
+    };
+    // Damage can hit the first byte too. Then only the name tells a backup from a file that --to names by mistake.
+    if bytes.first() == Some(&codec::VERSION) || path.extension().is_some_and(|ending| ending == "snapshot") {
+        Ok(Some(why))
+    } else if bytes.is_empty() {
+        Err(format!("cannot be read ({why})"))
+    } else {
+        Err("exists, and is no backup that this command can read".to_owned())
     }
 }
 
 /// Only the owner may read the file: without a master key it holds the keys of SCRAM users in clear.
-fn replace(directory: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+fn replace(directory: &Path, path: &Path, bytes: &[u8], keep_as: Option<&str>) -> io::Result<()> {
     let temporary = directory.join(format!(".{}.partial", crate::storage::random_uuid()));
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let written =
-        file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&temporary, path));
+    let written = file
+        .write_all(bytes)
+        .and_then(|()| file.sync_all())
+        .and_then(|()| keep_as.map_or(Ok(()), |name| fs::rename(path, name)))
+        .and_then(|()| fs::rename(&temporary, path));
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     File::open(directory)?.sync_all()
 }

@@ -6,7 +6,7 @@ use common::mirror_summary::{self, NAMED};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup};
 
 use super::model::{Names, Tone};
-use crate::mirror::gather::not_negative;
+use crate::mirror::gather::{not_negative, tells_of_wrong_cluster};
 
 /// The alert rules have the same limit.
 const BEHIND_MS: i64 = 60_000;
@@ -175,7 +175,7 @@ impl Condition {
 pub struct MirrorStatus {
     pub name: String,
     pub at_ms: i64,
-    /// `None`: no cluster file names the source.
+    /// `None`: no cluster file names the source, or the mirror's address leads to a wrong cluster.
     pub source: Option<Names>,
     /// Without the partitions.
     pub described: DescribedMirror,
@@ -225,6 +225,9 @@ impl MirrorStatus {
             ..first.mirror.clone()
         };
         let name = described.mirror_name.to_string();
+        let errors = all.iter().filter_map(|told| told.mirror.source_error.as_deref());
+        let mut reasons = errors.chain(groups.iter().filter_map(|group| group.reason.as_deref()));
+        let source = if reasons.any(tells_of_wrong_cluster) { None } else { source };
         Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers })
     }
 

@@ -81,6 +81,13 @@ pub fn failed_over(here: &str, source: &str) -> Status {
 }
 
 #[test]
+fn a_wrong_cluster_at_the_address_does_not_give_the_source_its_name() {
+    let name = |reason: &str| mirror(&[told(1, vec![failed(reason.to_owned())])]).source_name().to_owned();
+    assert_eq!(name("source is another cluster: r, at first contact it was p"), "the source");
+    assert_eq!(name("source log is shorter"), "paris");
+}
+
+#[test]
 fn the_wait_gives_the_first_round_of_group_offsets_some_time() {
     let round = |full_round_ended_ms_ago, obstacle: Option<&'static str>| {
         Some(GroupOffsets {

@@ -22,6 +22,9 @@ pub struct Restore {
     #[arg(long, value_name = "FILE", group = "identity")]
     #[arg(conflicts_with_all = ["ignore_formatted", "add_scram", "add_scram_file"])]
     restore: Option<PathBuf>,
+    /// With --restore, if the quorum had several controllers: the node id of the one controller that is restored.
+    #[arg(long, value_name = "ID", conflicts_with = "cluster_id")]
+    keep: Option<i32>,
     /// With --restore, for each broker: a copy of metadata.snapshot from its first log directory.
     #[arg(long, value_name = "ID=FILE", value_parser = id_and_file, conflicts_with = "cluster_id")]
     broker: Vec<(BrokerId, PathBuf)>,
@@ -53,7 +56,7 @@ impl Restore {
             lost_brokers: self.lost_broker.into_iter().map(BrokerId).collect(),
         };
         let newest = remains.newest().map_err(|error| Failure::refused(error.to_string()))?;
-        let restored = restore(config, &newest, dry_run).await;
+        let restored = restore(config, &newest, self.keep, dry_run).await;
         let directory = restored.map_err(|error| Failure::refused(error.to_string()))?;
 
         let (offset, backup_offset) = (newest.image.offset.0, remains.backup.offset.0);

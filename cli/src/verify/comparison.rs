@@ -52,14 +52,18 @@ impl Compared {
                 _ => format!("{} {side}", words::count(offsets, "offset")),
             });
         let left = left.collect::<Vec<_>>().join(", ");
-        let word = match (self.is_equal(), whole.missing_at_start) {
-            (true, _) if left.is_empty() => "equal".to_owned(),
+        let mut word = match (self.is_equal(), whole.missing_at_start) {
+            (true, _) if left.is_empty() && whole.expired_here == 0 => "equal".to_owned(),
             (true, _) => "equal where compared".to_owned(),
             (false, 0) => "DIFFERENT".to_owned(),
             (false, offsets) => {
                 format!("DIFFERENT: the copy lacks the oldest {}", words::count(offsets, "offset"))
             }
         };
+        if whole.expired_here > 0 {
+            let older = words::count(whole.expired_here, "older offset");
+            word = format!("{word}; the retention here is shorter, so only the source has {older}");
+        }
         if left.is_empty() { word } else { format!("{word}; not compared: {left}") }
     }
 }
@@ -238,6 +242,26 @@ mod tests {
             // A later part takes the earlier parts for not compared.
             compared.add(VerifiedPartition { missing_at_start, not_compared_here: 2, ..part(9, 20, 20) });
             assert_eq!((&*compared.verdict(), compared.missing()), (verdict, missing_at_start));
+        }
+    }
+
+    #[test]
+    fn a_shorter_retention_is_told_and_hides_no_missing_record() {
+        for (missing_at_start, begin) in
+            [(0, "equal where compared"), (2, "DIFFERENT: the copy lacks the oldest 2 offsets")]
+        {
+            let mut compared = Compared::default();
+            let (not_compared_at_source, not_compared_here) = (0, 0);
+            compared.add(VerifiedPartition {
+                missing_at_start,
+                expired_here: 5,
+                not_compared_at_source,
+                not_compared_here,
+                ..part(7, 9, 9)
+            });
+            let verdict =
+                format!("{begin}; the retention here is shorter, so only the source has 5 older offsets");
+            assert_eq!((compared.verdict(), compared.is_equal()), (verdict, missing_at_start == 0));
         }
     }
 

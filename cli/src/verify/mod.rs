@@ -3,7 +3,7 @@
 mod comparison;
 pub mod totals;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use self::comparison::{Compared, Comparison, Id};
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
 use crate::mirror::{Selection, describe_all};
-use crate::output;
 use crate::session::Session;
 use crate::target::ServerTarget;
 use crate::topic::metadata;
+use crate::{output, words};
 
 /// Between two rounds in which nothing could be compared.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -204,8 +204,9 @@ fn show_progress(comparison: &Comparison) {
 
 fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> {
     let (all, mut failed, mut differing) = (results.len(), 0, 0);
-    let mut rows = Vec::new();
+    let (mut rows, mut shorter) = (Vec::new(), BTreeSet::new());
     for ((topic, partition), compared) in results {
+        shorter.extend((compared.result.expired_here > 0).then(|| topic.clone()));
         let holds = compared.is_equal();
         failed += usize::from(compared.failure.is_some());
         differing += usize::from(compared.failure.is_none() && !holds);
@@ -219,7 +220,7 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
             "compacted": whole.compacted, "differing": whole.differing, "missing": missing,
             "first_difference": whole.first_difference, "result": result, "missing_at_start": whole.missing_at_start,
             "not_compared_at_source": known(whole.not_compared_at_source),
-            "not_compared_here": known(whole.not_compared_here),
+            "not_compared_here": known(whole.not_compared_here), "expired_here": whole.expired_here,
         }));
     }
     if as_json {
@@ -231,6 +232,14 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
             |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let table = rows.iter().map(|row| columns.iter().map(|column| cell(&row[*column])).collect());
         output::print_table(&columns, table.collect());
+    }
+    if !shorter.is_empty() {
+        eprintln!(
+            "warning: the retention here is shorter than at the source: {}. If the source is lost, its older records \
+             are lost too. If you do not want that, give both sides the same retention.ms and retention.bytes. A \
+             topic without these configs follows log.retention.* of its own cluster",
+            words::some_of(shorter)
+        );
     }
     match (differing, failed) {
         (0, 0) => Ok(()),

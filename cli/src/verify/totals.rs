@@ -14,6 +14,8 @@ pub struct Totals {
     pub differing: i64,
     /// Those of the differing records that lie below the copy's log start.
     pub missing_at_start: i64,
+    /// Offsets that only the source has, because the retention here is shorter. They do not count as differing.
+    pub expired_here: i64,
     pub partitions_not_compared: usize,
 }
 
@@ -30,6 +32,7 @@ pub async fn compare(session: &mut Session, mirror: &str, partitions: Vec<Id>) -
     for compared in comparison.into_results().into_values() {
         let differing = compared.result.differing + compared.missing();
         totals.missing_at_start += compared.result.missing_at_start;
+        totals.expired_here += compared.result.expired_here;
         totals.records += compared.result.equal + differing;
         totals.differing += differing;
         totals.partitions_not_compared += usize::from(compared.failure.is_some());

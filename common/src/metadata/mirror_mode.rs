@@ -9,7 +9,7 @@ use crate::ids::TopicId;
 
 use super::delta::MetadataDelta;
 use super::fields::fields;
-use super::image::MetadataImage;
+use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 
 /// The first metadata level with pauses, drills, patterns and the history.
@@ -39,6 +39,19 @@ impl Pause {
     pub fn described(self) -> wire::Pause {
         wire::Pause { since_ms: self.since_ms, until_ms: self.until_ms.unwrap_or(-1) }
     }
+}
+
+/// Controllers and brokers refuse a change of a paused mirror with the same words.
+pub fn refusal_in_pause(mirror: &str) -> String {
+    format!("mirror '{mirror}' is paused. First run `kagami mirror resume --mirror {mirror}`")
+}
+
+/// A topic of a drill holds the records of a test, and must go back to the mirror of that drill.
+pub fn refusal_in_drill(topic: &str, mirror: &str) -> String {
+    format!(
+        "topic '{topic}' is in a drill of mirror '{mirror}'. To end the drill, run `kagami mirror failover --mirror \
+         {mirror} --undo`. To make its failover final, run `kagami mirror failover --mirror {mirror} --all`"
+    )
 }
 
 /// A failover that its operator means to undo.
@@ -94,6 +107,18 @@ impl DeletedTopics {
 impl MetadataImage {
     pub fn is_paused(&self, mirror: &str) -> bool {
         self.mirrors.get(mirror).is_some_and(|mirror| mirror.mode.pause.is_some())
+    }
+
+    /// The mirror whose drill has the topic.
+    pub fn drilled_by<'a>(&self, topic: &'a TopicImage) -> Option<&'a str> {
+        let mirror = &topic.mirror.as_ref()?.mirror;
+        self.mirrors.get(mirror)?.mode.drill.as_ref()?.topics.contains(&topic.id).then_some(&**mirror)
+    }
+
+    /// Why an Add of the topic to `mirror` is refused. Another mirror would end the drill without its undo.
+    pub fn refusal_to_leave_drill(&self, topic: &str, mirror: &str) -> Option<String> {
+        let own = self.drilled_by(self.topic(topic)?).filter(|own| *own != mirror)?;
+        Some(refusal_in_drill(topic, own))
     }
 
     pub(super) fn set_mirror_mode(

@@ -34,11 +34,35 @@ pub enum RestoreError {
     Formatted(PathBuf),
     #[error("list this controller in controller.quorum.voters, so that the other nodes can reach it")]
     NoAddress,
+    #[error(
+        "controller.quorum.voters names several controllers, and only one controller may be restored. If that is \
+         this controller, add `--keep {0}`. Format the others with --cluster-id"
+    )]
+    NotChosen(i32),
+    #[error(
+        "this is controller {own}, and --keep names controller {keep}. Only one controller may be restored: format \
+         this controller with --cluster-id, then run `kagami quorum add`"
+    )]
+    AnotherChosen { own: i32, keep: i32 },
 }
 
-/// Gives the controller's directory. A dry run makes the same checks and writes nothing.
-pub async fn restore(file: &Path, newest: &Newest<'_>, dry_run: bool) -> Result<PathBuf, RestoreError> {
+/// Gives the controller's directory. A dry run makes the same checks and writes nothing. `keep` is the node id of
+/// the controller that the operator wants to restore.
+pub async fn restore(
+    file: &Path,
+    newest: &Newest<'_>,
+    keep: Option<i32>,
+    dry_run: bool,
+) -> Result<PathBuf, RestoreError> {
     let (config, _) = ControllerConfig::from_properties(&properties_file::load(file)?)?;
+    // Two restored controllers found two quorums, and the brokers of the quorum that loses stop. No controller runs
+    // yet that could be asked. So the same command line must work on one host only.
+    let own = config.node_id.0;
+    match keep {
+        Some(keep) if keep != own => return Err(RestoreError::AnotherChosen { own, keep }),
+        None if config.controller_quorum_voters.len() > 1 => return Err(RestoreError::NotChosen(own)),
+        _ => {}
+    }
     let directory = config.log_dir.clone();
     match storage::load(&directory) {
         Err(StorageError::NotFormatted(_)) => {}

@@ -114,6 +114,10 @@ structure! {
         /// After the action.
         fence: Option<DescribedFence>,
     }
+    tagged {
+        /// The mirror whose drill has the topic.
+        0 => drilled_by: Option<StrBytes>,
+    }
 
     pub struct DescribedFence {
         stage: FenceStage,

@@ -35,6 +35,22 @@ structure! {
         /// Why the leader could not save the batches.
         not_saved: Option<StrBytes>,
     }
+    tagged {
+        /// Null if the leader had no older records to save.
+        0 => older: Option<SavedOlder>,
+        /// Committed records below `first_offset` whose commit marker the cut removes. The file holds these records
+        /// too. -1: the leader has not counted them.
+        1 => reopened_records: i64,
+    }
+
+    /// The batches below the source's log start. The copy deletes them after the cut.
+    pub struct SavedOlder {
+        /// Without markers of transactions. -1: the leader has not counted the records.
+        records: i64 = -1,
+        file: Option<StrBytes>,
+        /// Why the leader could not save the batches.
+        not_saved: Option<StrBytes>,
+    }
 
     pub struct OpenTransaction {
         producer_id: i64,

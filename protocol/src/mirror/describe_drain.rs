@@ -13,6 +13,10 @@ structure! {
         /// If this broker copies the mirror's group offsets, the next round begins without a pause.
         hurry_group_offsets: bool,
     }
+    tagged {
+        /// The same for the mirror's ACLs.
+        0 => hurry_acls: bool,
+    }
 
     pub struct DescribeDrainResponse {
         throttle_time_ms: i32,
@@ -23,6 +27,10 @@ structure! {
         partitions: Vec<PartitionEnd>,
         /// Only the broker that copies the mirror's group offsets tells this.
         group_offsets: Option<super::describe_mirrors::GroupOffsets>,
+    }
+    tagged {
+        /// Only after `hurry_acls`, and only the broker that coordinates the mirror tells this.
+        0 => acls: Option<super::describe_mirrors::AclReport>,
     }
 
     pub struct PartitionEnd {

@@ -74,6 +74,12 @@ structure! {
         /// The newest round that succeeded.
         round: Option<AclRound>,
     }
+    tagged {
+        /// No round will run under the present settings.
+        0 => is_off: bool,
+        /// When the newest round began that has ended, with or without success. -1: no round has ended.
+        1 => tried_ms_ago: i64 = -1,
+    }
 
     pub struct AclRound {
         ended_ms_ago: i64,

@@ -23,6 +23,8 @@ structure! {
         3 => include_cuts: bool,
         /// For a mirror that does not exist yet: its configs.
         4 => config: Vec<super::create_mirror::MirrorConfig>,
+        /// Not for an Add: what the copies would delete when the mirror's pause ends.
+        5 => resume: bool,
     }
 
     pub struct TopicToPlan {
@@ -69,5 +71,26 @@ structure! {
         2 => older_records: i64 = -1,
         /// Those of the older records that retention here would keep.
         3 => older_records_retained: i64,
+        /// With `include_cuts`: the log that stays lacks records that the source keeps. The cleaner here took them.
+        4 => lacks_records: bool,
+        /// With `include_cuts`: the source's `delete.retention.ms`, if a tombstone that is gone there would leave a
+        /// deleted key here. Else -1.
+        5 => tombstones_stay_ms: i64 = -1,
+        /// Empty also if the log here is empty.
+        6 => stricter_configs: Vec<StricterConfig>,
+    }
+
+    /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are
+    /// those in force, so they can be defaults of the leader.
+    pub struct StricterConfig {
+        name: StrBytes,
+        old_value: StrBytes,
+        new_value: StrBytes,
+    }
+}
+
+impl std::fmt::Display for StricterConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} from {} to {}", &*self.name, &*self.old_value, &*self.new_value)
     }
 }

@@ -64,10 +64,12 @@ structure! {
         /// Only up to `to` there was time. It goes on from there to `until`, or from the start where that is -1.
         0 => unfinished: bool,
         1 => until: i64 = -1,
-        /// Offsets below the copy's log start that the source has, and that the source's retention keeps.
+        /// Offsets below the copy's log start that the source has, and that the retention of both sides keeps.
         2 => missing_at_start: i64,
         /// The other offsets of each side that lie outside the whole comparison. -1: not known.
         3 => not_compared_at_source: i64 = -1,
         4 => not_compared_here: i64 = -1,
+        /// Offsets below the copy's log start that only the source's retention keeps. They are no failure.
+        5 => expired_here: i64,
     }
 }

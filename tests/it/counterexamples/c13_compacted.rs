@@ -6,7 +6,9 @@
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
+use protocol::ErrorCode;
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
 use super::*;
 use crate::support::{MIRROR, Side, Wanted, keyed, records_of};
@@ -36,7 +38,9 @@ async fn counterexample_13_a_cut_below_what_was_compacted_copies_everything_anew
     let noting = pair.source.place("log.cut.note", TOPIC, 0).await?;
     let faults = pair.source.faults(1);
     faults.crash(&noting)?;
-    pair.source.add(BACK, TOPIC).await?;
+    // With `recopy` the cut would lie at 0, wherever the cleaner has been.
+    let (code, why) = pair.source.try_add_allowing(BACK, TOPIC, Uuid::nil(), (false, true)).await?;
+    ensure!(code == ErrorCode::None, "{why}");
     faults.crashed(&noting).await?;
     pair.source.cluster.await_exit(1).await?;
     pair.source.restart(1)?;

@@ -39,7 +39,7 @@ async fn set(side: &mut Side, resource: i8, name: &str, key: &str, value: &str) 
     await_config(side, resource, name, key, value).await
 }
 
-async fn await_config(side: &mut Side, resource: i8, name: &str, key: &str, value: &str) -> Result<()> {
+pub async fn await_config(side: &mut Side, resource: i8, name: &str, key: &str, value: &str) -> Result<()> {
     let begin = Instant::now();
     loop {
         let found = side.configs(resource, name, None).await?.remove(key).flatten();

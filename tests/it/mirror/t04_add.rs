@@ -1,11 +1,18 @@
 //! Cases 4, 6, 7 and 28: AddTopicsToMirror and RemoveTopicsFromMirror.
 
+use std::time::Duration;
+
 use anyhow::Result;
+use kagami_tests::client::{Client, text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::message;
 use protocol::ErrorCode;
+use protocol::mirror::{AddTopicsToMirrorRequest, CreateMirrorRequest};
+use protocol::outcome::first_error;
+use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::support::{MIRROR, Pair, TOPIC_RESOURCE, Wanted, batch};
+use crate::support::{MIRROR, Pair, Side, TOPIC_RESOURCE, Wanted, batch};
 
 #[tokio::test]
 async fn case_04_a_topic_that_is_only_at_the_source_is_created_and_mirrored() -> Result<()> {
@@ -112,4 +119,38 @@ async fn case_28_a_topic_of_another_id_is_never_mirrored_and_does_not_disturb_ot
     pair.equal_to_source("good", 0).await?;
     assert_eq!(pair.here.equal_replicas("same-name", 0).await?, before, "nothing is merged, nothing is cut");
     Ok(())
+}
+
+/// Nobody can compare the topic, because the source does not exist. So each order of events must end with a refusal.
+#[tokio::test]
+async fn a_broker_that_does_not_know_the_mirror_yet_lets_no_add_pass_unchecked() -> Result<()> {
+    let mut here = Side::start(ClusterSpec::new(1, 1)).await?;
+    here.client.create_topic("orders", 1, 1, &[]).await?;
+    here.write("orders", 0, batch(&["only here"])).await?;
+    let (faults, creating) =
+        (here.faults(here.cluster.controllers()[0]), "controller.operation@CreateMirror");
+    let send = |request: protocol::Request| {
+        let mut client = Client::new(&here.bootstrap());
+        tokio::spawn(async move { client.call_any(request, 0).await })
+    };
+    let create = message!(CreateMirrorRequest {
+        mirror_name: Some(text(MIRROR)), config: [name: text("bootstrap.servers"), value: Some(text("127.0.0.1:1"))]
+    });
+    let add = message!(AddTopicsToMirrorRequest {
+        topics: [topic_name: topic_name("orders"), mirror_name: Some(text(MIRROR))]
+    });
+    faults.hold(creating)?;
+    let created = send(create.into());
+    faults.reached(creating).await?;
+    let mut added = send(add.into());
+    // Nothing shows that the broker has read the Add. If the release comes too early, the test only proves less.
+    let early = timeout(Duration::from_millis(300), &mut added).await;
+    faults.release(creating)?;
+    let answer = match early {
+        Ok(answer) => answer??,
+        Err(_) => added.await??,
+    };
+    assert!(first_error(&answer).is_some(), "{answer:?}");
+    created.await??;
+    here.write("orders", 0, batch(&["still writable"])).await.map(drop)
 }

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::status::run_next_commands;
 use super::{DR, Stage};
+use crate::mirror::await_config;
 use crate::support::{LIMIT, MIRROR_RESOURCE, Side, TOPIC_RESOURCE, Wanted, batch, records_of, values};
 
 const ORDERS: &str = "orders";
@@ -191,6 +192,8 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
     group.becomes(stage.berlin.client.another(), 7).await?;
     assert_eq!(stage.berlin.told("orders-0 cut to"), 1, "only the cut before the first fetch");
 
+    // `resume` refuses for as long as the copy lacks this limit.
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, ORDERS, "retention.bytes", "123456789").await?;
     for line in ["pause", "resume", "pause"] {
         assert_eq!(mirror(&stage, 0, line).await?["changed"], true);
     }

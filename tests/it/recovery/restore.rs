@@ -117,6 +117,8 @@ async fn a_wrong_backup_or_restore_is_refused_and_writes_nothing() -> Result<()>
     fs::write(file("short"), &whole[..whole.len() - 1])?;
     fs::write(file("empty"), "")?;
     fs::write(file("new"), fs::read_to_string(berlin.cluster.properties(101))? + "log.dirs=restored\n")?;
+    let voters = "controller.quorum.voters=101@127.0.0.1:1,102@127.0.0.1:2\n";
+    fs::write(file("several"), fs::read_to_string(file("new"))? + voters)?;
     fs::copy(berlin.cluster.properties(101), file("old"))?;
     fs::copy(berlin.cluster.properties(1), file("broker"))?;
     for (line, code, words) in [
@@ -136,12 +138,25 @@ async fn a_wrong_backup_or_restore_is_refused_and_writes_nothing() -> Result<()>
         ("storage format --config new --restore berlin", 1, "may know newer metadata"),
         ("storage format --config new --restore berlin --broker 1=paris", 1, "another cluster"),
         ("storage format --config new --restore berlin --lost-broker 1", 1, "controller 101 answers"),
+        ("storage format --config several --restore berlin --lost-broker 1", 1, "add `--keep 101`"),
+        ("storage format --config several --restore berlin --lost-broker 1 --keep 102", 1, "Only one"),
         ("storage format --config old --restore berlin --lost-broker 1", 1, "formatted already"),
         ("storage format --config broker --restore berlin --lost-broker 1", 1, "of a controller"),
     ] {
         let outcome = sites.run(line).await?;
         ensure!(outcome.code == code && outcome.errors.contains(words), "{line}: {outcome:?}");
         ensure!(!file("restored").exists(), "{line} has written");
+    }
+    for (name, damaged) in [("short", &whole[..whole.len() - 1]), ("latest.snapshot", &[0; 64][..])] {
+        fs::write(file(name), damaged)?;
+        let line = format!("quorum backup --cluster berlin --to {name}");
+        let (code, made) = sites.json(&line).await?;
+        json_schema::check("quorum backup", &made);
+        ensure!(
+            code == 0 && fs::read(file(made["damaged_file"].as_str().unwrap_or_default()))? == damaged,
+            "{made}"
+        );
+        ensure!(sites.json(&line).await?.1["damaged_file"].is_null(), "the new {name} cannot be read");
     }
     Ok(())
 }

@@ -183,17 +183,17 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
     assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
 
     killed_at(&stage, SEALED, TO_BERLIN).await?;
-    assert_ends(&stage.sites.run("mirror unfence --cluster paris").await?, 2, "--yes");
-    stage
-        .sites
-        .run_until("status --cluster paris", |status| status.output.contains("mirror unfence"))
-        .await?;
-    assert_ends(&stage.sites.run("mirror unfence --cluster paris --dry-run --force").await?, 0, "not known");
-    stage.sites.set_link_to(BERLIN, 1, Link::Refused);
-    assert_ends(&stage.sites.run("mirror unfence --cluster paris --dry-run").await?, 0, "got no answer");
-    stage.sites.set_link_to(BERLIN, 1, Link::Open);
+    let (sites, unfence) = (&stage.sites, "mirror unfence --cluster paris");
+    assert_ends(&sites.run(unfence).await?, 2, "--yes");
+    sites.run_until("status --cluster paris", |status| status.output.contains("mirror unfence")).await?;
+    sites.set_link_to(BERLIN, 1, Link::Refused);
+    assert_ends(&sites.run(&format!("{unfence} --dry-run --force")).await?, 0, "got no answer");
+    assert_ends(&sites.run(&format!("{unfence} --yes")).await?, 1, "can make berlin writable later");
+    sites.set_link_to(BERLIN, 1, Link::Open);
     assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
-    json_schema::check("mirror unfence", &stage.sites.json("mirror unfence --cluster paris --yes").await?.1);
+    // On a busy machine berlin can answer too late for one try.
+    let lifted = sites.run_until(&format!("{unfence} --yes -o json"), |told| told.code == 0).await?;
+    json_schema::check("mirror unfence", &serde_json::from_str(&lifted.output)?);
     stage.paris.write(ORDERS, 0, batch(&["unfenced"])).await?;
 
     let mut running = held_at(&stage, SEALED, TO_BERLIN).await?;
@@ -223,8 +223,11 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
     // On a busy machine berlin can answer too late for one try.
     for tries_left in (0..10).rev() {
         let mut asking = stage.sites.spawn_on_terminal(unfence)?;
-        let has_heard = asking.await_text("to go on").await?.contains("is still the copy");
-        asking.type_keys(if has_heard { "paris\n" } else { "no\n" }).await?;
+        let has_heard =
+            asking.await_text("to go on").await.is_ok_and(|page| page.contains("is still the copy"));
+        if has_heard {
+            asking.type_keys("paris\n").await?;
+        }
         let outcome = asking.finish().await?;
         if has_heard || tries_left == 0 {
             assert_ends(&outcome, 0, "stays the copy");

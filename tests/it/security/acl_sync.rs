@@ -258,6 +258,38 @@ async fn two_clusters_that_mirror_each_other_bring_no_deleted_acl_back() -> Resu
 }
 
 #[tokio::test]
+async fn a_switchover_moves_the_newest_acls_and_names_those_that_stay() -> Result<()> {
+    // Only a round that the command asks for can bring an ACL. With a short session, step 1 refuses on a busy machine.
+    let spec = || {
+        small_cluster()
+            .with("mirror.metadata.refresh.interval.ms", "3600000")
+            .with("broker.session.timeout.ms", "9000")
+    };
+    let _slots = slots::take(&[&spec().cluster; 2]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(spec()), Secured::start(spec()))?;
+    let mut client = source.client(SASL, "admin")?;
+    client.create_topic("orders", 1, 1, &[]).await?;
+    client.await_leaders("orders", 1).await?;
+    acls::mirror(&here, "admin", source.bootstrap(SASL), source.settings(SASL, "admin")?, "orders").await?;
+    let (from, login) = (source.bootstrap(SASL), source.command_config(SASL, "admin")?);
+    let line = format!("mirror switchover --from {from} --from-config {} --max-pause 80s", login.display());
+    let dry_run = format!("{line} --dry-run");
+    let is_healthy = || async { kagami(&here, &dry_run).await.map(Some) };
+    eventually("a healthy copy", LIMIT, is_healthy).await?;
+    kagami(&here, "mirror alter --mirror dr --config mirror.acl.sync.delete.delay.ms=3600000").await?;
+    eventually("a healthy copy with the new settings", LIMIT, is_healthy).await?;
+
+    let all = ["User:alice", "User:bob"].map(|user| Acl::allow(user, Read, ORDERS));
+    acls::set(&source, &all[..1]).await?;
+    kagami(&here, &dry_run).await?;
+    await_exactly(&here, &all[..1]).await?;
+    acls::set(&source, &all[1..]).await?;
+    let told = here.kagami("admin", &line.split(' ').collect::<Vec<_>>()).await?;
+    assert!(told.code == 0 && told.errors.contains(&all[0].to_string()), "{told:?}");
+    await_exactly(&here, &all).await
+}
+
+#[tokio::test]
 async fn a_denial_stays_while_its_replacement_finds_no_room() -> Result<()> {
     let old = [Acl::allow("User:*", Read, ORDERS), Acl::deny("User:bob", Read, ORDERS)];
     let stage = Stage::start(small_cluster().with("max.acls", "2"), &old).await?;

@@ -190,7 +190,7 @@ fn mirrors() -> Vec<Row> {
         row(&change, |_| DescribeDrainRequest {
             mirror_name: name(SPARE),
             topics: vec![name(ORDERS)],
-            hurry_group_offsets: false,
+            ..Default::default()
         }),
         row(&[(Alter, mirror)], |_| message!(ListSourceTopicsRequest { mirror_name: name(SPARE) })),
         row(&[(Alter, mirror)], |_| message!(CheckMirrorSourceRequest { mirror_name: name(SPARE) })),

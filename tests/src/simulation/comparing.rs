@@ -30,6 +30,7 @@ pub fn marks_of(log: &ModelLog, from: Offset) -> Vec<BatchMark> {
         leader_epoch: LeaderEpoch(batch.epoch),
         // What a client sent has one value, however often it sent it.
         crc: batch.value as u32,
+        origin: None,
     };
     log.batches.iter().skip(log.index_of(from.0)).take(MOST).map(mark).collect()
 }

@@ -11,10 +11,10 @@ use bytes::{Bytes, BytesMut};
 use common::ids::MetadataOffset;
 use common::network::Chunk;
 use common::service::{Answer, Call, forwarding, gate};
-use protocol::Request;
 use protocol::frame::encode_response_header;
-use protocol::message::decode_response_body;
+use protocol::message::{decode_response_body, encode_request_body};
 use protocol::outcome::refuse;
+use protocol::{ErrorCode, Request};
 use tracing::warn;
 
 use super::error::ApiError;
@@ -24,6 +24,8 @@ use super::{BrokerContext, mirror};
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an answer waits for this broker to see what was done. Not longer: it is done either way.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(500);
+/// After this time the client should try another broker.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer {
     let version = call.version();
@@ -35,6 +37,13 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
     if let Request::AddTopicsToMirror(addition) = &request {
         if let Err(denied) = gate::admit(call, &mut request.clone()) {
             return refusal(&request, version, denied.into());
+        }
+        if let Some(denied) = gate::mirrors::denied_addition(call, addition) {
+            return Answer::Response(denied.into());
+        }
+        // The image decides which topics the broker compares. An old image can show a writable topic as a copy.
+        if let Err(error) = Box::pin(catch_up(call, broker)).await {
+            return refusal(&request, version, error);
         }
         if let Some(refusal) = mirror::add_topics::refusal(call, broker, addition).await {
             return Answer::Response(refusal.into());
@@ -68,6 +77,24 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
             refusal(&request, version, ApiError::from(&error))
         }
     }
+}
+
+/// Ends when this broker's image holds all that the controller had committed before the call. The broker learns that
+/// offset from the answer to a request that changes nothing and needs no right.
+async fn catch_up(call: &Call, broker: &BrokerContext) -> Result<(), ApiError> {
+    let (nothing, version) = (Request::IncrementalAlterConfigs(Default::default()), 1);
+    let body = encode_request_body(&nothing, version)
+        .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
+    let envelope = forwarding::envelope(call, nothing.key(), version, body);
+    let answer = broker.controller.forward(envelope, FORWARD_TIMEOUT).await;
+    let offset = MetadataOffset(answer.map_err(|error| ApiError::from(&error))?.metadata_offset);
+    if broker.metadata.wait_for(offset, CATCH_UP_TIMEOUT).await {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        ErrorCode::RequestTimedOut,
+        "this broker is behind the controller. Nothing was changed",
+    ))
 }
 
 fn refusal(request: &Request, version: i16, ApiError { code, message }: ApiError) -> Answer {

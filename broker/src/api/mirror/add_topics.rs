@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
 use common::service::Call;
-use common::service::gate::mirrors::denied_addition;
 use protocol::ErrorCode;
 use protocol::StrBytes;
 use protocol::messages::TopicName;
@@ -19,15 +18,12 @@ use super::{plan_mirror, text};
 
 type Refusal = (ErrorCode, String);
 
-/// `None`: the controller may have it.
+/// `None`: the controller may have it. The caller has checked the rights, and has caught up with the controller.
 pub async fn refusal(
     call: &Call,
     broker: &BrokerContext,
     request: &AddTopicsToMirrorRequest,
 ) -> Option<AddTopicsToMirrorResponse> {
-    if let Some(denied) = denied_addition(call, request) {
-        return Some(denied);
-    }
     let image = broker.mirroring.cache.image();
     let mut refused: BTreeMap<String, Refusal> = BTreeMap::new();
     // A controller of an older version would ignore both fields.
@@ -42,13 +38,18 @@ pub async fn refusal(
     for (mirror, topics) in to_plan(&image, request) {
         let plan = PlanMirrorRequest {
             mirror_name: mirror,
-            topics,
+            topics: topics.clone(),
             recopy: request.recopy,
             undo: request.undo,
             ..Default::default()
         };
         let plan = plan_mirror::handle(call, broker, plan).await;
-        // Without a plan the controller knows better what is wrong: most often there is no such mirror.
+        // The controller may know the mirror by now, and would accept topics that nobody has compared.
+        if plan.error_code != 0 {
+            let code = ErrorCode::from_code(plan.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let why = plan.error_message.as_deref().unwrap_or_default();
+            refused.extend(topics.iter().map(|topic| (topic.name.to_string(), (code, why.to_owned()))));
+        }
         let refusals = plan.topics.iter().filter_map(|topic| {
             let why = match request.undo {
                 true => refusal_of(topic, true).or_else(|| obstacle_to_undo(topic)),
@@ -114,27 +115,45 @@ fn refusal_of(topic: &PlannedTopic, may_delete: bool) -> Option<Refusal> {
     })
 }
 
-/// A copy follows its source's log start, and saves nothing on that way.
+/// A copy follows its source's log start. Consumers cannot read what the leader saves before that.
 fn refusal_for_older(topic: &PlannedTopic) -> Option<Refusal> {
     // A topic of another id is never copied, so it loses nothing.
-    let is_known = [ErrorCode::None, ErrorCode::InconsistentTopicId].map(ErrorCode::code);
-    if let Some(partition) = topic.partitions.iter().find(|one| !is_known.contains(&one.error_code)) {
+    let mut copied =
+        topic.partitions.iter().filter(|one| one.error_code != ErrorCode::InconsistentTopicId.code());
+    if let Some(partition) = copied.find(|one| one.error_code != 0 || one.older_records < 0) {
+        let code = ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let (code, cause) = match code {
+            ErrorCode::None => (ErrorCode::UnsupportedVersion, "its leader must be upgraded to count them"),
+            code => (code, partition.error_message.as_deref().unwrap_or_default()),
+        };
         let why = format!(
-            "whether only this cluster has older records is not known: partition {}: {}. Try again, or give \
+            "whether only this cluster has older records is not known: partition {}: {cause}. Try again, or give \
              --delete-older-records",
             partition.partition_index,
-            partition.error_message.as_deref().unwrap_or_default()
         );
-        return Some((
-            ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError),
-            why,
-        ));
+        return Some((code, why));
     }
+    let stricter = topic.partitions.iter().flat_map(|partition| &partition.stricter_configs);
+    let stricter = Vec::from_iter(stricter.map(ToString::to_string).collect::<BTreeSet<_>>());
     let records: i64 = topic.partitions.iter().map(|partition| partition.older_records_retained.max(0)).sum();
+    if !stricter.is_empty() {
+        let older = match records {
+            0 => String::new(),
+            _ => format!(" Copying would also delete up to {records} records below the source's log start."),
+        };
+        let why = format!(
+            "the mirror would copy configs that delete more records here: {}. No broker counts or saves these \
+             records. To keep them, first set the old values at the source.{older} To go on, give \
+             --delete-older-records",
+            stricter.join(", ")
+        );
+        return Some((ErrorCode::InvalidRequest, why));
+    }
     (records > 0).then(|| {
         let why = format!(
             "the source's log begins later than the log here. Copying would delete up to {records} older records \
-             that only this cluster has, and would not save them. To allow that, give --delete-older-records"
+             that only this cluster has. The brokers first save them in salvage files. To allow that, give \
+             --delete-older-records"
         );
         (ErrorCode::InvalidRequest, why)
     })
@@ -183,6 +202,7 @@ mod tests {
         let partition = |(index, records): (i32, &i64)| PlannedPartition {
             partition_index: index,
             records_to_delete: *records,
+            older_records: 0,
             ..Default::default()
         };
         let name = TopicName(text("t"));
@@ -206,6 +226,9 @@ mod tests {
             "another flag's matter"
         );
         assert_eq!(refusal_for_older(&topic(&[0, 30])), None);
+        let mut of_old_leader = topic(&[0]);
+        of_old_leader.partitions[0].older_records = -1;
+        assert_eq!(refusal_for_older(&of_old_leader).unwrap().0, ErrorCode::UnsupportedVersion);
         // A topic that the source copies from here stays as it is, whatever may be deleted.
         let copied = PlannedTopic { error_code: ErrorCode::InvalidRequest.code(), ..topic(&[0]) };
         assert!(refusal_of(&copied, true).is_some());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::ids::TopicIdPartition;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::switchover::partition_end;
 use protocol::mirror::{DescribeDrainRequest, DescribeDrainResponse};
@@ -29,6 +30,16 @@ pub async fn handle(
         told.left_alone.iter_mut().for_each(|group| (group.group_id, group.reason) = Default::default());
         told.not_waited_for.clear();
         told.obstacle = None;
+    }
+    if request.hurry_acls {
+        mirrors.hurry_acls(&request.mirror_name);
+        response.acls = mirrors.acls(&request.mirror_name);
+        // The texts of ACLs need the same right here as in DescribeAcls.
+        if let Some(round) = response.acls.as_mut().and_then(|told| told.round.as_mut())
+            && !call.may_quietly(Operation::Describe, Resource::Cluster)
+        {
+            round.named_to_delete.clear();
+        }
     }
     // The replicas have acted on the image of the call before the call began.
     for topic in names.iter().filter_map(|name| call.image.topic(name)) {

@@ -119,6 +119,8 @@ async fn describe(
 /// The log end in every state, and the bounds within which copied group offsets are kept.
 fn add_bounds(mirroring: &Mirroring, id: TopicIdPartition, detail: &mut PartitionDetail) {
     let Some(status) = mirroring.replicas.partition(id).map(|partition| partition.status()) else { return };
+    // The image has a release a moment before the replica takes writes.
+    detail.writable &= status.writable;
     // A known lag comes with its own two ends, which were read at one moment.
     if detail.lag < 0 {
         detail.destination_offset = status.log_end_offset.0;

@@ -2,12 +2,16 @@
 //! does; the broker that a client asks gathers the answers of all leaders. Given configs hold secrets, and the listener
 //! between brokers may lack TLS. So with configs the client must ask each leader itself (ADR 34).
 
+mod cleaners;
+mod configs;
+mod older;
 mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use common::config::BrokerConfig;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
@@ -27,7 +31,9 @@ use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::manager::{Planned, Positions};
 use crate::mirror::source::{SourceClient, SourceIdentity};
-use crate::mirror::state::{CutDecision, MirrorFacts, SourcePosition, Waiting, decide_cut, deleted_by};
+use crate::mirror::state::{
+    CutDecision, MirrorFacts, SourceBounds, SourcePosition, Waiting, decide_cut, deleted_by,
+};
 
 use super::check_mirror_source::{PATIENCE, given_settings, take_turn};
 use super::{source_code, text};
@@ -39,16 +45,19 @@ const COUNTING: Duration = Duration::from_secs(5);
 type Refusal = (ErrorCode, String);
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: PlanMirrorRequest) -> PlanMirrorResponse {
-    Box::pin(answer(call, &broker.mirroring, request)).await.unwrap_or_else(|(code, why)| {
-        PlanMirrorResponse { error_code: code.code(), error_message: Some(text(why)), ..Default::default() }
+    Box::pin(answer(call, broker, request)).await.unwrap_or_else(|(code, why)| PlanMirrorResponse {
+        error_code: code.code(),
+        error_message: Some(text(why)),
+        ..Default::default()
     })
 }
 
 async fn answer(
     call: &Call,
-    mirroring: &Arc<Mirroring>,
+    broker: &BrokerContext,
     mut request: PlanMirrorRequest,
 ) -> Result<PlanMirrorResponse, Refusal> {
+    let (mirroring, defaults) = (&broker.mirroring, broker.config.current());
     let (image, mirror) = (mirroring.cache.image(), Arc::<str>::from(request.mirror_name.as_str()));
     let configs = std::mem::take(&mut request.config);
     let has_configs = !configs.is_empty();
@@ -69,7 +78,7 @@ async fn answer(
         None => return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'"))),
     };
     // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
-    let plan = Plan { mirroring: mirroring.clone(), client, image, mirror, request, has_configs };
+    let plan = Plan { mirroring: mirroring.clone(), client, image, defaults, mirror, request, has_configs };
     let planning = async move {
         let Some(_turn) = turn else { return Ok(plan.run().await) };
         timeout(PEER_TIMEOUT, plan.run()).await.map_err(|_| too_late())
@@ -108,6 +117,7 @@ struct Plan {
     client: Arc<SourceClient>,
     mirroring: Arc<Mirroring>,
     image: Arc<MetadataImage>,
+    defaults: Arc<BrokerConfig>,
     mirror: Arc<str>,
     /// Without its configs.
     request: PlanMirrorRequest,
@@ -118,7 +128,8 @@ type Partitions = BTreeMap<i32, PlannedPartition>;
 
 impl Plan {
     async fn run(self) -> PlanMirrorResponse {
-        let mut found: HashMap<TopicId, Partitions> = self.led_here().await;
+        let mut found = if self.request.resume { self.after_pause().await } else { self.led_here().await };
+        self.add_stricter_configs(&mut found).await;
         let mut conflicts = HashMap::new();
         if !self.request.only_led_here {
             let (elsewhere, copied) = tokio::join!(self.led_elsewhere(), self.copied_from_here());
@@ -131,7 +142,8 @@ impl Plan {
             let mut planned =
                 PlannedTopic { name: asked.name.clone(), topic_id: asked.topic_id, ..Default::default() };
             let name = asked.name.0.as_str();
-            if let Some((code, why)) = conflicts.get(name).cloned().or_else(|| self.paused(name)) {
+            let refusal = self.drilled(name).or_else(|| conflicts.get(name).cloned());
+            if let Some((code, why)) = refusal.or_else(|| self.paused(name)) {
                 planned.error_code = code.code();
                 planned.error_message = Some(text(why));
             }
@@ -185,12 +197,16 @@ impl Plan {
             return found;
         }
         let mut positions: Positions = self.mirroring.manager.mirrors().positions(&self.client, &asked).await;
+        let policies = self.source_policies(&asked, &positions).await;
         let until = Instant::now() + COUNTING;
         for one in asked {
             let index = one.id.partition;
             let mut planned = match positions.remove(&one.id) {
                 Some(Ok(position)) => {
-                    self.with_retained(one.id, &position, planned(index, &position, &one.facts)).await
+                    let source = SourceBounds { log_start: position.log_start, log_end: position.log_end };
+                    let planned = planned(index, &position, &one.facts);
+                    let planned = self.with_retained(one.id, position.local.log_start, source, planned).await;
+                    self.with_cleaners(&one, &position, &policies, planned).await
                 }
                 Some(Err(why)) => unknown(index, source_code(&why), why.to_string()),
                 None => {
@@ -208,28 +224,6 @@ impl Plan {
             found.entry(one.id.topic_id).or_default().insert(index, planned);
         }
         found
-    }
-
-    /// If the log cannot be read, all older records count as retained.
-    async fn with_retained(
-        &self,
-        id: TopicIdPartition,
-        position: &SourcePosition,
-        planned: PlannedPartition,
-    ) -> PlannedPartition {
-        let older = planned.older_records;
-        let mut retained = None;
-        if older > 0
-            && let Some(partition) = self.mirroring.replicas.partition(id)
-        {
-            let below = position.local.log_start.plus(older);
-            // The copy will hold as many offsets from there on as the source holds now.
-            let end = below.plus(position.log_end.0 - position.log_start.0);
-            let (log, now_ms) = (partition.shared_log(), self.mirroring.clock.now_ms());
-            let count = move || log.read().retained_below(below, end, now_ms).ok();
-            retained = tokio::task::spawn_blocking(count).await.ok().flatten();
-        }
-        PlannedPartition { older_records_retained: retained.unwrap_or(older), ..planned }
     }
 
     /// From the leaders of the other partitions.

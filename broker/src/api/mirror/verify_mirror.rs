@@ -22,8 +22,9 @@ use crate::log::Retention;
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::source::SourceClient;
+use crate::mirror::verify::head::Expected;
 use crate::mirror::verify::policy::{self, CleaningPolicy};
-use crate::mirror::verify::run::{Expected, Verified, VerifyError, VerifyTarget, verify_partition};
+use crate::mirror::verify::run::{Verified, VerifyError, VerifyTarget, verify_partition};
 
 use super::text;
 
@@ -117,12 +118,11 @@ impl Run<'_> {
             delete_retention_ms: Some(config.delete_retention_ms),
             retention: Some(Retention::of(&config)),
         };
-        let (retention, now_ms) =
-            (source.retention.or(here.retention).unwrap_or_default(), self.mirroring.clock.now_ms());
+        let now_ms = self.mirroring.clock.now_ms();
         let bytes = local.shared_log().read().bytes_from(Offset::ZERO).unwrap_or(0);
-        let expected = match release.is_some() || retention.is_filled_by(bytes) {
-            true => Expected::FromItsOwnStart,
-            false => retention.oldest_kept_ms(now_ms).map_or(Expected::All, Expected::Since),
+        let expected = |retention: Option<Retention>| match release {
+            Some(_) => Expected::FromItsOwnStart,
+            None => Expected::of(retention.unwrap_or_default(), bytes, now_ms),
         };
         let target = VerifyTarget {
             id,
@@ -135,7 +135,8 @@ impl Run<'_> {
                 None => release.map(|release| release.offset.unwrap_or(Offset::ZERO)),
             },
             ends_at: self.ends_at,
-            expected,
+            expected_by_source: expected(source.retention.or(here.retention)),
+            expected_here: expected(here.retention),
         };
         let client = self.client.clone();
         let local: Arc<dyn LocalPartition> = local;
@@ -195,7 +196,8 @@ fn answer(index: i32, verified: &Verified) -> VerifiedPartition {
         first_difference: verified.tally.first_difference.unwrap_or(-1),
         unfinished: verified.until.is_some(),
         until: verified.until.map_or(-1, |until| until.0),
-        missing_at_start: verified.outside.missing_at_start,
+        missing_at_start: verified.outside.head.missing,
+        expired_here: verified.outside.head.expired_here,
         not_compared_at_source: verified.outside.at_source,
         not_compared_here: verified.outside.here,
         ..Default::default()

@@ -27,10 +27,7 @@ impl Joint {
     pub fn rest_of(&self, records: &Bytes) -> Option<Bytes> {
         let header = BatchHeader::parse(records).ok()?;
         let (found, last) = (BatchMark::from(&header), &self.last);
-        let is_in_place = found.base_offset == last.base_offset
-            && found.last_offset == last.last_offset
-            && found.leader_epoch == last.leader_epoch;
-        if is_in_place && (found.crc == last.crc || self.compacts) {
+        if found.may_be(last, self.compacts) {
             return Some(records.slice(header.size_bytes().min(records.len())..));
         }
         // The cleaner has taken the whole batch.
@@ -40,6 +37,8 @@ impl Joint {
 
 #[cfg(test)]
 mod tests {
+    use protocol::record_batch::{BatchBuilder, CleanedHeader, set_cleaned_header};
+
     use super::*;
     use crate::mirror::testing::batch;
 
@@ -71,11 +70,38 @@ mod tests {
     }
 
     #[test]
-    fn a_cleaner_may_have_taken_records_or_the_whole_batch() {
+    fn another_crc_is_the_work_of_a_cleaner_only_if_a_header_shows_that() {
+        // A batch of four offsets: its producer, its value, the records that are left, its delete horizon
+        let made = |(producer, value, records_count, horizon): (i64, u8, i32, Option<i64>)| {
+            let mut builder = BatchBuilder::new().producer(producer, 0, 0);
+            for _ in 0..4 {
+                builder.push(7, Some(b"k"), Some(&[value]), &[]);
+            }
+            let mut bytes = builder.build_mut();
+            let (base_timestamp, delete_horizon) = (horizon.unwrap_or(7), horizon.is_some());
+            let cleaned = CleanedHeader { records_count, base_timestamp, max_timestamp: 7, delete_horizon };
+            set_cleaned_header(&mut bytes, cleaned);
+            bytes.freeze()
+        };
+        for (what, one, other, is_joined) in [
+            ("records were dropped", (1, 0, 4, None), (1, 0, 3, None), true),
+            ("it was emptied", (1, 0, 4, None), (1, 0, 0, None), true),
+            ("it got a horizon", (1, 0, 4, None), (1, 0, 4, Some(50)), true),
+            ("each cleaner has set its horizon", (1, 0, 4, Some(60)), (1, 0, 4, Some(50)), true),
+            ("each cleaner has left other bytes", (1, 0, 3, None), (1, 9, 3, None), true),
+            ("no cleaner has touched either", (1, 0, 4, None), (1, 9, 4, None), false),
+            ("another producer", (1, 0, 4, None), (2, 0, 3, None), false),
+        ] {
+            for (here, there) in [(made(one), made(other)), (made(other), made(one))] {
+                assert_eq!(joint(&here, true).rest_of(&there).is_some(), is_joined, "{what}");
+                assert_eq!(joint(&here, false).rest_of(&there), None, "{what}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_cleaner_may_have_taken_the_whole_batch() {
         let (last, next) = (batch(3, 4, 2), batch(7, 1, 2));
-        let mut cleaned = last.to_vec();
-        cleaned[17] ^= 1;
-        assert_eq!(joint(&last, true).rest_of(&cleaned.into()), Some(Bytes::new()));
         assert_eq!(joint(&last, true).rest_of(&next), Some(next));
         assert_eq!(joint(&last, true).rest_of(&batch(3, 4, 5)), None, "no cleaner changes an epoch");
     }

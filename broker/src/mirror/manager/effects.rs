@@ -77,8 +77,8 @@ impl ManagerTask {
                     }
                 });
             }
-            MirrorEffect::Salvage { token, kind, offset, is_optional } => {
-                self.save_records(id, Wanted { token, kind, offset, is_optional });
+            MirrorEffect::Salvage { token, kind, offset, later_source, is_optional } => {
+                self.save_records(id, Wanted { token, kind, offset, later_source, is_optional });
             }
             MirrorEffect::ProposeCut {
                 token,

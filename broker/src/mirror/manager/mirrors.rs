@@ -60,6 +60,7 @@ struct SyncHandle {
     offsets_wake: Arc<tokio::sync::Notify>,
     acls_job: Option<DropGuard>,
     acls_report: Arc<Mutex<acls::Report>>,
+    acls_wake: Arc<tokio::sync::Notify>,
 }
 
 impl Mirrors {
@@ -239,6 +240,7 @@ impl Mirrors {
             offsets_wake: Arc::default(),
             acls_job: None,
             acls_report: Arc::default(),
+            acls_wake: Arc::default(),
         }
     }
 
@@ -294,7 +296,8 @@ impl Mirrors {
         sync: &SyncHandle,
     ) -> DropGuard {
         let (stop, interval) = (sync.stop.child_token(), self.config.refresh_interval);
-        let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
+        let runner =
+            Runner { mirror: name.clone(), interval, wake: sync.acls_wake.clone(), stop: stop.clone() };
         let job = AclSync {
             client: self.new_client(name, image),
             planner: Arc::new(planner),
@@ -308,8 +311,18 @@ impl Mirrors {
 
     /// `None`: as for `group_offsets`.
     pub fn acls(&self, mirror: &str) -> Option<AclReport> {
-        let report = self.running.lock().get(mirror)?.sync.as_ref()?.acls_report.clone();
-        Some(report.lock().described(self.deps.clock.steady_ms()))
+        let running = self.running.lock();
+        let sync = running.get(mirror)?.sync.as_ref()?;
+        let told = sync.acls_report.lock().described(self.deps.clock.steady_ms());
+        // While the settings change, the job is missing only under this lock.
+        Some(AclReport { is_off: sync.acls_job.is_none(), ..told })
+    }
+
+    pub fn hurry_acls(&self, mirror: &str) {
+        if let Some(sync) = self.running.lock().get(mirror).and_then(|mirror| mirror.sync.as_ref()) {
+            sync.acls_report.lock().hurried += 1;
+            sync.acls_wake.notify_one();
+        }
     }
 
     /// Since when no node of the source answers, and why.

@@ -16,7 +16,7 @@ impl ManagerTask {
     /// The task takes the place of the partition's watcher, so the next step or a lost leadership ends the task.
     pub(super) fn save_records(&mut self, id: TopicIdPartition, wanted: Wanted) {
         let (replicas, salvage) = (self.deps.replicas.clone(), self.deps.salvage.clone());
-        let messages = self.messages.clone();
+        let (messages, now_ms) = (self.messages.clone(), self.deps.clock.now_ms());
         let task = spawn_on(&self.runtime, "mirror-salvage", async move {
             let log = loop {
                 match replicas.partition(id) {
@@ -24,7 +24,7 @@ impl ManagerTask {
                     None => tokio::time::sleep(LOOK_AGAIN).await,
                 }
             };
-            let result = salvage.save(&log, wanted).await;
+            let result = salvage.save(&log, wanted, now_ms).await;
             let _ = messages.send(Message::Event(id, MirrorEvent::Salvaged { token: wanted.token, result }));
         });
         self.replace_watcher(id, task.abort_handle());

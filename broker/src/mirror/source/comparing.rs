@@ -3,6 +3,8 @@
 //! A source of any kind sends headers in the answer to an ordinary consumer Fetch. The search reads few of them:
 //! it goes down in growing steps and then up by halves (`log::agreement`).
 
+use std::ops::Range;
+
 use common::ids::*;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{BrokerId as WireBroker, FetchRequest, TopicName};
@@ -40,6 +42,19 @@ pub struct Found {
     pub source_compacts: bool,
 }
 
+/// A source tells only whether it compacts now. Its log shows whether it did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gap {
+    None,
+    OnlyHere,
+    AtSourceToo,
+}
+
+/// `mark` is the first batch that a log has from `offset` on.
+fn holds_whole(mark: &BatchMark, offset: Offset) -> bool {
+    mark.base_offset <= offset && mark.has_all_records()
+}
+
 impl Compared<'_> {
     /// `expected`: up to where both logs were equal once. `there`: what the source lets consumers read.
     pub async fn search(&self, there: SourceBounds, expected: Offset) -> Result<Found, SourceFailure> {
@@ -68,7 +83,43 @@ impl Compared<'_> {
         let found = self.search(there, begin).await?.agreement;
         let is_doubted =
             recopy || found.end > found.proven && !self.has_same_epoch(found.end.plus(-1)).await?;
-        Ok(shared_end(begin, found, is_doubted))
+        let end = shared_end(begin, found, is_doubted);
+        // Below an equal batch, a cleaner can have taken records here, or a tombstone at the source.
+        if recopy
+            && end.is_some()
+            && (self.local.compacts() || policy::source_compacts(self.client, &self.at.topic).await?)
+        {
+            return Ok(Some(Offset::ZERO));
+        }
+        Ok(end)
+    }
+
+    /// Looks at the first record that the cleaner here has removed among the source's offsets `there`.
+    pub async fn first_gap(&self, there: Range<Offset>) -> Result<Gap, SourceFailure> {
+        let here = self.local.log_range();
+        let (mut next, end) = (here.log_start.max(there.start), here.compacted_end.min(there.end));
+        while next < end {
+            let marks = self.local_marks(next)?;
+            let from = next;
+            for mark in &marks {
+                if !holds_whole(mark, next) {
+                    break;
+                }
+                next = mark.end_offset();
+            }
+            if next == from {
+                let is_kept =
+                    self.source_marks(next, end).await?.first().is_some_and(|it| holds_whole(it, next));
+                return Ok(if is_kept { Gap::OnlyHere } else { Gap::AtSourceToo });
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(Gap::None)
+    }
+
+    fn local_marks(&self, from: Offset) -> Result<Vec<BatchMark>, SourceFailure> {
+        let marks = self.local.marks(from, MARKS_AT_ONCE);
+        marks.map_err(|error| SourceFailure::CouldNotAsk(format!("the local log: {error}")))
     }
 
     async fn has_same_epoch(&self, offset: Offset) -> Result<bool, SourceFailure> {
@@ -101,8 +152,7 @@ impl Compared<'_> {
                 SearchStep::Found(agreement) => return Ok(agreement),
                 SearchStep::Read { from } => from,
             };
-            let here = self.local.marks(from, MARKS_AT_ONCE);
-            let here = here.map_err(|error| SourceFailure::CouldNotAsk(format!("the local log: {error}")))?;
+            let here = self.local_marks(from)?;
             search.compare(&here, &self.source_marks(from, there.log_end).await?);
         }
         Err(SourceFailure::CouldNotAsk("its log cannot be compared: the search does not end".to_owned()))
@@ -167,31 +217,54 @@ impl Compared<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use protocol::record_batch::BatchBuilder;
+
     use super::*;
-    use crate::mirror::testing::{FakePartition, FakeSource, TOPIC, batch, topic_id};
+    use crate::mirror::testing::{FakePartition, FakeSource, TOPIC, batch, next_offset, topic_id};
+
+    const THERE: SourceBounds = SourceBounds { log_start: Offset(0), log_end: Offset(9) };
+
+    struct Logs {
+        source: FakeSource,
+        client: Arc<SourceClient>,
+        at: At,
+        local: Arc<FakePartition>,
+    }
+
+    impl Logs {
+        fn new(here: &[Bytes], there: &[Bytes]) -> Logs {
+            let (source, local) = (FakeSource::new(there.to_vec()), FakePartition::new(5));
+            local.state.lock().log = here.concat();
+            local.state.lock().log_end = here.last().map_or(0, next_offset);
+            let at = At { topic: TOPIC.into(), partition: 0, epoch: LeaderEpoch(9) };
+            Logs { client: source.client(), source, at, local }
+        }
+
+        fn compacted(here: &[Bytes], there: &[Bytes]) -> Logs {
+            let logs = Logs::new(here, there);
+            logs.local.state.lock().compacts = true;
+            logs
+        }
+
+        fn compared(&self) -> Compared<'_> {
+            let Logs { client, at, local, .. } = self;
+            Compared { client, address: "source:9092", at, topic_id: topic_id(), local: &**local }
+        }
+    }
 
     /// A source of any kind: it knows nothing of the question.
     #[tokio::test]
     async fn an_ordinary_fetch_tells_where_two_logs_part() {
-        let source = FakeSource::new(vec![batch(0, 3, 1), batch(3, 2, 1), batch(5, 4, 2)]);
-        let client = source.client();
-        let local = FakePartition::new(5);
-        {
-            let mut state = local.state.lock();
-            state.log = [batch(0, 3, 1), batch(3, 2, 1), batch(5, 1, 3)].concat();
-            state.log_end = 6;
-        }
-        let at = At { topic: TOPIC.into(), partition: 0, epoch: LeaderEpoch(3) };
-        let compared = Compared {
-            client: &client,
-            address: "source:9092",
-            at: &at,
-            topic_id: topic_id(),
-            local: &*local,
-        };
-        let there = SourceBounds { log_start: Offset(0), log_end: Offset(9) };
+        let logs = Logs::new(
+            &[batch(0, 3, 1), batch(3, 2, 1), batch(5, 1, 3)],
+            &[batch(0, 3, 1), batch(3, 2, 1), batch(5, 4, 2)],
+        );
+        let compared = logs.compared();
         for expected in [0, 3, 5] {
-            let found = compared.search(there, Offset(expected)).await.unwrap();
+            let found = compared.search(THERE, Offset(expected)).await.unwrap();
             assert_eq!(
                 found.agreement,
                 Agreement { end: Offset(5), proven: Offset(5), shared: true },
@@ -199,36 +272,62 @@ mod tests {
             );
         }
         // Whether a cleaner is behind a difference has to be known before it counts.
-        assert!(matches!(compared.search(there, Offset(6)).await, Err(SourceFailure::CouldNotAsk(_))));
-        local.state.lock().compacts = true;
-        let found = compared.search(there, Offset(6)).await.unwrap();
+        assert!(matches!(compared.search(THERE, Offset(6)).await, Err(SourceFailure::CouldNotAsk(_))));
+        logs.local.state.lock().compacts = true;
+        let found = compared.search(THERE, Offset(6)).await.unwrap();
         assert_eq!(found.agreement.end, Offset(5), "no cleaner changes an epoch");
     }
 
     /// The source's cleaner has dropped the offsets 3 and 4, which the release at offset 5 calls shared.
     #[tokio::test]
     async fn the_epochs_tell_whether_a_gap_below_the_release_is_shared() {
-        let source = FakeSource::new(vec![batch(0, 3, 1), batch(5, 4, 9)]);
-        let (client, local) = (source.client(), FakePartition::new(5));
-        let at = At { topic: TOPIC.into(), partition: 0, epoch: LeaderEpoch(9) };
-        let compared = Compared {
-            client: &client,
-            address: "source:9092",
-            at: &at,
-            topic_id: topic_id(),
-            local: &*local,
-        };
-        let there = SourceBounds { log_start: Offset(0), log_end: Offset(9) };
         // The epoch of both offsets here, and at the source -> the cut
         for (here, at_source, cut) in [(1, 1, 5), (2, 2, 5), (2, 1, 3), (1, 2, 3), (3, 2, 3)] {
-            {
-                let mut state = local.state.lock();
-                (state.log, state.log_end) = ([batch(0, 3, 1), batch(3, 2, here)].concat(), 5);
-                state.compacts = true;
-            }
-            source.state.lock().epoch_starts = vec![(1, 0), (at_source, 3), (9, 5)];
-            let found = compared.shared_end(there, Offset(5), false).await;
+            let logs =
+                Logs::compacted(&[batch(0, 3, 1), batch(3, 2, here)], &[batch(0, 3, 1), batch(5, 4, 9)]);
+            logs.source.state.lock().epoch_starts = vec![(1, 0), (at_source, 3), (9, 5)];
+            let found = logs.compared().shared_end(THERE, Offset(5), false).await;
             assert_eq!(found, Ok(Some(Offset(cut))), "{here} {at_source}");
+        }
+    }
+
+    /// The source was restored, and has written offset 3 again under the same epoch.
+    #[tokio::test]
+    async fn batches_that_no_cleaner_has_touched_differ_in_a_compacted_topic_too() {
+        let other =
+            BatchBuilder::new().base_offset(3).leader_epoch(1).record(7, None, Some(b"other")).build();
+        let logs =
+            Logs::compacted(&[batch(0, 3, 1), batch(3, 1, 1)], &[batch(0, 3, 1), other, batch(4, 5, 1)]);
+        assert_eq!(logs.compared().shared_end(THERE, Offset(4), false).await, Ok(Some(Offset(3))));
+    }
+
+    #[tokio::test]
+    async fn a_recopy_keeps_nothing_of_a_compacted_log() {
+        let logs = Logs::compacted(&[batch(0, 5, 1)], &[batch(0, 5, 1), batch(5, 4, 1)]);
+        for (recopy, cut) in [(false, 5), (true, 0)] {
+            assert_eq!(logs.compared().shared_end(THERE, Offset(5), recopy).await, Ok(Some(Offset(cut))));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_first_gap_here_tells_whether_the_source_has_compacted_too() {
+        let whole = [batch(0, 3, 1), batch(3, 2, 1), batch(5, 4, 1)];
+        let dropped = [batch(0, 3, 1), batch(5, 4, 1)];
+        let rest = BatchBuilder::new().base_offset(3).leader_epoch(1).skip_offsets(1).record(7, None, None);
+        let thinned = [batch(0, 3, 1), rest.build(), batch(5, 4, 1)];
+        // The log here, the source's log, and the source's log start
+        let table: [(&[Bytes], &[Bytes], _, _); 6] = [
+            (&whole, &dropped, 0, Gap::None),
+            (&dropped, &whole, 0, Gap::OnlyHere),
+            (&thinned, &whole, 0, Gap::OnlyHere),
+            (&dropped, &whole[2..], 5, Gap::None),
+            (&dropped, &thinned, 0, Gap::AtSourceToo),
+            (&thinned, &dropped, 0, Gap::AtSourceToo),
+        ];
+        for (row, (here, there, start, gap)) in table.into_iter().enumerate() {
+            let logs = Logs::new(here, there);
+            logs.local.state.lock().compacted_end = 9;
+            assert_eq!(logs.compared().first_gap(Offset(start)..Offset(9)).await, Ok(gap), "row {row}");
         }
     }
 }

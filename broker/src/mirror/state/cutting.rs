@@ -5,7 +5,7 @@ use common::metadata::record::CutKind;
 use common::mirror_state::MirrorState;
 
 use super::effect::MirrorEffect;
-use super::event::NotSaved;
+use super::event::{NotSaved, SourceBounds};
 use super::failure::Moment;
 use super::{Action, Effects, MirrorPartition};
 
@@ -15,6 +15,8 @@ pub(super) struct PlannedCut {
     pub offset: Offset,
     pub highest_batch_epoch: LeaderEpoch,
     pub source_cut_id: Option<CutId>,
+    /// Of PREPARING, if the source's log begins later than the log here.
+    pub later_source: Option<SourceBounds>,
 }
 
 impl MirrorPartition {
@@ -23,13 +25,20 @@ impl MirrorPartition {
         // leader of a still later one may replace it.
         let recorded = self.record.as_ref().map_or(LeaderEpoch::UNKNOWN, |record| record.leader_epoch);
         let highest_batch_epoch = highest_batch_epoch.max(recorded);
-        let cut = PlannedCut { kind: CutKind::Stopping, offset, highest_batch_epoch, source_cut_id: None };
+        let cut = PlannedCut {
+            kind: CutKind::Stopping,
+            offset,
+            highest_batch_epoch,
+            source_cut_id: None,
+            later_source: None,
+        };
         self.begin(Action::Salvage(cut), out);
     }
 
     pub(super) fn prepare_at(&mut self, cut: PlannedCut, local_end: Offset, at: Moment, out: &mut Effects) {
         // After a failed attempt the reason of that attempt tells the operator more.
-        if cut.offset < local_end && !self.shown.reason.starts_with(NOT_SAVED) {
+        let takes_records = cut.offset < local_end || cut.later_source.is_some();
+        if takes_records && !self.shown.reason.starts_with(NOT_SAVED) {
             self.show(MirrorState::Preparing, "the leader saves records before the cut".to_owned(), at, out);
         }
         self.begin(Action::Salvage(cut), out);
@@ -37,11 +46,12 @@ impl MirrorPartition {
 
     pub(super) fn salvage_effect(&self, cut: PlannedCut) -> MirrorEffect {
         let is_optional = cut.kind == CutKind::Stopping || self.facts.no_salvage;
-        MirrorEffect::Salvage { token: self.token(), kind: cut.kind, offset: cut.offset, is_optional }
+        let PlannedCut { kind, offset, later_source, .. } = cut;
+        MirrorEffect::Salvage { token: self.token(), kind, offset, later_source, is_optional }
     }
 
     pub(super) fn proposal_effect(&self, cut: PlannedCut) -> MirrorEffect {
-        let PlannedCut { kind, offset, highest_batch_epoch, source_cut_id } = cut;
+        let PlannedCut { kind, offset, highest_batch_epoch, source_cut_id, .. } = cut;
         let (token, association, leader_epoch) =
             (self.token(), self.facts.association, self.facts.leader_epoch);
         MirrorEffect::ProposeCut {

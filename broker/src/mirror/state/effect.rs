@@ -7,7 +7,7 @@ use common::mirror_state::MirrorState;
 
 use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
 
-use super::event::{SourceLeader, Token};
+use super::event::{SourceBounds, SourceLeader, Token};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum MirrorEffect {
@@ -42,6 +42,8 @@ pub enum MirrorEffect {
         token: Token,
         kind: CutKind,
         offset: Offset,
+        /// The copy will follow this log start, so the older records are saved too.
+        later_source: Option<SourceBounds>,
         is_optional: bool,
     },
     ProposeCut {

@@ -142,7 +142,8 @@ impl MirrorPartition {
         // No batch here lies above the leader epoch (rules.md#byte-identical).
         let highest_batch_epoch = self.facts.leader_epoch;
         // Nothing of this log goes, so nothing is saved here. The source has saved what its own cut took.
-        self.begin(Action::ProposeCut(PlannedCut { kind, offset, highest_batch_epoch, source_cut_id }), out);
+        let cut = PlannedCut { kind, offset, highest_batch_epoch, source_cut_id, later_source: None };
+        self.begin(Action::ProposeCut(cut), out);
     }
 
     /// Starts the fetcher once the leader epoch is at least the source's.

@@ -6,7 +6,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 
 use super::cutting::PlannedCut;
-use super::event::{LastMirrored, SourcePosition};
+use super::event::{LastMirrored, SourceBounds, SourcePosition};
 use super::facts::MirrorFacts;
 use super::failure::{Moment, SourceFailure};
 use super::shared::deleted_by;
@@ -155,12 +155,11 @@ impl MirrorPartition {
                 // The cuts the source made up to this answer are in it: offset and id are of one answer and
                 // are committed together.
                 let (kind, source_cut_id) = (CutKind::Preparing, position.newest_cut);
-                self.prepare_at(
-                    PlannedCut { kind, offset, highest_batch_epoch, source_cut_id },
-                    local_end,
-                    at,
-                    out,
-                );
+                let source = SourceBounds { log_start: position.log_start, log_end: position.log_end };
+                let later_source =
+                    (source.log_start.min(offset) > position.local.log_start).then_some(source);
+                let cut = PlannedCut { kind, offset, highest_batch_epoch, source_cut_id, later_source };
+                self.prepare_at(cut, local_end, at, out);
             }
         }
     }

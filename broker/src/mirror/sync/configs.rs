@@ -79,6 +79,22 @@ pub fn difference(
     (!set.is_empty() || !unset.is_empty()).then_some(ConfigChange { set, unset })
 }
 
+impl ConfigChange {
+    /// For a topic in which some leader has not made its PREPARING cut. With the source's retention, that leader would
+    /// give its older records up before it has saved them. A limit that keeps more passes, because the other
+    /// partitions may be copying already. `None`: nothing else changes.
+    pub fn without_retention(mut self, current: Option<&ConfigMap>) -> Option<ConfigChange> {
+        let may_change = |key: &str| !["cleanup.policy", "retention.ms", "retention.bytes"].contains(&key);
+        let keeps_more = |key: &str, value: &str| {
+            let old = current.and_then(|configs| configs.get(key)?.parse::<i64>().ok());
+            value.parse::<i64>().is_ok_and(|new| new < 0 || old.is_some_and(|old| (0..=new).contains(&old)))
+        };
+        self.set.retain(|key, value| may_change(key) || keeps_more(key, value));
+        self.unset.retain(|key| may_change(key));
+        (self != ConfigChange::default()).then_some(self)
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -133,6 +149,29 @@ pub(crate) mod tests {
         assert_eq!(refusal(&result), None);
         result.error_code = ErrorCode::TopicAuthorizationFailed.code();
         assert_eq!(refusal(&result).as_deref(), Some("TOPIC_AUTHORIZATION_FAILED"));
+    }
+
+    #[test]
+    fn before_the_preparing_cut_only_the_other_keys_change() {
+        let change = |wanted| {
+            let current = here(&[("retention.bytes", "-1"), ("cleanup.policy", "compact")]);
+            let change = difference(&here(wanted), Some(&current), &default_settings());
+            change.unwrap().without_retention(Some(&current))
+        };
+        assert_eq!(change(&[("retention.ms", "1")]), None);
+        let other = ConfigChange { set: here(&[("segment.ms", "5")]), unset: Vec::new() };
+        assert_eq!(change(&[("retention.ms", "1"), ("segment.ms", "5")]), Some(other));
+    }
+
+    #[test]
+    fn before_the_preparing_cut_a_longer_retention_is_copied() {
+        for (old, new, passes) in
+            [("10", "20", true), ("10", "-1", true), ("10", "5", false), ("-1", "20", false)]
+        {
+            let change = ConfigChange { set: here(&[("retention.ms", new)]), unset: Vec::new() };
+            let passed = change.without_retention(Some(&here(&[("retention.ms", old)])));
+            assert_eq!(passed.is_some(), passes, "{old} to {new}");
+        }
     }
 
     #[test]

@@ -88,14 +88,16 @@ impl SyncJob for Refresh {
             gone.extend(topics::made_anew(&image, &self.mirror, &listing));
             self.report_gone(gone, remarks).await;
         }
-        self.create_and_grow(&plan, remarks).await;
+        let has_configs = self.create_and_grow(&plan, remarks).await;
         self.sync_configs(&plan, *next_chunk, remarks).await;
         *next_chunk += CHUNKS_IN_A_CYCLE;
         if *next_chunk * CHUNK >= plan.present.len() {
             *next_chunk = 0;
             remarks.next_cycle();
         }
-        Ok(())
+        // After a failed cycle the runner tries again soon. A new topic must not wait for the whole interval.
+        let why = || SourceFailure::CouldNotAsk("it has not told the configs of new topics".to_owned());
+        has_configs.then_some(()).ok_or_else(why)
     }
 
     /// Topics that wait to be created, and patterns that were just set.
@@ -182,11 +184,16 @@ impl Refresh {
         fault::point("mirror.source_deleted.answered", &self.mirror).await;
     }
 
-    async fn create_and_grow(&self, plan: &TopicPlan, remarks: &mut Remarks) {
+    /// `false`: the source could not be asked for the configs of some new topics.
+    async fn create_and_grow(&self, plan: &TopicPlan, remarks: &mut Remarks) -> bool {
+        let mut has_configs = true;
         for chunk in plan.creates.chunks(CHUNK) {
             let names: Vec<Arc<str>> = chunk.iter().map(|(name, ..)| name.clone()).collect();
             // Created with its configs, or later: never with the wrong ones.
-            let Some(configs) = self.configs_of(&names, remarks).await else { continue };
+            let Some(configs) = self.configs_of(&names, remarks).await else {
+                has_configs = false;
+                continue;
+            };
             let (mut creates, mut created) = (Vec::new(), Vec::new());
             for (name, topic_id, partitions) in chunk {
                 let Some(configs) = configs.get(name) else {
@@ -218,6 +225,7 @@ impl Refresh {
             let names: Vec<Arc<str>> = plan.grows.iter().map(|(name, ..)| name.clone()).collect();
             self.propose("new partitions", &names, request, remarks).await;
         }
+        has_configs
     }
 
     async fn sync_configs(&self, plan: &TopicPlan, first_chunk: usize, remarks: &mut Remarks) {
@@ -231,7 +239,11 @@ impl Refresh {
                     ConfigResource { resource_type: ConfigResourceType::Topic, name: name.clone() };
                 let current = image.configs.get(&resource).map(|configs| &**configs);
                 let Some(topic) = image.topic(name) else { continue };
-                if let Some(change) = configs::difference(wanted, current, &excluded) {
+                let mut change = configs::difference(wanted, current, &excluded);
+                if topic.partitions.iter().any(|partition| partition.mirror.preparing_cut.is_none()) {
+                    change = change.and_then(|change| change.without_retention(current));
+                }
+                if let Some(change) = change {
                     changed.push(name.clone());
                     changes.push(wire::Configs {
                         mirror: self.mirror.to_string(),

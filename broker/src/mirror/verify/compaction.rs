@@ -15,6 +15,8 @@ pub struct CompactionRules {
     pub now_ms: i64,
     /// The shorter one of the two sides.
     pub delete_retention_ms: i64,
+    /// No cleaner works at the source, so no cleaner excuses what the copy lacks.
+    pub source_keeps_all: bool,
 }
 
 impl CompactionRules {

@@ -211,6 +211,7 @@ impl Comparison {
         }
         let lack = match self.compaction {
             None => Lack::Missing,
+            Some(rules) if rules.source_keeps_all && side == Side::Source => Lack::Missing,
             Some(rules) => self.lane(side.other()).lacking.lacks(&record, &rules)?,
         };
         match lack {

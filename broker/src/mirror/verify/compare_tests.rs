@@ -9,10 +9,14 @@ fn batch(base: i64, values: &[&str]) -> Bytes {
     builder.build()
 }
 
-const RULES: CompactionRules = CompactionRules { now_ms: 1_000, delete_retention_ms: 100 };
+const RULES: CompactionRules =
+    CompactionRules { now_ms: 1_000, delete_retention_ms: 100, source_keeps_all: false };
 
 fn compare(from: i64, to: i64, compacted: bool, local: &[Bytes], source: &[Bytes]) -> Tally {
-    let mut comparison = Comparison::new(from, to, compacted.then_some(RULES));
+    tally_of(Comparison::new(from, to, compacted.then_some(RULES)), local, source)
+}
+
+fn tally_of(mut comparison: Comparison, local: &[Bytes], source: &[Bytes]) -> Tally {
     let (mut local, mut source) = (local.iter(), source.iter());
     loop {
         let side = match comparison.advance().unwrap() {
@@ -128,6 +132,15 @@ fn a_newer_record_with_the_key_explains_older_ones() {
     assert_eq!(lacking(3, &all[..2], &all), (0, 1, Some(2)), "the newest of a");
     // What explains has to be on the side that lacks.
     assert_eq!(lacking(3, &all[1..2], &all), (0, 2, Some(0)));
+}
+
+#[test]
+fn what_only_the_cleaner_of_the_copy_has_dropped_is_missing() {
+    let all = [keyed(0, "a", Some("1"), 7), keyed(1, "a", Some("2"), 7)];
+    let rules = Some(CompactionRules { source_keeps_all: true, ..RULES });
+    let found = |here, there| tally_of(Comparison::new(0, 2, rules), here, there);
+    assert_eq!(found(&all[1..], &all).missing, 1);
+    assert_eq!(found(&all, &all[1..]).compacted, 1, "the source may have compacted earlier");
 }
 
 #[test]

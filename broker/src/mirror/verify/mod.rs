@@ -3,6 +3,7 @@
 pub mod compaction;
 pub mod compare;
 pub mod expand;
+pub mod head;
 pub mod policy;
 pub mod run;
 

@@ -1,5 +1,6 @@
 //! How both sides of a topic clean their logs, brokers' defaults included.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -23,6 +24,13 @@ pub struct CleaningPolicy {
     pub retention: Option<Retention>,
 }
 
+impl CleaningPolicy {
+    /// A source that does not tell its policy may well compact.
+    pub fn keeps_all(self) -> bool {
+        !self.compacts && self.delete_retention_ms.is_some()
+    }
+}
+
 /// Rules for a comparison, if either side compacts: what one side has dropped, the other lacks.
 pub fn rules(here: CleaningPolicy, source: CleaningPolicy, now_ms: i64) -> Option<CompactionRules> {
     if !here.compacts && !source.compacts {
@@ -30,19 +38,23 @@ pub fn rules(here: CleaningPolicy, source: CleaningPolicy, now_ms: i64) -> Optio
     }
     let retentions = [here.delete_retention_ms, source.delete_retention_ms];
     let delete_retention_ms = retentions.into_iter().flatten().min().unwrap_or(0);
-    Some(CompactionRules { now_ms, delete_retention_ms })
+    Some(CompactionRules { now_ms, delete_retention_ms, source_keeps_all: source.keeps_all() })
 }
 
 /// The source's policy. If the source does not tell it (no permission to describe configs), returns the default,
 /// so that only this cluster's policy decides.
 pub async fn of_source(client: &SourceClient, topic: &Arc<str>) -> CleaningPolicy {
-    let request = Request::DescribeConfigs(configs::request(std::slice::from_ref(topic)));
-    match client.call(request).await {
-        Ok((Response::DescribeConfigs(answer), _)) => {
-            answer.results.iter().find(|result| result.error_code == 0).map(told).unwrap_or_default()
-        }
-        _ => CleaningPolicy::default(),
-    }
+    of_topics(client, std::slice::from_ref(topic)).await.remove(&**topic).unwrap_or_default()
+}
+
+/// The policies that the source tells, by topic.
+pub async fn of_topics(client: &SourceClient, topics: &[Arc<str>]) -> HashMap<String, CleaningPolicy> {
+    let request = Request::DescribeConfigs(configs::request(topics));
+    let Ok((Response::DescribeConfigs(answer), _)) = client.call(request).await else {
+        return HashMap::new();
+    };
+    let results = answer.results.iter().filter(|result| result.error_code == 0);
+    results.map(|result| (result.resource_name.to_string(), told(result))).collect()
 }
 
 /// Whether a cleaner works at the source. Unlike above, a source that does not tell is never taken for a source
@@ -111,8 +123,10 @@ mod tests {
         let plain = CleaningPolicy { compacts: false, delete_retention_ms: Some(90), retention: None };
         let compacting = CleaningPolicy { compacts: true, delete_retention_ms: Some(50), retention: None };
         assert_eq!(rules(plain, plain, 7), None);
-        let expected = Some(CompactionRules { now_ms: 7, delete_retention_ms: 50 });
-        assert_eq!(rules(plain, compacting, 7), expected);
-        assert_eq!(rules(compacting, CleaningPolicy::default(), 7), expected);
+        let expected =
+            |source_keeps_all| Some(CompactionRules { now_ms: 7, delete_retention_ms: 50, source_keeps_all });
+        assert_eq!(rules(plain, compacting, 7), expected(false));
+        assert_eq!(rules(compacting, CleaningPolicy::default(), 7), expected(false));
+        assert_eq!(rules(compacting, plain, 7), expected(true));
     }
 }

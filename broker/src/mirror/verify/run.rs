@@ -1,5 +1,6 @@
 //! Reads both sides of one partition, a few batches at a time.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,11 +15,13 @@ use thiserror::Error;
 use crate::mirror::deps::{LocalPartition, SourceConnection};
 use crate::mirror::fetcher::session::{Limits, SourceSession, Wanted};
 use crate::mirror::source::SourceClient;
+use crate::mirror::source::comparing::{Compared, Gap};
 use crate::mirror::source::lineage::{self, At};
 use crate::mirror::state::{SourceFailure, SourceLeader};
 
 use super::compaction::CompactionRules;
 use super::compare::{Comparison, Need, Progress, Side, Tally};
+use super::head::{Expected, Head};
 
 /// Read at once from each side; a batch that is larger comes alone. The source may be far away.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
@@ -40,20 +43,9 @@ pub struct Verified {
 /// The offsets that lie outside the compared range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outside {
-    /// Below the copy's log start, although the source's retention keeps them.
-    pub missing_at_start: i64,
+    pub head: Head,
     pub at_source: i64,
     pub here: i64,
-}
-
-/// Which of the source's records the copy must have.
-#[derive(Clone, Copy, Debug)]
-pub enum Expected {
-    All,
-    /// Those with this timestamp or a newer one.
-    Since(i64),
-    /// The copy may begin anywhere: it is released, or it holds all that `retention.bytes` keeps.
-    FromItsOwnStart,
 }
 
 /// Why a partition could not be compared.
@@ -80,7 +72,8 @@ pub struct VerifyTarget {
     pub until: Option<Offset>,
     /// Then it tells how far it has come.
     pub ends_at: Option<Instant>,
-    pub expected: Expected,
+    pub expected_by_source: Expected,
+    pub expected_here: Expected,
 }
 
 /// Compares from the higher log start to the lower end: what the source serves to readers of committed
@@ -104,30 +97,31 @@ pub async fn verify_partition(
     if let Some(until) = target.until {
         to = to.min(until);
     }
-    let first_expected = match target.expected {
-        _ if bounds.log_start >= own_start => None,
-        Expected::FromItsOwnStart => None,
-        Expected::All => Some(bounds.log_start),
-        Expected::Since(oldest_ms) => {
-            lineage::offset_for_time(client, &address, &at, oldest_ms).await.map_err(text)?
-        }
-    };
+    let lacking = bounds.log_start..own_start.min(bounds.log_end);
+    let head = head_of(client, &address, &at, lacking, &target).await.map_err(text)?;
     let offsets = |from: Offset, to: Offset| (to.0 - from.0).max(0);
-    let missing_at_start = first_expected.map_or(0, |first| offsets(first, own_start.min(bounds.log_end)));
+    let told = offsets(from, to) + head.missing + head.expired_here;
     let outside = Outside {
-        missing_at_start,
-        at_source: (offsets(bounds.log_start, bounds.log_end) - offsets(from, to) - missing_at_start).max(0),
+        head,
+        at_source: (offsets(bounds.log_start, bounds.log_end) - told).max(0),
         here: offsets(here.log_start_offset, here.high_watermark) - offsets(from, to),
     };
     if from >= to {
         return Ok(Verified { from, to: from, tally: Tally::default(), until: None, outside });
+    }
+    let mut compaction = target.compaction;
+    if let Some(rules) = compaction.as_mut().filter(|rules| rules.source_keeps_all) {
+        let logs =
+            Compared { client, address: &address, at: &at, topic_id: target.id.topic_id, local: &*partition };
+        rules.source_keeps_all =
+            logs.first_gap(bounds.log_start..to).await.map_err(text)? != Gap::AtSourceToo;
     }
     let client_id = format!("broker-mirror-verifier-{}", client.mirror);
     let opened = client.open(&address, &client_id, LARGEST_ANSWER_BYTES).await.map_err(text)?;
     let mut source =
         SourceReader { connection: opened.connection, leader, target: target.clone(), next: from };
     let mut local_next = from;
-    let mut comparison = Comparison::new(from.0, to.0, target.compaction);
+    let mut comparison = Comparison::new(from.0, to.0, compaction);
     let ends = match target.compaction {
         Some(_) => (here.high_watermark, bounds.log_end),
         None => (to, to),
@@ -161,6 +155,35 @@ pub async fn verify_partition(
         tokio::task::yield_now().await;
     }
     Ok(Verified { from, to, tally: comparison.tally(), until: None, outside })
+}
+
+/// `lacking`: the offsets that the source has below the copy's log start.
+async fn head_of(
+    client: &SourceClient,
+    address: &str,
+    at: &At,
+    lacking: Range<Offset>,
+    target: &VerifyTarget,
+) -> Result<Head, SourceFailure> {
+    let end = lacking.end;
+    let first_since = |oldest_ms: i64| async move {
+        lineage::offset_for_time(client, address, at, oldest_ms).await.map(|first| first.unwrap_or(end))
+    };
+    let first = match target.expected_by_source {
+        _ if lacking.is_empty() => end,
+        Expected::FromItsOwnStart => end,
+        Expected::All => lacking.start,
+        Expected::Since(oldest_ms) => first_since(oldest_ms).await?,
+    };
+    let first_kept_here = match target.expected_here {
+        _ if first >= end => end,
+        Expected::FromItsOwnStart => end,
+        Expected::All => first,
+        // Records without a timestamp do not tell their age.
+        Expected::Since(_) if first_since(0).await? >= end => first,
+        Expected::Since(oldest_ms) => first_since(oldest_ms).await?,
+    };
+    Ok(Head::of(first..end, first_kept_here))
 }
 
 fn text(failure: SourceFailure) -> VerifyError {

@@ -216,6 +216,7 @@ fn leader_batches(from: Offset, partition: &DescribedPartition) -> LeaderBatches
         last_offset: Offset(batch.last_offset),
         leader_epoch: LeaderEpoch(batch.leader_epoch),
         crc: batch.crc.cast_unsigned(),
+        origin: None,
     };
     LeaderBatches {
         from,

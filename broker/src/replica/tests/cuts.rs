@@ -7,6 +7,7 @@ use protocol::ErrorCode;
 use tokio::time::Instant;
 
 use super::cluster::*;
+use crate::replica::state::ReplicaEvent;
 use crate::replica::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -40,6 +41,24 @@ async fn a_cut_is_applied_by_every_replica_before_it_goes_on() {
         let cut = image.partition(id(0)).and_then(|partition| partition.mirror.cuts.last().cloned());
         let noted = cluster.broker(broker).replicas.log_manager().applied_cut(id(0));
         assert_eq!(noted, cut.map(|cut| cut.id));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_of_a_copy_sends_no_producer_elsewhere_while_it_applies_a_cut() {
+    use ErrorCode::{NotLeaderOrFollower, ReadOnlyTopic};
+    for (is_copy, of_leader) in [(true, ReadOnlyTopic), (false, NotLeaderOrFollower)] {
+        let cluster = Cluster::start(2, 2).await;
+        cluster.create_topic(1);
+        if is_copy {
+            cluster.add_to_mirror();
+        }
+        for (broker, expected) in [(1, of_leader), (2, NotLeaderOrFollower)] {
+            let partition = cluster.partition(broker, 0);
+            partition.apply(&mut partition.lock(), ReplicaEvent::Suspended);
+            let refused = cluster.produce(broker, 1, 1).map(|_| ()).map_err(|error| error.code());
+            assert_eq!(refused, Err(expected), "broker {broker}, a copy: {is_copy}");
+        }
     }
 }
 

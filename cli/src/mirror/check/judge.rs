@@ -62,11 +62,11 @@ pub fn is_new(topic: &SurveyedTopic) -> bool {
     !topic.exists_here && topic.obstacle.is_none() && topic.partitions >= 0
 }
 
-fn is_other_cluster(answer: &CheckMirrorSourceResponse) -> bool {
+pub fn is_other_cluster(answer: &CheckMirrorSourceResponse) -> bool {
     answer.source_error_code == ErrorCode::InconsistentClusterId.code()
 }
 
-fn reason(answer: &CheckMirrorSourceResponse) -> String {
+pub fn reason(answer: &CheckMirrorSourceResponse) -> String {
     answer.source_error_message.as_deref().unwrap_or("no reason was told").to_owned()
 }
 

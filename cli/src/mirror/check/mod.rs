@@ -114,6 +114,43 @@ pub async fn check_source(
     Ok(Checks { rows, remedies, topics: facts.survey.map(|survey| survey.topics), has_same_login })
 }
 
+/// Before an `alter` of the address. Refuses only if a wrong cluster answers: the source may not be at its new address
+/// yet.
+pub async fn require_same_source(
+    session: &mut Session,
+    mirror: &str,
+    changes: &BTreeMap<String, Option<String>>,
+) -> Result<(), Failure> {
+    let answer = async {
+        if session.are_controllers() {
+            return Err(Failure::refused("only brokers can try the source"));
+        }
+        // The stored secrets have no value here, and the cluster would not give them to a new address anyway.
+        let mut configs = visible_configs(session, mirror).await?.unwrap_or_default();
+        configs.extend(changes.clone());
+        let configs = configs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+        let config = Some(wire_configs(&configs));
+        let request = CheckMirrorSourceRequest { mirror_name: text(mirror), config, ..Default::default() };
+        accepted(mirror, session.call(request).await?)
+    };
+    let answer = answer.await;
+    session.renew();
+    let why = match answer {
+        Ok(answer) if judge::is_other_cluster(&answer) => {
+            return Err(Failure::refused(format!(
+                "the new address does not lead to the source of mirror {mirror}: {}. Nothing was changed. To copy from \
+                 another cluster, create another mirror",
+                judge::reason(&answer)
+            )));
+        }
+        Ok(answer) if answer.source_error_code == 0 => return Ok(()),
+        Ok(answer) => judge::reason(&answer),
+        Err(why) => why.to_string(),
+    };
+    eprintln!("warning: whether the new address leads to the source of mirror {mirror} is not known: {why}");
+    Ok(())
+}
+
 fn accepted(mirror: &str, answer: CheckMirrorSourceResponse) -> Result<CheckMirrorSourceResponse, Failure> {
     Failure::check(&format!("mirror {mirror}"), answer.error_code, answer.error_message.as_deref())?;
     Ok(answer)

@@ -235,6 +235,9 @@ impl Run {
             } else if checked.is_ok() {
                 (self.report.mirroring_after, self.report.cut_records) =
                     (Some(back.took), back.cuts.records());
+                for (label, text) in back.cuts.older.rows() {
+                    println!("{label}: {text}");
+                }
             }
             self.cut = back.cuts.remark();
             if self.failover.is_some() {

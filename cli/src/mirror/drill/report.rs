@@ -84,6 +84,10 @@ impl Report {
             if totals.missing_at_start > 0 {
                 differ += &format!("; the copy lacks the oldest {}", words::number(totals.missing_at_start));
             }
+            if totals.expired_here > 0 {
+                let older = words::count(totals.expired_here, "older offset");
+                differ += &format!("; the retention here is shorter, so only the source has {older}");
+            }
             match totals.partitions_not_compared {
                 0 => differ,
                 left => format!("{differ}; {} could not be compared", words::count(left, "partition")),
@@ -115,7 +119,7 @@ impl Report {
         let verify = self.verified.map(|totals| {
             json!({
                 "records": totals.records, "differing": totals.differing, "missing_at_start": totals.missing_at_start,
-                "partitions_not_compared": totals.partitions_not_compared,
+                "expired_here": totals.expired_here, "partitions_not_compared": totals.partitions_not_compared,
             })
         });
         json!({

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::cuts::Cuts;
-use super::gather::{MirrorLook, look_at};
+use super::gather::{MirrorLook, look_at, tells_of_wrong_cluster};
 use super::group_offsets;
 use super::history::Command;
 use super::missing::Missing;
@@ -75,7 +75,10 @@ impl Preview {
 
     /// The name of the source, if a cluster's file has its address.
     pub fn source(&self) -> String {
-        let site = self.look.head.source_bootstrap.as_deref().and_then(Site::known_at);
+        let MirrorLook { head, partitions, .. } = &self.look;
+        let reasons = partitions.iter().filter_map(|one| one.reason.as_deref());
+        let is_wrong = reasons.chain(head.source_error.as_deref()).any(tells_of_wrong_cluster);
+        let site = head.source_bootstrap.as_deref().filter(|_| !is_wrong).and_then(Site::known_at);
         site.as_ref().map_or("the source", Site::name).to_owned()
     }
 

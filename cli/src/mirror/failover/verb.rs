@@ -40,7 +40,8 @@ pub struct FailoverArguments {
     /// With --undo: if a broker cannot save the records, it cuts them all the same.
     #[arg(long, requires = "undo")]
     no_salvage: bool,
-    /// With --undo: if the log of the source begins later, delete the older records here. No broker saves them.
+    /// With --undo: delete the records below the log start of the source, which the brokers save first. Also accept
+    /// configs of the source that delete more records.
     #[arg(long, requires = "undo")]
     delete_older_records: bool,
     #[command(flatten)]

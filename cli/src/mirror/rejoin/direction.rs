@@ -1,7 +1,7 @@
 //! After a failover both clusters take writes, so an undo or a failback works at either cluster. At the wrong cluster
 //! the command cuts the records of production. These checks find the wrong cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::HistoryEntry;
@@ -62,6 +62,10 @@ impl Past {
         }
     }
 
+    pub fn failed_over_ms(&self, topics: &[String]) -> BTreeMap<String, i64> {
+        times_of(&self.releases, topics)
+    }
+
     fn topics(&self) -> BTreeSet<&str> {
         self.mirrors.iter().flat_map(|look| &look.partitions).map(|one| one.topic.as_str()).collect()
     }
@@ -69,6 +73,15 @@ impl Past {
 
 fn released_ms<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &str) -> Option<i64> {
     releases.into_iter().filter(|told| history::may_name(told, topic)).map(|told| told.at_ms).max()
+}
+
+fn times_of(releases: &[HistoryEntry], topics: &[String]) -> BTreeMap<String, i64> {
+    topics.iter().filter_map(|topic| Some((topic.clone(), released_ms(releases, topic)?))).collect()
+}
+
+pub async fn failed_over_ms(session: &mut Session, mirror: &str, topics: &[String]) -> BTreeMap<String, i64> {
+    let releases: Vec<_> = releases(session, mirror).await.into_iter().map(|entry| entry.told).collect();
+    times_of(&releases, topics)
 }
 
 /// The topics that this cluster has taken over last, and the topics for which no history tells that.

@@ -128,6 +128,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     let topics = topics.into_iter().collect();
     let mut rejoin =
         Rejoin { no_salvage, older, filters, ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks) };
+    rejoin.failed_over_ms = their_past.failed_over_ms(&rejoin.topics);
     if mirrors.iter().any(|mirror| *mirror.mirror_name == *name) {
         rejoin.filters.compare(&mut here, &name).await?;
         if !configs.is_empty() {

@@ -5,6 +5,7 @@ mod direction;
 pub mod failback;
 mod obstacles;
 mod plan;
+mod tombstones;
 pub mod verb;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ use uuid::Uuid;
 
 use super::change::{check_topics, text};
 use super::cuts::Cuts;
-use super::gather::look_at;
+use super::gather::{DescribedPartition, look_at};
 use super::history::Command;
 use super::older::OlderConsent;
 use super::reverse::Filters;
@@ -46,6 +47,8 @@ struct Rejoin {
     older: OlderConsent,
     /// The drill that had some of the topics when the command began.
     drill: Option<Drilled>,
+    /// When each topic was failed over, as far as a history tells that.
+    failed_over_ms: BTreeMap<String, i64>,
 }
 
 struct Drilled {
@@ -66,7 +69,9 @@ pub struct Rejoined {
     pub topics: Vec<String>,
     /// After a time-out it names the partitions that are left.
     pub standing: Standing,
+    /// Also those that an earlier try has caused.
     pub cuts: Cuts,
+    partitions: Vec<DescribedPartition>,
     pub took: Duration,
 }
 
@@ -80,6 +85,7 @@ impl Rejoin {
             may_cut,
             no_salvage: false,
             drill: None,
+            failed_over_ms: BTreeMap::new(),
             older: OlderConsent::default(),
         }
     }
@@ -144,7 +150,13 @@ impl Rejoin {
         if partitions.is_empty() {
             standing.check()?;
         }
-        Ok(Rejoined { topics: self.topics, standing, cuts: Cuts::of(&partitions), took: began.elapsed() })
+        Ok(Rejoined {
+            topics: self.topics,
+            standing,
+            cuts: Cuts::of(&partitions),
+            partitions,
+            took: began.elapsed(),
+        })
     }
 }
 
@@ -179,10 +191,11 @@ pub async fn fail_back(
     mirror: &str,
     topics: &[String],
     older: OlderConsent,
+    no_salvage: bool,
     command: &Command,
     progress: OnProgress<'_>,
 ) -> Result<Rejoined, Failure> {
-    let rejoin = Rejoin { older, ..Rejoin::new(mirror, topics.to_vec(), MayCut::Nothing) };
+    let rejoin = Rejoin { older, no_salvage, ..Rejoin::new(mirror, topics.to_vec(), MayCut::Nothing) };
     rejoin.plan(session).await?;
     rejoin.carry_out(session, command, progress).await
 }

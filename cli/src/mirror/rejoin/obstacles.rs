@@ -13,6 +13,8 @@ struct Obstacle {
     topic: String,
     /// Waiting does not help.
     lasts: bool,
+    /// The way out is a new copy of the whole log.
+    needs_recopy: bool,
     why: String,
 }
 
@@ -24,7 +26,8 @@ fn of_topic(topic: &PlannedTopic) -> Vec<Obstacle> {
     let obstacle = |code: i16, why: String| {
         // For Kafka's clients another topic id is only old metadata. Here the source has made the topic anew.
         let may_pass = |code: ErrorCode| code.retriable() && code != ErrorCode::InconsistentTopicId;
-        Obstacle { topic: name.to_owned(), lasts: !ErrorCode::from_code(code).is_some_and(may_pass), why }
+        let lasts = !ErrorCode::from_code(code).is_some_and(may_pass);
+        Obstacle { topic: name.to_owned(), lasts, needs_recopy: false, why }
     };
     if topic.error_code != 0 {
         let why = topic.error_message.as_deref().unwrap_or_default();
@@ -44,18 +47,36 @@ fn of_topic(topic: &PlannedTopic) -> Vec<Obstacle> {
     topic.partitions.iter().filter_map(of_partition).collect()
 }
 
-fn command(rejoin: &Rejoin, verb: &str, flags: &str, rest: &str) -> String {
+fn of_cleaner(topic: &PlannedTopic) -> Option<Obstacle> {
+    let (name, first) = (topic.name.to_string(), topic.partitions.iter().find(|one| one.lacks_records)?);
+    let why = format!(
+        "{name}-{}: the cleaner here has removed records that the source keeps",
+        first.partition_index
+    );
+    Some(Obstacle { topic: name, lasts: true, needs_recopy: true, why })
+}
+
+/// The command that saves the logs here and copies them anew. The topics must be writable.
+pub(super) fn recopy(rejoin: &Rejoin, flags: &str, topics: &BTreeSet<&str>) -> String {
+    command(rejoin, "add", flags, &format!("{} --recopy --delete-local-records", topic_flag(topics)))
+}
+
+pub(super) fn command(rejoin: &Rejoin, verb: &str, flags: &str, rest: &str) -> String {
     format!("kagami mirror {verb} {flags} --mirror {} {rest}", words::quoted(&rejoin.mirror))
 }
 
-fn topic_flag(topics: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+pub(super) fn topic_flag(topics: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names: Vec<String> = topics.into_iter().map(|topic| words::quoted(topic.as_ref())).collect();
     format!("--topic {}", names.join(" "))
 }
 
 impl Obstacles {
-    pub fn of(topics: &[PlannedTopic]) -> Obstacles {
+    pub(super) fn of(topics: &[PlannedTopic], may_cut: MayCut) -> Obstacles {
         let mut all: Vec<Obstacle> = topics.iter().flat_map(of_topic).collect();
+        // In a switchover the log here was production a moment ago, and production must not stay without a copy.
+        if may_cut != MayCut::Nothing {
+            all.extend(topics.iter().filter_map(of_cleaner));
+        }
         all.sort_by_key(|obstacle| !obstacle.lasts);
         Obstacles(all)
     }
@@ -81,8 +102,28 @@ impl Obstacles {
         Some(format!("{}{}", self.0.first()?.why, more.unwrap_or_default()))
     }
 
-    /// Only for the topics of a drill. Any other topic may hold production, and nobody should advise its deletion.
     fn way_out(&self, rejoin: &Rejoin, flags: &str) -> String {
+        format!("{}{}", self.way_to_recopy(rejoin, flags), self.way_out_of_drill(rejoin, flags))
+    }
+
+    fn way_to_recopy(&self, rejoin: &Rejoin, flags: &str) -> String {
+        let thinned = self.0.iter().filter(|obstacle| obstacle.needs_recopy);
+        let topics: BTreeSet<&str> = thinned.map(|obstacle| obstacle.topic.as_str()).collect();
+        if topics.is_empty() {
+            return String::new();
+        }
+        let create =
+            if rejoin.configs.is_empty() { "" } else { " Create the mirror with `kagami mirror create`." };
+        format!(
+            "\nGive these topics the source's cleanup.policy here: {}.{create} Then save the logs here and copy them \
+             anew: {}",
+            words::some_of(&topics),
+            recopy(rejoin, flags, &topics)
+        )
+    }
+
+    /// Only for the topics of a drill. Any other topic may hold production, and nobody should advise its deletion.
+    fn way_out_of_drill(&self, rejoin: &Rejoin, flags: &str) -> String {
         let mut stuck = self.stuck();
         stuck.retain(|topic| rejoin.drill.as_ref().is_some_and(|drill| drill.topics.contains(*topic)));
         let Some(first) = stuck.first() else { return String::new() };
@@ -137,7 +178,25 @@ mod tests {
                 PlannedPartition { error_code: code.code(), records_to_delete, ..Default::default() };
             PlannedTopic { name: TopicName(text(name)), partitions: vec![partition], ..Default::default() }
         };
-        Obstacles::of(&["a", "b", "c"].into_iter().zip(codes).map(topic).collect::<Vec<_>>())
+        Obstacles::of(
+            &["a", "b", "c"].into_iter().zip(codes).map(topic).collect::<Vec<_>>(),
+            MayCut::SinceTheFailover,
+        )
+    }
+
+    #[test]
+    fn a_log_that_lacks_records_stops_an_undo_and_a_failback_but_no_switchover() {
+        let partition = PlannedPartition { records_to_delete: 0, lacks_records: true, ..Default::default() };
+        let topics =
+            [PlannedTopic { name: TopicName(text("a")), partitions: vec![partition], ..Default::default() }];
+        for (may_cut, is_refused) in
+            [(MayCut::SinceTheFailover, true), (MayCut::WhatTheSourceLacks, true), (MayCut::Nothing, false)]
+        {
+            let rejoin = Rejoin::new("dr", vec!["a".to_owned()], may_cut);
+            let told = Obstacles::of(&topics, may_cut).require_none(&rejoin, "--cluster berlin").err();
+            let advice = "mirror add --cluster berlin --mirror dr --topic a --recopy --delete-local-records";
+            assert_eq!(told.map(|told| told.to_string().ends_with(advice)), is_refused.then_some(true));
+        }
     }
 
     #[test]

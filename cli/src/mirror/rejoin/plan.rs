@@ -1,5 +1,6 @@
 //! The preview of an undo or a failback. If one partition would not be copied afterwards, the whole command is refused.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::messages::TopicName;
@@ -22,7 +23,7 @@ use crate::{output, words};
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-pub struct Plan(Vec<PlannedTopic>);
+pub struct Plan(pub(super) Vec<PlannedTopic>);
 
 impl Rejoin {
     pub(super) async fn plan(&self, session: &mut Session) -> Result<Plan, Failure> {
@@ -38,7 +39,7 @@ impl Rejoin {
         let request = PlanMirrorRequest {
             mirror_name: text(&self.mirror),
             topics: self.topics.iter().map(topic).collect(),
-            config: self.configs.iter().map(config).collect(),
+            config: self.filters.for_plan(self.configs.clone()).iter().map(config).collect(),
             undo: self.may_cut == MayCut::SinceTheFailover,
             include_cuts: true,
             ..Default::default()
@@ -48,7 +49,7 @@ impl Rejoin {
             let response = leaders::plan(session, &request).await?;
             let what = format!("mirror {}", self.mirror);
             Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-            let obstacles = Obstacles::of(&response.topics);
+            let obstacles = Obstacles::of(&response.topics, self.may_cut);
             if !obstacles.may_pass() || Instant::now() >= until {
                 return Ok((Plan(response.topics), obstacles));
             }
@@ -67,6 +68,13 @@ fn cuts_of(topic: &PlannedTopic) -> impl Iterator<Item = Option<Cut>> {
 impl Plan {
     pub fn cuts(&self) -> Cuts {
         self.0.iter().flat_map(cuts_of).collect()
+    }
+
+    /// The partitions that an earlier command has cut. Their leaders compare no logs, so they count nothing to copy.
+    pub fn cut_earlier(&self) -> BTreeSet<(&str, i32)> {
+        let of_topics = self.0.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
+        let done = of_topics.filter(|(_, one)| one.records_to_delete == 0 && one.records_to_copy < 0);
+        done.map(|(topic, one)| (topic.name.as_str(), one.partition_index)).collect()
     }
 
     pub fn older(&self) -> Older {

@@ -3,10 +3,10 @@
 use common::process::clock::{Clock, SystemClock};
 use serde_json::json;
 
-use super::direction::check_undo;
-use super::{Rejoin, Rejoined};
+use super::direction::{check_undo, failed_over_ms};
+use super::{Rejoin, Rejoined, tombstones};
 use crate::failure::Failure;
-use crate::mirror::cuts::lines;
+use crate::mirror::cuts::{Cuts, lines};
 use crate::mirror::failover::verb::show;
 use crate::mirror::history::Command;
 use crate::mirror::older::OlderConsent;
@@ -25,8 +25,9 @@ pub async fn undo(
     older: OlderConsent,
     consent: Consent,
 ) -> Result<(), Failure> {
-    let rejoin = Rejoin { no_salvage, older, ..Rejoin::undo(session, mirror, selection).await? };
+    let mut rejoin = Rejoin { no_salvage, older, ..Rejoin::undo(session, mirror, selection).await? };
     Box::pin(check_undo(session, mirror, &rejoin.topics, selection.is_all())).await?;
+    rejoin.failed_over_ms = Box::pin(failed_over_ms(session, mirror, &rejoin.topics)).await;
     rejoin.run(session, "undo", consent, ("the mirror's name", mirror)).await?;
     if !consent.dry_run {
         let verify =
@@ -57,11 +58,11 @@ impl Rejoin {
         question: (&str, &str),
     ) -> Result<(), Failure> {
         let (mirror, now_ms) = (self.mirror.clone(), SystemClock::new().now_ms());
-        let plan = self.plan(session).await?;
+        let mut plan = self.plan(session).await?;
         let seen = plan.cuts();
         let mut rows = seen.rows(now_ms);
         let older = plan.older();
-        rows.extend(older.row());
+        rows.extend(older.rows());
         if self.no_salvage {
             rows.push(("--no-salvage", "records that cannot be saved are lost".to_owned()));
         }
@@ -72,6 +73,9 @@ impl Rejoin {
             "took_ms": null, "left": [], "cut": seen.as_value(), "older": older.as_value(),
         }));
         older.check(session.site().name(), self.older)?;
+        if let Some(warning) = tombstones::warning(&self, &plan.0, &session.site().flags(), now_ms) {
+            eprintln!("{warning}");
+        }
         if consent.dry_run {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
@@ -80,7 +84,8 @@ impl Rejoin {
             consent.ask(question.0, question.1).await?;
             session.renew();
             self.require_same_drill(session).await?;
-            self.plan(session).await?.cuts().require_within(&seen)?;
+            plan = self.plan(session).await?;
+            plan.cuts().require_within(&seen)?;
         }
         let status = format!("kagami status {}", session.site().flags());
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
@@ -90,9 +95,14 @@ impl Rejoin {
         };
         let mut progress = Progress::begin();
         let mut on_progress = |standing: &Standing| progress.show(&standing.line("MIRRORING"));
-        let Rejoined { topics, standing, cuts, took } =
+        let Rejoined { topics, standing, partitions, took, .. } =
             self.carry_out(session, &command, &mut on_progress).await?;
         drop(progress);
+        let cut_earlier = plan.cut_earlier();
+        let (earlier, own): (Vec<_>, Vec<_>) = partitions
+            .into_iter()
+            .partition(|one| cut_earlier.contains(&(one.topic.as_str(), one.partition)));
+        let (earlier, cuts) = (Cuts::of(&earlier), Cuts::of(&own));
         output::fields(json!({
             "topics": topics, "partitions": standing.partitions, "mirroring": standing.done, "left": standing.left,
             "took_ms": standing.left.is_empty().then_some(took.as_millis() as u64), "cut": cuts.as_value(),
@@ -101,7 +111,7 @@ impl Rejoin {
             "{} MIRRORING after {}.\n{}",
             standing.share(),
             words::duration(took),
-            lines(&[cuts.rows(now_ms), older.row().into_iter().collect()].concat())
+            lines(&[older.rows(), cuts.rows(now_ms), earlier.rows_as_earlier()].concat())
         );
         if !standing.left.is_empty() {
             println!("The {verb} goes on. Look: {}", output::next(status));

@@ -6,6 +6,7 @@ use protocol::mirror::alter_fence::FenceAction;
 use serde_json::json;
 
 use super::pair::{Pair, topic_names};
+use super::stranded;
 use super::survey::{Progress, survey};
 use crate::failure::Failure;
 use crate::{output, words};
@@ -13,6 +14,10 @@ use crate::{output, words};
 pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
     let (source, copy) = pair.names();
     let (progress, topics) = Box::pin(survey(pair)).await?;
+    let stranded = Box::pin(stranded::find(pair)).await?;
+    if progress == Progress::Reversed {
+        stranded::require_none(pair, &stranded)?;
+    }
     if progress >= Progress::TakenOver {
         let why = format!(
             "{copy} has taken over already. End this switchover, and then switch back: {}",
@@ -22,7 +27,8 @@ pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
     }
     let (fields, count) = (json!({ "topics": topic_names(&topics) }), words::count(topics.len(), "topic"));
     if pair.arguments.dry_run {
-        return output::done(&format!("{source} would take writes to {count}. Nothing was changed."), fields);
+        output::done(&format!("{source} would take writes to {count}. Nothing was changed."), fields)?;
+        return stranded::require_none(pair, &stranded);
     }
     // The fence was read before the withdrawal. So its ticket is void afterwards, and a newer ticket stops the lifting.
     let fence = topics.first().and_then(|topic| topic.fence.clone()).unwrap_or_default();
@@ -30,5 +36,6 @@ pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
         let (version, ticket, topics) = (fence.version, fence.ticket, named(&topics));
         pair.alter(side, AlterFenceRequest { action, version, ticket, topics, ..Default::default() }).await?;
     }
-    output::done(&format!("{source} takes writes to {count}, and {copy} stays the copy."), fields)
+    output::done(&format!("{source} takes writes to {count}, and {copy} stays the copy."), fields)?;
+    stranded::require_none(pair, &stranded)
 }

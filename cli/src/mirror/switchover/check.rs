@@ -157,6 +157,8 @@ pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Resul
     };
     Box::pin(super::configs::await_equal(pair, topics)).await?;
     pair.renew();
+    Box::pin(super::acls::await_round(pair, topics)).await?;
+    pair.renew();
     warn_of_what_stays(pair, &names).await?;
     Ok(lag)
 }

@@ -26,7 +26,7 @@ const TOPIC_CONFIG: i8 = 1;
 /// An answer has all keys of each topic.
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 /// The wait ends so long before the time limit. Otherwise a request would fail, and would not name the config.
-const LAST_LOOK: Duration = Duration::from_secs(1);
+pub const LAST_LOOK: Duration = Duration::from_secs(1);
 
 type Configs = BTreeMap<String, String>;
 

@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 use super::check::{copies_groups, require_normal_mode};
 use super::configs::Comparison;
 use super::pair::{Pair, Stop, and, partition_count, pause_since};
-use super::step_done;
 use super::survey::{Progress, survey};
+use super::{acls, step_done};
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
 use crate::{terminal, words};
@@ -85,9 +85,7 @@ pub async fn copy_offsets(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(
     let since = Instant::now();
     while !pair.has_copied_offsets(since).await? {
         pause_since(since).await;
-        if pair.look(Side::Copy, named(topics)).await?.iter().any(|topic| topic.copied_from.is_none()) {
-            return Err(Stop::Outdated("another command has ended the copying".to_owned()));
-        }
+        pair.require_copying(topics).await?;
     }
     Ok(())
 }
@@ -139,6 +137,13 @@ impl Run<'_> {
             self.waits_for = why;
             progress.show(&self.waits_for);
             pause_since(began).await;
+        }
+        self.waits_for = "the brokers have not told of the ACLs".to_owned();
+        let since = Instant::now();
+        while let Some(why) = acls::hindrance(self.pair, &self.machine.topics, since).await? {
+            self.waits_for = why;
+            progress.show(&self.waits_for);
+            pause_since(since).await;
         }
         terminal::clear_progress();
         self.waits_for = "no full round of group offsets has ended".to_owned();

@@ -128,10 +128,15 @@ async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
         &way_back.mirror,
         &names,
         pair.arguments.older,
+        pair.arguments.no_salvage,
         &pair.command,
         &mut |_| {},
     )
     .await?;
+    output::fields(json!({ "older_files": joined.cuts.older.as_value() }));
+    for (label, text) in joined.cuts.older.rows() {
+        println!("{label} at {}: {text}", pair.source.site().name());
+    }
     joined.standing.check()?;
     Ok(joined.standing.partitions)
 }

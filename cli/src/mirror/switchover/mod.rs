@@ -1,5 +1,6 @@
 //! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/switchover.md).
 
+mod acls;
 mod cancel;
 mod check;
 mod configs;
@@ -10,6 +11,7 @@ mod left_behind;
 mod notice;
 mod pair;
 mod starts;
+mod stranded;
 mod survey;
 mod unfence;
 mod writers_stopped;
@@ -57,6 +59,9 @@ pub struct SwitchoverArguments {
     cancel: bool,
     #[command(flatten)]
     older: OlderConsent,
+    /// If a broker of the old source cannot save the older records, it deletes them all the same.
+    #[arg(long, requires = "delete_older_records")]
+    no_salvage: bool,
     /// Make the checks, show the steps, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -80,11 +85,14 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     // The survey takes a drill for a failover, and would advise a failback.
     check::require_normal_mode(&mut pair.copy, &pair.mirror).await?;
     let (progress, topics) = Box::pin(survey::survey(&mut pair)).await?;
+    let stranded = Box::pin(stranded::find(&mut pair)).await?;
     let way_back = Box::pin(check::check(&mut pair, progress, &topics)).await?;
     if pair.arguments.dry_run {
         check::show_steps(&pair, progress, &topics);
-        return Ok(());
+        return stranded::require_none(&pair, &stranded);
     }
+    // These topics get a message of their own.
+    pair.known_to_stay.extend(stranded.iter().cloned());
     let mut interrupts = interrupt::take_over();
     let mut paused_at = None;
     if progress < Progress::TakenOver {
@@ -97,7 +105,8 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
         let pause = finish::await_release(&mut pair, &topics, paused_at).await?;
         Box::pin(finish::reverse(&mut pair, &topics, &way_back, pause)).await
     });
-    fenced::despite(&mut interrupts, finished).await
+    fenced::despite(&mut interrupts, finished).await?;
+    stranded::require_none(&pair, &stranded)
 }
 
 const DONE_BEFORE: &str = "an earlier command has done this";

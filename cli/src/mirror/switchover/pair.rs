@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::config::HostPort;
-use common::switchover::{Ends, Side};
+use common::switchover::{Ends, Side, named};
 use futures::future::join_all;
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse};
@@ -38,6 +38,8 @@ pub struct Pair {
     pub command: Command,
     /// Step 1 has warned that these topics stay at the source.
     pub known_to_stay: BTreeSet<String>,
+    /// The last warning about ACLs, so that step 3 does not repeat step 1.
+    pub acl_warning: Option<String>,
 }
 
 /// Why a step was not done.
@@ -91,7 +93,17 @@ impl Pair {
             )));
         }
         let (command, known_to_stay) = (Command::new("switchover"), BTreeSet::new());
-        Ok(Pair { arguments, source, copy, source_id, copy_id, mirror, command, known_to_stay })
+        Ok(Pair {
+            arguments,
+            source,
+            copy,
+            source_id,
+            copy_id,
+            mirror,
+            command,
+            known_to_stay,
+            acl_warning: None,
+        })
     }
 
     /// Of the source and of the copy.
@@ -107,7 +119,11 @@ impl Pair {
             SwitchoverArguments { writers_stopped: true, .. } => " --writers-stopped",
             _ => "",
         };
-        let older = if self.arguments.older.delete_older_records { " --delete-older-records" } else { "" };
+        let older = match (self.arguments.older.delete_older_records, self.arguments.no_salvage) {
+            (true, true) => " --delete-older-records --no-salvage",
+            (true, false) => " --delete-older-records",
+            (false, _) => "",
+        };
         output::next(format!("kagami mirror switchover {flags} {from} --mirror {}{flag}{older}", self.mirror))
     }
 
@@ -170,6 +186,14 @@ impl Pair {
         Ok(self.alter(side, AlterFenceRequest { topics, ..Default::default() }).await?)
     }
 
+    /// No round of a mirror runs after the take-over, so a wait for a round must look for that.
+    pub async fn require_copying(&mut self, topics: &[TopicStanding]) -> Result<(), Stop> {
+        if self.look(Side::Copy, named(topics)).await?.iter().any(|topic| topic.copied_from.is_none()) {
+            return Err(Stop::Outdated("another command has ended the copying".to_owned()));
+        }
+        Ok(())
+    }
+
     /// The partitions of a broker that does not answer are missing.
     pub async fn ends(&mut self, side: Side, topics: &[TopicStanding]) -> Result<Ends, Failure> {
         let topics = topics.iter().map(|topic| topic.name.clone()).collect();
@@ -189,7 +213,7 @@ impl Pair {
         Ok(reports.any(|report| (0..passed_ms).contains(&report.full_round_began_ms_ago)))
     }
 
-    async fn ask_brokers(
+    pub async fn ask_brokers(
         &mut self,
         side: Side,
         request: DescribeDrainRequest,

@@ -28,7 +28,7 @@ pub async fn check(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
     let configs = if way_back.exists {
         BTreeMap::new()
     } else {
-        pair.copy.site().mirror_configs_for(pair.source.site())?
+        way_back.filters.for_plan(pair.copy.site().mirror_configs_for(pair.source.site())?)
     };
     let config =
         |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
@@ -47,6 +47,9 @@ pub async fn check(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
     older.check(&source, pair.arguments.older)?;
     if let Some(text) = older.text() {
         eprintln!("warning: in step 5 {source} deletes {text}");
+    }
+    if let Some(text) = older.stricter_configs() {
+        eprintln!("warning: after step 5 at {source}, {text}");
     }
     if older.unknown_partitions > 0 {
         eprintln!(

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use common::switchover::{Side, fence_for};
+use common::switchover::{Side, fence_for, named};
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::{FenceStage, TopicStanding, TopicToFence};
 
 use super::pair::{Pair, and};
+use super::stranded;
 use crate::failure::Failure;
 use crate::mirror::change::text;
 use crate::mirror::describe_all;
+use crate::{output, words};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {
@@ -43,15 +45,42 @@ pub async fn survey(pair: &mut Pair) -> Result<(Progress, Vec<TopicStanding>), F
         // Another command may have gone on between the questions.
         let before = std::mem::replace(&mut here, pair.look(Side::Copy, topics.clone()).await?);
         if before.iter().zip(&here).all(|(before, now)| before.copied_from == now.copied_from) {
-            return judge(&there, &here, &pair.copy_id).map_err(|obstacle| obstacle.refusal(pair));
+            let judged = judge(&there, &here, &pair.copy_id);
+            if matches!(judged, Err(Obstacle::NothingIsCopied)) {
+                let stranded = Box::pin(stranded::find(pair)).await?;
+                stranded::require_none(pair, &stranded)?;
+            }
+            return judged.map_err(|obstacle| obstacle.refusal(pair));
         }
     }
 }
 
+/// For `--writers-stopped`. The log ends also stand still if production has moved on to a third cluster, so a source
+/// that can tell its standing must pass the same checks. `here` has only topics that the mirror copies.
+pub async fn require_open_source(pair: &mut Pair, here: &[TopicStanding]) -> Result<(), Failure> {
+    let there = match pair.look(Side::Source, named(here)).await {
+        // Apache Kafka has no fences, and copies nothing.
+        Err(Failure::Refused(_)) => return Ok(()),
+        there => there?,
+    };
+    let (progress, _) = judge(&there, here, &pair.copy_id).map_err(|obstacle| obstacle.refusal(pair))?;
+    if progress == Progress::NotBegun {
+        return Ok(());
+    }
+    pair.arguments.writers_stopped = false;
+    Err(Failure::refused(format!(
+        "another switchover command has fenced {}. Nothing was changed. Leave out --writers-stopped: {}",
+        pair.names().0,
+        pair.again()
+    )))
+}
+
+#[derive(Debug, PartialEq)]
 enum Obstacle {
     NothingIsCopied,
     PartlyFailedOver,
     AtSource(String, &'static str),
+    DrillAtSource { topic: String, mirror: String },
 }
 
 impl Obstacle {
@@ -69,6 +98,14 @@ impl Obstacle {
             Obstacle::AtSource(topic, why) => {
                 format!("at {source}, topic {topic} {why}. Nothing was changed")
             }
+            Obstacle::DrillAtSource { topic, mirror } => {
+                let (flags, mirror) = (pair.source.site().flags(), words::quoted(&mirror));
+                format!(
+                    "at {source}, topic {topic} is only in a drill, so its records are not those of production. \
+                     Nothing was changed. To end the drill: {}",
+                    output::next(format!("kagami mirror failover {flags} --mirror {mirror} --undo"))
+                )
+            }
         })
     }
 }
@@ -78,8 +115,9 @@ fn judge(
     here: &[TopicStanding],
     copy_id: &StrBytes,
 ) -> Result<(Progress, Vec<TopicStanding>), Obstacle> {
-    let both = || there.iter().zip(here);
-    if let Some(fence) = there.iter().find_map(|topic| fence_for(topic, copy_id)) {
+    // A broker of the copy may still list a deleted topic. Such a topic was not taken over.
+    let both = || there.iter().zip(here).filter(|(_, here)| here.partitions > 0);
+    if let Some(fence) = both().find_map(|(topic, _)| fence_for(topic, copy_id)) {
         let fenced = || both().filter(|(there, _)| there.fence.as_ref() == Some(fence));
         let copied = fenced().filter(|(_, here)| here.copied_from.is_some()).count();
         let progress = match (fence.stage == FenceStage::Permanent, copied) {
@@ -93,6 +131,12 @@ fn judge(
     }
     let mut topics = Vec::new();
     for (there, here) in both().filter(|(_, here)| here.copied_from.is_some()) {
+        if let Some(mirror) = &there.drilled_by {
+            return Err(Obstacle::DrillAtSource {
+                topic: there.name.to_string(),
+                mirror: mirror.to_string(),
+            });
+        }
         let obstacles = [
             (there.partitions == 0, "does not exist with the id of the copy"),
             (!there.released, "is a read-only copy itself"),
@@ -109,4 +153,25 @@ fn judge(
     }
     topics.extend(there.iter().filter(|topic| topic.copied_from.as_ref() == Some(copy_id)).cloned());
     if topics.is_empty() { Err(Obstacle::NothingIsCopied) } else { Ok((Progress::Reversed, topics)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switchover_begins_only_where_production_runs() {
+        let open =
+            TopicStanding { name: TopicName(text("a")), partitions: 1, released: true, ..Default::default() };
+        let copy_of =
+            |source| TopicStanding { released: false, copied_from: Some(text(source)), ..open.clone() };
+        let drilled = TopicStanding { drilled_by: Some(text("dr")), ..open.clone() };
+        for (there, expected) in [
+            (open.clone(), Ok(Progress::NotBegun)),
+            (copy_of("third"), Err(Obstacle::AtSource("a".to_owned(), "is a read-only copy itself"))),
+            (drilled, Err(Obstacle::DrillAtSource { topic: "a".to_owned(), mirror: "dr".to_owned() })),
+        ] {
+            assert_eq!(judge(&[there], &[copy_of("source")], &text("copy")).map(|found| found.0), expected);
+        }
+    }
 }

@@ -1,8 +1,8 @@
-//! `unfence`: the way back from a permanent fence that needs no answer of the copy.
+//! `unfence`: the way back from a permanent fence if the copy is lost.
 
 use clap::Args;
-use common::switchover::named;
-use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence};
+use protocol::StrBytes;
+use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence, TopicStanding};
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, ListMirrorsRequest};
 use serde_json::json;
 
@@ -18,7 +18,7 @@ use crate::{output, words};
 #[derive(Args)]
 #[command(after_help = examples!(
     "kagami mirror unfence --cluster paris --dry-run",
-    "kagami mirror unfence --cluster paris --mirror dr --yes"
+    "kagami mirror unfence --cluster paris --mirror dr --force"
 ))]
 pub struct UnfenceArguments {
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub struct UnfenceArguments {
     /// Only the fence of this mirror, as the other cluster calls the mirror.
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
-    /// Do not ask the other cluster whether it has taken over.
+    /// Go on although the other cluster does not answer, or is no longer the copy. Both clusters may then take writes.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -35,10 +35,50 @@ pub struct UnfenceArguments {
 
 /// What the command knows of the other cluster.
 enum Peer {
-    /// That cluster answers, and has not taken over.
+    /// That cluster answers, and copies all fenced topics from here.
     Copy(Site),
+    TakenOver,
+    /// That cluster has deleted these topics, or copies them from elsewhere. It may have taken over before.
+    Lacks(Site, Vec<String>),
     /// With the reason.
     NotKnown(String),
+}
+
+impl Peer {
+    /// `topics` are the fenced topics, as the other cluster has them.
+    fn judge(site: Site, topics: &[TopicStanding], here_id: &StrBytes) -> Peer {
+        if topics.iter().any(|topic| topic.partitions > 0 && topic.copied_from.is_none()) {
+            return Peer::TakenOver;
+        }
+        let lacking = topics.iter().filter(|topic| topic.copied_from.as_ref() != Some(here_id));
+        let names = Vec::from_iter(lacking.map(|topic| topic.name.to_string()));
+        if names.is_empty() { Peer::Copy(site) } else { Peer::Lacks(site, names) }
+    }
+
+    /// Why only `--force` may lift the fence. Behind a permanent fence the copy alone decides on the take-over, so no
+    /// record here can stop a switchover that still runs. Nobody can seal any other fence after it is lifted.
+    fn risk(&self, name: &str, stage: FenceStage) -> Option<String> {
+        match self {
+            Peer::TakenOver => {
+                Some(format!("{name} answers and has taken over, so both clusters would take writes"))
+            }
+            Peer::Lacks(_, topics) => Some(lack(name, topics)),
+            Peer::NotKnown(why) if stage == FenceStage::Permanent => Some(format!(
+                "{name} has not confirmed that it is still the copy. {why}. {name} may have taken over, and a \
+                 switchover command that still runs can make {name} writable later. Then both clusters would take \
+                 writes. First stop that command, and keep the clients away from {name}"
+            )),
+            Peer::NotKnown(_) | Peer::Copy(_) => None,
+        }
+    }
+}
+
+fn lack(name: &str, topics: &[String]) -> String {
+    format!(
+        "{name} answers, but no longer copies these topics from here: {}. {name} may have taken over before, and a \
+         client can create a topic with such a name there. Then both clusters would take writes",
+        words::some_of(topics)
+    )
 }
 
 fn request(action: FenceAction, ListedFence { fence, topics }: &ListedFence) -> AlterFenceRequest {
@@ -57,46 +97,56 @@ async fn send(session: &mut Session, request: AlterFenceRequest) -> Result<Alter
     Ok(response)
 }
 
-/// Refuses if the other cluster answers, and does not show that it is still the copy.
-async fn ask_peer(here: &Site, listed: &ListedFence) -> Result<Peer, Failure> {
+/// A login goes only to the addresses of its own file. An address that only the fence names gets no login.
+fn site_of(peer: &str) -> Option<Site> {
+    Site::known_at(peer).or_else(|| Site::parse(peer, "the fence").ok())
+}
+
+async fn ask_peer(listed: &ListedFence, here_id: &StrBytes) -> Peer {
     let name = listed.fence.peer_name.as_str();
-    // A login goes only to the addresses of its own file. An address that only the fence names gets no login.
-    let Some(peer) = Site::known_at(name).or_else(|| Site::parse(name, "the fence").ok()) else {
-        return Ok(Peer::NotKnown(format!(
-            "This command did not ask: it has no usable file {name}.properties"
-        )));
+    let Some(peer) = site_of(name) else {
+        return Peer::NotKnown(format!("This command did not ask: it has no usable file {name}.properties"));
     };
     let look = async { send(&mut peer.session(PEER_PATIENCE)?, request(FenceAction::Look, listed)).await };
     let told = look.await;
-    let why = match told {
+    match told {
         Ok(told) if told.cluster_id != listed.fence.peer_cluster_id => {
-            return Ok(Peer::NotKnown("Another cluster answers at its address".to_owned()));
+            Peer::NotKnown("Another cluster answers at its address".to_owned())
         }
-        Ok(told) if told.topics.iter().any(|topic| topic.partitions > 0 && topic.copied_from.is_none()) => {
-            "has taken over, so both clusters would take writes".to_owned()
+        Ok(told) => Peer::judge(peer, &told.topics, here_id),
+        Err(Failure::Refused(why)) => Peer::NotKnown(format!("That cluster refuses the question ({why})")),
+        Err(failure) => Peer::NotKnown(format!("This command got no answer ({failure})")),
+    }
+}
+
+fn require_no_risk(here: &Site, ListedFence { fence, .. }: &ListedFence, peer: &Peer) -> Result<(), Failure> {
+    let name = fence.peer_name.as_str();
+    let Some(risk) = peer.risk(name, fence.stage) else { return Ok(()) };
+    let mirror = words::quoted(&fence.mirror_name);
+    let force = format!("kagami mirror unfence {} --mirror {mirror} --force", here.flags());
+    let next = match (peer, site_of(name)) {
+        (Peer::TakenOver | Peer::Lacks(..), Some(site)) => {
+            let again =
+                format!("kagami mirror switchover {} {} --mirror {mirror}", site.flags(), here.as_from());
+            format!("To go on anyway: --force. To end the switchover: {}", output::next(again))
         }
-        Ok(_) => return Ok(Peer::Copy(peer)),
-        Err(Failure::Refused(why)) => {
-            format!("refuses the question ({why}), so both clusters might take writes")
-        }
-        Err(failure) => return Ok(Peer::NotKnown(format!("This command got no answer ({failure})"))),
+        _ => format!("If {name} is lost: {}", output::next(force)),
     };
-    let (flags, from, mirror) = (peer.flags(), here.as_from(), words::quoted(&listed.fence.mirror_name));
-    let again = output::next(format!("kagami mirror switchover {flags} {from} --mirror {mirror}"));
-    Err(Failure::refused(format!(
-        "{} answers and {why}. Nothing was changed. To go on anyway: --force. To end the switchover: {again}",
-        peer.name()
-    )))
+    Err(Failure::refused(format!("{risk}. Nothing was changed. {next}")))
 }
 
 /// A switchover that still runs holds a ticket, and would take over after the fence is lifted. The caller has read the
 /// fence before. So the ticket of that fence is void afterwards, and a newer ticket stops the lifting.
-async fn withdraw(here: &mut Session, peer: &mut Session, listed: &ListedFence) -> Result<(), Failure> {
-    let peer_cluster_id = send(here, request(FenceAction::Look, listed)).await?.cluster_id;
-    let copies = send(peer, request(FenceAction::Look, listed)).await?.topics;
+/// If a topic outside `lacking` has ceased to be a copy meanwhile, the other cluster refuses.
+async fn withdraw(
+    (here, here_id): (&str, &StrBytes),
+    peer: &mut Session,
+    listed: &ListedFence,
+    lacking: &[String],
+) -> Result<(), Failure> {
     let mut withdrawal = request(FenceAction::Withdraw, listed);
-    withdrawal.topics = named(&Vec::from_iter(copies.into_iter().filter(|topic| topic.partitions > 0)));
-    let peer_name = text(here.site().name());
+    withdrawal.topics.retain(|topic| !lacking.iter().any(|name| name == topic.name.as_str()));
+    let (peer_name, peer_cluster_id) = (text(here), here_id.clone());
     send(peer, AlterFenceRequest { peer_cluster_id, peer_name, ..withdrawal }).await.map(drop)
 }
 
@@ -109,6 +159,8 @@ fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
                 "  {name} answers and is still the copy. This command cancels the switchover there first"
             );
         }
+        Peer::TakenOver => println!("  {name} answers and has taken over. Both clusters will take writes"),
+        Peer::Lacks(_, topics) => println!("  {}", lack(name, topics)),
         Peer::NotKnown(why) => {
             println!("  not known    whether {name} has taken over, and what clients wrote there. {why}");
             println!(
@@ -141,12 +193,14 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         );
         return Ok(());
     }
+    let here_id = send(&mut session, request(FenceAction::Look, &fences[0])).await?.cluster_id;
     let mut peers = Vec::new();
     for listed in &fences {
-        let peer = match force {
-            true => Peer::NotKnown("With --force this command does not ask".to_owned()),
-            false => Box::pin(ask_peer(session.site(), listed)).await?,
-        };
+        // Also with --force: if the other cluster answers, the command can still stop a switchover that runs.
+        let peer = Box::pin(ask_peer(listed, &here_id)).await;
+        if !force {
+            require_no_risk(session.site(), listed, &peer)?;
+        }
         show(listed, &peer);
         peers.push(peer);
     }
@@ -157,17 +211,26 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     consent.ask("this cluster's name", &here).await?;
     for (listed, mut peer) in fences.iter().zip(peers) {
         // The other cluster may have come back while the person read the question.
-        if matches!(peer, Peer::NotKnown(_)) && consent.will_ask() && !force {
-            peer = Box::pin(ask_peer(session.site(), listed)).await?;
+        if matches!(peer, Peer::NotKnown(_)) && consent.will_ask() {
+            peer = Box::pin(ask_peer(listed, &here_id)).await;
+            if !force {
+                require_no_risk(session.site(), listed, &peer)?;
+            }
         }
         session.renew();
-        if let Peer::Copy(site) = peer {
+        let lacking = if let Peer::Lacks(_, topics) = &peer { topics.as_slice() } else { &[] };
+        if let Peer::Copy(site) | Peer::Lacks(site, _) = &peer {
             let mut there = site.session(target.common.timeout())?;
             let outlook = format!("The fence at {here} stays. Run this command again, or give --force");
-            Box::pin(withdraw(&mut session, &mut there, listed))
-                .await
-                .map_err(|failure| and(failure, &outlook))?;
-            println!("{} stays the copy.", site.name());
+            match Box::pin(withdraw((&here, &here_id), &mut there, listed, lacking)).await {
+                Ok(()) if lacking.is_empty() => println!("{} stays the copy.", site.name()),
+                Ok(()) => {}
+                Err(failure) if force => eprintln!(
+                    "warning: {} has not cancelled the switchover ({failure}). Both clusters may take writes",
+                    site.name()
+                ),
+                Err(failure) => return Err(and(failure, &outlook)),
+            }
         }
     }
     session.renew();
@@ -183,4 +246,43 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     }
     println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_other_cluster_is_still_the_copy_only_if_it_copies_each_topic_from_here() {
+        let topic = |partitions, source: Option<&str>| TopicStanding {
+            partitions,
+            copied_from: source.map(text),
+            ..Default::default()
+        };
+        for (second, words) in [
+            (topic(1, Some("paris")), None),
+            (topic(1, None), Some("has taken over")),
+            (topic(0, None), Some("no longer copies")),
+            (topic(1, Some("third")), Some("no longer copies")),
+        ] {
+            let site = Site::parse("berlin:9092", "a test").unwrap();
+            let peer = Peer::judge(site, &[topic(1, Some("paris")), second], &text("paris"));
+            let risk = peer.risk("berlin", FenceStage::Permanent);
+            assert_eq!(risk.map(|risk| risk.contains(words.unwrap_or_default())), words.map(|_| true));
+        }
+    }
+
+    #[test]
+    fn only_the_word_of_the_copy_makes_it_safe_to_lift_a_permanent_fence() {
+        let silent = || Peer::NotKnown("No answer".to_owned());
+        for (peer, stage, words) in [
+            (silent(), FenceStage::Permanent, Some("can make berlin writable later")),
+            (silent(), FenceStage::Closed, None),
+            (Peer::TakenOver, FenceStage::Closed, Some("has taken over")),
+            (Peer::Copy(Site::parse("berlin:9092", "a test").unwrap()), FenceStage::Permanent, None),
+        ] {
+            let risk = peer.risk("berlin", stage);
+            assert_eq!(risk.map(|risk| risk.contains(words.unwrap_or_default())), words.map(|_| true));
+        }
+    }
 }

@@ -17,7 +17,7 @@ use super::check::{copies_groups, copy_is_healthy, require_normal_mode};
 use super::fenced::{copy_offsets, despite, drained_text};
 use super::finish::await_release;
 use super::pair::{Pair, address_of, all_topics, and, partition_count, pause_since, topic_names};
-use super::survey::mirrored_topics;
+use super::survey::{mirrored_topics, require_open_source};
 use super::{DONE_BEFORE, show_step, step_done};
 use crate::failure::Failure;
 use crate::mirror::history::Ended;
@@ -62,6 +62,7 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
 
 async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure> {
     let (source, _) = pair.names();
+    Box::pin(require_open_source(pair, topics)).await?;
     let lag = words::count(Box::pin(copy_is_healthy(pair, topics)).await?, "record");
     if let Err(why) = Box::pin(super::starts::warn(pair, topics)).await {
         eprintln!("warning: whether the copy lacks the oldest records of {source} is not known: {why}");
@@ -88,10 +89,13 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure>
         pause_since(began).await;
     }
     Box::pin(super::configs::await_equal(pair, topics)).await?;
+    Box::pin(super::acls::await_round(pair, topics)).await?;
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     if with_groups {
         copy_offsets(pair, topics).await?;
     }
+    // Another switchover may have begun while this command waited.
+    Box::pin(require_open_source(pair, topics)).await?;
     require_still(pair, topics, &first).await?;
     step_done(3, &drained_text(topics, with_groups)).await;
     Ok(())

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use common::ids::{LeaderEpoch, TopicId};
 use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::image::TopicImage;
+use common::metadata::mirror_mode::refusal_in_drill;
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding, TopicToFence};
@@ -147,6 +148,7 @@ fn standing(image: &MetadataImage, asked: &TopicToFence) -> TopicStanding {
         released: every_partition_writable(topic),
         copied_from: copied_from(image, topic).map(|id| StrBytes::from_string(id.to_owned())),
         fence: image.fences.get(&topic.id).map(Fence::described),
+        drilled_by: image.drilled_by(topic).map(|mirror| StrBytes::from_string(mirror.to_owned())),
         ..absent
     }
 }
@@ -188,6 +190,15 @@ impl Change<'_> {
         let Change { request, image, .. } = self;
         if let Some(topic) = self.topics.iter().find(|topic| !every_partition_writable(topic)) {
             return outdated(&format!("topic '{}' is a read-only copy here", topic.name));
+        }
+        // The switchover would make production of a test, while the source of the drill still takes writes.
+        if request.action == A::Set
+            && let Some(why) = self
+                .topics
+                .iter()
+                .find_map(|topic| Some(refusal_in_drill(&topic.name, image.drilled_by(topic)?)))
+        {
+            return invalid(why);
         }
         let until_ms = Some(self.wall_ms.saturating_add(request.duration_ms));
         let fence = match (self.shared_fence()?, request.action) {

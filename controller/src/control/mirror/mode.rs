@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::image::{MirrorImage, TopicImage};
-use common::metadata::mirror_mode::{Drill, MirrorMode, Pause};
+use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::ErrorCode;
 
@@ -65,9 +65,7 @@ fn require_no_pause(mirror: &MirrorImage) -> Result<(), ControlError> {
     if mirror.mode.pause.is_none() {
         return Ok(());
     }
-    let name = &mirror.name;
-    let why = format!("mirror '{name}' is paused. First run `kagami mirror resume --mirror {name}`");
-    refuse(ErrorCode::InvalidRequest, why)
+    refuse(ErrorCode::InvalidRequest, refusal_in_pause(&mirror.name))
 }
 
 /// The drill that runs. An error: no drill can begin.
@@ -225,7 +223,11 @@ pub fn after_addition(
     }
     let mut by_mirror: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for topic in topics {
-        by_mirror.entry(topic.mirror.as_deref().unwrap_or_default()).or_default().push(&topic.name);
+        let mirror = topic.mirror.as_deref().unwrap_or_default();
+        if let Some(why) = image.refusal_to_leave_drill(&topic.name, mirror) {
+            return refuse(ErrorCode::InvalidRequest, why);
+        }
+        by_mirror.entry(mirror).or_default().push(&topic.name);
     }
     let verb = verb(asker, &["add", "undo", "failback", "switchover"]);
     let remark = if deletes { ", may cut records" } else { "" };

@@ -7,11 +7,14 @@ use common::metadata::features::METADATA_FEATURE;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::snapshot;
 use common::security::acl::{Acl, Operation, Origin, Resource};
-use protocol::mirror::{CommandNote, ControlMirrorRequest};
+use protocol::messages::TopicName;
+use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
+use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 use uuid::Uuid;
 
 use super::*;
 use crate::control::mirror::delete::delete_mirror;
+use crate::control::mirror::fence::alter_fence;
 use crate::control::mirror::topics::{AddPermissions, add_topics, remove_topics};
 use crate::control::mirror::{patterns, source};
 use crate::control::testing::*;
@@ -84,6 +87,37 @@ fn the_end_of_a_drill_never_undoes_a_real_failover() {
     assert!(undo(&mut image, "a", ID).unwrap_err().message.contains("final"));
     assert!(fail_over(&mut image, "a", 1_000).is_err(), "a late request of the drill");
     undo(&mut image, "a", Uuid::nil()).unwrap();
+}
+
+#[test]
+fn a_topic_of_a_drill_gets_no_fence_and_no_other_mirror() {
+    let mut image = mirrored(2);
+    add_mirror(&mut image, "other", Some("third"));
+    fail_over(&mut image, "a", 1_000).unwrap();
+    fail_over(&mut image, "b", 0).unwrap();
+    let check = |image: &MetadataImage, name: &'static str, is_drilled: bool| {
+        let topic_id = image.topic(name).unwrap().id.0;
+        let topics = vec![TopicToFence { name: TopicName(name.into()), topic_id, leader_epoch: -1 }];
+        let look = AlterFenceRequest { mirror_name: "third".into(), topics, ..Default::default() };
+        let standing = alter_fence(image, &look, 0).unwrap().response.topics.remove(0);
+        assert_eq!(standing.drilled_by.as_deref(), is_drilled.then_some("m"), "{name}");
+        let fenced = alter_fence(image, &AlterFenceRequest { action: FenceAction::Set, ..look }, 0);
+        let topics = named(name).map(|topic| TopicState { mirror: Some("other".into()), ..topic });
+        let decided = add_topics(image, &topics, AddPermissions::default());
+        let added = after_addition(image, &Asker::default(), 6, (&topics, true), decided);
+        for outcome in [fenced.map(|done| done.records), added.map(|done| done.records)] {
+            match outcome {
+                Ok(records) => assert!(!is_drilled && !records.is_empty(), "{name}"),
+                Err(error) => {
+                    assert!(is_drilled && error.message.contains("drill of mirror 'm'"), "{error:?}")
+                }
+            }
+        }
+    };
+    check(&image, "a", true);
+    check(&image, "b", false);
+    fail_over(&mut image, "a", 0).unwrap();
+    check(&image, "a", false);
 }
 
 #[test]

@@ -3,6 +3,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::process::Outcome;
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use serde_json::{Value, json};
 
@@ -143,5 +144,26 @@ async fn cases_12_13_a_failover_outlasts_a_disk_that_hangs_and_ctrl_c() -> Resul
     faults.release("mirror.release.send")?;
     assert_eq!(again.finish().await?.code, 0);
     stage.berlin.await_partitions(DR, "payments", 1, Wanted::Writable).await?;
+    a_failback_counts_and_saves_what_the_failover_has_aborted(&mut stage).await
+}
+
+/// Paris has committed the 31 records that berlin has aborted. The failback cuts only their marker.
+async fn a_failback_counts_and_saves_what_the_failover_has_aborted(stage: &mut Stage) -> Result<()> {
+    stage.paris.await_end("orders", 0, 34).await?;
+    stage.sites.kagami("mirror create --cluster paris --mirror back --source berlin").await?;
+    let failback = "failback --cluster paris --from berlin --mirror back --topic orders";
+    for line in ["add --cluster paris --topic orders --delete-local-records", failback] {
+        let tells =
+            |told: &Outcome| told.code == 0 && told.output.contains("reopened here   31 committed records");
+        stage.sites.run_until(&format!("mirror {line} --dry-run"), tells).await?;
+    }
+    let done = action(stage, &format!("{failback} --yes"), 0).await?;
+    assert_eq!(json!([done["cut"]["records"], done["cut"]["reopened_records"]]), json!([1, 31]));
+    let file = values_of(&saved(&stage.paris, 1, "orders", 0)?)?;
+    // The last record of the file is the marker.
+    ensure!(
+        file.len() == 33 && file.starts_with(&[values("open", 31), values("behind", 1)].concat()),
+        "{file:?}"
+    );
     Ok(())
 }

@@ -4,6 +4,7 @@ mod compacted;
 mod dump;
 mod failback;
 mod failover;
+mod following;
 mod grown;
 mod older;
 mod undo;

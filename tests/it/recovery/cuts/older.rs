@@ -4,8 +4,10 @@
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::json_schema;
+use serde_json::Value;
 
-use super::{action, ensure_refused};
+use super::{FullDisk, action, ensure_refused, saved};
+use crate::mirror::await_config;
 use crate::recovery::Stage;
 use crate::support::{TOPIC_RESOURCE, batch, values, values_of};
 
@@ -13,6 +15,7 @@ const SWITCHOVER: &str = "switchover --cluster berlin --from paris";
 const FAILBACK: &str = "failback --cluster paris --from berlin --yes";
 const VERIFY: &str = "mirror verify --cluster berlin";
 const FLAG: &str = "--delete-older-records";
+const BROKER_RESOURCE: i8 = 4;
 
 #[tokio::test]
 async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> Result<()> {
@@ -43,6 +46,20 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
     ensure!(drill["verify"]["missing_at_start"] == 30, "{drill}");
     ensure_refused(&stage, SWITCHOVER, 1, "only paris has up to 30 older records (orders 30)").await?;
 
+    // A shorter retention of the copy is told, and is no failure.
+    stage.berlin.set_config(BROKER_RESOURCE, "", "log.retention.ms", "1").await?;
+    let told = stage.sites.run_until(VERIFY, |told| told.code == 0).await?;
+    ensure!(told.output.contains("only the source has 30 older offsets"), "{told:?}");
+    ensure!(told.errors.contains("the retention here is shorter than at the source: orders"), "{told:?}");
+    let drill = action(&stage, "drill --cluster berlin --for 1s --yes", 0).await?;
+    ensure!(drill["verify"]["expired_here"] == 30 && drill["verify"]["differing"] == 0, "{drill}");
+    // This retention is shorter too, but it keeps the records.
+    stage.berlin.set_config(BROKER_RESOURCE, "", "log.retention.ms", "86400000").await?;
+    stage
+        .sites
+        .run_until(VERIFY, |told| told.output.contains("the copy lacks the oldest 30 offsets"))
+        .await?;
+
     // What retention gives up is no obstacle.
     for key in ["retention.ms", "retention.bytes"] {
         stage.paris.set_config(TOPIC_RESOURCE, "orders", key, "1").await?;
@@ -53,7 +70,27 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
         stage.sites.run_until(VERIFY, |told| told.code == 1).await?;
     }
     assert_eq!(values_of(&stage.paris.consume("orders", 0).await?)?.len(), 40);
-    action(&stage, &format!("{SWITCHOVER} {FLAG}"), 0).await?;
+
+    // The records stay until they are saved.
+    let disk = FullDisk::under(&stage.paris, "orders")?;
+    let running = stage.sites.spawn(&format!("mirror {SWITCHOVER} {FLAG} --timeout 120 -o json"))?;
+    let describe = "mirror describe --cluster paris";
+    stage.sites.run_until(describe, |told| told.output.contains("the records cannot be saved")).await?;
+    assert_eq!(values_of(&stage.paris.consume("orders", 0).await?)?.len(), 40);
+    // The source's retention waits too. The second key shows that the mirror has seen the first key.
+    for (key, value) in [("retention.ms", "1"), ("max.message.bytes", "500000")] {
+        stage.berlin.set_config(TOPIC_RESOURCE, "orders", key, value).await?;
+    }
+    await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "max.message.bytes", "500000").await?;
+    disk.make_room()?;
+    let outcome = running.finish().await?;
+    let done: Value = serde_json::from_str(&outcome.output)?;
+    json_schema::check("mirror switchover", &done);
+    ensure!(outcome.code == 0 && done["older_files"][0]["records"] == 30, "{outcome:?}");
+    assert_eq!(values_of(&saved(&stage.paris, 1, "orders", 0)?)?, values("old", 30));
+    await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "retention.ms", "1").await?;
+    stage.berlin.set_config(TOPIC_RESOURCE, "orders", "retention.ms", "-1").await?;
+    await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "retention.ms", "-1").await?;
 
     // The brokers refuse too.
     action(&stage, "failover --cluster paris --all", 0).await?;
@@ -61,6 +98,10 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
     let add = "add --cluster paris --topic orders --delete-local-records";
     ensure_refused(&stage, add, 1, FLAG).await?;
     action(&stage, &format!("{add} --dry-run"), 1).await?;
-    action(&stage, &format!("failover --cluster paris --undo --yes {FLAG}"), 0).await?;
+    let done = action(&stage, &format!("failover --cluster paris --undo --yes {FLAG}"), 0).await?;
+    // Offset 35 lies inside a batch.
+    let dump = stage.sites.kagami(&format!("topic dump {}", done["cut"]["older_files"][0]["file"])).await?;
+    let lines = dump.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
+    ensure!((30..35).all(|offset| lines.iter().any(|line| line["offset"] == offset)), "{dump}");
     Ok(())
 }

@@ -47,7 +47,7 @@ async fn an_undo_saves_what_was_written_here_although_the_leader_dies_while_it_s
     }
     assert_eq!(stage.caught_up("orders", 0).await?, 51);
     assert_eq!(stage.berlin.consume("orders", 0).await?, stage.paris.consume("orders", 0).await?);
-    action(&stage, "failover --cluster berlin --undo --yes", 0).await?;
+    assert_eq!(action(&stage, "failover --cluster berlin --undo --yes", 0).await?["cut"]["records"], 0);
     Ok(())
 }
 
@@ -93,6 +93,8 @@ async fn a_transaction_that_an_undo_has_cut_cannot_commit_and_is_aborted() -> Re
         producer.send(topic, 0, &values(topic, 1)).await?;
     }
     assert_eq!(action(&stage, "failover --cluster berlin --undo --yes", 0).await?["cut"]["records"], 1);
+    let again = stage.sites.kagami("mirror failover --cluster berlin --undo --yes").await?;
+    ensure!(!again.contains("cut here        1") && again.contains("cut earlier     1 record"), "{again}");
     let refused = producer.end(true).await.err().and_then(|error| error.downcast::<Refused>().ok());
     assert_eq!(refused, Some(Refused(ApiKey::EndTxn, ErrorCode::InvalidTxnState)));
 

@@ -51,6 +51,8 @@ async fn a_failback_or_a_repeated_undo_does_not_cut_production() -> Result<()> {
     drill.finish().await?;
     ensure_refused(&stage, AT_PARIS, 1, "berlin is only in a drill").await?;
     ensure_refused(&stage, "switchover --cluster berlin --from paris", 1, "is in a drill").await?;
+    let other = "failback --cluster berlin --from paris --mirror other --topic orders --force --dry-run";
+    ensure_refused(&stage, other, 1, "is in a drill of mirror 'dr'").await?;
     let undo = "failover --cluster berlin --undo --yes";
     action(&stage, undo, 0).await?;
     ensure_refused(&stage, undo, 1, "real failover before the drill: payments").await?;
@@ -154,6 +156,47 @@ async fn unfence_asks_the_other_cluster_and_the_mirror_back_inherits_the_filters
     faults.reached(sealed).await?;
     let failover = "mirror failover --cluster berlin --all";
     stage.sites.run_until(failover, |told| told.code == 1 && told.errors.contains("lifts no fence")).await?;
+    ensure_refused(
+        &stage,
+        "switchover --cluster paris --from berlin --writers-stopped",
+        1,
+        "has fenced berlin",
+    )
+    .await?;
     running.signal("KILL")?;
     running.finish().await.map(drop)
+}
+
+#[tokio::test]
+async fn a_fenced_topic_that_the_copy_has_deleted_is_named_and_can_still_move() -> Result<()> {
+    let mut stage = stage().await?;
+    let (faults, taken_over) = (stage.sites.faults(), "switchover.step@4");
+    faults.hold(taken_over)?;
+    let running = stage.sites.spawn(TO_BERLIN)?;
+    faults.reached(taken_over).await?;
+    running.signal("KILL")?;
+    running.finish().await?;
+    faults.release(taken_over)?;
+    stage.berlin.delete_topic("orders").await?;
+    await_unlisted(&stage, "topic", "orders").await?;
+
+    let add = "mirror add --cluster berlin --mirror dr --topic orders --wait";
+    let told = stage.sites.run(TO_BERLIN).await?;
+    ensure!(
+        told.code == 1 && told.errors.contains(add) && told.output.contains("1 of 1 MIRRORING"),
+        "{told:?}"
+    );
+    let cancel = format!("{TO_BERLIN} --cancel");
+    stage.sites.run_until(&cancel, |told| told.code == 1 && told.errors.contains(add)).await?;
+    // On a busy machine berlin can answer too late for one try. Each try must refuse.
+    let unfence = "mirror unfence --cluster paris --yes";
+    let why = "no longer copies these topics from here: orders";
+    let told = stage.sites.run_until(unfence, |told| told.code == 0 || told.errors.contains(why)).await?;
+    ensure!(told.code == 1, "{told:?}");
+
+    stage.sites.kagami(add).await?;
+    stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+    stage.sites.kagami(TO_BERLIN).await?;
+    ensure!(stage.berlin.write("orders", 0, batch(&["moved"])).await? == 1);
+    stage.paris.await_end("orders", 0, 2).await.map(drop)
 }

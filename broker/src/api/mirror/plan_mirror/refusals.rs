@@ -4,12 +4,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::metadata::image::TopicImage;
+use common::metadata::mirror_mode::refusal_in_pause;
 use protocol::ErrorCode;
 
 use super::{Plan, Refusal, source_code};
 use crate::mirror::source::position::{self, Copying};
 
 impl Plan {
+    pub(super) fn drilled(&self, name: &str) -> Option<Refusal> {
+        Some((ErrorCode::InvalidRequest, self.image.refusal_to_leave_drill(name, &self.mirror)?))
+    }
+
     /// In a pause the controller refuses each Add that has something left to do.
     pub(super) fn paused(&self, name: &str) -> Option<Refusal> {
         let mirror = &self.mirror;
@@ -20,11 +25,8 @@ impl Plan {
             }
             None => self.image.pending_mirror_topics.contains_key(name),
         };
-        (self.image.is_paused(mirror) && !is_done()).then(|| {
-            let why =
-                format!("mirror '{mirror}' is paused. First run `kagami mirror resume --mirror {mirror}`");
-            (ErrorCode::InvalidRequest, why)
-        })
+        (self.image.is_paused(mirror) && !is_done())
+            .then(|| (ErrorCode::InvalidRequest, refusal_in_pause(mirror)))
     }
 
     /// Topics that the source copies from this cluster: added here as well, they would be read-only on both sides.

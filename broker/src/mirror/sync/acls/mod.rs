@@ -36,13 +36,18 @@ pub struct Report {
     pub obstacle: Option<String>,
     /// The newest round that succeeded, and the time of its end.
     round: Option<(AclRound, i64)>,
+    /// The beginning of the newest round that has ended.
+    tried_ms: Option<i64>,
+    /// How often a switchover has asked for a round.
+    pub hurried: usize,
 }
 
 impl Report {
     pub fn described(&self, now_ms: i64) -> AclReport {
         let round =
             self.round.clone().map(|(round, ended_ms)| AclRound { ended_ms_ago: now_ms - ended_ms, ..round });
-        AclReport { obstacle: self.obstacle.clone().map(Into::into), round }
+        let tried_ms_ago = self.tried_ms.map_or(-1, |tried_ms| now_ms - tried_ms);
+        AclReport { obstacle: self.obstacle.clone().map(Into::into), round, is_off: false, tried_ms_ago }
     }
 }
 
@@ -79,6 +84,8 @@ pub struct AclSync {
 
 impl SyncJob for AclSync {
     const NAME: &'static str = "ACLs";
+    /// While a switchover waits for the round, no cluster takes writes.
+    const URGENT_PAUSE: Duration = Duration::ZERO;
     type Memory = Missing;
 
     /// A failure goes into the report, and into the log only when the failure is new.
@@ -88,12 +95,12 @@ impl SyncJob for AclSync {
                 Some("no partition is known to be PREPARING or MIRRORING".to_owned());
             return Ok(());
         }
+        let began_ms = self.deps.clock.steady_ms();
         let round = self.round(missing).await;
         let mut report = self.report.lock();
+        report.tried_ms = Some(began_ms);
         match round {
-            Ok(round) => {
-                *report = Report { obstacle: None, round: Some((round, self.deps.clock.steady_ms())) }
-            }
+            Ok(round) => (report.obstacle, report.round) = (None, Some((round, self.deps.clock.steady_ms()))),
             Err(why) => {
                 self.metrics.of(&self.client.mirror).acl_sync_errors.fetch_add(1, Ordering::Relaxed);
                 if report.obstacle.as_ref() != Some(&why) {
@@ -106,7 +113,7 @@ impl SyncJob for AclSync {
     }
 
     fn urgent(&self) -> usize {
-        0
+        self.report.lock().hurried
     }
 }
 

@@ -1,0 +1,83 @@
+//! What cleaners have done while a topic was no copy. The last batches of both logs can be equal all the same: the log
+//! here may lack records, or keep a key whose tombstone has come and gone at the source.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
+
+use common::ids::Offset;
+use common::metadata::record::ConfigResourceType;
+use protocol::mirror::plan_mirror::PlannedPartition;
+
+use super::{Plan, source_code, unknown};
+use crate::mirror::manager::{Planned, Positions};
+use crate::mirror::source::comparing::{Compared, Gap};
+use crate::mirror::source::lineage::At;
+use crate::mirror::state::{SourceFailure, SourcePosition};
+use crate::mirror::verify::policy::{self, CleaningPolicy};
+
+const CLEANUP_POLICY: &str = "cleanup.policy";
+
+type Policies = HashMap<String, CleaningPolicy>;
+
+impl Plan {
+    /// Only for topics of which the source has just answered, so that a silent source costs no second time-out.
+    pub(super) async fn source_policies(&self, asked: &[Planned], positions: &Positions) -> Policies {
+        let answered = asked.iter().filter(|one| positions.get(&one.id).is_some_and(Result::is_ok));
+        let topics: BTreeSet<_> = answered.map(|one| one.facts.topic.clone()).collect();
+        if topics.is_empty() || !self.request.include_cuts {
+            return Policies::new();
+        }
+        policy::of_topics(&self.client, &Vec::from_iter(topics)).await
+    }
+
+    pub(super) async fn with_cleaners(
+        &self,
+        one: &Planned,
+        position: &SourcePosition,
+        policies: &Policies,
+        planned: PlannedPartition,
+    ) -> PlannedPartition {
+        let kept_end = position.local.log_end.plus(-planned.records_to_delete);
+        if !self.request.include_cuts || planned.records_to_delete < 0 || kept_end <= position.local.log_start
+        {
+            return planned;
+        }
+        let Some(partition) = self.mirroring.replicas.partition(one.id) else { return planned };
+        let (here, was_compacted) = partition.cleaning();
+        // If the source does not tell its configs, those that the mirror has copied are the best guess.
+        let source = policies.get(&*one.facts.topic);
+        if source.map_or(here.compact, |source| source.compacts) && planned.records_to_copy > 0 {
+            let told = source.and_then(|source| source.delete_retention_ms);
+            return PlannedPartition {
+                tombstones_stay_ms: told.unwrap_or(here.delete_retention_ms),
+                ..planned
+            };
+        }
+        // If this cluster compacts by its own choice, its cleaner would thin a new copy too.
+        let stays_compacted = here.compact && !self.follows_policy_of_source(&one.facts.topic);
+        if !was_compacted || stays_compacted || !source.is_some_and(|source| source.keeps_all()) {
+            return planned;
+        }
+        match self.first_gap(one, position.log_start..kept_end).await {
+            Ok(gap) => PlannedPartition { lacks_records: gap == Gap::OnlyHere, ..planned },
+            Err(why) => unknown(one.id.partition, source_code(&why), why.to_string()),
+        }
+    }
+
+    /// Whether the mirror will replace the policy that is in force here.
+    fn follows_policy_of_source(&self, topic: &str) -> bool {
+        let configs = self.image.config(ConfigResourceType::Topic, topic);
+        configs.is_some_and(|configs| configs.contains_key(CLEANUP_POLICY))
+            && !self.client.settings().excludes(CLEANUP_POLICY)
+    }
+
+    async fn first_gap(&self, one: &Planned, there: Range<Offset>) -> Result<Gap, SourceFailure> {
+        let (client, topic) = (&*self.client, &one.facts.topic);
+        let leader = client.metadata(Some(std::slice::from_ref(topic))).await?.leader_of(topic, one.id)?;
+        let address = format!("{}:{}", leader.host, leader.port);
+        let at = At { topic: topic.clone(), partition: one.id.partition, epoch: leader.epoch };
+        let logs =
+            Compared { client, address: &address, at: &at, topic_id: one.id.topic_id, local: &*one.local };
+        logs.first_gap(there).await
+    }
+}

@@ -1,0 +1,189 @@
+//! A copy takes the configs of its source. If these configs delete more than those here, the cleaner or retention
+//! deletes records that the source may have deleted already. No cut takes these records, so no leader saves them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::config::{TopicConfig, TopicConfigSources};
+use common::ids::*;
+use common::metadata::image::TopicImage;
+use protocol::messages::describe_configs_response::DescribeConfigsResult;
+use protocol::mirror::plan_mirror::StricterConfig;
+use protocol::{ErrorCode, Request, Response};
+
+use super::{Partitions, Plan, source_code, text, unknown};
+use crate::metadata::topic_config_sources;
+use crate::mirror::source::SourceSettings;
+use crate::mirror::source::client::unexpected;
+use crate::mirror::state::SourceFailure;
+use crate::mirror::sync::configs;
+
+const POLICY: &str = "cleanup.policy";
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
+const TOPICS_IN_A_REQUEST: usize = 1_000;
+
+impl Plan {
+    /// Whether the planned command makes the topic follow its source.
+    pub(super) fn will_follow(&self, topic: &TopicImage) -> bool {
+        match topic.mirror.as_ref().filter(|copy| !copy.removed) {
+            Some(copy) => self.request.resume && copy.mirror == self.mirror && copy.source_gone.is_none(),
+            None => !self.request.resume,
+        }
+    }
+
+    /// `found` has the partitions that this broker leads: the defaults of another leader can differ.
+    pub(super) async fn add_stricter_configs(&self, found: &mut HashMap<TopicId, Partitions>) {
+        let mut at_risk = Vec::new();
+        for topic in self.topics().filter(|topic| self.will_follow(topic)) {
+            let has_records = |index: &i32| {
+                let log = self.log_range(TopicIdPartition::new(topic.id, *index));
+                log.is_some_and(|log| log.log_end > log.log_start)
+            };
+            let known = found.get(&topic.id).into_iter().flatten().filter(|(_, one)| one.error_code == 0);
+            let indexes: Vec<i32> = known.map(|(index, _)| *index).filter(has_records).collect();
+            if !indexes.is_empty() {
+                at_risk.push((topic, indexes));
+            }
+        }
+        for chunk in at_risk.chunks(TOPICS_IN_A_REQUEST) {
+            let names: Vec<Arc<str>> = chunk.iter().map(|(topic, _)| topic.name.clone()).collect();
+            let told = self.source_configs(&names).await;
+            for (topic, indexes) in chunk {
+                let here =
+                    topic_config_sources(&self.image, self.mirroring.broker, &self.defaults, &topic.name);
+                let changes = told.as_ref().map_err(Clone::clone);
+                let changes =
+                    changes.and_then(|told| stricter(here, told.get(&*topic.name), &self.client.settings()));
+                for index in indexes {
+                    let Some(planned) = found.get_mut(&topic.id).and_then(|all| all.get_mut(index)) else {
+                        continue;
+                    };
+                    match &changes {
+                        Ok(changes) => planned.stricter_configs.clone_from(changes),
+                        Err(why) => *planned = unknown(*index, source_code(why), why.to_string()),
+                    }
+                }
+            }
+        }
+    }
+
+    async fn source_configs(
+        &self,
+        topics: &[Arc<str>],
+    ) -> Result<HashMap<String, DescribeConfigsResult>, SourceFailure> {
+        let mut request = configs::request(topics);
+        for resource in &mut request.resources {
+            resource.configuration_keys = Some([POLICY, RETENTION_MS, RETENTION_BYTES].map(text).to_vec());
+        }
+        match self.client.call(Request::DescribeConfigs(request)).await? {
+            (Response::DescribeConfigs(answer), _) => Ok(answer
+                .results
+                .into_iter()
+                .map(|result| (result.resource_name.to_string(), result))
+                .collect()),
+            _ => Err(unexpected("DescribeConfigs")),
+        }
+    }
+}
+
+/// PURE: of the changes that the mirror would make, those that delete more.
+fn stricter(
+    here: TopicConfigSources<'_>,
+    told: Option<&DescribeConfigsResult>,
+    settings: &SourceSettings,
+) -> Result<Vec<StricterConfig>, SourceFailure> {
+    let not_told = |why: &str| SourceFailure::CouldNotAsk(format!("DescribeConfigs: {why}"));
+    let told = told.ok_or_else(|| not_told("the answer leaves the topic out"))?;
+    match configs::refusal(told) {
+        // Without this right the mirror copies no config.
+        Some(_) if told.error_code == ErrorCode::TopicAuthorizationFailed.code() => return Ok(Vec::new()),
+        Some(why) => return Err(not_told(&why)),
+        None => {}
+    }
+    let change =
+        configs::difference(&configs::wanted(told, settings), here.topic, settings).unwrap_or_default();
+    let mut copied = here.topic.cloned().unwrap_or_default();
+    copied.retain(|key, _| !change.unset.contains(key));
+    copied.extend(change.set);
+    let old = TopicConfig::resolve(&here);
+    let new = TopicConfig::resolve(&TopicConfigSources { topic: Some(&copied), ..here });
+
+    let policy = |config: &TopicConfig| match (config.compact, config.delete) {
+        (true, true) => "compact,delete",
+        (true, false) => "compact",
+        (false, true) => "delete",
+        (false, false) => "none",
+    };
+    let entry = |name: &str, old: String, new: String| StricterConfig {
+        name: text(name),
+        old_value: text(old),
+        new_value: text(new),
+    };
+    let mut found = Vec::new();
+    // A negative value means no limit.
+    let has_limit = new.retention_ms >= 0 || new.retention_bytes >= 0;
+    if (new.compact && !old.compact) || (new.delete && !old.delete && has_limit) {
+        found.push(entry(POLICY, policy(&old).to_owned(), policy(&new).to_owned()));
+    }
+    for (name, before, after) in [
+        (RETENTION_MS, old.retention_ms, new.retention_ms),
+        (RETENTION_BYTES, old.retention_bytes, new.retention_bytes),
+    ] {
+        if new.delete && after >= 0 && (before < 0 || after < before) {
+            found.push(entry(name, before.to_string(), after.to_string()));
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use common::metadata::image::ConfigMap;
+
+    use super::*;
+    use crate::mirror::sync::configs::tests::source;
+
+    fn pairs(list: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+        list.split(' ').filter_map(|pair| pair.split_once('='))
+    }
+
+    fn changes(here: &'static str, told: &DescribeConfigsResult, mirror: &'static str) -> Option<String> {
+        let map = |list| -> ConfigMap {
+            pairs(list).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        };
+        let (topic, cluster, file) = (map(here), map("log.retention.ms=50"), Default::default());
+        let here =
+            TopicConfigSources { topic: Some(&topic), broker: None, cluster: Some(&cluster), file: &file };
+        let mut mirror = map(mirror);
+        mirror.extend(map("bootstrap.servers=a:1"));
+        let found = stricter(here, Some(told), &SourceSettings::of(&mirror)).ok()?;
+        Some(found.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+    }
+
+    #[test]
+    fn only_copied_configs_that_delete_more_are_told() {
+        for (here, there, expected) in [
+            ("", "", ""),
+            ("", "cleanup.policy=compact", "cleanup.policy from delete to compact"),
+            ("cleanup.policy=compact", "", "cleanup.policy from compact to delete"),
+            ("cleanup.policy=compact", "retention.ms=-1", ""),
+            ("cleanup.policy=compact,delete", "cleanup.policy=compact retention.ms=1", ""),
+            ("", "retention.ms=49", "retention.ms from 50 to 49"),
+            ("retention.ms=-1", "", "retention.ms from -1 to 50"),
+            ("retention.ms=9 retention.bytes=9", "retention.ms=-1 retention.bytes=10", ""),
+            ("", "retention.ms=50 retention.bytes=0", "retention.bytes from -1 to 0"),
+        ] {
+            let told = source(&Vec::from_iter(pairs(there).map(|(key, value)| (key, value, 1))));
+            assert_eq!(changes(here, &told, "").as_deref(), Some(expected), "{here} | {there}");
+        }
+        let nothing = Some(String::new());
+        assert_eq!(changes("", &source(&[("retention.ms", "1", 5)]), ""), nothing, "a default of the source");
+        let shorter = source(&[("retention.ms", "1", 1)]);
+        assert_eq!(changes("", &shorter, "mirror.topic.properties.exclude=retention.*"), nothing);
+        let refused =
+            |code: ErrorCode| changes("retention.ms=-1", &source(&[]).with_error_code(code.code()), "");
+        assert_eq!(refused(ErrorCode::TopicAuthorizationFailed), nothing);
+        assert_eq!(refused(ErrorCode::UnknownTopicOrPartition), None, "not known");
+    }
+}

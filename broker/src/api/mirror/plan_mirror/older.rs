@@ -1,0 +1,120 @@
+//! The records below the source's log start, which a copy deletes.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::ids::*;
+use futures::future::join_all;
+use protocol::ErrorCode;
+use protocol::mirror::plan_mirror::PlannedPartition;
+
+use super::{Partitions, Plan, keeps, source_code, unknown};
+use crate::log::LogRange;
+use crate::mirror::deps::LocalPartition;
+use crate::mirror::source::lineage::{self, At};
+use crate::mirror::state::{SourceBounds, SourceFailure};
+
+impl Plan {
+    /// If the log cannot be read, all older records count as retained.
+    pub(super) async fn with_retained(
+        &self,
+        id: TopicIdPartition,
+        local_start: Offset,
+        source: SourceBounds,
+        planned: PlannedPartition,
+    ) -> PlannedPartition {
+        let older = planned.older_records;
+        let mut retained = None;
+        if older > 0
+            && let Some(partition) = self.mirroring.replicas.partition(id)
+        {
+            let below = local_start.plus(older);
+            // The copy will hold as many offsets from there on as the source holds now.
+            let end = below.plus(source.log_end.0 - source.log_start.0);
+            let (log, now_ms) = (partition.shared_log(), self.mirroring.clock.now_ms());
+            let count = move || log.read().retained_below(below, end, now_ms).ok();
+            retained = tokio::task::spawn_blocking(count).await.ok().flatten();
+        }
+        PlannedPartition { older_records_retained: retained.unwrap_or(older), ..planned }
+    }
+
+    /// `None`: the log is not open here.
+    pub(super) fn log_range(&self, id: TopicIdPartition) -> Option<LogRange> {
+        self.mirroring.replicas.partition(id).map(|local| LocalPartition::log_range(&*local))
+    }
+
+    /// The partitions that this broker leads. The end of a pause cuts nothing, so no logs are compared.
+    pub(super) async fn after_pause(&self) -> HashMap<TopicId, Partitions> {
+        let mut found: HashMap<TopicId, Partitions> = HashMap::new();
+        let mut copies = Vec::new();
+        for topic in self.topics() {
+            for (index, partition) in (0..).zip(topic.partitions.iter()) {
+                if partition.registration.leader != Some(self.mirroring.broker) {
+                    continue;
+                }
+                let id = TopicIdPartition::new(topic.id, index);
+                let planned = match self.log_range(id) {
+                    Some(log) if self.will_follow(topic) && log.log_end > log.log_start => {
+                        copies.push((topic.name.clone(), id, log));
+                        continue;
+                    }
+                    Some(log) => keeps(index, log.log_end, log.log_end, 0),
+                    None => {
+                        unknown(index, ErrorCode::KafkaStorageError, "its log is not open here".to_owned())
+                    }
+                };
+                found.entry(topic.id).or_default().insert(index, planned);
+            }
+        }
+        let mut bounds = self.source_bounds(&copies).await;
+        for (_, id, log) in copies {
+            let not_asked = || Err(SourceFailure::CouldNotAsk("it has left the partition out".to_owned()));
+            let planned = match bounds.remove(&id).unwrap_or_else(not_asked) {
+                Ok(source) => {
+                    let older_records = (source.log_start.min(log.log_end).0 - log.log_start.0).max(0);
+                    let kept = keeps(id.partition, log.log_end, log.log_end, 0);
+                    self.with_retained(id, log.log_start, source, PlannedPartition { older_records, ..kept })
+                        .await
+                }
+                Err(why) => {
+                    let code = source_code(&why);
+                    // A topic of another id is never copied, so it loses nothing.
+                    let older_records = if code == ErrorCode::InconsistentTopicId { 0 } else { -1 };
+                    PlannedPartition { older_records, ..unknown(id.partition, code, why.to_string()) }
+                }
+            };
+            found.entry(id.topic_id).or_default().insert(id.partition, planned);
+        }
+        found
+    }
+
+    async fn source_bounds(
+        &self,
+        copies: &[(Arc<str>, TopicIdPartition, LogRange)],
+    ) -> HashMap<TopicIdPartition, Result<SourceBounds, SourceFailure>> {
+        let mut found = HashMap::new();
+        let mut topics: Vec<Arc<str>> = copies.iter().map(|(topic, ..)| topic.clone()).collect();
+        topics.dedup();
+        if topics.is_empty() {
+            return found;
+        }
+        let metadata = self.client.metadata(Some(&topics)).await;
+        let mut by_leader: HashMap<String, (Vec<TopicIdPartition>, Vec<At>)> = HashMap::new();
+        for (topic, id, _) in copies {
+            match metadata.as_ref().map_err(Clone::clone).and_then(|told| told.leader_of(topic, *id)) {
+                Ok(leader) => {
+                    let (ids, places) =
+                        by_leader.entry(format!("{}:{}", leader.host, leader.port)).or_default();
+                    ids.push(*id);
+                    places.push(At { topic: topic.clone(), partition: id.partition, epoch: leader.epoch });
+                }
+                Err(why) => drop(found.insert(*id, Err(why))),
+            }
+        }
+        let answers = by_leader.into_iter().map(|(address, (ids, places))| async move {
+            ids.into_iter().zip(lineage::bounds(&self.client, &address, &places).await)
+        });
+        found.extend(join_all(answers).await.into_iter().flatten());
+        found
+    }
+}

@@ -1,0 +1,66 @@
+//! A copy follows the configs and the log start of its source. No cut takes the records that the copy loses so.
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::process::Outcome;
+use serde_json::json;
+
+use super::{action, ensure_refused};
+use crate::mirror::await_config;
+use crate::recovery::{DR, Stage};
+use crate::support::{MIRROR_RESOURCE, Partition, TOPIC_RESOURCE, batch, values, values_of};
+
+const FLAG: &str = "--delete-older-records";
+const RETENTION: &str = "retention.ms";
+const DAY_MS: &str = "86400000";
+
+#[tokio::test]
+async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_with_a_flag() -> Result<()> {
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&values("old", 10))).await?;
+    stage.caught_up("orders", 0).await?;
+
+    action(&stage, "pause --cluster berlin", 0).await?;
+    let is_paused =
+        |all: &[Partition]| all.iter().any(|of| of.reason.as_deref() == Some("the mirror is paused"));
+    stage.berlin.await_described(DR, "paused", is_paused).await?;
+    // A fetch that is still under way must not bring the new log start.
+    stage.berlin.stop(1)?;
+    stage.paris.write("orders", 0, batch(&values("missed", 4))).await?;
+    stage.paris.write("orders", 0, batch(&values("new", 2))).await?;
+    stage.paris.delete_records("orders", 0, 14).await?;
+    stage.berlin.restart(1)?;
+    let counts = |told: &Outcome| told.errors.contains("up to 10 older records (orders 10)");
+    stage.sites.run_until("mirror resume --cluster berlin --dry-run", counts).await?;
+    ensure_refused(
+        &stage,
+        "resume --cluster berlin",
+        1,
+        "failover --cluster berlin --mirror dr --topic orders",
+    )
+    .await?;
+    assert_eq!(values_of(&stage.berlin.consume("orders", 0).await?)?, values("old", 10));
+    let done = action(&stage, &format!("resume --cluster berlin {FLAG}"), 0).await?;
+    ensure!(done["changed"] == true && done["older"]["retained"] == 10, "{done}");
+    stage.caught_up("orders", 0).await?;
+
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    stage.paris.set_config(TOPIC_RESOURCE, "orders", RETENTION, DAY_MS).await?;
+    await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", RETENTION, DAY_MS).await?;
+    let undo = "failover --cluster berlin --undo --yes";
+    let refused = action(&stage, undo, 1).await?;
+    let change = json!([{ "topic": "orders", "key": RETENTION, "old": "604800000", "new": DAY_MS }]);
+    ensure!(refused["older"]["configs"] == change, "{refused}");
+    // The brokers refuse too.
+    ensure_refused(&stage, "add --cluster berlin --topic orders", 1, "from 604800000 to 86400000").await?;
+    let told = stage.sites.kagami(&format!("mirror {undo} {FLAG}")).await?;
+    ensure!(told.contains("retention.ms of orders from 604800000 to 86400000"), "{told}");
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", RETENTION, DAY_MS).await?;
+
+    let alter = |address: String| format!("alter --cluster berlin --config bootstrap.servers={address}");
+    let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
+    ensure_refused(&stage, &alter(stage.berlin.bootstrap()), 1, "does not lead to the source").await?;
+    assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
+    action(&stage, &alter(stage.paris.bootstrap()), 0).await.map(drop)
+}
