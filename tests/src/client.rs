@@ -423,8 +423,20 @@ impl Client {
         Ok(ends)
     }
 
-    /// How many producers have a transaction open in a partition.
+    /// How many producers have a transaction open in a partition. Kafka ends a transaction when it writes the marker,
+    /// and moves the last stable offset a moment later. In that moment this function fails.
     async fn open_transactions(&mut self, topic: &str, partition: i32) -> Result<usize> {
+        let open = self.first_offsets_of_transactions(topic, partition).await?;
+        let wanted = match open.iter().min() {
+            Some(first) => *first,
+            None => self.end_offset(topic, partition, false).await?,
+        };
+        let stable = self.end_offset(topic, partition, true).await?;
+        ensure!(stable >= wanted, "the last stable offset is {stable}, not yet {wanted}");
+        Ok(open.len())
+    }
+
+    async fn first_offsets_of_transactions(&mut self, topic: &str, partition: i32) -> Result<Vec<i64>> {
         let asked =
             TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(vec![partition]);
         let request = DescribeProducersRequest::default().with_topics(vec![asked]);
@@ -434,7 +446,8 @@ impl Client {
                 let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
                 let result = result.context("an empty answer")?;
                 ensure!(result.error_code == 0, "DescribeProducers: {}", error_name(result.error_code));
-                Ok(result.active_producers.iter().filter(|p| p.current_txn_start_offset >= 0).count())
+                let firsts = result.active_producers.iter().map(|producer| producer.current_txn_start_offset);
+                Ok(firsts.filter(|first| *first >= 0).collect())
             }
             other => bail!("DescribeProducers answered with {other:?}"),
         }
