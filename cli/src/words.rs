@@ -88,6 +88,12 @@ pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
+/// `--topic` with these names, for such a command.
+pub fn topic_flag(topics: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let names: Vec<String> = topics.into_iter().map(|topic| quoted(topic.as_ref())).collect();
+    format!("--topic {}", names.join(" "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

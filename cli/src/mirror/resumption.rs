@@ -95,10 +95,10 @@ impl Resumption {
         }
         let of_mirror = format!("{flags} --mirror {}", words::quoted(mirror));
         let other_way = if loses {
-            let topics = Vec::from_iter(self.older.topics().into_iter().map(words::quoted)).join(" ");
+            let topics = words::topic_flag(self.older.topics());
             format!(
                 "To keep the records, first fail their topics over. These topics then take writes here: kagami mirror \
-                 failover {of_mirror} --topic {topics}"
+                 failover {of_mirror} {topics}"
             )
         } else {
             "If the cause passes, repeat the command.".to_owned()

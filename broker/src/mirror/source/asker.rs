@@ -189,8 +189,7 @@ async fn ask_round(client: &SourceClient, questions: Vec<Question>, answers: &An
     };
     let mut by_leader: HashMap<String, Vec<Pending>> = HashMap::new();
     for pending in pending {
-        let address = format!("{}:{}", pending.leader.host, pending.leader.port);
-        by_leader.entry(address).or_default().push(pending);
+        by_leader.entry(pending.leader.address()).or_default().push(pending);
     }
     join_all(by_leader.into_iter().map(|(address, pending)| ask_leader(client, address, pending, answers)))
         .await;

@@ -30,6 +30,12 @@ pub struct SourceLeader {
     pub epoch: LeaderEpoch,
 }
 
+impl SourceLeader {
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
 /// What the source told before the PREPARING cut (rules.md#preparing-cut, rules.md#last-mirrored-offsets).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePosition {

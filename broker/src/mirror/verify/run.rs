@@ -85,7 +85,7 @@ pub async fn verify_partition(
 ) -> Result<Verified, VerifyError> {
     let metadata = client.metadata(Some(std::slice::from_ref(&target.topic))).await.map_err(text)?;
     let leader = metadata.leader_of(&target.topic, target.id).map_err(text)?;
-    let address = format!("{}:{}", leader.host, leader.port);
+    let address = leader.address();
     let at = At { topic: target.topic.clone(), partition: target.id.partition, epoch: leader.epoch };
     // Read before the source's log start, because the copy follows that start at any moment.
     let own_start = partition.status().log_start_offset;

@@ -58,16 +58,11 @@ fn of_cleaner(topic: &PlannedTopic) -> Option<Obstacle> {
 
 /// The command that saves the logs here and copies them anew. The topics must be writable.
 pub(super) fn recopy(rejoin: &Rejoin, flags: &str, topics: &BTreeSet<&str>) -> String {
-    command(rejoin, "add", flags, &format!("{} --recopy --delete-local-records", topic_flag(topics)))
+    command(rejoin, "add", flags, &format!("{} --recopy --delete-local-records", words::topic_flag(topics)))
 }
 
 pub(super) fn command(rejoin: &Rejoin, verb: &str, flags: &str, rest: &str) -> String {
     format!("kagami mirror {verb} {flags} --mirror {} {rest}", words::quoted(&rejoin.mirror))
-}
-
-pub(super) fn topic_flag(topics: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let names: Vec<String> = topics.into_iter().map(|topic| words::quoted(topic.as_ref())).collect();
-    format!("--topic {}", names.join(" "))
 }
 
 impl Obstacles {
@@ -127,8 +122,9 @@ impl Obstacles {
         let mut stuck = self.stuck();
         stuck.retain(|topic| rejoin.drill.as_ref().is_some_and(|drill| drill.topics.contains(*topic)));
         let Some(first) = stuck.first() else { return String::new() };
-        let keep = command(rejoin, "failover", flags, &topic_flag(&stuck));
-        let (delete, add) = (topic_flag([first]), command(rejoin, "add", flags, &topic_flag(&stuck)));
+        let keep = command(rejoin, "failover", flags, &words::topic_flag(&stuck));
+        let (delete, add) =
+            (words::topic_flag([first]), command(rejoin, "add", flags, &words::topic_flag(&stuck)));
         let again = command(rejoin, "failover", flags, "--undo");
         format!(
             "\nThese topics cannot go back, and stay in the drill: {}. When all other topics are back, choose:\n\
@@ -147,7 +143,7 @@ impl Obstacles {
         let choice = if others.is_empty() {
             String::new()
         } else if rejoin.may_cut == MayCut::SinceTheFailover {
-            let undo = command(rejoin, "failover", flags, &format!("--undo {}", topic_flag(&others)));
+            let undo = command(rejoin, "failover", flags, &format!("--undo {}", words::topic_flag(&others)));
             format!(". The other topics can go back: {}", output::next(undo))
         } else {
             ". With --topic you can choose other topics".to_owned()

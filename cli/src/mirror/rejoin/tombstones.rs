@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
 use super::Rejoin;
-use super::obstacles::{command, recopy, topic_flag};
+use super::obstacles::{command, recopy};
 use crate::words;
 
 /// `flags` name the cluster.
@@ -25,7 +25,7 @@ pub(super) fn warning(rejoin: &Rejoin, planned: &[PlannedTopic], flags: &str, no
              If records are missing, save the logs here and copy them anew:\n  {}\n  {}",
             words::some_of(&topics),
             command(rejoin, "verify", flags, "").trim_end(),
-            command(rejoin, "failover", flags, &topic_flag(&topics)),
+            command(rejoin, "failover", flags, &words::topic_flag(&topics)),
             recopy(rejoin, flags, &topics)
         )
     })

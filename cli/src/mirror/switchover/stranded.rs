@@ -49,8 +49,8 @@ pub fn require_none(pair: &Pair, stranded: &[String]) -> Result<(), Failure> {
         )));
     }
     let (at_source, at_copy) = (pair.source.site().flags(), pair.copy.site().flags());
-    let topics = Vec::from_iter(stranded.iter().map(|name| words::quoted(name))).join(" ");
-    let add = output::next(format!("kagami mirror add {at_copy} --mirror {mirror} --topic {topics} --wait"));
+    let topics = words::topic_flag(stranded);
+    let add = output::next(format!("kagami mirror add {at_copy} --mirror {mirror} {topics} --wait"));
     Err(Failure::refused(format!(
         "{fact}. If clients wrote to them at {copy}, {source} does not have those records. If {copy} has a new topic \
          with such a name, stop its writers, and delete it first: kagami topic delete {at_copy} --topic NAME \

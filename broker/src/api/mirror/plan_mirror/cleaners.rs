@@ -74,7 +74,7 @@ impl Plan {
     async fn first_gap(&self, one: &Planned, there: Range<Offset>) -> Result<Gap, SourceFailure> {
         let (client, topic) = (&*self.client, &one.facts.topic);
         let leader = client.metadata(Some(std::slice::from_ref(topic))).await?.leader_of(topic, one.id)?;
-        let address = format!("{}:{}", leader.host, leader.port);
+        let address = leader.address();
         let at = At { topic: topic.clone(), partition: one.id.partition, epoch: leader.epoch };
         let logs =
             Compared { client, address: &address, at: &at, topic_id: one.id.topic_id, local: &*one.local };

@@ -103,8 +103,7 @@ impl Plan {
         for (topic, id, _) in copies {
             match metadata.as_ref().map_err(Clone::clone).and_then(|told| told.leader_of(topic, *id)) {
                 Ok(leader) => {
-                    let (ids, places) =
-                        by_leader.entry(format!("{}:{}", leader.host, leader.port)).or_default();
+                    let (ids, places) = by_leader.entry(leader.address()).or_default();
                     ids.push(*id);
                     places.push(At { topic: topic.clone(), partition: id.partition, epoch: leader.epoch });
                 }

@@ -115,7 +115,7 @@ pub async fn ends(client: &SourceClient, topics: &Topics) -> Result<Ends, String
             // This also compares the topic's id, which old sources do not tell with the offsets.
             let Ok(leader) = metadata.leader_of(&topic.name, id) else { continue };
             let wanted = ends::of(index, leader.epoch);
-            let of_leader = by_leader.entry(format!("{}:{}", leader.host, leader.port)).or_default();
+            let of_leader = by_leader.entry(leader.address()).or_default();
             of_leader.entry(topic.name.clone()).or_default().push(wanted);
         }
     }
