@@ -16,3 +16,4 @@ pub mod replica;
 pub mod server;
 pub mod share;
 pub mod transaction;
+mod unpacking;

@@ -26,6 +26,16 @@ pub fn count(integer: impl Display, noun: &str) -> String {
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
+/// A source chooses the offsets, so a sum over partitions can exceed the numbers. The sum then stays at their end.
+pub fn total(counts: impl Iterator<Item = i64>) -> i64 {
+    counts.fold(0, i64::saturating_add)
+}
+
+/// `None`: some count is not known.
+pub fn total_if_known(mut counts: impl Iterator<Item = Option<i64>>) -> Option<i64> {
+    counts.try_fold(0, |sum: i64, count| Some(sum.saturating_add(count?)))
+}
+
 /// `2.1 MB`.
 pub fn bytes(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];

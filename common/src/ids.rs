@@ -121,6 +121,10 @@ impl Offset {
 impl LeaderEpoch {
     /// No epoch known: Kafka's -1.
     pub const UNKNOWN: LeaderEpoch = LeaderEpoch(-1);
+    /// No other cluster raises an epoch here above this one. The other half of the numbers stays for own elections.
+    pub const HIGHEST_IMPORTED: LeaderEpoch = LeaderEpoch(1 << 30);
+    /// No epoch follows this one, so the controller elects no further leader.
+    pub const LAST: LeaderEpoch = LeaderEpoch(i32::MAX);
 
     /// Never falls, at the end of the numbers neither.
     pub fn next(self) -> LeaderEpoch {

@@ -20,7 +20,7 @@ pub enum MirrorState {
     Failed,
 }
 
-/// Why a mirror topic stopped although nobody asked for it: the source no longer has the topic.
+/// The source no longer has a mirrored topic. The copy stays read-only until a failover (ADR 42).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceGone {
     Deleted,
@@ -29,7 +29,7 @@ pub enum SourceGone {
 }
 
 impl SourceGone {
-    /// What an operator should know, with the way out.
+    /// What an operator should know of such a topic after its failover.
     pub fn reason(self, mirror: &str, topic: &str) -> String {
         match self {
             SourceGone::Deleted => "the source deleted this topic; its records are kept here".to_owned(),

@@ -19,7 +19,8 @@ pub fn groups(topics: &[TopicPartitions]) -> Vec<PartitionGroup> {
         for detail in &topic.partitions {
             let numbers =
                 [detail.lag, detail.complete_ms_ago, detail.source_answered_ms_ago, missing(detail)];
-            let flags = [detail.writable, detail.source_silent, detail.partition_index < 0];
+            let flags =
+                [detail.writable, detail.source_silent, detail.partition_index < 0, detail.failover_accepted];
             let key = (detail.leader_id.0, &*detail.state, flags, numbers.map(|number| number >= 0));
             let by_reason = alike.entry(key).or_default();
             let found = by_reason.iter().position(|group| group.like.reason == detail.reason);

@@ -31,6 +31,8 @@ structure! {
         3 => next_producer_epoch: i16 = -1,
         /// Ours, and Kafka skips this tag. By this epoch a new coordinator knows a request that is repeated.
         12790 => former_producer_epoch: i16 = -1,
+        /// Ours too. At this metadata offset, no mirror had taken a topic of the open transaction.
+        12791 => whole_at: i64 = -1,
     }
 
     pub struct TransactionTopic {

@@ -39,6 +39,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["coordinator"],
             &["replica"],
             &["log", "metadata", "own_rights"],
+            &["unpacking"],
         ],
     ),
 ];

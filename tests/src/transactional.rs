@@ -52,6 +52,8 @@ pub enum Target {
 pub struct Producer {
     pub client: Client,
     pub identity: ProducerIdentity,
+    /// Of the next records. A compacted topic needs a key.
+    pub key: Option<&'static str>,
     /// The transactional id, and also the id of the producer's group.
     name: String,
     version: Version,
@@ -70,6 +72,7 @@ impl Producer {
         let mut producer = Producer {
             client: cluster.into(),
             identity: ProducerIdentity { id: -1, epoch: -1 },
+            key: None,
             name: name.to_owned(),
             version,
             coordinators: HashMap::new(),
@@ -128,8 +131,8 @@ impl Producer {
         let batch =
             BatchBuilder::new().producer(self.identity.id, self.identity.epoch, *sequence).transactional();
         *sequence += values.len() as i32;
-        let data =
-            PartitionProduceData::default().with_index(partition).with_records(Some(batch_of(batch, values)));
+        let records = keyed_batch_of(batch, self.key, values);
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
         let data = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
             .with_transactional_id(Some(self.id()))
@@ -263,8 +266,12 @@ impl Producer {
 
 /// One record for each value, with the time of now.
 pub fn batch_of(batch: BatchBuilder, values: &[String]) -> bytes::Bytes {
-    let now_ms = SystemClock::new().now_ms();
-    values.iter().fold(batch, |batch, value| batch.record(now_ms, None, Some(value.as_bytes()))).build()
+    keyed_batch_of(batch, None, values)
+}
+
+fn keyed_batch_of(batch: BatchBuilder, key: Option<&str>, values: &[String]) -> bytes::Bytes {
+    let (now_ms, key) = (SystemClock::new().now_ms(), key.map(str::as_bytes));
+    values.iter().fold(batch, |batch, value| batch.record(now_ms, key, Some(value.as_bytes()))).build()
 }
 
 /// What one Fetch with `read_committed` shows to an application.

@@ -15,7 +15,8 @@ use crate::log::TimestampedOffset;
 use crate::replica::ReplicaManager;
 use crate::replica::error::ReadFailure;
 use crate::replica::fetch_session::PartitionKey;
-use crate::replica::read::{Isolation, OffsetQuery};
+use crate::replica::list_offset::{ListLimits, OffsetQuery};
+use crate::replica::read::Isolation;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -46,38 +47,43 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: ListOffsetsReq
             }
         }
     }
-    let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|wanted| {
+    let mut limits = ListLimits::default();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for wanted in &topic.partitions {
             if twice.contains(&(&topic.name, wanted.partition_index)) {
-                return refused(wanted.partition_index, ErrorCode::InvalidRequest);
+                partitions.push(refused(wanted.partition_index, ErrorCode::InvalidRequest));
+                continue;
             }
             let key = PartitionKey {
                 topic_id: TopicId::ZERO,
                 topic: Some(topic.name.clone()),
                 partition: wanted.partition_index,
             };
-            let mut answer = match look_up(replicas, &key, wanted, isolation, version) {
+            let mut answer = match look_up(replicas, &key, wanted, isolation, version, &mut limits).await {
                 Ok(found) => answered(wanted.partition_index, found),
                 Err(code) => refused(wanted.partition_index, code),
             };
             if version < FIRST_VERSION_WITH_LEADER_EPOCH {
                 answer.leader_epoch = LeaderEpoch::UNKNOWN.0;
             }
-            answer
-        });
-        ListOffsetsTopicResponse::default()
-            .with_name(topic.name.clone())
-            .with_partitions(partitions.collect())
-    });
-    ListOffsetsResponse::default().with_topics(topics.collect())
+            partitions.push(answer);
+        }
+        topics.push(
+            ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions),
+        );
+    }
+    ListOffsetsResponse::default().with_topics(topics)
 }
 
-fn look_up(
+async fn look_up(
     replicas: &ReplicaManager,
     key: &PartitionKey,
     wanted: &ListOffsetsPartition,
     isolation: Isolation,
     version: i16,
+    limits: &mut ListLimits,
 ) -> Result<Option<TimestampedOffset>, ErrorCode> {
     if version < first_version_with(wanted.timestamp) {
         return Err(ErrorCode::UnsupportedVersion);
@@ -93,7 +99,7 @@ fn look_up(
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
     let leader_epoch = (wanted.current_leader_epoch >= 0).then_some(LeaderEpoch(wanted.current_leader_epoch));
-    partition.list_offset(leader_epoch, query, isolation).map_err(|failure| match failure {
+    partition.list_offset(leader_epoch, query, isolation, limits).await.map_err(|failure| match failure {
         ReadFailure::OffsetNotAvailable if version < FIRST_VERSION_WITH_OFFSET_NOT_AVAILABLE => {
             ErrorCode::LeaderNotAvailable
         }

@@ -8,6 +8,11 @@ use std::io::{self, Read, Write as _};
 use common::config::topic::StoredCompression;
 use protocol::record_batch::Compression;
 
+/// No batch may unpack to more, whatever its topic's config says. A mirror stores the batches of its source without
+/// unpacking them, so each reader of a stored batch needs this limit too.
+pub const UNPACKED_CEILING_BYTES: usize = 256 << 20;
+const FIRST_ROOM_BYTES: usize = 4096;
+
 /// snappy-java's stream header: magic, version, compatible version.
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const XERIAL_HEADER_BYTES: usize = 16;
@@ -44,11 +49,43 @@ pub fn unpacked(compression: Compression, body: &[u8], most_bytes: usize) -> io:
         return Ok(Cow::Borrowed(body));
     }
     let mut bytes = Vec::new();
-    decompressor(compression, body)?.take(most_bytes as u64 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() > most_bytes {
+    unpack_into(compression, body, most_bytes, &mut bytes)?;
+    Ok(Cow::Owned(bytes))
+}
+
+/// Replaces the content of `bytes`. Its capacity does not grow beyond `most_bytes`.
+pub(crate) fn unpack_into(
+    compression: Compression,
+    body: &[u8],
+    most_bytes: usize,
+    bytes: &mut Vec<u8>,
+) -> io::Result<()> {
+    bytes.clear();
+    let mut reader = decompressor(compression, body)?;
+    let mut next = [0];
+    while reader.read(&mut next)? > 0 {
+        extend_within(bytes, &next, most_bytes)?;
+        let room = bytes.capacity().min(most_bytes) - bytes.len();
+        if reader.by_ref().take(room as u64).read_to_end(bytes)? < room {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Appends `more`, unless `bytes` would then hold more than `most_bytes`. A `Vec` by itself would double its capacity
+/// beyond that limit, and would end the process if the memory is refused.
+pub(crate) fn extend_within(bytes: &mut Vec<u8>, more: &[u8], most_bytes: usize) -> io::Result<()> {
+    let needed = bytes.len() + more.len();
+    if needed > most_bytes {
         return Err(io::Error::other(format!("it unpacks to more than {most_bytes} bytes")));
     }
-    Ok(Cow::Owned(bytes))
+    if needed > bytes.capacity() {
+        let capacity = needed.next_power_of_two().max(FIRST_ROOM_BYTES).min(most_bytes);
+        bytes.try_reserve_exact(capacity - bytes.len())?;
+    }
+    bytes.extend_from_slice(more);
+    Ok(())
 }
 
 /// The decoder takes the end of the bytes for the end of the frame. Consumers do not, and would fail on a
@@ -107,7 +144,7 @@ impl<'a> SnappyReader<'a> {
         };
         let invalid = |error: snap::Error| io::Error::new(io::ErrorKind::InvalidData, error);
         let length = snap::raw::decompress_len(block).map_err(invalid)?;
-        if length > block.len().saturating_mul(SNAPPY_MAX_RATIO) {
+        if length > block.len().saturating_mul(SNAPPY_MAX_RATIO).min(UNPACKED_CEILING_BYTES) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "a snappy block claims an impossible length",

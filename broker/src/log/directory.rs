@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use common::ids::{DirectoryId, TopicIdPartition};
 use parking_lot::Mutex;
 
-use super::checkpoint::PartitionOffsets;
+use super::checkpoints::Checkpoints;
 use super::cut_checkpoint::CutCheckpoint;
 use super::error::LogError;
 
@@ -28,9 +28,9 @@ pub struct LogDirectory {
     pub(super) recovery_point_lowered: AtomicBool,
     /// Logs that were written since the cleaner looked last.
     pub(super) touched: Mutex<Vec<TopicIdPartition>>,
-    /// Recovery points, log starts and where cleanings ended, as last written: each write costs a sync, so
-    /// none is made in vain.
-    pub(super) checkpointed: Mutex<[PartitionOffsets; 3]>,
+    /// What the checkpoint files hold. Each write costs a sync, so none is made in vain. A writer takes this lock
+    /// before it lists the logs, so the newest list is written last.
+    pub(super) checkpointed: Mutex<Checkpoints>,
     on_failure: LogDirectoryFailure,
 }
 

@@ -231,7 +231,9 @@ impl LogManager {
         self.cancel_future(current.id())?;
         let name = format!("{}-{}", current.topic(), current.id().partition);
         let path = directory.path().join(aside_name(&name, FUTURE));
-        let created = disk::create_directory(&path).and_then(|()| {
+        let partition = TopicPartition::new(current.topic().clone(), current.id().partition);
+        let created = self.forget_checkpointed(directory, &partition).and_then(|()| {
+            disk::create_directory(&path)?;
             let metadata =
                 PartitionMetadata { topic_id: current.id().topic_id, topic_record: current.topic_record() };
             let made = metadata.write(&path).and_then(|()| open_future(&path, current, now_ms));

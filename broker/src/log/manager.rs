@@ -12,6 +12,7 @@ use common::ids::{
 };
 use parking_lot::{Mutex, RwLock};
 
+use super::checkpoints::Noted;
 use super::config::LogConfig;
 use super::directory::{LogDirectory, LogDirectoryFailure};
 use super::disk;
@@ -28,7 +29,7 @@ pub struct LogManagerConfig {
     pub directories: Vec<(PathBuf, DirectoryId)>,
     /// Further directories that could not be read; what they hold is offline.
     pub unusable: Vec<PathBuf>,
-    /// For logs found at start; their topics' own configuration follows with `update_config`.
+    /// For logs found at start, but without retention and compaction. The topics' own configuration follows.
     pub default_log_config: Arc<LogConfig>,
     /// Threads a directory that open logs at start (`num.recovery.threads.per.data.dir`).
     pub recovery_threads: usize,
@@ -73,7 +74,7 @@ pub struct LogManager {
     unusable: Vec<PathBuf>,
     pub(super) close_threads: usize,
     /// Logs that could not be opened. They are not served; a follower's is built anew from its leader.
-    refused: Mutex<HashMap<TopicIdPartition, RefusedLog>>,
+    pub(super) refused: Mutex<HashMap<TopicIdPartition, RefusedLog>>,
     /// Renamed directories whose files still have to go.
     pub(super) deleted: Mutex<Vec<PathBuf>>,
     pub(super) replaced: ReplacedFiles,
@@ -92,6 +93,8 @@ pub(super) struct RefusedLog {
     pub error: LogError,
     pub directory: Arc<LogDirectory>,
     pub path: PathBuf,
+    /// The checkpoints keep these offsets, because the offsets may be the only proof that the log had records.
+    pub noted: Option<Noted>,
 }
 
 impl LogManager {
@@ -231,7 +234,9 @@ impl LogManager {
         if path.exists() {
             // Not in the map, so of another topic, or half made when the broker died.
             self.set_aside(directory, &path, "stray")?;
+            self.refused.lock().retain(|_, refused| refused.path != path);
         }
+        self.forget_checkpointed(directory, &TopicPartition::new(topic.clone(), id.partition))?;
         disk::create_directory(&path)?;
         let made = (|| {
             PartitionMetadata { topic_id: id.topic_id, topic_record }.write(&path)?;

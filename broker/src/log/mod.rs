@@ -12,6 +12,7 @@
 mod agreement;
 mod append;
 mod checkpoint;
+mod checkpoints;
 mod cleaner;
 mod compression;
 mod config;
@@ -30,6 +31,7 @@ mod log;
 mod maintenance;
 mod manager;
 mod marks;
+mod missed_markers;
 mod offset_index;
 mod open;
 mod partition_metadata;
@@ -61,11 +63,13 @@ mod validator;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+pub(crate) use tests::bombs;
 
 pub use agreement::{Agreement, AgreementSearch, LogRange, MARKS_AT_ONCE, SearchStep};
 pub use append::{AppendInfo, AppendOrigin, LeaderAppend};
 pub use cleaner::{CleanerMetrics, CleanerSettings, LogCleaner};
-pub use compression::unpacked;
+pub use compression::{UNPACKED_CEILING_BYTES, unpacked};
 pub use config::{LogConfig, TimestampType};
 pub use cut_point::stopping_cut;
 pub use directory::{LogDirectory, LogDirectoryFailure};
@@ -75,6 +79,7 @@ pub use future::{CopyStep, MoveError, is_movable};
 pub use log::{Log, OpenState};
 pub use manager::{FoundLog, LogManager, LogManagerConfig, LogPlacement, PendingCut};
 pub use marks::{BatchMark, BatchOrigin};
+pub use missed_markers::{MarkerWatch, Unended, doubted};
 pub use producer_state::{
     ActiveProducer, BatchContent, ProducerBatch, ProducerEntry, ProducerState, RememberedBatch,
 };
@@ -83,5 +88,5 @@ pub use recovery::{CorruptSegment, RecoveryReport};
 pub use retention::Retention;
 pub use shared_log::SharedLog;
 pub use tail::{Tail, TailError};
-pub use timestamps::TimestampedOffset;
+pub use timestamps::{Effort, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};
 pub use transaction_index::AbortedTransaction;

@@ -5,7 +5,9 @@ use common::ids::Offset;
 use super::config::LogConfig;
 use super::error::{LogError, ReadError};
 use super::log::Log;
-use super::producer_snapshot;
+use super::shared_log::SharedLog;
+use super::timestamps::TimeSearch;
+use super::{disk, producer_snapshot};
 
 /// The clocks of two clusters differ. So a record that expires within this time counts as expired.
 const CLOCKS_DIFFER_MS: i64 = 60_000;
@@ -40,6 +42,32 @@ impl Retention {
     }
 }
 
+impl SharedLog {
+    /// How many offsets below `below` retention would keep, if this log had grown to `end`. Blocks, and takes the
+    /// log's lock.
+    pub fn retained_below(&self, below: Offset, end: Offset, now_ms: i64) -> Result<i64, ReadError> {
+        let log = self.read();
+        let (retention, log_start) = (Retention::of(&log.config), log.log_start_offset());
+        // The records that this log lacks are taken to be as large as its own.
+        let offsets = (log.log_end - log.log_start).max(1);
+        let offset_bytes = log.bytes_from(Offset::ZERO)? as f64 / offsets as f64;
+        let growth_bytes = ((end.0 - log.log_end) as f64 * offset_bytes) as i64;
+        if retention.is_filled_by(log.bytes_from(below)?.saturating_add_signed(growth_bytes)) {
+            return Ok(0);
+        }
+        drop(log);
+        let first_since = |timestamp_ms| TimeSearch::at_or_after(timestamp_ms).finish(|| self.read());
+        let first = match (first_since(i64::MIN)?, retention.oldest_kept_ms(now_ms)) {
+            (Some(first), Some(oldest_ms)) if first.timestamp_ms >= 0 => {
+                first_since(oldest_ms)?.map_or(below, |kept| kept.offset)
+            }
+            // A record without a timestamp does not tell its age.
+            (first, _) => first.map_or(log_start, |first| first.offset),
+        };
+        Ok((below.0 - first.0).max(0))
+    }
+}
+
 impl Log {
     /// The size of the batches from the one that holds `from` on.
     pub fn bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
@@ -49,26 +77,6 @@ impl Log {
         };
         let segments = &self.segments[self.segment_for(first.first_offset.0)..];
         Ok(segments.iter().map(|segment| segment.size_bytes()).sum::<u64>().saturating_sub(first.position))
-    }
-
-    /// How many offsets below `below` retention would keep, if this log had grown to `end`.
-    pub fn retained_below(&self, below: Offset, end: Offset, now_ms: i64) -> Result<i64, ReadError> {
-        let retention = Retention::of(&self.config);
-        // The records that this log lacks are taken to be as large as its own.
-        let offsets = (self.log_end - self.log_start).max(1);
-        let offset_bytes = self.bytes_from(Offset::ZERO)? as f64 / offsets as f64;
-        let growth_bytes = ((end.0 - self.log_end) as f64 * offset_bytes) as i64;
-        if retention.is_filled_by(self.bytes_from(below)?.saturating_add_signed(growth_bytes)) {
-            return Ok(0);
-        }
-        let first = match (self.offset_for_timestamp(i64::MIN)?, retention.oldest_kept_ms(now_ms)) {
-            (Some(first), Some(oldest_ms)) if first.timestamp_ms >= 0 => {
-                self.offset_for_timestamp(oldest_ms)?.map_or(below, |kept| kept.offset)
-            }
-            // A record without a timestamp does not tell its age.
-            (first, _) => first.map_or(self.log_start_offset(), |first| first.offset),
-        };
-        Ok((below.0 - first.0).max(0))
     }
 
     /// Deletes what the topic's retention gives up, oldest first and never above the high watermark.
@@ -123,9 +131,12 @@ impl Log {
 
     /// Returns how many went: on a full disk the last segment stays, since its successor needs a file.
     fn delete_first(&mut self, mut count: usize, now_ms: i64) -> Result<usize, LogError> {
-        if count == self.segments.len() {
-            // The new segment stands for the log from now on, so it has to be found.
-            match self.roll(self.end_of_batches(), now_ms).and_then(|()| self.active().create_file()) {
+        let takes_all = count == self.segments.len();
+        // A segment gets its file with its first batch. If the last file went, the log would not know its end.
+        if takes_all || (count + 1 == self.segments.len() && self.active().size_bytes() == 0) {
+            let rolled = if takes_all { self.roll(self.end_of_batches(), now_ms) } else { Ok(()) };
+            let created = rolled.and_then(|()| self.active().create_file());
+            match created.and_then(|()| disk::sync_directory(&self.directory)) {
                 Err(error) if error.is_exhausted() => count -= 1,
                 other => other?,
             }

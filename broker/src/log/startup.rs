@@ -9,10 +9,8 @@ use std::sync::atomic::Ordering;
 use common::ids::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition};
 use parking_lot::Mutex;
 
-use super::checkpoint::{
-    CLEANER_CHECKPOINT, Durability, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT, read_offsets, replace_file, write_offsets,
-};
+use super::checkpoint::{Durability, RECOVERY_POINT_CHECKPOINT, replace_file, write_offsets};
+use super::checkpoints::{Checkpoints, Noted};
 use super::config::LogConfig;
 use super::directory::LogDirectory;
 use super::disk;
@@ -224,7 +222,7 @@ fn open_directory(
     if clean && logs.filter(|found| has_lost(*found)).count() > 0 {
         opened.clean_shutdown = false;
     }
-    lower_recovery_points(path, checkpoints.recovery_points, opened_logs)?;
+    lower_recovery_points(path, checkpoints.recovery_points.clone(), opened_logs)?;
     for (candidate, result) in candidates.iter().zip(results) {
         let id = TopicIdPartition::new(candidate.metadata.topic_id, candidate.name.partition);
         match result {
@@ -246,14 +244,13 @@ fn open_directory(
             Some(Err(error)) => {
                 tracing::error!(event = "storage.damaged",
                     log = %candidate.path.display(), %error, "log is damaged and stays offline");
-                opened.refused.insert(
-                    id,
-                    RefusedLog { error, directory: directory.clone(), path: candidate.path.clone() },
-                );
+                let (path, noted) = (candidate.path.clone(), Some(checkpoints.of(&candidate.name)));
+                opened.refused.insert(id, RefusedLog { error, directory: directory.clone(), path, noted });
             }
             None => {}
         }
     }
+    *directory.checkpointed.lock() = checkpoints;
     // From now on a crash is a crash.
     disk::remove(&path.join(CLEAN_SHUTDOWN))?;
     disk::sync_directory(path)?;
@@ -300,7 +297,7 @@ fn refuse_both(
     let reason = format!("{} holds the same partition: move the one away that is a copy", other.display());
     let error = LogError::corrupt(path, reason);
     tracing::error!(%error, "neither is served");
-    let refused = RefusedLog { error, directory: directory.clone(), path: path.to_path_buf() };
+    let refused = RefusedLog { error, directory: directory.clone(), path: path.to_path_buf(), noted: None };
     opened.refused.insert(id, refused);
 }
 
@@ -343,12 +340,14 @@ fn open_all(
 ) -> Vec<Option<Result<SharedLog, LogError>>> {
     let results: Mutex<Vec<Option<_>>> = Mutex::new(candidates.iter().map(|_| None).collect());
     let next = std::sync::atomic::AtomicUsize::new(0);
+    // The topics' own configs come with the metadata, which may be late. Until then no record may go.
+    let keeping =
+        Arc::new(LogConfig { delete: false, compact: false, ..LogConfig::clone(&config.default_log_config) });
     let work = || {
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some(candidate) = candidates.get(index) else { return };
-            let result =
-                open_one(candidate, directory, &config.default_log_config, checkpoints, clean, now_ms);
+            let result = open_one(candidate, directory, &keeping, checkpoints, clean, now_ms);
             if let Some(place) = results.lock().get_mut(index) {
                 *place = Some(result);
             }
@@ -371,14 +370,8 @@ fn open_one(
     clean: bool,
     now_ms: i64,
 ) -> Result<SharedLog, LogError> {
-    let offset = |offsets: &HashMap<TopicPartition, Offset>| {
-        offsets.get(&candidate.name).copied().unwrap_or(Offset::ZERO)
-    };
-    let state = OpenState {
-        clean_shutdown: clean,
-        recovery_point: offset(&checkpoints.recovery_points),
-        log_start_offset: offset(&checkpoints.log_starts),
-    };
+    let Noted { recovery_point, log_start, .. } = checkpoints.of(&candidate.name);
+    let state = OpenState { clean_shutdown: clean, recovery_point, log_start_offset: log_start };
     let mut log = Log::open(&candidate.path, candidate.metadata.topic_id, config.clone(), state, now_ms)?;
     log.set_cleaned_to(checkpoints.cleaned.get(&candidate.name).copied());
     Ok(SharedLog::new(
@@ -387,39 +380,8 @@ fn open_one(
         candidate.metadata.topic_record,
         directory.clone(),
         log,
-        offset(&checkpoints.high_watermarks),
+        checkpoints.high_watermarks.get(&candidate.name).copied().unwrap_or(Offset::ZERO),
     ))
-}
-
-struct Checkpoints {
-    recovery_points: HashMap<TopicPartition, Offset>,
-    log_starts: HashMap<TopicPartition, Offset>,
-    high_watermarks: HashMap<TopicPartition, Offset>,
-    cleaned: HashMap<TopicPartition, Offset>,
-}
-
-impl Checkpoints {
-    /// The broker has had a log of this name here.
-    fn know(&self, name: &TopicPartition) -> bool {
-        self.high_watermarks.contains_key(name) || self.recovery_points.contains_key(name)
-    }
-
-    /// A damaged checkpoint is as good as none: more is scanned, the high watermark comes from the leader.
-    fn read(directory: &Path) -> Result<Checkpoints, LogError> {
-        let read = |name: &str| match read_offsets(&directory.join(name)) {
-            Err(error @ LogError::Corrupt { .. }) => {
-                tracing::warn!(event = "storage.damaged", %error, "checkpoint is damaged and not used");
-                Ok(HashMap::new())
-            }
-            other => other.map(|offsets| offsets.into_iter().collect()),
-        };
-        Ok(Checkpoints {
-            recovery_points: read(RECOVERY_POINT_CHECKPOINT)?,
-            log_starts: read(LOG_START_CHECKPOINT)?,
-            high_watermarks: read(HIGH_WATERMARK_CHECKPOINT)?,
-            cleaned: read(CLEANER_CHECKPOINT)?,
-        })
-    }
 }
 
 #[cfg(test)]

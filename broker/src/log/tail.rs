@@ -86,13 +86,18 @@ impl Tail {
         let log = shared.read();
         let (from, below) = (log.log_start_offset(), source.start.min(log.removed_from(cut)));
         let grown_end = below.plus(source.end.0 - source.start.0);
-        if below <= from || log.retained_below(below, grown_end, now_ms)? == 0 {
+        if below <= from {
             return Ok(None);
         }
         // The source's log start can lie inside a batch.
-        let last = log.read(below.plus(-1), 1, log.log_end_offset(), true)?;
-        let end = last.filter(|last| last.first_offset < below).map_or(below, |last| last.end_offset);
-        Ok(Some(Tail { end, ..Tail::of(shared, &log, from, from) }))
+        let last = log.read(below.plus(-1), 1, log.log_end_offset(), true);
+        let tail = Tail::of(shared, &log, from, from);
+        drop(log);
+        if shared.retained_below(below, grown_end, now_ms)? == 0 {
+            return Ok(None);
+        }
+        let end = last?.filter(|last| last.first_offset < below).map_or(below, |last| last.end_offset);
+        Ok(Some(Tail { end, ..tail }))
     }
 
     fn of(shared: &Arc<SharedLog>, log: &Log, cut: Offset, from: Offset) -> Tail {

@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use common::ids::{BrokerEpoch, CutId, Offset, TopicIdPartition};
+use common::ids::{BrokerEpoch, CutId, Offset, TopicIdPartition, TopicPartition};
 use common::process::fault;
 use parking_lot::Mutex;
 
@@ -13,6 +13,7 @@ use super::checkpoint::{
     CLEANER_CHECKPOINT, Durability, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, PartitionOffsets,
     RECOVERY_POINT_CHECKPOINT, write_offsets,
 };
+use super::checkpoints::{Checkpoints, Noted, by_name};
 use super::directory::LogDirectory;
 use super::disk;
 use super::error::LogError;
@@ -71,6 +72,12 @@ impl LogManager {
         logs.extend(self.futures.read().values().filter(is_here).cloned());
         logs.sort_unstable_by_key(|log| log.id());
         logs
+    }
+
+    fn refused_in(&self, directory: &LogDirectory) -> Vec<Noted> {
+        let refused = self.refused.lock();
+        let here = refused.values().filter(|log| log.directory.id() == directory.id());
+        here.filter_map(|log| log.noted.clone()).collect()
     }
 
     fn online(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
@@ -138,35 +145,61 @@ impl LogManager {
         first_error.map_or(Ok(()), Err)
     }
 
+    /// Before a log is made. After a restart, the new log would take the log start of an earlier log of that name.
+    pub(super) fn forget_checkpointed(
+        &self,
+        directory: &LogDirectory,
+        name: &TopicPartition,
+    ) -> Result<(), LogError> {
+        if !directory.checkpointed.lock().know(name) {
+            return Ok(());
+        }
+        self.write_recovery_points(directory)?;
+        self.write_high_watermarks(directory)
+    }
+
     pub(super) fn write_high_watermarks(&self, directory: &LogDirectory) -> Result<(), LogError> {
-        // Cuts write this file as well as the periodic upkeep: one at a time, the newest last.
-        let _one_writer = directory.checkpointed.lock();
+        let mut written = directory.checkpointed.lock();
         let offsets: Vec<_> = self
             .logs_in(directory)
             .iter()
             .map(|log| (log.topic().clone(), log.id().partition, log.high_watermark()))
             .collect();
-        write_offsets(&directory.path().join(HIGH_WATERMARK_CHECKPOINT), &offsets, Durability::Power)
+        write_offsets(&directory.path().join(HIGH_WATERMARK_CHECKPOINT), &offsets, Durability::Power)?;
+        written.high_watermarks = by_name(&offsets);
+        Ok(())
     }
 
     pub(super) fn write_recovery_points(&self, directory: &LogDirectory) -> Result<(), LogError> {
+        let mut written = directory.checkpointed.lock();
         let logs = self.logs_in(directory);
-        let offsets = |of: fn(&Log) -> Offset| -> PartitionOffsets {
+        let mut refused = self.refused_in(directory);
+        // A new topic may have taken the name, and the checkpoints know logs only by name.
+        refused.retain(|Noted { name, .. }| {
+            !logs.iter().any(|log| log.id().partition == name.partition && *log.topic() == name.topic)
+        });
+        let offsets = |of: fn(&Log) -> Offset, noted: fn(&Noted) -> Offset| -> PartitionOffsets {
             logs.iter()
                 .map(|log| (log.topic().clone(), log.id().partition, of(&log.read())))
+                .chain(refused.iter().map(|log| (log.name.topic.clone(), log.name.partition, noted(log))))
                 .filter(|entry| entry.2 > Offset::ZERO)
                 .collect()
         };
-        let mut written = directory.checkpointed.lock();
+        let Checkpoints { recovery_points, log_starts, cleaned, .. } = &mut *written;
         let checkpoints = [
-            (RECOVERY_POINT_CHECKPOINT, offsets(Log::recovery_point)),
-            (LOG_START_CHECKPOINT, offsets(Log::log_start_offset)),
-            (CLEANER_CHECKPOINT, offsets(|log| log.cleaned_to().unwrap_or(Offset::ZERO))),
+            (RECOVERY_POINT_CHECKPOINT, offsets(Log::recovery_point, |noted| noted.recovery_point)),
+            (LOG_START_CHECKPOINT, offsets(Log::log_start_offset, |noted| noted.log_start)),
+            (
+                CLEANER_CHECKPOINT,
+                offsets(|log| log.cleaned_to().unwrap_or(Offset::ZERO), |noted| noted.cleaned),
+            ),
         ];
-        for ((name, offsets), written) in checkpoints.into_iter().zip(written.iter_mut()) {
-            if *written != offsets {
+        for ((name, offsets), written) in checkpoints.into_iter().zip([recovery_points, log_starts, cleaned])
+        {
+            let named = by_name(&offsets);
+            if *written != named {
                 write_offsets(&directory.path().join(name), &offsets, Durability::Power)?;
-                *written = offsets;
+                *written = named;
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ use protocol::record_batch::{
 };
 
 use super::append::{AppendOrigin, LeaderAppend, PlacedBatch};
+use super::compression::UNPACKED_CEILING_BYTES;
 use super::config::LogConfig;
 use super::error::{AppendError, RecordError};
 use super::record_walk::walk_records;
@@ -18,8 +19,6 @@ use super::scanner::control_content;
 /// far beyond honest data, far below what a bomb needs.
 const MAX_EXPANSION: usize = 64;
 const EXPANSION_FLOOR_BYTES: usize = 64 << 20;
-/// A topic's owner chooses `max.message.bytes`, and a change of the codec holds the whole batch in memory.
-const EXPANSION_CEILING_BYTES: usize = 256 << 20;
 /// Refused records that a response names; Kafka names all, which lets a client choose the answer's size.
 const MAX_RECORD_ERRORS: usize = 100;
 
@@ -69,7 +68,8 @@ pub(crate) fn refused(position: usize, error: BatchError) -> AppendError {
 /// The most that the records of one batch may take uncompressed.
 pub(super) fn expansion_cap(config: &LogConfig) -> usize {
     let wanted = (config.max_message_bytes as usize).saturating_mul(MAX_EXPANSION);
-    wanted.clamp(EXPANSION_FLOOR_BYTES, EXPANSION_CEILING_BYTES)
+    // A topic's owner chooses `max.message.bytes`, and a change of the codec holds the whole batch in memory.
+    wanted.clamp(EXPANSION_FLOOR_BYTES, UNPACKED_CEILING_BYTES)
 }
 
 fn check_header(header: &BatchHeader, origin: AppendOrigin) -> Result<(), AppendError> {

@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 use tracing::debug;
 
 use super::controllers::{Controller, Controllers, is_stranger, named_leader};
+use super::lifecycle::SessionWatch;
 
 /// Of one attempt: a controller that hangs must not eat the whole deadline of a call, nor a session.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -70,6 +71,7 @@ pub struct ControllerChannel {
     broker_epoch: AtomicI64,
     /// Index of the controller that answered last.
     active: AtomicUsize,
+    pub session: SessionWatch,
 }
 
 impl ControllerChannel {
@@ -85,6 +87,7 @@ impl ControllerChannel {
             broker_id,
             broker_epoch: AtomicI64::new(-1),
             active: AtomicUsize::new(0),
+            session: SessionWatch::default(),
         })
     }
 

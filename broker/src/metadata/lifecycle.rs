@@ -9,6 +9,7 @@ use common::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId};
 use common::metadata::record::Endpoint;
 use common::metadata::{MetadataImage, features};
 use common::process::fault;
+use parking_lot::Mutex;
 use protocol::error_code::ErrorCode;
 use protocol::proto::controller as wire;
 use thiserror::Error;
@@ -19,6 +20,7 @@ use tracing::{debug, error, info, warn};
 
 use super::cache::MetadataCache;
 use super::controller_channel::{ChannelError, ControllerChannel};
+use super::session::Session;
 
 const REGISTER_ATTEMPT: Duration = Duration::from_secs(10);
 const REGISTER_PAUSE: Duration = Duration::from_millis(200);
@@ -89,6 +91,28 @@ impl ControlledShutdown {
         self.wanted.cancel();
         self.wake.notify_one();
         timeout(deadline, self.done.cancelled()).await.is_ok()
+    }
+}
+
+/// What the heartbeats have shown so far.
+pub struct SessionWatch {
+    began: Instant,
+    session: Mutex<Session>,
+}
+
+impl Default for SessionWatch {
+    fn default() -> SessionWatch {
+        SessionWatch { began: Instant::now(), session: Mutex::default() }
+    }
+}
+
+impl SessionWatch {
+    pub fn holds(&self) -> bool {
+        self.session.lock().holds(self.began.elapsed())
+    }
+
+    fn answered(&self, sent: Instant, timeout: Duration, is_fenced: bool) {
+        self.session.lock().answered(sent - self.began, self.began.elapsed(), timeout, is_fenced);
     }
 }
 
@@ -210,9 +234,11 @@ impl Lifecycle {
                 ..wire::HeartbeatRequest::default()
             };
             fault::point("broker.heartbeat", self.broker_id).await;
+            let sent = Instant::now();
             match self.channel.heartbeat(request, self.session_timeout).await {
                 Ok(response) => match error_code(response.error_code) {
                     ErrorCode::None => {
+                        self.channel.session.answered(sent, self.session_timeout, response.fenced);
                         self.channel.learn(&response.controllers);
                         if response.has_authorizer != controller_has_authorizer {
                             controller_has_authorizer = response.has_authorizer;

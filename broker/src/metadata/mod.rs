@@ -11,6 +11,7 @@ pub mod loader;
 mod peer_address;
 pub mod publisher;
 pub mod separation;
+mod session;
 pub mod store;
 mod topic_configs;
 

@@ -1,6 +1,6 @@
 //! Where this broker finds the configs of a topic.
 
-use common::config::{BrokerConfig, TopicConfigSources};
+use common::config::{Properties, TopicConfigSources};
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
@@ -9,7 +9,7 @@ use common::metadata::record::ConfigResourceType;
 pub fn topic_config_sources<'a>(
     image: &'a MetadataImage,
     broker_id: BrokerId,
-    file: &'a BrokerConfig,
+    file: &'a Properties,
     topic: &str,
 ) -> TopicConfigSources<'a> {
     let level = |resource_type, name: &str| image.config(resource_type, name).map(|configs| &**configs);
@@ -17,6 +17,6 @@ pub fn topic_config_sources<'a>(
         topic: level(ConfigResourceType::Topic, topic),
         broker: level(ConfigResourceType::Broker, &broker_id.to_string()),
         cluster: level(ConfigResourceType::Broker, ""),
-        file: &file.properties,
+        file,
     }
 }

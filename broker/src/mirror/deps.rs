@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use super::coordinator::record::{StateEpoch, StateKey, StateRecord};
 use super::state::FailureReason;
-use crate::log::{BatchMark, LogRange};
+use crate::log::{BatchMark, LogRange, Unended};
 use common::client::{NodeIdentity, Security};
 
 /// What a led partition's log looks like at one moment.
@@ -50,6 +50,7 @@ pub trait LocalPartition: Send + Sync {
     fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch>;
     /// Whether a cleaner works in the log, or ever did.
     fn compacts(&self) -> bool;
+    fn unended_transactions(&self) -> Vec<Unended>;
     /// Whole batches from the one that holds `from`, up to `upper`, at most `max_bytes` but at least
     /// one batch. Empty at the end.
     fn read(&self, from: Offset, upper: Offset, max_bytes: usize) -> Result<Bytes, LocalReadError>;

@@ -1,7 +1,7 @@
 //! Watches where the source's leaders are, for the partitions copied here. Errors of fetches tell of
 //! most changes at once; this finds a deposed leader that goes on answering.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -10,7 +10,7 @@ use tracing::debug;
 
 use super::fetcher::FetcherManager;
 use super::manager::Mirrors;
-use super::source::SourceClient;
+use super::source::{SourceClient, SourceMetadata};
 
 pub async fn watch_leaders(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, stop: CancellationToken) {
     let mut interval = tokio::time::interval(mirrors.refresh_interval());
@@ -45,20 +45,17 @@ async fn look(client: &Arc<SourceClient>, fetchers: &FetcherManager) {
     }
     let topics: BTreeSet<Arc<str>> = copied.iter().map(|copied| copied.topic.clone()).collect();
     let topics: Vec<Arc<str>> = topics.into_iter().collect();
-    let metadata = match client.metadata(Some(&topics)).await {
-        Ok(metadata) => metadata,
-        Err(why) => return debug!(mirror = %client.mirror, %why, "source leaders are not refreshed"),
+    let moved = |metadata: &SourceMetadata| {
+        let moved = copied.iter().filter_map(|copied| {
+            // What is missing or wrong in the answer is the business of the next question, not of this one.
+            let leader = metadata.leader_of(&copied.topic, copied.id).ok()?;
+            (leader.epoch > copied.epoch).then_some((copied.id, leader.epoch))
+        });
+        moved.collect::<Vec<_>>()
     };
-    let mut moved = HashMap::new();
-    for copied in copied {
-        // What is missing or wrong in the answer is the business of the next question, not of this one.
-        if let Ok(leader) = metadata.leader_of(&copied.topic, copied.id)
-            && leader.epoch > copied.epoch
-        {
-            moved.insert(copied.id, leader.epoch);
-        }
-    }
-    for (id, epoch) in moved {
-        fetchers.source_moved(id, epoch);
+    // A deposed leader may not know that it is deposed, so the brokers take turns.
+    match client.metadata_in_turn(&topics, |metadata| !moved(metadata).is_empty()).await {
+        Ok(metadata) => moved(&metadata).into_iter().for_each(|(id, epoch)| fetchers.source_moved(id, epoch)),
+        Err(why) => debug!(mirror = %client.mirror, %why, "source leaders are not refreshed"),
     }
 }

@@ -12,7 +12,7 @@ use protocol::proto::controller::{ProposeMirrorRequest, ProposeMirrorResponse, R
 use protocol::{Request, Response};
 use uuid::Uuid;
 
-use crate::log::{BatchMark, LogRange};
+use crate::log::{BatchMark, LogRange, Unended};
 use crate::metadata::ControllerChannel;
 use crate::replica::{MirrorAppendError as ReplicaMirrorError, Partition, ReadFailure};
 use common::client::{ClientError, Connection, Dialer, Reach, Timeouts};
@@ -105,7 +105,7 @@ impl LocalPartition for Partition {
     }
 
     fn raise_log_start(&self, under: LeaderEpoch, offset: Offset) {
-        // Refused only where leadership is moving; the next leader follows the source itself.
+        // If the partition refuses, the fetcher tries again, or the next leader follows the source itself.
         let _ = Partition::raise_log_start(self, under, offset);
     }
 
@@ -131,6 +131,10 @@ impl LocalPartition for Partition {
 
     fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.shared_log().read().epoch_at(offset)
+    }
+
+    fn unended_transactions(&self) -> Vec<Unended> {
+        Partition::unended_transactions(self)
     }
 
     fn compacts(&self) -> bool {

@@ -76,6 +76,8 @@ impl MirrorDeps {
 pub struct MirrorManagerConfig {
     pub broker: BrokerId,
     pub cluster_id: String,
+    /// The broker's configuration file.
+    pub file: Arc<common::config::Properties>,
     /// `mirror.num.replica.fetchers`.
     pub fetchers_per_source: i32,
     /// `mirror.fetch.memory.bytes`.

@@ -338,6 +338,9 @@ impl MirrorPartition {
 
     /// The action of the recorded state, from the point the image shows it has reached.
     fn resume(&mut self, at: Moment, out: &mut Effects) {
+        if let Some(reason) = self.unrecorded_deletion() {
+            return self.fail(reason, at, out);
+        }
         match self.recorded_state() {
             MirrorState::Unknown => self.begin(Action::Read, out),
             MirrorState::Preparing => self.resume_preparing(out),

@@ -57,6 +57,7 @@ pub fn facts() -> MirrorFacts {
         mirror: "m".into(),
         association: Association(10),
         removed: false,
+        source_gone: None,
         paused: false,
         recopy: false,
         delete_local: false,
@@ -436,6 +437,10 @@ impl LocalPartition for FakePartition {
 
     fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         Some(self.marks(offset, 1).ok()?.first()?.leader_epoch)
+    }
+
+    fn unended_transactions(&self) -> Vec<crate::log::Unended> {
+        Vec::new()
     }
 
     fn compacts(&self) -> bool {

@@ -38,7 +38,7 @@ impl Partition {
             let log = inner.log.read();
             log.marks_from(from, most).map(|marks| (range_of(&log), marks))
         };
-        described.map_err(ReadFailure::from).inspect_err(|failure| self.read_failed(&inner, failure))
+        described.map_err(ReadFailure::from).inspect_err(|failure| self.read_failed(&inner.log, failure))
     }
 
     /// A comparison that is due before the replica may fetch under this epoch.

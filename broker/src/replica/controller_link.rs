@@ -154,6 +154,10 @@ impl ControllerLink {
 }
 
 impl ReplicaDeps for ControllerLink {
+    fn has_session(&self) -> bool {
+        self.controller.session.holds()
+    }
+
     fn alter_partition(&self, proposals: Vec<IsrProposalItem>) {
         let Some(replicas) = self.replicas.get().and_then(Weak::upgrade) else { return };
         let controller = self.controller.clone();

@@ -51,6 +51,12 @@ pub trait ReplicaDeps: Send + Sync + 'static {
     /// metadata, and what got lost is proposed again every second.
     fn propose_loss_cut(&self, cut: LossCut);
 
+    /// `false`: the controller may have given this broker's partitions to other leaders, and the metadata here may not
+    /// show that.
+    fn has_session(&self) -> bool {
+        true
+    }
+
     /// Tells the controller how far replicas go that have no leader, without blocking. What got lost is told again
     /// every second.
     fn report_log_ends(&self, replicas: Vec<ReplicaLogEnd>) {

@@ -134,6 +134,8 @@ pub enum ReadFailure {
     OffsetNotAvailable,
     #[error("the client may not read the topic")]
     Denied,
+    #[error("too many batches claim a time that none of their records has")]
+    OverBudget,
     #[error(transparent)]
     Storage(LogError),
 }
@@ -144,6 +146,7 @@ impl ReadFailure {
             ReadFailure::Partition(error) => error.code(),
             ReadFailure::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             ReadFailure::Denied => ErrorCode::TopicAuthorizationFailed,
+            ReadFailure::OverBudget => ErrorCode::PolicyViolation,
             ReadFailure::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
             // A batch that is damaged on the disk: the others are well (Kafka's CorruptRecordException).
             ReadFailure::Storage(LogError::Corrupt { .. }) => ErrorCode::CorruptMessage,

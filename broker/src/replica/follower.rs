@@ -7,7 +7,7 @@ use tracing::{debug, info, warn};
 
 use super::partition::{Inner, Partition};
 use super::state::{ReplicaEvent, Role};
-use crate::log::{AppendError, LogError};
+use crate::log::{AppendError, LogError, Unended};
 use crate::replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, truncation_offset,
 };
@@ -70,6 +70,32 @@ impl Partition {
                 // On a full disk the fetcher backs off and tries again.
                 if inner.offline { FollowerOutcome::Stop } else { FollowerOutcome::Pause(request(&inner)) }
             }
+        }
+    }
+
+    pub fn unended_transactions(&self) -> Vec<Unended> {
+        Unended::all_of(self.lock().log.read().producer_state())
+    }
+
+    /// The leader's cleaner has removed the first batch of a transaction that is open here, and may have removed the
+    /// marker too. The follower copies again from that batch on (rules.md#no-marker-is-missed).
+    pub fn cut_before_transaction(&self, under: LeaderEpoch, fetched_from: Offset, first_offset: Offset) {
+        let mut inner = self.lock();
+        if !follows(&inner, under) || inner.state.log_end_offset() != fetched_from {
+            return;
+        }
+        info!(partition = %self, log_end_offset = %fetched_from, %first_offset,
+            "the leader has compacted a transaction that is still open here: copies again from its first offset");
+        let cut = inner.log.cut(|log| {
+            log.truncate_to(first_offset)?;
+            // If transactions overlap, each cut opens an older transaction. One long copy is faster than all these cuts.
+            let is_open = log.producer_state().open_transactions().next().is_some();
+            if is_open { log.truncate_to(log.log_start_offset()) } else { Ok(true) }
+        });
+        let log_end_offset = inner.log.read().log_end_offset();
+        self.apply(&mut inner, ReplicaEvent::Truncated { log_end_offset });
+        if let Err(error) = cut {
+            self.fail_storage(&mut inner, &error);
         }
     }
 

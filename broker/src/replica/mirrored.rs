@@ -100,10 +100,17 @@ impl Partition {
         }
     }
 
+    /// Followers take a leader's log start. So what a deposed leader deletes would be lost on all replicas when that
+    /// broker leads again, also after a failover (rules.md#deletes-within-a-session).
+    fn check_may_delete(&self, inner: &Inner, under: LeaderEpoch) -> Result<(), MirrorAppendError> {
+        check_mirror_leader(inner, under)?;
+        if self.context.deps.has_session() { Ok(()) } else { Err(MirrorAppendError::NotLeader) }
+    }
+
     /// The source's log starts above our end (retention, DeleteRecords): ours is dropped and starts there.
     pub fn restart_log_at(&self, under: LeaderEpoch, offset: Offset) -> Result<(), MirrorAppendError> {
         let mut inner = self.lock();
-        check_mirror_leader(&inner, under)?;
+        self.check_may_delete(&inner, under)?;
         let restarted = inner.log.write().truncate_fully_and_start_at(offset);
         if let Err(error) = restarted {
             if error.is_exhausted() {
@@ -120,7 +127,7 @@ impl Partition {
     /// The source's log start moved up, within our log: ours follows, so that both hold the same range.
     pub fn raise_log_start(&self, under: LeaderEpoch, offset: Offset) -> Result<(), MirrorAppendError> {
         let mut inner = self.lock();
-        check_mirror_leader(&inner, under)?;
+        self.check_may_delete(&inner, under)?;
         let target = offset.min(inner.state.high_watermark());
         if inner.log.write().increase_log_start_offset(target) {
             self.visible_change(&mut inner);

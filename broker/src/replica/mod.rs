@@ -18,6 +18,7 @@ pub mod fetch_session;
 pub mod fetcher;
 pub mod follower;
 mod gathered;
+pub mod list_offset;
 mod log_dir_moves;
 pub mod manager;
 pub mod mirrored;

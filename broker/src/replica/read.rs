@@ -1,4 +1,4 @@
-//! What is read of a partition: records, offsets by epoch and by time.
+//! What is read of a partition: records, and offsets by epoch.
 
 use common::ids::*;
 use tracing::warn;
@@ -7,8 +7,8 @@ use super::error::{PartitionError, ReadFailure};
 use super::partition::{Inner, Partition};
 use super::position::{FollowerPosition, PositionQuestion, follower_position};
 use super::read_replica::nearest;
-use super::state::{FollowerFetch, LeaderState, ReplicaEvent};
-use crate::log::{AbortedTransaction, ActiveProducer, LogSlice, TimestampedOffset};
+use super::state::{FollowerFetch, ReplicaEvent};
+use crate::log::{AbortedTransaction, ActiveProducer, LogSlice, SharedLog};
 use crate::replica::fetcher::fetch_state::DivergingEpoch;
 
 /// How far a consumer sees.
@@ -87,7 +87,7 @@ impl Partition {
     pub fn read(&self, request: &ReadRequest<'_>) -> Result<ReadResult, ReadFailure> {
         let mut inner = self.lock();
         let result = self.read_locked(&mut inner, request);
-        result.inspect_err(|failure| self.read_failed(&inner, failure))
+        result.inspect_err(|failure| self.read_failed(&inner.log, failure))
     }
 
     /// Whole batches below the high watermark, from the one that holds `from`. The first comes even if it alone is
@@ -111,10 +111,10 @@ impl Partition {
 
     /// A disk that fails under a reader takes its directory offline, as one that fails under a writer does. A
     /// damaged batch costs those who read it an error, and nobody else anything.
-    pub(super) fn read_failed(&self, inner: &Inner, failure: &ReadFailure) {
+    pub(super) fn read_failed(&self, log: &SharedLog, failure: &ReadFailure) {
         if let ReadFailure::Storage(error) = failure {
             warn!(event = "storage.damaged", partition = %self, %error, "cannot be read");
-            inner.log.directory().report(error);
+            log.directory().report(error);
         }
     }
 
@@ -236,58 +236,6 @@ impl Partition {
         })
     }
 
-    /// Offsets by time, as ListOffsets wants them: nothing above what the reader may see.
-    pub fn list_offset(
-        &self,
-        current_leader_epoch: Option<LeaderEpoch>,
-        query: OffsetQuery,
-        isolation: Isolation,
-    ) -> Result<Option<TimestampedOffset>, ReadFailure> {
-        let inner = self.lock();
-        Partition::check_leader(&inner, current_leader_epoch)?;
-        let listed = Partition::list_offset_locked(&inner, query, isolation);
-        listed.inspect_err(|failure| self.read_failed(&inner, failure))
-    }
-
-    fn list_offset_locked(
-        inner: &Inner,
-        query: OffsetQuery,
-        isolation: Isolation,
-    ) -> Result<Option<TimestampedOffset>, ReadFailure> {
-        let log = inner.log.read();
-        let high_watermark = inner.state.high_watermark();
-        let last_fetchable = match isolation {
-            Isolation::ReadUncommitted => high_watermark,
-            Isolation::ReadCommitted => log.last_stable_offset(high_watermark),
-        };
-        let untimed = |offset: Offset| {
-            let leader_epoch = log.epoch_at(offset).unwrap_or(LeaderEpoch::UNKNOWN);
-            Some(TimestampedOffset { timestamp_ms: -1, offset, leader_epoch })
-        };
-        // A new leader's high watermark may be behind what an earlier one showed to consumers; until it
-        // has passed the start of its epoch, offsets could seem to go back (KIP-207).
-        let epoch_start = inner.state.leader().map_or(Offset::ZERO, LeaderState::epoch_start_offset);
-        let is_known = epoch_start <= high_watermark;
-        match query {
-            OffsetQuery::Earliest => Ok(untimed(log.log_start_offset())),
-            OffsetQuery::Latest if is_known => {
-                let leader_epoch = log.latest_epoch().unwrap_or(LeaderEpoch::UNKNOWN);
-                Ok(Some(TimestampedOffset { timestamp_ms: -1, offset: last_fetchable, leader_epoch }))
-            }
-            OffsetQuery::Latest => Err(ReadFailure::OffsetNotAvailable),
-            OffsetQuery::MaxTimestamp => {
-                Ok(log.offset_of_max_timestamp()?.filter(|found| found.offset < last_fetchable))
-            }
-            OffsetQuery::Timestamp(timestamp_ms) => {
-                let found = log.offset_for_timestamp(timestamp_ms)?;
-                match found.filter(|found| found.offset < last_fetchable) {
-                    None if !is_known => Err(ReadFailure::OffsetNotAvailable),
-                    found => Ok(found),
-                }
-            }
-        }
-    }
-
     /// As this replica knows them: tools ask each replica for its own.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         self.lock().log.read().active_producers()
@@ -300,15 +248,6 @@ impl Partition {
         let lag = inner.state.log_end_offset().0 - inner.state.high_watermark().0;
         (size, if inner.state.is_leader() { 0 } else { lag.max(0) })
     }
-}
-
-/// What ListOffsets asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetQuery {
-    Earliest,
-    Latest,
-    MaxTimestamp,
-    Timestamp(i64),
 }
 
 /// Where the reader's log parts from ours.

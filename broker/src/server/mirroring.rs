@@ -66,6 +66,7 @@ pub fn start(
     let manager_config = MirrorManagerConfig {
         broker: config.node_id,
         cluster_id: cluster_id.to_owned(),
+        file: Arc::new(config.properties.clone()),
         fetchers_per_source: config.mirror_num_replica_fetchers,
         fetch_memory_bytes: usize::try_from(config.mirror_fetch_memory_bytes).unwrap_or(usize::MAX),
         refresh_interval: Duration::from_millis(

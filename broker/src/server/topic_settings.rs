@@ -48,7 +48,8 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i32) -> LogCon
 
 pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
     Arc::new(move |image, topic| {
-        let resolved = TopicConfig::resolve(&topic_config_sources(image, config.node_id, &config, topic));
+        let resolved =
+            TopicConfig::resolve(&topic_config_sources(image, config.node_id, &config.properties, topic));
         TopicSettings {
             log: Arc::new(log_config(&resolved, config.producer_id_expiration_ms)),
             min_insync_replicas: usize::try_from(resolved.min_insync_replicas).unwrap_or(1),

@@ -126,7 +126,7 @@ impl Finisher {
     }
 }
 
-/// A torn transaction must not outlast the mirror, because its producer could then commit the second half.
+/// A torn transaction cannot commit, so it need not hold up readers until its time is over.
 fn in_force(deadline: Deadline, image: &MetadataImage, known: &Transaction) -> Deadline {
     match deadline {
         Deadline::Timeout if is_torn(image, known) => Deadline::Torn,

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use common::ids::BrokerId;
+use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::ErrorCode;
+use protocol::messages::TopicName;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
 use protocol::outcome::added_partitions;
 
-use super::state::{Partitions, Status, Transaction};
+use super::error::TransactionError;
+use super::state::{Ending, Partitions, Status, Transaction};
 
 /// The coordinators of these topics are their only writers, and expect no markers.
 const CLOSED_TOPICS: [&str; 3] = [TRANSACTION_TOPIC, SHARE_STATE_TOPIC, MIRROR_STATE_TOPIC];
@@ -46,13 +48,37 @@ pub fn any_is_fenced(image: &MetadataImage, partitions: &Partitions) -> bool {
     !image.fences.is_empty() && partitions.iter().any(|(name, _)| is_fenced(name))
 }
 
-/// Whether a partition of an open transaction has become a copy. The mirror cuts the transaction's records there, so
-/// the rest must not commit.
+/// Whether a partition has become a copy since it joined the open transaction. The mirror cuts the transaction's
+/// records there, so the rest must not commit. That stays so if the partition takes writes again.
 pub fn is_torn(image: &MetadataImage, known: &Transaction) -> bool {
-    let is_copy = |name: &str, index: i32| obstacle(image, name, index) == Some(ErrorCode::ReadOnlyTopic);
-    known.status == Status::Ongoing
-        && !image.mirrors.is_empty()
-        && known.partitions.iter().any(|(name, index)| is_copy(name, *index))
+    let was_taken = |(name, index): &(TopicName, i32)| {
+        let Some((topic, _)) = find(image, name, *index) else { return false };
+        let Some(mirror) = &topic.mirror else { return false };
+        // An association is the metadata offset at which the mirror took the topic.
+        !topic.is_writable(*index) || known.whole_at.is_some_and(|whole_at| mirror.association.0 > whole_at.0)
+    };
+    known.status == Status::Ongoing && known.partitions.iter().any(was_taken)
+}
+
+/// What the coordinator stores if a step leads from `known` to `next`.
+pub fn guarded(
+    image: &MetadataImage,
+    known: Option<&Transaction>,
+    mut next: Transaction,
+) -> Result<Transaction, TransactionError> {
+    let was_torn = || known.is_some_and(|known| is_torn(image, known));
+    // What a mirror did to a partition before that partition joined does not count.
+    next.whole_at = None;
+    next.whole_at = match next.status {
+        Status::Prepare(Ending::Commit) if was_torn() => return Err(TransactionError::InvalidState),
+        // Every association is later than this offset, so the transaction stays torn.
+        Status::Ongoing if was_torn() => Some(MetadataOffset::ZERO),
+        // The request was checked against another image. The next attempt succeeds, or gets READ_ONLY_TOPIC.
+        Status::Ongoing if is_torn(image, &next) => return Err(TransactionError::SwitchingOver),
+        Status::Ongoing => Some(image.offset),
+        _ => None,
+    };
+    Ok(next)
 }
 
 /// Where the markers have to go. The key `None` has the partitions without a leader.

@@ -186,14 +186,7 @@ impl TransactionCoordinator {
         ending: Ending,
         version: i16,
     ) -> Result<Producer, TransactionError> {
-        let image = self.metadata.image();
-        self.run(id, move |known, given| {
-            if ending == Ending::Commit && known.is_some_and(|known| partitions::is_torn(&image, known)) {
-                return Err(TransactionError::InvalidState);
-            }
-            steps::end(known, producer, ending, version, given)
-        })
-        .await
+        self.run(id, move |known, given| steps::end(known, producer, ending, version, given)).await
     }
 
     pub fn describe(&self, id: TransactionalId) -> TransactionState {

@@ -12,6 +12,7 @@ use protocol::messages::TransactionalId;
 use protocol::transaction_state::{TransactionValue, decode_key, encode_key};
 
 use super::error::TransactionError;
+use super::partitions::guarded;
 use super::state::{Status, Transaction};
 use super::steps::{Change, Given, Step};
 use crate::coordinator::{
@@ -97,7 +98,12 @@ impl TransactionShard {
         let cluster_version = at.image.feature_level(TRANSACTION_FEATURE);
         let given = Given { now_ms: at.now_ms, cluster_version, new_producer_id };
         let mut outcome = Outcome::default();
-        let answer = step(self.get(id), given).and_then(|(change, answer)| {
+        let known = self.get(id);
+        let answer = step(known, given).and_then(|(change, answer)| {
+            let change = match change {
+                Change::Store(next) => Change::Store(guarded(at.image, known, next)?),
+                other => other,
+            };
             outcome.records.extend(record(id, &change)?);
             Ok(answer)
         });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::ids::MetadataOffset;
 use protocol::messages::TopicName;
 use protocol::transaction_state::{TransactionTopic, TransactionValue};
 
@@ -82,6 +83,9 @@ pub struct Transaction {
     pub updated_ms: i64,
     /// The transaction version. From version 2 on, every ending raises the epoch.
     pub version: i16,
+    /// Up to this metadata offset, no mirror had taken a topic of the open transaction. `None`: the transaction is not
+    /// open, or version 0.1 has written the record.
+    pub whole_at: Option<MetadataOffset>,
 }
 
 /// Records and messages write this number where a value is missing.
@@ -103,6 +107,7 @@ impl Transaction {
             next_producer_id: self.next_producer_id.unwrap_or(NONE),
             client_transaction_version: self.version,
             former_producer_epoch: self.former.map_or(-1, |former| former.epoch),
+            whole_at: self.whole_at.map_or(NONE, |offset| offset.0),
             ..TransactionValue::default()
         }
     }
@@ -126,6 +131,7 @@ impl Transaction {
             started_ms: known(value.started_ms),
             updated_ms: value.updated_ms,
             version: value.client_transaction_version,
+            whole_at: known(value.whole_at).map(MetadataOffset),
         })
     }
 }

@@ -72,6 +72,7 @@ pub fn init(
         started_ms: None,
         updated_ms: given.now_ms,
         version: known.map_or(0, |known| known.version),
+        whole_at: None,
     };
     Ok((Change::Store(empty), Some(producer)))
 }

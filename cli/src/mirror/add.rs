@@ -68,6 +68,13 @@ pub struct AddArguments {
     consent: Consent,
 }
 
+impl AddArguments {
+    /// Whether the leaders may cut records that only this cluster has.
+    pub fn allows_cut(&self) -> bool {
+        self.recopy || self.delete_local_records
+    }
+}
+
 /// A topic to be added.
 pub struct Chosen {
     pub name: String,

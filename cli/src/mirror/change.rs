@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::check::require_same_source;
 use super::choice::MirrorChoice;
+use super::exclusion::{ConfigConsent, EXCLUDE, NewlyCopied};
 use super::pause::check_delete;
 use super::wish::Stored;
 use crate::command_config::BOOTSTRAP_SERVERS;
@@ -53,6 +54,8 @@ pub struct AlterArguments {
     /// A mirror config, empty value: back to its default; may be repeated.
     #[arg(long = "config", value_name = "KEY=VALUE", required_unless_present = "mirror_config")]
     configs: Vec<String>,
+    #[command(flatten)]
+    consent: ConfigConsent,
     #[arg(long, help = dry_run::HELP)]
     dry_run: bool,
 }
@@ -114,10 +117,16 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     let given = key_values(&arguments.configs)?.into_iter();
     changes.extend(given.map(|(key, value)| (key, (!value.is_empty()).then_some(value))));
     let mirror = arguments.mirror.name(&mut session).await?;
-    if changes.contains_key(BOOTSTRAP_SERVERS) {
-        // No broker tries an address that the controller would refuse.
+    if changes.contains_key(BOOTSTRAP_SERVERS) || changes.contains_key(EXCLUDE) {
+        // No broker tries an address or a list that the controller would refuse.
         alter_mirror(&mut session, &mirror, &changes, true).await?;
+    }
+    if changes.contains_key(BOOTSTRAP_SERVERS) {
         Box::pin(require_same_source(&mut session, &mirror, &changes)).await?;
+    }
+    if let Some(copied) = NewlyCopied::ask(&mut session, &mirror, &changes).await? {
+        output::fields(json!({ "older": copied.as_value() }));
+        copied.check(&mirror, arguments.consent)?;
     }
     alter_mirror(&mut session, &mirror, &changes, arguments.dry_run).await?;
     let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use common::config::mirror::topics::INCLUDE;
 use protocol::ErrorCode;
-use protocol::mirror::CreateMirrorRequest;
+use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use super::add::add_new_topics;
@@ -16,6 +17,7 @@ use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
+use crate::status::advice::{PATTERNS_STOPPED, start_patterns};
 use crate::target::AnyTarget;
 use crate::topic::key_values;
 use crate::{dry_run, output, words};
@@ -91,6 +93,11 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     let has_same_login = checks.has_same_login == Some(true);
     let names: Vec<&str> = checks.new_topics().into_iter().map(|topic| topic.name.as_str()).collect();
     let topics = words::count(names.len(), "topic");
+    let has_patterns = stored.as_ref().is_some_and(|stored| stored.contains_key(INCLUDE));
+    let stopped = if has_patterns { Box::pin(stopped_patterns(&mut session, mirror)).await? } else { None };
+    output::fields(json!({ "patterns_stopped": stopped.is_some() }));
+    let flags = session.site().flags();
+    let tell_of_stop = || stopped.iter().for_each(|patterns| print_stop(&flags, mirror, patterns));
     if arguments.dry_run {
         let state = match &stored {
             Some(stored) => require_same(&wish, stored, has_same_login).map(|()| "exists already")?,
@@ -98,6 +105,7 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
         };
         let more = if checks.topics.is_some() { format!(", and would get {topics}") } else { String::new() };
         let would_add = (checks.topics.is_some() || wish.patterns.is_empty()).then_some(&names);
+        tell_of_stop();
         return dry_run::done(&format!("Mirror {mirror} {state}{more}."), json!({ "would_add": would_add }));
     }
     let created = create(&mut session, &wish, has_same_login).await?;
@@ -106,14 +114,30 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
         true => println!("Created mirror {mirror}."),
         false => println!("Mirror {mirror} exists already, with these configs."),
     }
+    tell_of_stop();
     if wish.patterns.is_empty() {
         return Ok(());
     }
     let added = add_new_topics(&mut session, mirror, &checks).await;
     added.map_err(|failure| if created { after_creation(failure) } else { failure })?;
-    let look = output::next(format!("kagami status {}", session.site().flags()));
-    let line = format!("Added {topics}. The brokers add each new topic that matches. Look: {look}");
-    output::done(&line, json!({ "added": names }))
+    let look = output::next(format!("kagami status {flags}"));
+    let later = if stopped.is_some() { "" } else { " The brokers add each new topic that matches." };
+    output::done(&format!("Added {topics}.{later} Look: {look}"), json!({ "added": names }))
+}
+
+async fn stopped_patterns(session: &mut Session, mirror: &str) -> Result<Option<String>, Failure> {
+    let mirror_names = Some(vec![text(mirror)]);
+    let request = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
+    let described = session.call(request).await?.mirrors.pop();
+    Ok(described.and_then(|described| described.stopped_patterns).map(|patterns| patterns.to_string()))
+}
+
+/// The command does not start the patterns by itself: a script may repeat the command after a real failover.
+fn print_stop(flags: &str, mirror: &str, patterns: &str) {
+    println!("{PATTERNS_STOPPED}");
+    for next in start_patterns(flags, mirror, patterns) {
+        println!("  {}  # {}", output::next(next.command), next.why);
+    }
 }
 
 /// The refusal of the topics does not know that the same command has created the mirror.

@@ -67,7 +67,7 @@ impl Cuts {
 
     fn sum_of_removed(&self, field: fn(&CutDetail) -> i64) -> Option<i64> {
         let removed = self.details().filter(|detail| !detail.stays);
-        removed.map(|detail| not_negative(field(detail))).sum::<Option<i64>>().filter(|_| self.unknown == 0)
+        words::total_if_known(removed.map(|detail| not_negative(field(detail)))).filter(|_| self.unknown == 0)
     }
 
     /// The records that leave the logs. `None`: not known for some partition.
@@ -82,7 +82,7 @@ impl Cuts {
 
     /// Records and markers of transactions, as far as the leaders have told them.
     pub fn offsets(&self) -> i64 {
-        self.details().map(|detail| detail.offsets).sum()
+        words::total(self.details().map(|detail| detail.offsets))
     }
 
     /// The person has agreed to `seen`, and may have taken minutes for that.
@@ -143,7 +143,7 @@ impl Cuts {
     /// `1,932 records (2.1 MB)`.
     pub fn amount(&self) -> String {
         let sum = |field: fn(&CutDetail) -> i64| {
-            self.details().map(|one| not_negative(field(one))).sum::<Option<i64>>()
+            words::total_if_known(self.details().map(|one| not_negative(field(one))))
         };
         let records = match sum(|detail| detail.records) {
             Some(0) => "only markers of transactions".to_owned(),

@@ -34,6 +34,7 @@ pub struct DescribedPartition {
     pub state: String,
     pub reason: Option<String>,
     pub writable: bool,
+    pub failover_accepted: bool,
     /// When the state began, by the leader's clock.
     pub since_ms: Option<i64>,
     /// Failures in a row.
@@ -57,6 +58,11 @@ impl DescribedPartition {
     pub fn last_known_lag(&self) -> Option<i64> {
         let known = self.source_offset >= 0 && self.destination_offset >= 0;
         known.then(|| (self.source_offset - self.destination_offset).max(0))
+    }
+
+    /// Its leader has heard of a pause. The answer of a broker has no other mark for this.
+    pub fn shows_pause(&self) -> bool {
+        self.reason.as_deref().is_some_and(|reason| reason.starts_with("the mirror is paused"))
     }
 }
 
@@ -285,6 +291,7 @@ fn described(
         state: detail.state.to_string(),
         reason,
         writable: detail.writable,
+        failover_accepted: detail.failover_accepted,
         since_ms: not_negative(detail.since_ms),
         attempt: detail.attempt,
         next_retry_ms: not_negative(detail.next_retry_ms),

@@ -52,7 +52,7 @@ impl Missing {
     /// Of the records that the source has told of. `None`: not known for some partition.
     pub fn records_at_most(&self) -> Option<i64> {
         self.partitions.first()?;
-        self.partitions.iter().map(|behind| behind.records).sum()
+        words::total_if_known(self.partitions.iter().map(|behind| behind.records))
     }
 
     /// The time of the oldest among the source's last answers.
@@ -65,7 +65,7 @@ impl Missing {
     }
 
     fn told_of(&self, source: &str) -> String {
-        let known: i64 = self.partitions.iter().filter_map(|behind| behind.records).sum();
+        let known = words::total(self.partitions.iter().filter_map(|behind| behind.records));
         let amount = match known {
             0 => format!("nothing of what {source} had reported"),
             _ => format!("at most {} that {source} had reported", words::count(known, "record")),
@@ -121,7 +121,7 @@ impl Missing {
             return Vec::new();
         }
         let all = self.partitions.len();
-        let known: i64 = self.partitions.iter().filter_map(|behind| behind.records).sum();
+        let known = words::total(self.partitions.iter().filter_map(|behind| behind.records));
         let unknown = self.partitions.iter().filter(|behind| behind.records.is_none()).count();
         let mut lines = vec![match unknown < all {
             true => format!("Missing here, of what the source had told: {known} records."),
@@ -185,6 +185,14 @@ mod tests {
         assert_eq!(told, "Missing here, of what the source had told: 7 records.\n  t-1  7  0.3 s ago");
         let writable = DescribedPartition { writable: true, ..partition(0, 3, None) };
         assert_eq!(lines(&[writable]), "");
+    }
+
+    #[test]
+    fn huge_log_ends_give_no_negative_sum() {
+        let missing = Missing::of(&[0, 1].map(|index| partition(index, i64::MAX - 100, Some(1))), 0);
+        assert_eq!(missing.records_at_most(), Some(i64::MAX));
+        assert!(missing.sentence("a").starts_with("at most 9,223,372,036,854,775,807 records"));
+        assert!(missing.lines()[0].ends_with(": 9223372036854775807 records."));
     }
 
     #[test]

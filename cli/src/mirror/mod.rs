@@ -10,6 +10,7 @@ mod create;
 pub mod cuts;
 mod describe;
 mod drill;
+mod exclusion;
 pub mod failover;
 pub mod gather;
 mod group_offsets;

@@ -53,7 +53,7 @@ impl Older {
     }
 
     pub fn records(&self) -> i64 {
-        self.topics.iter().map(|(_, records)| records).sum()
+        words::total(self.topics.iter().map(|(_, records)| *records))
     }
 
     /// The topics that lose records, or may lose some.
@@ -146,7 +146,7 @@ impl OlderFiles {
     pub fn rows(&self) -> Vec<(&'static str, String)> {
         let (saved, lost): (Vec<_>, Vec<_>) = self.0.iter().partition(|(_, older)| older.file.is_some());
         let amount = |some: &[&(Cut, SavedOlder)]| {
-            let records = some.iter().map(|(_, older)| not_negative(older.records)).sum::<Option<i64>>();
+            let records = words::total_if_known(some.iter().map(|(_, older)| not_negative(older.records)));
             records.map_or("the older records".to_owned(), |records| words::count(records, "older record"))
         };
         let mut rows = Vec::new();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::{Drill, action};
 use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 use serde_json::json;
@@ -11,9 +12,11 @@ use super::change::text;
 use super::choice::MirrorChoice;
 use super::history::{Command, milliseconds};
 use super::resumption::Resumption;
+use super::wait::{OnProgress, Standing, Wanted, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
+use crate::terminal::Progress;
 use crate::{output, words};
 
 /// Stop copying for a while. Nothing is cut, and the topics stay read-only.
@@ -85,11 +88,38 @@ pub async fn pause(
     command: &Command,
 ) -> Result<(), Failure> {
     let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::PAUSE, length) };
-    send(session, request).await.map(drop)
+    send(session, request).await?;
+    await_leaders(session, mirror, length, &mut |_| {}).await.map(drop)
+}
+
+/// A leader that is cut off from the controllers goes on copying, and so it deletes what the source deletes.
+/// Gives a warning if the pause has run out before all leaders confirmed it.
+async fn await_leaders(
+    session: &mut Session,
+    mirror: &str,
+    length: Option<Duration>,
+    progress: OnProgress<'_>,
+) -> Result<Option<String>, Failure> {
+    let (standing, _) = Box::pin(watch(session, mirror, &[], Wanted::Paused, NO_CUTS, progress)).await?;
+    if standing.left.is_empty() {
+        return Ok(None);
+    }
+    let (left, flags) = (words::some_of(&standing.left), session.site().flags());
+    if session.time_left().is_zero() {
+        return Err(Failure::timed_out(format!(
+            "the pause of mirror {mirror} is recorded, but not all leaders have confirmed it: {left}. Such a leader \
+             may still copy, and delete the records that the source deletes. To wait again, repeat the command"
+        )));
+    }
+    let ended = format!(
+        "the pause of mirror {mirror} has ended before all leaders confirmed it: {left}. \
+         Look: kagami mirror history {flags}"
+    );
+    if length.is_some() { Ok(Some(ended)) } else { Err(Failure::refused(ended)) }
 }
 
 /// The controller makes all its checks of a resume, and changes nothing.
-async fn is_paused(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
+pub(super) async fn is_paused(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
     let request = ControlMirrorRequest { validate_only: true, ..request(mirror, action::RESUME, None) };
     Ok(send(session, request).await?.changed)
 }
@@ -123,6 +153,20 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
     let pause = response.pause.ok_or_else(|| Failure::not_told("the pause"))?;
     let (since, until) =
         (words::rfc3339(pause.since_ms), (pause.until_ms >= 0).then(|| words::rfc3339(pause.until_ms)));
+    output::fields(json!({ "changed": response.changed, "since": since, "until": until }));
+    if !arguments.dry_run {
+        let mut progress = Progress::begin();
+        let mut show = |standing: &Standing| {
+            if !output::is_json() {
+                progress.show(&format!("waiting for {}", words::some_of(&standing.left)));
+            }
+        };
+        let warning = await_leaders(&mut session, &mirror, arguments.length, &mut show).await?;
+        drop(progress);
+        if let Some(warning) = warning {
+            eprintln!("warning: {warning}");
+        }
+    }
     let is = if arguments.dry_run { "would be" } else { "is" };
     println!(
         "Mirror {mirror} {is} paused from {since} until {}.",
@@ -132,10 +176,8 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
         "The topics stay read-only. If the source is lost in a pause, the data of that time is lost too."
     );
     let next = output::next(format!("kagami mirror resume {} --mirror {mirror}", session.site().flags()));
-    output::done(
-        &format!("To go on: {next}"),
-        json!({ "changed": response.changed, "since": since, "until": until }),
-    )
+    println!("To go on: {next}");
+    Ok(())
 }
 
 pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {

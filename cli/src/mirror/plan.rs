@@ -1,12 +1,14 @@
 //! `add --dry-run`: what Add would delete here, partition by partition. Nothing is changed.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::cut_detail::CutDetail;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use super::add::{AddArguments, Chosen};
 use super::change::{plural, text};
@@ -18,6 +20,9 @@ use crate::session::Session;
 
 /// Topics named in the last line.
 const NAMED: usize = 10;
+/// A partition may be between two leaders.
+const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// A partition, or a topic that has none here.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +42,8 @@ struct Row {
     note: Option<String>,
     /// Add would be refused because of it, whatever it may delete.
     refused: bool,
+    /// The cause of the refusal may pass.
+    may_pass: bool,
 }
 
 fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
@@ -46,6 +53,10 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
         (Some(ErrorCode::None), _) => None,
         (Some(code), _) => Some(code.name().to_owned()),
         (None, _) => Some(format!("error {code}")),
+    };
+    let may_pass = |code: i16| {
+        ErrorCode::from_code(code)
+            .is_some_and(|code| code.retriable() && code != ErrorCode::InconsistentTopicId)
     };
     let mut rows = Vec::new();
     for topic in topics {
@@ -64,6 +75,7 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
                 reopened: (!refused).then_some(0),
                 note: note.or_else(|| Some("no records here".to_owned())),
                 refused,
+                may_pass: may_pass(topic.error_code),
             });
         }
         rows.extend(topic.partitions.into_iter().map(|partition| Row {
@@ -80,9 +92,24 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
             },
             note: message(partition.error_code, partition.error_message.as_deref()),
             refused: partition.error_code != 0,
+            may_pass: may_pass(partition.error_code),
         }));
     }
     rows
+}
+
+/// A permission to delete outlasts the command. A partition that waits now would later cut unseen records.
+fn require_known(rows: &[Row]) -> Result<(), String> {
+    let Some(row) = rows.iter().find(|row| row.to_delete.is_none()) else { return Ok(()) };
+    let why = row.note.as_deref().unwrap_or("its leader does not tell");
+    let Some(partition) = row.partition else {
+        return Err(format!("nothing was changed: {}: {why}", row.topic));
+    };
+    Err(format!(
+        "add is refused, because the number of records that it would delete in {}-{partition} is not known: {why}. \
+         Nothing was changed. When the cause is gone, repeat the command",
+        row.topic
+    ))
 }
 
 /// The last line: an error where Add would be refused.
@@ -102,15 +129,18 @@ fn verdict(rows: &[Row], may_delete: bool) -> Result<String, String> {
             _ => topics.push((&row.topic, count)),
         }
     }
+    let waiting = rows.iter().filter(|row| row.to_delete.is_none()).count();
+    if topics.is_empty() && waiting > 0 {
+        return Ok(format!(
+            "{waiting} partition{} would be read-only and wait: see the table. The number of records that exist only \
+             here is not known. This add allows no cut of these records. Nothing was changed.",
+            plural(waiting)
+        ));
+    }
     if topics.is_empty() {
-        let waiting = rows.iter().filter(|row| row.to_delete.is_none()).count();
-        let more = match waiting {
-            0 => String::new(),
-            _ => format!(" {waiting} partition{} would be read-only and copy nothing.", plural(waiting)),
-        };
         let other =
             if rows.iter().any(|row| row.older > Some(0) || row.has_stricter_config) { " other" } else { "" };
-        return Ok(format!("No{other} record here would be deleted.{more} Nothing was changed."));
+        return Ok(format!("No{other} record here would be deleted. Nothing was changed."));
     }
     let all: i64 = topics.iter().map(|(_, count)| count).sum();
     let shown: Vec<String> =
@@ -175,14 +205,26 @@ pub struct Counted {
 }
 
 impl Counted {
+    /// Refuses if the flags allow a cut that the leaders cannot count.
     pub async fn ask(
         session: &mut Session,
         mirror: &str,
         arguments: &AddArguments,
         chosen: &[Chosen],
     ) -> Result<Counted, Failure> {
-        let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
-        Ok(Counted { older, rows })
+        let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
+        loop {
+            let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
+            match require_known(&rows) {
+                Err(why) if arguments.allows_cut() => {
+                    if !rows.iter().any(|row| row.may_pass) || Instant::now() >= until {
+                        return Err(Failure::refused(why));
+                    }
+                }
+                _ => return Ok(Counted { older, rows }),
+            }
+            sleep(LOOK_AGAIN).await;
+        }
     }
 
     /// The plan of an Add counts offsets, and markers of transactions have offsets too.
@@ -212,7 +254,8 @@ pub fn warn(counted: &Counted) -> bool {
     rows.retain(|row| row.to_delete != Some(0));
     if !rows.is_empty() {
         print(&rows);
-        let known = crate::words::count(rows.iter().filter_map(|row| row.to_delete).sum::<i64>(), "record");
+        let known =
+            crate::words::count(crate::words::total(rows.iter().filter_map(|row| row.to_delete)), "record");
         match rows.iter().all(|row| row.to_delete.is_some()) {
             true => println!("This deletes {known} here."),
             false => println!("The number of records that this deletes here is not known."),
@@ -234,7 +277,8 @@ pub async fn show(
     chosen: &[Chosen],
 ) -> Result<(), Failure> {
     let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
-    let verdict = verdict(&rows, arguments.delete_local_records);
+    let known = if arguments.allows_cut() { require_known(&rows) } else { Ok(()) };
+    let verdict = known.and_then(|()| verdict(&rows, arguments.delete_local_records));
     if output::is_json() {
         output::print_json(&rows.iter().map(as_value).collect())?;
     } else {
@@ -317,9 +361,12 @@ mod tests {
         // It waits for --recopy: nothing is deleted, and Add is accepted.
         let waits = verdict(&rows(vec![topic.clone()]), false).unwrap();
         assert!(
-            waits.starts_with("No record") && waits.contains("1 partition would be read-only"),
+            waits.starts_with("1 partition would be read-only") && waits.contains("not known"),
             "{waits}"
         );
+        let refusal = require_known(&rows(vec![planned("b", &[3]), topic.clone()])).unwrap_err();
+        assert!(refusal.contains("in a-0 is not known"), "{refusal}");
+        assert_eq!(require_known(&rows(vec![planned("b", &[3, 0]), planned("new", &[])])), Ok(()));
         topic.partitions[0].error_code = ErrorCode::NetworkException.code();
         let asked = rows(vec![topic]);
         assert_eq!(asked[0].note.as_deref(), Some("NETWORK_EXCEPTION"));

@@ -57,6 +57,9 @@ pub async fn remove(arguments: RemoveArguments) -> Result<(), Failure> {
         );
     }
     before.missing.lines().iter().for_each(|line| println!("{line}"));
+    if let Some(row) = before.patterns_row(&before.source()) {
+        println!("{}", cuts::lines(&[row]));
+    }
     if arguments.wait {
         let waited =
             wait_until(&mut session, &mirror, &before.topics, before.wanted(), output::is_json()).await;

@@ -22,16 +22,21 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 pub struct Resumption {
-    older: Older,
+    pub(super) older: Older,
     /// Why the loss is not known in full.
-    unknown: Option<String>,
+    pub(super) unknown: Option<String>,
 }
 
 impl Resumption {
     pub async fn count(session: &mut Session, mirror: &str) -> Resumption {
+        Resumption::of_configs(session, mirror, &[]).await
+    }
+
+    /// If `keys` names topic configs, the brokers tell only what the copying of these configs deletes.
+    pub(super) async fn of_configs(session: &mut Session, mirror: &str, keys: &[&str]) -> Resumption {
         let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
         loop {
-            let counted = match Box::pin(plan(session, mirror)).await {
+            let counted = match Box::pin(plan(session, mirror, keys)).await {
                 Ok(topics) => Resumption::of(&topics),
                 Err(why) => Resumption::unknown(why.to_string()),
             };
@@ -111,7 +116,7 @@ impl Resumption {
     }
 }
 
-async fn plan(session: &mut Session, mirror: &str) -> Result<Vec<PlannedTopic>, Failure> {
+async fn plan(session: &mut Session, mirror: &str, keys: &[&str]) -> Result<Vec<PlannedTopic>, Failure> {
     if session.are_controllers() {
         return Err(Failure::refused("only brokers can count"));
     }
@@ -123,6 +128,7 @@ async fn plan(session: &mut Session, mirror: &str) -> Result<Vec<PlannedTopic>, 
         mirror_name: text(mirror),
         topics: names.into_iter().map(topic).collect(),
         resume: true,
+        only_configs: keys.iter().copied().map(text).collect(),
         ..Default::default()
     };
     let response = session.call(request).await?;

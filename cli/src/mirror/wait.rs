@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::gather::{DescribedPartition, look_at};
 use super::history::Ended;
+use super::pause::is_paused;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::terminal::Progress;
@@ -72,6 +73,8 @@ pub enum Wanted {
     /// The same for each topic that the mirror has by then, because a pattern can bring a topic at the last moment.
     AllWritable,
     Mirroring,
+    /// `pause`: no leader of the mirror can copy. If the pause ends first, the wait ends too.
+    Paused,
 }
 
 impl Wanted {
@@ -81,7 +84,7 @@ impl Wanted {
 
     /// What a topic lacks, whatever its partitions here have.
     fn topic_lacks(&self, topic: &str, here: usize) -> Option<String> {
-        if here == 0 && !matches!(self, Wanted::Writable | Wanted::AllWritable) {
+        if here == 0 && !matches!(self, Wanted::Writable | Wanted::AllWritable | Wanted::Paused) {
             return Some("not here yet".to_owned());
         }
         let Wanted::CaughtUp { partitions, .. } = self else { return None };
@@ -96,6 +99,14 @@ impl Wanted {
         match self {
             Wanted::Writable | Wanted::AllWritable => (!partition.writable).then_some(state),
             Wanted::Mirroring => (partition.state != MirrorState::Mirroring.name()).then_some(state),
+            Wanted::Paused => {
+                // A FAILED or PREPARING partition can begin to copy at any time, so its leader has to confirm too.
+                let has_ended = partition.failover_accepted
+                    || partition.writable
+                    || partition.state == MirrorState::Stopped.name();
+                let can_copy = partition.partition >= 0 && !has_ended && !partition.shows_pause();
+                partition.leader.filter(|_| can_copy).map(|leader| format!("at broker {leader}"))
+            }
             // Without a lag nobody knows where the source ends now, whatever it told before.
             Wanted::CaughtUp { .. }
                 if partition.state != MirrorState::Mirroring.name() || partition.lag < 0 =>
@@ -146,11 +157,12 @@ pub async fn watch(
     let (chosen, began): (BTreeSet<&String>, _) = (topics.iter().collect(), Instant::now());
     let (mut standing, mut partitions) = (Standing::default(), Vec::new());
     loop {
-        let asked = Instant::now();
+        let (asked, mut seems_resumed) = (Instant::now(), false);
         match look_at(session, mirror, cuts).await {
             Ok(look) => {
                 partitions = look.partitions;
-                let left = if matches!(wanted, Wanted::AllWritable) {
+                seems_resumed = matches!(wanted, Wanted::Paused) && look.head.pause.is_none();
+                let left = if matches!(wanted, Wanted::AllWritable | Wanted::Paused) {
                     missing(&partitions, &topics_of(&partitions), &mut wanted)
                 } else {
                     partitions.retain(|partition| chosen.contains(&partition.topic));
@@ -165,6 +177,10 @@ pub async fn watch(
             Err(failure) => standing.left = vec![failure.to_string()],
         }
         if standing.left.is_empty() || session.time_left().is_zero() {
+            return Ok((standing, partitions));
+        }
+        // A broker without the pause may only lag. The controller knows.
+        if seems_resumed && matches!(Box::pin(is_paused(session, mirror)).await, Ok(false)) {
             return Ok((standing, partitions));
         }
         progress(&standing);
@@ -236,6 +252,31 @@ mod tests {
         assert_eq!(left(partition("MIRRORING", 400, 100)), [""; 0]);
         assert_eq!(missing(&[], &topics, &mut Wanted::caught_up(BTreeMap::new())), ["t (not here yet)"]);
         assert_eq!(missing(&[], &topics, &mut Wanted::Writable), [""; 0]);
+    }
+
+    #[test]
+    fn a_pause_waits_for_each_leader_that_can_copy() {
+        let led = |state: &str, reason: &str| DescribedPartition {
+            leader: Some(1),
+            reason: Some(reason.to_owned()),
+            ..partition(state, -1, 0)
+        };
+        for (partition, is_awaited) in [
+            (led("MIRRORING", ""), true),
+            (led("MIRRORING", "the mirror is paused"), false),
+            (led("UNKNOWN", "broker 1 leads it and did not answer"), true),
+            (led("", "not reported yet"), true),
+            (led("PREPARING", "could not ask the source"), true),
+            (led("FAILED", "too large"), true),
+            (led("FAILED", "the mirror is paused; too large"), false),
+            (led("STOPPED", ""), false),
+            (DescribedPartition { failover_accepted: true, ..led("STOPPING", "") }, false),
+            (DescribedPartition { leader: None, ..led("MIRRORING", "no leader; as last recorded") }, false),
+            (DescribedPartition { partition: -1, ..led("UNKNOWN", "waits to be created") }, false),
+        ] {
+            let left = missing(std::slice::from_ref(&partition), &["t".to_owned()], &mut Wanted::Paused);
+            assert_eq!(left, Vec::from_iter(is_awaited.then_some("t-0 at broker 1")), "{partition:?}");
+        }
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use common::config::mirror::topics::INCLUDE;
+
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
 use crate::words::{clock, count, duration_ms, number, quoted, some_of};
@@ -9,6 +11,8 @@ use crate::words::{clock, count, duration_ms, number, quoted, some_of};
 /// So many groups of partitions are shown with their reasons.
 pub const SHOWN_GROUPS: usize = 5;
 const OLD_OFFSETS_MS: i64 = 60_000;
+pub const PATTERNS_STOPPED: &str =
+    "A failover has stopped the patterns of mirror.topics.include, so the brokers add no new topic.";
 
 /// Stays the same while the condition lasts, so that a screen reader reads the headline once.
 pub fn headline(mirror: &MirrorStatus) -> String {
@@ -27,10 +31,13 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::FailingOver => "A FAILOVER has not ended".to_owned(),
         Condition::Preparing => format!("PREPARING to copy from {source}"),
         Condition::Behind => format!("More than a minute BEHIND {source}"),
-        Condition::NotCopied if mirror.has_replaced() => {
+        Condition::NotCopied if mirror.deleted().any(Group::is_replaced) => {
             format!("NOT COPIED: {source} has deleted a topic, and has made a new topic with its name")
         }
-        Condition::NotCopied => format!("NOT COPIED: {source} has deleted all topics of this mirror"),
+        Condition::NotCopied => {
+            format!("NOT COPIED: {source} has deleted a topic. Its copy here stays read-only")
+        }
+        Condition::PatternsStopped => format!("NEW TOPICS of {source} are not copied"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::FailedOver => format!("Failed over: nothing is copied from {source}"),
@@ -45,7 +52,7 @@ pub fn figure(mirror: &MirrorStatus) -> Option<String> {
             Some(format!("for {}", duration_ms(mirror.at_ms - mirror.silent_since_ms()?)))
         }
         Condition::FirstCopy => Some(format!("{} to go", count(mirror.missing_records()?, "record"))),
-        Condition::NotCopied => None,
+        Condition::NotCopied | Condition::PatternsStopped => None,
         _ => Some(format!("{} behind", duration_ms(mirror.behind_ms()?))),
     }
 }
@@ -70,6 +77,7 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
         };
         lines.push(format!("The pause began at {} and {end}.", at(pause.since_ms)));
     }
+    lines.extend(mirror.stopped_patterns().map(|_| PATTERNS_STOPPED.to_owned()));
     lines.extend(completeness(mirror));
     if mirror.condition() == Condition::SourceSilent {
         lines.push(format!("What {source} took later is not known. Clients may still reach {source}."));
@@ -114,7 +122,7 @@ fn completeness(mirror: &MirrorStatus) -> Option<String> {
         return Some("No time is known at which this copy had everything.".to_owned());
     };
     let what = format!("everything that {} had at {}", mirror.source_name(), clock(oldest_ms, mirror.at_ms));
-    Some(match known == all && mirror.described.hidden_topics == 0 && !mirror.has_replaced() {
+    Some(match known == all && mirror.described.hidden_topics == 0 {
         true => format!("This copy has {what}."),
         false => format!(
             "For {} this copy has {what}. For the others no time is known.",
@@ -155,6 +163,18 @@ pub fn reason(group: &Group, now_ms: i64) -> String {
     format!("{}{}: {reason}{retry}", group.kind.words().1, since.unwrap_or_default())
 }
 
+/// `patterns` is empty if the user may not read the mirror's configs. Such a user cannot change them either.
+pub fn start_patterns(flags: &str, mirror: &str, patterns: &str) -> Vec<Next> {
+    if patterns.is_empty() {
+        return Vec::new();
+    }
+    let alter = |value: &str, why| {
+        let config = quoted(&format!("{INCLUDE}={value}"));
+        Next::new(format!("mirror alter {flags} --mirror {} --config {config}", quoted(mirror)), why)
+    };
+    vec![alter("", "removes the stopped patterns"), alter(patterns, "then starts the patterns again")]
+}
+
 pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
     let verb = |verb: &str, flags: &str, why: &str| {
         Next::new(format!("mirror {verb} {} --mirror {}{flags}", here.flags, quoted(&mirror.name)), why)
@@ -176,17 +196,30 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
     if mirror.described.pause.is_some() {
         next.push(verb("resume", "", "copies again"));
     }
-    let replaced = mirror.replaced().filter_map(|group| Some(group.names.first()?.rsplit_once('-')?.0));
-    for topic in replaced.take(SHOWN_GROUPS).map(quoted) {
-        let delete = format!("topic delete {} --topic {topic} --dry-run", here.flags);
-        next.push(Next::new(delete, "the old records here; they must go first"));
-        next.push(verb("add", &format!(" --topic {topic}"), "then copies the new topic"));
+    // One topic stands for all: the next status names the next topic.
+    let deleted = mirror.deleted().find_map(|group| Some((group, group.names.first()?.rsplit_once('-')?.0)));
+    if let Some((group, name)) = deleted {
+        let topic = format!(" --topic {}", quoted(name));
+        next.push(verb(
+            "failover",
+            &format!("{topic} --dry-run"),
+            "keeps the records, and takes writes here",
+        ));
+        let delete = format!("topic delete {}{topic} --dry-run", here.flags);
+        next.push(Next::new(delete, "or removes the topic here, with its records"));
+        if group.is_replaced() {
+            next.push(verb("add", &topic, "after that deletion: copies the new topic"));
+        }
     }
-    if mirror.condition().tone().needs_person() && (next.is_empty() || !mirror.remarkable().is_empty()) {
+    let is_explained = !next.is_empty() || mirror.condition() == Condition::PatternsStopped;
+    if mirror.condition().tone().needs_person() && (!is_explained || !mirror.remarkable().is_empty()) {
         next.push(verb("describe", "", "each partition with its reason"));
     }
     if mirror.count(Kind::Failed) > 0 {
         next.push(Next::runbook("partition-failed"));
+    }
+    if let Some(patterns) = mirror.stopped_patterns() {
+        next.extend(start_patterns(&here.flags, &mirror.name, patterns));
     }
     next
 }

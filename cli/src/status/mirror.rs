@@ -10,9 +10,10 @@ use crate::mirror::gather::{not_negative, tells_of_wrong_cluster};
 
 /// The alert rules have the same limit.
 const BEHIND_MS: i64 = 60_000;
-/// How the reasons of `SourceGone` begin. The answer of a broker has no other mark for them.
-const DELETED: &str = "the source deleted this topic";
-const MADE_ANEW: &str = "the source deleted this topic and made a new one";
+const UNRECORDED: &str = "the leader has not recorded the failover yet";
+/// Words of the reason after a deletion at the source. The answer of a broker has no other mark for that.
+const DELETED: &str = "source topic was deleted";
+const MADE_ANEW: &str = "source topic was deleted: the source made a new one";
 
 /// What one broker told of a mirror.
 pub struct Told {
@@ -63,6 +64,8 @@ impl Kind {
         let is_new = is(MirrorState::Preparing) || like.partition_index < 0;
         match () {
             () if like.writable => Kind::Writable,
+            // A leader that cannot record STOPPING still shows the state before.
+            () if like.failover_accepted => Kind::Stopping,
             () if is(MirrorState::Failed) => Kind::Failed,
             () if is(MirrorState::Stopping) || is(MirrorState::Stopped) => Kind::Stopping,
             () if is_new => Kind::Preparing,
@@ -98,18 +101,21 @@ impl Group {
     fn of(group: &PartitionGroup, told: &Told) -> Group {
         let like = &group.like;
         let at = |ms_ago: i64| not_negative(ms_ago).map(|ago| told.at_ms - ago);
+        let (kind, stopping) = (Kind::of(group, &told.mirror), [MirrorState::Stopping, MirrorState::Stopped]);
+        let is_unrecorded =
+            kind == Kind::Stopping && stopping.iter().all(|state| *like.state != *state.name());
         let reason = match like.leader_id.0 {
             leader if leader >= 0 && leader != told.broker => {
                 Some(format!("broker {leader} is the leader and did not answer"))
             }
-            _ => like.reason.as_deref().map(str::to_owned),
+            _ => like.reason.as_deref().or(is_unrecorded.then_some(UNRECORDED)).map(str::to_owned),
         };
         Group {
-            kind: Kind::of(group, &told.mirror),
+            kind,
             count: group.count.into(),
             names: group.names.iter().map(|name| name.to_string()).collect(),
             reason,
-            since_ms: not_negative(like.since_ms),
+            since_ms: not_negative(like.since_ms).filter(|_| !is_unrecorded),
             attempt: like.attempt,
             next_retry_ms: not_negative(like.next_retry_ms),
             missing_records: not_negative(group.missing_records),
@@ -120,8 +126,13 @@ impl Group {
         }
     }
 
-    fn says(&self, words: &str) -> bool {
-        self.reason.as_deref().is_some_and(|reason| reason.starts_with(words))
+    fn fails_with(&self, words: &str) -> bool {
+        self.kind == Kind::Failed && self.reason.as_deref().is_some_and(|reason| reason.contains(words))
+    }
+
+    /// The source has a new topic with the name of these partitions, and nothing copies that topic.
+    pub fn is_replaced(&self) -> bool {
+        self.fails_with(MADE_ANEW)
     }
 }
 
@@ -137,6 +148,7 @@ pub enum Condition {
     Preparing,
     Behind,
     NotCopied,
+    PatternsStopped,
     FirstCopy,
     Copying,
     FailedOver,
@@ -163,6 +175,7 @@ impl Condition {
             Condition::Preparing => ("preparing", Tone::Warning),
             Condition::Behind => ("behind", Tone::Warning),
             Condition::NotCopied => ("not_copied", Tone::Bad),
+            Condition::PatternsStopped => ("patterns_stopped", Tone::Warning),
             Condition::FirstCopy => ("first_copy", Tone::Note),
             Condition::Copying => ("copying", Tone::Good),
             Condition::FailedOver => ("failed_over", Tone::Note),
@@ -247,18 +260,9 @@ impl MirrorStatus {
         self.groups.iter().filter(|group| group.kind != Kind::Writable)
     }
 
-    /// The source has a new topic with the name of these partitions, and nothing copies that topic.
-    pub fn replaced(&self) -> impl Iterator<Item = &Group> {
-        self.groups.iter().filter(|group| group.says(MADE_ANEW))
-    }
-
-    pub fn has_replaced(&self) -> bool {
-        self.replaced().next().is_some()
-    }
-
-    /// Such a mirror asks its source nothing more, so the mirror would not see a new topic.
-    fn has_only_deleted(&self) -> bool {
-        !self.groups.is_empty() && self.groups.iter().all(|group| group.says(DELETED))
+    /// The source has deleted the topics of these partitions, and no operator has decided on them yet.
+    pub fn deleted(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| group.fails_with(DELETED))
     }
 
     /// A value of each read-only group. `None` if one value is not known, or if no such group exists.
@@ -269,7 +273,7 @@ impl MirrorStatus {
     }
 
     pub fn complete_ms(&self) -> Option<i64> {
-        self.all_of(|group| group.complete_ms, true)?.into_iter().min().filter(|_| !self.has_replaced())
+        self.all_of(|group| group.complete_ms, true)?.into_iter().min()
     }
 
     pub fn behind_ms(&self) -> Option<i64> {
@@ -302,6 +306,13 @@ impl MirrorStatus {
         self.hears_source() && !is_settled
     }
 
+    /// Only while an operator would expect new topics. After a failover of the whole mirror, nobody does.
+    pub fn stopped_patterns(&self) -> Option<&str> {
+        let is_empty = self.groups.is_empty() && self.described.hidden_topics == 0;
+        let copies = self.read_only().any(|group| !matches!(group.kind, Kind::Stopping | Kind::Unknown));
+        self.described.stopped_patterns.as_deref().filter(|_| is_empty || copies)
+    }
+
     pub fn condition(&self) -> Condition {
         let has = |kind| self.count(kind) > 0;
         let is_behind = self.read_only().any(|group| group.behind_ms > Some(BEHIND_MS));
@@ -309,12 +320,13 @@ impl MirrorStatus {
             (has(Kind::Silent), Condition::SourceSilent),
             (self.described.drill.is_some(), Condition::Drill),
             (self.described.pause.is_some(), Condition::Paused),
-            (has(Kind::Failed), Condition::Failed),
+            (self.of_kind(Kind::Failed).any(|group| !group.fails_with(DELETED)), Condition::Failed),
+            (has(Kind::Failed), Condition::NotCopied),
             (has(Kind::Unknown) || self.described.hidden_topics > 0, Condition::Unknown),
             (has(Kind::Stopping), Condition::FailingOver),
             (has(Kind::Preparing), Condition::Preparing),
             (is_behind, Condition::Behind),
-            (self.has_replaced() || self.has_only_deleted(), Condition::NotCopied),
+            (self.stopped_patterns().is_some(), Condition::PatternsStopped),
             (has(Kind::FirstCopy), Condition::FirstCopy),
             (has(Kind::Copying), Condition::Copying),
             (has(Kind::Writable), Condition::FailedOver),

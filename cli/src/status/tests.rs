@@ -157,25 +157,68 @@ fn one_partition_decides_the_condition() {
 }
 
 #[test]
-fn a_topic_that_the_source_has_made_anew_needs_a_person() {
-    let gone = |how: SourceGone| {
-        let reason = Some(how.reason("dr", "orders").into());
-        PartitionDetail { state: "STOPPED".into(), writable: true, reason, ..elsewhere(1) }
-    };
-    for (details, is_healthy, words) in [
-        (vec![copying(), gone(SourceGone::Deleted)], true, "This copy has everything"),
-        (vec![gone(SourceGone::Deleted)], false, "NOT COPIED: paris has deleted all topics"),
-        (
-            vec![copying(), gone(SourceGone::MadeAnew)],
-            false,
-            "topic delete --cluster berlin --topic orders --dry-run",
-        ),
+fn a_topic_that_the_source_has_deleted_needs_a_person_until_its_failover() {
+    let gone = |reason: &str| PartitionDetail { next_retry_ms: -1, ..failed(reason.to_owned()) };
+    let deleted = || gone("source topic was deleted; all records here are kept");
+    let made_anew = gone("source topic was deleted: the source made a new one with the same name");
+    for (details, words) in [
+        (vec![copying(), deleted()], "NOT COPIED: paris has deleted a topic. Its copy here stays read-only"),
+        (vec![deleted()], "NOT COPIED"),
+        (vec![gone("source log is shorter"), deleted()], "2 partitions FAILED"),
+        (vec![copying(), made_anew], "mirror add --cluster berlin --mirror dr --topic orders"),
     ] {
         let status = status(details, |_| {});
         let page = page::text(&status);
-        assert!(status.is_healthy() == is_healthy && page.contains(words), "{page}");
-        assert_eq!(page.contains("This copy has everything"), is_healthy, "{page}");
-        assert_eq!(status.mirrors[0].complete_ms().is_some(), is_healthy);
+        assert!(!status.is_healthy() && page.contains(words), "{page}");
+        for way_out in ["mirror failover --cluster berlin --mirror dr", "topic delete --cluster berlin"] {
+            assert!(page.contains(&format!("{way_out} --topic orders --dry-run")), "{page}");
+        }
+        // The time is that of the deleted topic.
+        assert_eq!(status.mirrors[0].complete_ms(), Some(NOW_MS - 501_000));
+    }
+    let reason = Some(SourceGone::MadeAnew.reason("dr", "orders").into());
+    let failed_over = PartitionDetail { state: "STOPPED".into(), writable: true, reason, ..elsewhere(1) };
+    assert!(status(vec![failed_over], |_| {}).is_healthy());
+}
+
+#[test]
+fn an_accepted_failover_needs_a_person_until_the_partition_is_writable() {
+    let refused = PartitionDetail { reason: Some("too large".into()), since_ms: 5, ..copying() };
+    for (detail, words) in [
+        (refused, "orders-1   STOPPING: too large"),
+        (copying(), "orders-1   STOPPING: the leader has not recorded"),
+        (silent(), "orders-1   STOPPING: the leader has not recorded"),
+        (failed("too short".to_owned()), "orders-1   STOPPING: too short\n"),
+        (elsewhere(2), "orders-1   STOPPING: broker 2 is the leader and did not answer"),
+    ] {
+        let status = status(vec![copying(), PartitionDetail { failover_accepted: true, ..detail }], |_| {});
+        let page = page::text(&status);
+        assert!(
+            !status.is_healthy() && page.contains("A FAILOVER has not") && page.contains(words),
+            "{page}"
+        );
+    }
+}
+
+#[test]
+fn stopped_patterns_need_a_person_unless_the_whole_mirror_is_failed_over() {
+    let stopping = || PartitionDetail { failover_accepted: true, ..copying() };
+    let writable = || PartitionDetail { writable: true, ..stopping() };
+    for (details, condition, is_told) in [
+        (vec![], Condition::PatternsStopped, true),
+        (vec![writable(), copying()], Condition::PatternsStopped, true),
+        (vec![silent()], Condition::SourceSilent, true),
+        (vec![writable(), stopping()], Condition::FailingOver, false),
+        (vec![writable()], Condition::FailedOver, false),
+    ] {
+        let mut status = status(details, |_| {});
+        status.mirrors[0].described.stopped_patterns = Some("o.*,p".into());
+        let page = page::text(&status);
+        assert_eq!(status.mirrors[0].condition(), condition);
+        assert_eq!(status.is_healthy(), condition == Condition::FailedOver);
+        for words in ["stopped the patterns", "--config mirror.topics.include= ", "include=o.*,p'"] {
+            assert_eq!(page.contains(words), is_told, "{words}: {page}");
+        }
     }
 }
 

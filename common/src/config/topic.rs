@@ -1,5 +1,7 @@
 //! The configuration of a topic.
 
+pub mod deleting;
+
 use std::collections::BTreeMap;
 use std::str::FromStr;
 

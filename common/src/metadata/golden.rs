@@ -217,6 +217,7 @@ fn samples() -> Vec<MetadataRecord> {
             },
         },
         R::DeletedTopic { topic_id },
+        R::HighEpoch { topic_id, leader_epoch: LeaderEpoch(1_500_000) },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {

@@ -44,7 +44,7 @@ pub struct TopicMirror {
     pub recopy: bool,
     /// `--delete-local-records` was accepted for this association.
     pub delete_local: bool,
-    /// The association ended because the source no longer has the topic.
+    /// The source has deleted the topic, so this association copies nothing more (ADR 42).
     pub source_gone: Option<SourceGone>,
     /// This association undoes a failover.
     pub undo: bool,
@@ -199,6 +199,11 @@ impl TopicImage {
         let Some(mirror) = &self.mirror else { return true };
         let image = usize::try_from(partition).ok().and_then(|index| self.partitions.get(index));
         image.is_some_and(|image| image.is_released_under(mirror.association))
+    }
+
+    /// An operator has ordered a failover. Each partition takes writes only after its own release.
+    pub fn is_failover_accepted(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| mirror.removed)
     }
 
     /// If this is the release of a partition that was added after a failover: the cluster that the other partitions

@@ -237,6 +237,9 @@ records! {
     /// A topic with this id was deleted here. Only snapshots need this record: `RemoveTopic` says the same.
     35 @2 DeletedTopic { topic_id: TopicId },
 
+    /// Only this topic id must start above this epoch when it comes back. The record stands before `RemoveTopic`.
+    36 @2 HighEpoch { topic_id: TopicId, leader_epoch: LeaderEpoch },
+
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 
     /// A broker's registration with its epoch.

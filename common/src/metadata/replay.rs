@@ -109,6 +109,7 @@ impl MetadataImage {
                 self.remove_topic(*topic_id, delta)?;
                 self.note_deleted_topic(*topic_id, delta)?;
             }
+            R::HighEpoch { topic_id, leader_epoch } => self.topics.keep_high_epoch(*topic_id, *leader_epoch),
             R::DeletedTopic { topic_id } => self.deleted_topics.add(*topic_id),
             R::Partition { topic_id, partition, registration } => {
                 self.add_partition(at, id(*topic_id, *partition), registration, delta)?;

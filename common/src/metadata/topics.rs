@@ -7,6 +7,7 @@ use crate::ids::*;
 use super::configs::ConfigResourceType;
 use super::delta::MetadataDelta;
 use super::fields::{codes, fields};
+use super::high_epochs::HighEpochs;
 use super::image::MetadataImage;
 use super::mirrors::{PartitionMirror, TopicMirror};
 use super::record::MetadataRecord;
@@ -16,8 +17,28 @@ pub struct TopicsImage {
     pub by_id: imbl::HashMap<TopicId, Arc<TopicImage>>,
     pub by_name: imbl::OrdMap<Arc<str>, TopicId>,
     /// The highest epochs that any deleted topic had. A mirror brings topic ids back: their epochs then start
-    /// above these.
+    /// above these. A leader epoch that `high_epochs` holds does not count here.
     pub deleted_epochs: Option<(LeaderEpoch, PartitionEpoch)>,
+    pub high_epochs: HighEpochs,
+}
+
+impl TopicsImage {
+    /// If a topic with this id was deleted here, that topic had no higher epochs.
+    pub fn former_epochs(&self, id: TopicId) -> (LeaderEpoch, PartitionEpoch) {
+        let (leader, partition) = self.shared_epochs();
+        (self.high_epochs.of(id).map_or(leader, |own| own.max(leader)), partition)
+    }
+
+    fn shared_epochs(&self) -> (LeaderEpoch, PartitionEpoch) {
+        self.deleted_epochs.unwrap_or((LeaderEpoch(-1), PartitionEpoch(-1)))
+    }
+
+    pub(super) fn keep_high_epoch(&mut self, id: TopicId, epoch: LeaderEpoch) {
+        if let Some(dropped) = self.high_epochs.keep(id, epoch) {
+            let (leader, partition) = self.shared_epochs();
+            self.deleted_epochs = Some((leader.max(dropped), partition));
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -197,10 +218,12 @@ impl MetadataImage {
         self.topics.by_name.remove(&topic.name);
         self.fences.remove(&id);
         self.remove_configs(ConfigResourceType::Topic, &topic.name, delta);
-        let before = self.topics.deleted_epochs;
-        let (mut leader, mut partition) = before.unwrap_or((LeaderEpoch(-1), PartitionEpoch(-1)));
+        let (mut leader, mut partition) = self.topics.shared_epochs();
+        let kept = self.topics.high_epochs.of(id);
         for image in &topic.partitions {
-            leader = leader.max(image.registration.leader_epoch);
+            if kept.is_none_or(|kept| kept < image.registration.leader_epoch) {
+                leader = leader.max(image.registration.leader_epoch);
+            }
             partition = partition.max(image.registration.partition_epoch);
         }
         self.topics.deleted_epochs = Some((leader, partition));
@@ -268,7 +291,7 @@ impl MetadataImage {
 
 /// Mirror facts of the topics are restated by `mirrors.rs`, after this.
 pub(super) fn restate(topics: &TopicsImage, out: &mut Vec<MetadataRecord>) {
-    let TopicsImage { by_id, by_name, deleted_epochs } = topics;
+    let TopicsImage { by_id, by_name, deleted_epochs, high_epochs } = topics;
     for topic in by_name.values().filter_map(|id| by_id.get(id)) {
         let TopicImage { id: topic_id, name, created_at, partitions, mirror: _ } = &**topic;
         let (topic_id, name, created_at) = (*topic_id, name.clone(), *created_at);
@@ -282,4 +305,5 @@ pub(super) fn restate(topics: &TopicsImage, out: &mut Vec<MetadataRecord>) {
         leader_epoch,
         partition_epoch,
     }));
+    high_epochs.restate(out);
 }

@@ -22,6 +22,7 @@ use super::lobby::{Lobby, Place};
 use super::stream::Stream;
 use super::{ConnectionInfo, Entrance, Handler};
 use crate::config::SecurityProtocol;
+use crate::process::descriptors::{self, Caller};
 use crate::process::telemetry::LineLimit;
 use crate::rate::Bucket;
 use crate::security::tls::{HandshakeError, TlsContext};
@@ -151,9 +152,11 @@ impl Door {
                     continue;
                 }
             };
-            let Some(slot) = self.counts.admit(peer.ip(), &self.entrance.connections) else {
+            let has_room = !descriptors::is_of_reserve(&socket, Caller::Client);
+            let slot = has_room.then(|| self.counts.admit(peer.ip(), &self.entrance.connections));
+            let Some(slot) = slot.flatten() else {
                 self.limits.metrics.connections_refused.inc();
-                tracing::debug!(listener = %name, %peer, "connection refused: too many");
+                tracing::debug!(listener = %name, %peer, has_room, "connection refused: too many");
                 continue;
             };
             while !self.take_one(&self.new_connections) {

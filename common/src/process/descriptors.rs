@@ -1,5 +1,7 @@
 //! How many files and sockets this process may have open.
 
+use std::os::fd::AsRawFd;
+
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::{info, warn};
 
@@ -18,6 +20,27 @@ pub fn raise_limit() {
         Ok(()) => info!(from = limit.current, to = wanted, "limit of open files raised"),
         Err(error) => warn!(%error, limit = limit.current, "limit of open files cannot be raised"),
     }
+}
+
+/// Who has opened a connection.
+#[derive(Clone, Copy, Debug)]
+pub enum Caller {
+    Client,
+    /// Calls the quorum's listener. Clients must not keep the nodes out.
+    Node,
+}
+
+/// Whether the node has to close a socket that it has just accepted, to keep descriptors for its files. A controller
+/// that cannot open a file stops.
+///
+/// The kernel gives out the lowest free number. So a high number shows that all lower numbers are in use.
+pub fn is_of_reserve(socket: &impl AsRawFd, caller: Caller) -> bool {
+    let Some(limit) = getrlimit(Resource::Nofile).current else { return false };
+    let reserve = match caller {
+        Caller::Client => limit / 8,
+        Caller::Node => limit / 16,
+    };
+    u64::try_from(socket.as_raw_fd()).is_ok_and(|number| number >= limit - reserve)
 }
 
 #[cfg(test)]

@@ -28,6 +28,10 @@ pub enum Hindrance {
     Behind(String, i64),
     #[error("the copy of {0} ends with other records than the source")]
     Differs(String),
+    #[error("no leader of {0} at the copy has confirmed the ticket, or too few replicas follow that leader")]
+    TicketUnconfirmed(String),
+    #[error("the copy of {0} has changed since the logs were compared")]
+    Changed(String),
 }
 
 /// Completes what a leader has read of its log. The broker must have acted on `image` before it read the log.
@@ -99,6 +103,23 @@ impl Ends {
             let is_same = here.log_end_offset == there.log_end_offset
                 && (epochs[0] == epochs[1] || epochs.contains(&-1));
             if is_same { Ok(()) } else { Err(Hindrance::Differs(name())) }
+        })
+    }
+
+    /// `self` is the copy. A ticket covers only the time after it was made, so this check covers the time before.
+    /// A topic that was deleted and added again may have equal records, but lack configs and group offsets. Its leader
+    /// epochs are higher.
+    pub fn unchanged(&self, compared: &Ends, topics: &[TopicStanding], ticket: i64) -> Result<(), Hindrance> {
+        each(topics, |key, name| {
+            let now = self.partitions.get(&key).filter(|end| end.fence_version == ticket);
+            let now = now.ok_or_else(|| Hindrance::TicketUnconfirmed(name()))?;
+            let is_same =
+                |then: &PartitionEnd| *now == PartitionEnd { fence_version: ticket, ..then.clone() };
+            if compared.partitions.get(&key).is_some_and(is_same) {
+                Ok(())
+            } else {
+                Err(Hindrance::Changed(name()))
+            }
         })
     }
 }

@@ -25,6 +25,8 @@ pub enum Step {
     Drain,
     /// Wait for a round of group offsets, and call `offsets_copied`.
     CopyOffsets,
+    /// Ask the leaders of the copy, and give their answers to `confirmed`.
+    Confirm,
     /// The copy is being released. Afterwards the source may copy back.
     TakenOver,
 }
@@ -36,6 +38,8 @@ pub struct Switchover {
     pub topics: Vec<TopicStanding>,
     pub fence: DescribedFence,
     ticket: i64,
+    /// What the leaders of the copy told in the last comparison of the logs.
+    compared: Ends,
 }
 
 /// The fence is not there any more.
@@ -60,7 +64,7 @@ impl Switchover {
     /// Also goes on with a switchover that was interrupted before the copy took over.
     pub fn new(topics: Vec<TopicStanding>) -> Switchover {
         let step = Step::Ask(Side::Source, FenceAction::Set);
-        Switchover { step, topics, fence: DescribedFence::default(), ticket: -1 }
+        Switchover { step, topics, fence: DescribedFence::default(), ticket: -1, compared: Ends::default() }
     }
 
     /// The caller adds the names and the duration.
@@ -83,7 +87,7 @@ impl Switchover {
             Side::Copy => self.ticket = fence.version,
         }
         self.step = match action {
-            FenceAction::Expect => Step::Ask(Side::Source, FenceAction::Seal),
+            FenceAction::Expect => Step::Confirm,
             FenceAction::Seal => Step::Ask(Side::Copy, FenceAction::TakeOver),
             _ => Step::Drain,
         };
@@ -99,7 +103,10 @@ impl Switchover {
         };
         self.step = match (stage, &verdict) {
             (FenceStage::Closing, Ok(())) => Step::Ask(Side::Source, FenceAction::Close),
-            (_, Ok(())) => Step::CopyOffsets,
+            (_, Ok(())) => {
+                self.compared = copy.clone();
+                Step::CopyOffsets
+            }
             (FenceStage::Closed, Err(Hindrance::OpenTransaction(_))) => {
                 Step::Ask(Side::Source, FenceAction::Reopen)
             }
@@ -110,5 +117,67 @@ impl Switchover {
 
     pub fn offsets_copied(&mut self) {
         self.step = Step::Ask(Side::Copy, FenceAction::Expect);
+    }
+
+    /// If the copy has changed before it made the ticket, the drain begins anew. An error names the hindrance.
+    pub fn confirmed(&mut self, copy: &Ends) -> Result<(), Hindrance> {
+        let verdict = copy.unchanged(&self.compared, &self.topics, self.ticket);
+        self.step = match verdict {
+            Ok(()) => Step::Ask(Side::Source, FenceAction::Seal),
+            // Another command may have ended the ticket. Otherwise the copy answers with the same ticket.
+            Err(Hindrance::TicketUnconfirmed(_)) => Step::Ask(Side::Copy, FenceAction::Expect),
+            Err(_) => Step::Ask(Side::Source, FenceAction::Look),
+        };
+        verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::DescribeDrainResponse;
+    use protocol::mirror::describe_drain::PartitionEnd;
+
+    use super::*;
+
+    #[test]
+    fn the_fence_is_sealed_only_if_the_copy_under_the_ticket_is_the_copy_that_was_compared() {
+        let (fence, ticket) = (7, 20);
+        let topics = |stage, version| {
+            let fence = Some(DescribedFence { stage, version, ..Default::default() });
+            vec![TopicStanding { partitions: 1, released: true, fence, ..Default::default() }]
+        };
+        let ends = |fence_version, leader_epoch, offset| {
+            let end = PartitionEnd {
+                fence_version,
+                leader_epoch,
+                is_prepared: true,
+                log_end_offset: offset,
+                high_watermark: offset,
+                last_stable_offset: offset,
+                ..Default::default()
+            };
+            let mut ends = Ends::default();
+            ends.add(DescribeDrainResponse { partitions: vec![end], ..Default::default() });
+            ends
+        };
+        // A repeated command finds the fence permanent.
+        for stage in [FenceStage::Closed, FenceStage::Permanent] {
+            for (case, copy, side, action) in [
+                ("unchanged", ends(ticket, 3, 100), Side::Source, FenceAction::Seal),
+                ("no leader answers", Ends::default(), Side::Copy, FenceAction::Expect),
+                ("the leader is behind in the metadata", ends(-1, 3, 100), Side::Copy, FenceAction::Expect),
+                ("added again, and empty", ends(ticket, 4, 0), Side::Source, FenceAction::Look),
+                ("added again, and caught up", ends(ticket, 4, 100), Side::Source, FenceAction::Look),
+            ] {
+                let mut machine = Switchover::new(topics(stage, fence));
+                machine.answered(topics(stage, fence)).unwrap();
+                machine.drained(&ends(fence, 0, 100), &ends(-1, 3, 100)).unwrap();
+                machine.offsets_copied();
+                machine.answered(topics(FenceStage::Expected, ticket)).unwrap();
+                assert_eq!(machine.step, Step::Confirm);
+                assert_eq!(machine.confirmed(&copy).is_ok(), action == FenceAction::Seal, "{case}");
+                assert_eq!(machine.step, Step::Ask(side, action), "{case}");
+            }
+        }
     }
 }

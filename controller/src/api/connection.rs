@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use common::ids::BrokerId;
 use common::network::grpc::{Link, Peer};
+use common::process::descriptors::{self, Caller};
 use common::security::node_name::NodeName;
 use futures::{Stream, stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -156,6 +157,11 @@ async fn unregistered(listener: Arc<MetadataListener>, broker: BrokerId, peer: P
 async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
+            Ok((socket, address)) if descriptors::is_of_reserve(&socket, Caller::Node) => {
+                drop(socket);
+                tracing::warn!(listener = "quorum", %address, "connection refused: raise the limit of open files");
+                sleep(ACCEPT_PAUSE).await;
+            }
             Ok(accepted) => return accepted,
             Err(error) => {
                 tracing::warn!(listener = "quorum", "accepting a connection failed: {error}");

@@ -47,6 +47,7 @@ pub fn validate_mirror_secrets(values: &ConfigMap) -> Result<(), ControlError> {
 pub(super) fn validate_new_topic_configs(
     image: &MetadataImage,
     settings: &ControlSettings,
+    topic: &str,
     configs: &[(String, Option<String>)],
     work: &mut Work,
 ) -> Result<Vec<(String, String)>, ControlError> {
@@ -65,6 +66,7 @@ pub(super) fn validate_new_topic_configs(
             return refuse(ErrorCode::InvalidRequest, format!("config {key} is given twice"));
         }
     }
+    internal_topics::complete_configs(topic, &mut map)?;
     if !map.is_empty() {
         work.take_for_configs("", &ConfigMap::new(), configs.iter().map(pair_bytes))?;
         validate_topic_map(image, settings, &map)?;

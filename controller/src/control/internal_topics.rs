@@ -19,16 +19,27 @@ pub(super) fn check_growth(topic: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Looks only at keys that change. So an operator can mend a topic that was created by hand, key by key.
-pub(super) fn check_configs(topic: &str, current: &ConfigMap, next: &ConfigMap) -> Result<(), ControlError> {
-    let needed: &[(&str, &str)] = match topic {
+fn needed_configs(topic: &str) -> &'static [(&'static str, &'static str)] {
+    match topic {
         OFFSETS_TOPIC | TRANSACTION_TOPIC => &[("cleanup.policy", "compact")],
         SHARE_STATE_TOPIC => {
             &[("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")]
         }
         _ => &[],
-    };
-    for &(key, value) in needed {
+    }
+}
+
+/// A topic that an operator creates by hand gets the configs that a broker would have given.
+pub(super) fn complete_configs(topic: &str, configs: &mut ConfigMap) -> Result<(), ControlError> {
+    for &(key, value) in needed_configs(topic) {
+        configs.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+    check_configs(topic, &ConfigMap::new(), configs)
+}
+
+/// Looks only at keys that change. So an operator can mend a topic of an older version, key by key.
+pub(super) fn check_configs(topic: &str, current: &ConfigMap, next: &ConfigMap) -> Result<(), ControlError> {
+    for &(key, value) in needed_configs(topic) {
         if next.get(key) != current.get(key) && next.get(key).map(String::as_str) != Some(value) {
             return refuse(
                 ErrorCode::InvalidConfig,

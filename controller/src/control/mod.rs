@@ -28,6 +28,7 @@ pub mod scram;
 pub mod secrets;
 pub mod settings;
 pub mod topic;
+mod topic_epochs;
 pub mod unclean;
 mod work;
 

@@ -9,8 +9,9 @@
 //!    replica that has most (`unclean.rs`), or the replica that an operator chooses. An unclean leader is RECOVERING,
 //!    which later elections keep; only its LOSS ends that state (rules.md#loss-is-compared).
 //! 5. Where a replica goes, the leader epoch rises, so that its fetches are fenced.
+//! 6. Under the last epoch, no new leader comes. Replicas could not tell the records of two leaders apart.
 
-use common::ids::{BrokerId, DirectoryId};
+use common::ids::{BrokerId, DirectoryId, LeaderEpoch};
 use common::metadata::MetadataImage;
 use common::metadata::record::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 
@@ -233,6 +234,9 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn elect(&self, elr: &[BrokerId]) -> Elected {
         let clean = |leader| Elected { leader: Some(leader), unclean: false };
         let in_sync = |broker: &BrokerId| self.isr.contains(broker) && self.may_lead(*broker);
+        if self.current.leader_epoch == LeaderEpoch::LAST {
+            return Elected { leader: self.current.leader.filter(in_sync), unclean: false };
+        }
         if self.prefer_first
             && let Some(first) = self.replicas.first().filter(|first| in_sync(first))
         {

@@ -94,3 +94,15 @@ fn nothing_to_change_gives_no_record() {
     let current = registration(&[1, 2], &[1, 2], Some(1));
     assert_eq!(build(&current, 2, &[1, 2], |b| b), None);
 }
+
+#[test]
+fn no_leader_follows_another_under_the_last_epoch() {
+    let leader_epoch = LeaderEpoch(i32::MAX - 1);
+    let before = PartitionRegistration { leader_epoch, ..registration(&[1, 2, 3], &[1, 2, 3], Some(3)) };
+    let last = build(&before, 1, &[1, 2], |b| b.without(BrokerId(3))).unwrap();
+    assert_eq!((last.leader, last.leader_epoch), (Some(BrokerId(1)), LeaderEpoch::LAST));
+    assert_eq!(build(&last, 1, &[1, 2], |b| b), None);
+    let lost = build(&last, 1, &[2], |b| b.without(BrokerId(1))).unwrap();
+    assert_eq!(lost.leader, None);
+    assert_eq!(build(&lost, 1, &[1, 2, 3], |b| b.allow_unclean(true)), None);
+}

@@ -11,9 +11,8 @@ use super::mirror::every_partition_writable;
 use super::placement::{PlacementSpec, place};
 use super::reassignment::target_replication_factor;
 use super::result::{ControllerResult, refuse};
-use super::topic::{
-    MAX_PARTITIONS_PER_REQUEST, Randomness, first_epochs, partition_record, validate_assignment,
-};
+use super::topic::{MAX_PARTITIONS_PER_REQUEST, Randomness, partition_record, validate_assignment};
+use super::topic_epochs::first_epochs;
 use super::{ControlError, internal_topics};
 
 /// One topic of CreatePartitions.
@@ -121,7 +120,7 @@ pub fn grow(
             place(image, spec, random.placement())?
         }
     };
-    let epochs = first_epochs(image, true);
+    let epochs = first_epochs(image, topic.id);
     Ok(replicas
         .into_iter()
         .enumerate()

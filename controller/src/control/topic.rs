@@ -13,6 +13,7 @@ use protocol::error_code::ErrorCode;
 use super::placement::{PlacementSeed, PlacementSpec, place};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, is_active};
+use super::topic_epochs::{first_epochs, removal};
 use super::work::Work;
 use super::{ControlError, config};
 
@@ -149,7 +150,8 @@ fn create_topic(
     {
         return refuse(ErrorCode::TopicAlreadyExists, format!("Topic id {id} is used by another topic."));
     }
-    let configs = config::validate_new_topic_configs(image, settings, &topic.configs, &mut draft.work)?;
+    let configs =
+        config::validate_new_topic_configs(image, settings, &topic.name, &topic.configs, &mut draft.work)?;
     let only_active = source_id.is_some();
     let replicas = replicas_of(image, settings, topic, only_active, random)?;
     let topic_id = match source_id {
@@ -290,17 +292,6 @@ pub(super) fn validate_assignment(
     Ok(())
 }
 
-/// The epochs that a new partition starts with. A topic id that was given may have been here before: it starts above
-/// the epochs of all deleted topics (rules.md#source-identity).
-pub(super) fn first_epochs(image: &MetadataImage, id_was_given: bool) -> (LeaderEpoch, PartitionEpoch) {
-    match image.topics.deleted_epochs {
-        Some((leader_epoch, partition_epoch)) if id_was_given => {
-            (leader_epoch.next(), partition_epoch.next())
-        }
-        _ => (LeaderEpoch(0), PartitionEpoch(0)),
-    }
-}
-
 /// Topic, Partition and Config records of a new topic.
 pub fn topic_records(
     image: &MetadataImage,
@@ -311,7 +302,8 @@ pub fn topic_records(
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::with_capacity(1 + partitions.len() + configs.len());
     records.push(MetadataRecord::Topic { topic_id, name: name.clone() });
-    let epochs = first_epochs(image, id_was_given);
+    let epochs =
+        if id_was_given { first_epochs(image, topic_id) } else { (LeaderEpoch(0), PartitionEpoch(0)) };
     for (index, replicas) in partitions.into_iter().enumerate() {
         records.push(partition_record(image, topic_id, index as i32, replicas, epochs));
     }
@@ -416,7 +408,7 @@ pub fn delete_topics(
             if times.get(&topic.id).is_some_and(|times| *times > 1) {
                 return refuse(ErrorCode::InvalidRequest, format!("Topic {} is named twice.", topic.name));
             }
-            records.push(MetadataRecord::RemoveTopic { topic_id: topic.id });
+            records.extend(removal(image, topic));
             Ok((topic.name.clone(), topic.id))
         })
         .collect();

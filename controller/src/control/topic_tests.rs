@@ -182,6 +182,23 @@ fn partitions_of_ordinary_topics_grow_and_of_mirrored_ones_do_not() {
 }
 
 #[test]
+fn an_internal_topic_that_is_made_by_hand_keeps_its_records() {
+    for (name, key, needed, harmful) in [
+        ("__consumer_offsets", "cleanup.policy", "compact", "delete"),
+        ("__transaction_state", "cleanup.policy", "compact", "compact,delete"),
+        ("__share_group_state", "retention.ms", "-1", "1000"),
+    ] {
+        let mut image = with_brokers(&[1]);
+        let configs = vec![(key.to_owned(), Some(harmful.to_owned()))];
+        assert_eq!(create(&image, NewTopic { configs, ..new_topic(name) }), Err(ErrorCode::InvalidConfig));
+        let created = create_topics(&image, &settings(), &[new_topic(name)], false, &mut Numbers::default());
+        replay(&mut image, created.records);
+        let configs = image.config(ConfigResourceType::Topic, name);
+        assert_eq!(configs.and_then(|map| map.get(key)).map(String::as_str), Some(needed), "{name}");
+    }
+}
+
+#[test]
 fn internal_topics_keep_their_partition_count() {
     for name in ["__mirror_state", "__consumer_offsets", "__transaction_state", "__share_group_state"] {
         let mut image = with_brokers(&[1]);

@@ -206,10 +206,10 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
             format!("records that only topic {} here has may go, association {association}", name(*topic_id))
         }
         R::MirrorSourceGone { topic_id, gone: SourceGone::Deleted, .. } => {
-            format!("topic {} is stopped: its source deleted it", name(*topic_id))
+            format!("topic {} is no longer copied: its source deleted it", name(*topic_id))
         }
         R::MirrorSourceGone { topic_id, gone: SourceGone::MadeAnew, .. } => {
-            format!("topic {} is stopped: its source made it anew", name(*topic_id))
+            format!("topic {} is no longer copied: its source made it anew", name(*topic_id))
         }
         _ => return None,
     })

@@ -54,6 +54,9 @@ structure! {
         10 => drill: Option<super::mirror_commands::Drill>,
         /// The mirror has `mirror.topics.include`, and no failover has stopped these patterns.
         11 => patterns_active: bool,
+        /// The value of `mirror.topics.include`, if a failover has stopped these patterns. Empty: the client may not
+        /// read the mirror's configs.
+        12 => stopped_patterns: Option<StrBytes>,
     }
 
     /// Partitions with the same leader, state and reason, of which the same things are known.
@@ -164,5 +167,7 @@ structure! {
         12 => last_stable_offset: i64 = -1,
         /// Null: not asked for, or not known.
         13 => cut: Option<super::cut_detail::CutDetail>,
+        /// The controllers have accepted a failover of the topic. `state` may not tell of that failover yet.
+        14 => failover_accepted: bool,
     }
 }

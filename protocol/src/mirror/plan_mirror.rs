@@ -25,6 +25,9 @@ structure! {
         4 => config: Vec<super::create_mirror::MirrorConfig>,
         /// Not for an Add: what the copies would delete when the mirror's pause ends.
         5 => resume: bool,
+        /// With `resume`: only what the copies would delete if the mirror copied these topic configs, whatever the
+        /// mirror excludes now. The leaders count no older records.
+        6 => only_configs: Vec<StrBytes>,
     }
 
     pub struct TopicToPlan {

@@ -1,5 +1,5 @@
 //! Counterexample 16: A late "STOPPED" report, or a repeated add before the first one shows, must not make
-//! a second association on a mirroring topic; a late "source deleted" must not put the suffix on a newer
+//! a second association on a mirroring topic; a late "source deleted" must not end the copying of a newer
 //! one.
 //!
 //! Guards rules.md#association: a report names its association and is refused unless that is the newest; and
@@ -127,6 +127,7 @@ async fn counterexample_16_a_late_source_deleted_does_not_stop_a_newer_associati
     faults.reached(&answered).await?;
     faults.release(&answered)?;
     assert_eq!(pair.here.told("topic orders removed from mirror"), 1, "the late one is refused");
+    assert_eq!(pair.here.told("its source deleted it"), 0, "the late one is refused");
     assert_eq!(pair.here.refusal(TOPIC, 0, batch(&["no"])).await?, ErrorCode::ReadOnlyTopic);
     pair.source.write(TOPIC, 0, batch(&values("more", 10))).await?;
     pair.caught_up(TOPIC, 0).await?;

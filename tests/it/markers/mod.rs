@@ -3,6 +3,7 @@
 mod t01_writes;
 mod t02_leader_killed;
 mod t03_mirror;
+mod t04_cleaned_away;
 
 use std::time::{Duration, Instant};
 

@@ -77,11 +77,14 @@ async fn case_06_a_mirroring_topic_is_not_added_again_and_case_07_who_is_not_mir
     pair.here.await_partitions(MIRROR, "orders", 1, Wanted::Writable).await?;
     assert_eq!(pair.here.try_remove(MIRROR, "orders").await?, ErrorCode::InvalidRequest);
 
-    // Stopped since the source deleted it: Remove is refused only because all is released already.
+    // The source has deleted it: Remove is accepted.
     pair.mirror("later", 1).await?;
     pair.source
         .kagami(&["topic", "delete", "--bootstrap-server", &pair.source.bootstrap(), "--topic", "later"])
         .await?;
+    pair.here.await_told("its source deleted it").await?;
+    pair.here.await_partitions(MIRROR, "later", 1, Wanted::State("FAILED")).await?;
+    pair.here.remove(MIRROR, "later").await?;
     pair.here.await_partitions(MIRROR, "later", 1, Wanted::Writable).await?;
     Ok(())
 }
@@ -103,10 +106,21 @@ async fn case_28_a_topic_of_another_id_is_never_mirrored_and_does_not_disturb_ot
         pair.here.try_add(MIRROR, "same-name", source_id, false).await?,
         ErrorCode::InconsistentTopicId
     );
+    // When the refresh has marked the topic as gone, the leader no longer asks the source.
+    let (faults, reporting) = (pair.here.faults(1), "mirror.source_deleted.send");
+    faults.hold(reporting)?;
     pair.here.add(MIRROR, "same-name").await?;
+    kagami_tests::eventually::eventually("the leader's refusal", crate::support::LIMIT, || async {
+        Ok(pair.here.lines(1, &["topic=same-name", "another id"]).pop())
+    })
+    .await?;
+    faults.release(reporting)?;
     pair.mirror("good", 1).await?;
     pair.caught_up("good", 0).await?;
     // The source has no topic of this id, so there is nothing to copy; the log says why.
+    pair.here.await_told("topic same-name is no longer copied").await?;
+    pair.here.await_partitions(MIRROR, "same-name", 1, Wanted::State("FAILED")).await?;
+    pair.here.remove(MIRROR, "same-name").await?;
     pair.here.await_partitions(MIRROR, "same-name", 1, Wanted::Writable).await?;
     let log = pair.here.cluster.log(1);
     assert!(log.lines().any(|line| line.contains("topic=same-name") && line.contains("another id")), "{log}");

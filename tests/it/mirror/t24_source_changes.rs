@@ -1,11 +1,14 @@
 //! Cases 24 and 27: more partitions at the source; another topic under the same name.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail, ensure};
 use kagami_tests::client::topic_name;
 use kagami_tests::cluster::ClusterSpec;
 use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::{Request, Response};
+use protocol::{ErrorCode, Request, Response};
+use tokio::time::{Instant, sleep};
 
 use crate::support::{LIMIT, MIRROR, Pair, Partition, Side, Wanted, batch, values_of};
 
@@ -55,30 +58,22 @@ async fn case_27_a_topic_recreated_at_the_source_is_not_merged() -> Result<()> {
     ensure!(new_id != old_id, "the same id came again");
     pair.source.write("orders", 0, batch(&["new-1", "new-2", "new-3"])).await?;
 
-    // Whatever it is shown as, it is no more MIRRORING, and a reason says why until it is released.
-    pair.here
-        .await_described(MIRROR, "the recreated topic is noticed", |all| {
-            all.iter().any(|partition| {
-                partition.topic == "orders"
-                    && (partition.state == "STOPPED"
-                        || partition.state == "FAILED" && partition.reason.is_some())
-            })
-        })
-        .await?;
-    pair.here.await_partitions(MIRROR, "orders", 1, Wanted::Writable).await?;
+    // An operator can read why and what to do, from a broker and from a controller, and in the log.
+    let explained = |all: &[Partition]| {
+        let failed = all.iter().find(|one| one.topic == "orders" && one.state == "FAILED");
+        let reason = failed.and_then(|one| one.reason.clone());
+        reason.is_some_and(|reason| reason.contains("made a new one") && reason.contains("kagami mirror add"))
+    };
+    pair.here.await_described(MIRROR, "the recreated topic is noticed", explained).await?;
+    assert_eq!(pair.here.refusal("orders", 0, batch(&["no"])).await?, ErrorCode::ReadOnlyTopic);
     assert_eq!(pair.here.client.topic_id("orders").await?, old_id);
     let log = pair.here.equal_replicas("orders", 0).await?;
     assert_eq!(values_of(&log)?, ["old-1", "old-2"]);
-    // An operator can read why and what to do, from a broker and from a controller, and in the log.
-    let explained = |all: &[Partition]| {
-        let reason =
-            all.iter().find(|partition| partition.topic == "orders").and_then(|one| one.reason.clone());
-        reason.is_some_and(|reason| reason.contains("made a new one") && reason.contains("kagami mirror add"))
-    };
-    pair.here.await_described(MIRROR, "the reason of the stop", explained).await?;
-    let controller = pair.here.cluster.controllers()[0];
-    let shown = pair.here.describe_at_controller(controller, MIRROR).await?;
-    ensure!(explained(&shown), "{shown:?}");
+    let (controller, deadline) = (pair.here.cluster.controllers()[0], Instant::now() + LIMIT);
+    while !explained(&pair.here.describe_at_controller(controller, MIRROR).await?) {
+        ensure!(Instant::now() < deadline, "the controller does not tell the reason");
+        sleep(Duration::from_millis(20)).await;
+    }
     let broker = pair.here.cluster.brokers()[0];
     kagami_tests::eventually::eventually("a line about the topic that is gone", LIMIT, || {
         let log = pair.here.cluster.log(broker);
@@ -101,8 +96,19 @@ async fn case_27_a_topic_recreated_at_the_source_is_not_merged() -> Result<()> {
         }
     };
     pair.source.kagami(&["topic", "delete", "--bootstrap-server", &server, "--topic", "late"]).await?;
-    pair.here.await_described(MIRROR, "the deletion is noticed", says("its records are kept here")).await?;
+    pair.here.await_described(MIRROR, "the deletion is noticed", says("source topic was deleted")).await?;
     pair.source.client.create_topic("late", 1, 1, &[]).await?;
     pair.here.await_described(MIRROR, "the new topic is noticed", says("made a new one")).await?;
+
+    // Status asks for a person, and a failover makes the topics writable.
+    let here = pair.here.bootstrap();
+    kagami_tests::eventually::eventually("status names the ways out", LIMIT, || async {
+        let (code, page, _) = pair.here.run_kagami(&["status", "--bootstrap-server", &here]).await?;
+        Ok((code == 1 && page.contains("NOT COPIED") && page.contains("topic delete --boot")).then_some(()))
+    })
+    .await?;
+    pair.here.kagami(&["mirror", "failover", "--bootstrap-server", &here, "--all"]).await?;
+    // After a lapsed session the helper writes the batch again.
+    assert!(pair.here.write("orders", 0, batch(&["here"])).await? >= 2);
     Ok(())
 }

@@ -104,9 +104,14 @@ async fn case_26_the_last_topic_of_a_source_is_deleted_but_a_blank_broker_proves
     .await?;
     let name = pair.here.configs(TOPIC_RESOURCE, "orders", Some(&["mirror.name"])).await?;
     assert_eq!(name["mirror.name"].as_deref(), Some(RELAYED));
+    assert_eq!(pair.here.told("its source deleted it"), 0);
 
     relay.script().knows_nothing = false;
     pair.source.delete_topic("orders").await?;
+    pair.here.await_told("its source deleted it").await?;
+    pair.here.await_partitions(RELAYED, "orders", 1, Wanted::State("FAILED")).await?;
+    assert_eq!(pair.here.refusal("orders", 0, batch(&["no"])).await?, ErrorCode::ReadOnlyTopic);
+    pair.here.remove(RELAYED, "orders").await?;
     pair.here.await_partitions(RELAYED, "orders", 1, Wanted::Writable).await?;
     let stopped = pair.here.await_partitions(RELAYED, "orders", 1, Wanted::State("STOPPED")).await?;
     assert_eq!((stopped[0].last_mirrored_offset, pair.here.end("orders", 0).await?), (2, 2));

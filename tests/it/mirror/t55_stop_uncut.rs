@@ -34,6 +34,11 @@ async fn case_55_a_topic_stopped_uncut_gives_no_offset_and_empties_nobody() -> R
     pair.source.write("orders", 0, batch(&["source-1", "source-2"])).await?;
     pair.create_here("orders", 1).await?;
     pair.here.write("orders", 0, batch(&["own-1", "own-2", "own-3"])).await?;
+    // The command gives no permission for a cut that the leader cannot count.
+    let server = pair.here.bootstrap();
+    let add = ["mirror", "add", "--bootstrap-server", &server, "--mirror", MIRROR, "--topic", "orders"];
+    let (code, _, errors) = pair.here.run_kagami(&[&add[..], &["--delete-local-records"]].concat()).await?;
+    ensure!(code == 1 && errors.contains("in orders-0 is not known"), "{code}: {errors}");
     // The logs share nothing, so it waits uncut for an operator's word.
     let code = pair.here.try_add(MIRROR, "orders", Uuid::nil(), false).await?;
     ensure!(code == ErrorCode::None, "add: {}", code.name());

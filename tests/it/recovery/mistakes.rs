@@ -84,6 +84,36 @@ async fn a_failover_takes_the_topic_that_a_pattern_brings_at_the_last_moment() -
 }
 
 #[tokio::test]
+async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    let create = "mirror create --cluster berlin --mirror dr --source paris --topic 'o.*' --force";
+    let (failover, status) = ("mirror failover --cluster berlin --all", "status --cluster berlin");
+    stage.sites.kagami(create).await?;
+    let tells_stop = |page: &str| page.contains("nothing to fail over") && page.contains("mirror stop");
+    stage.sites.run_until(&format!("{failover} --dry-run"), |told| tells_stop(&told.output)).await?;
+    let page = stage.sites.kagami(failover).await?;
+    ensure!(tells_stop(&page) && !page.contains("Clients"), "{page}");
+    stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("NEW TOPICS")).await?;
+    let page = stage.sites.kagami(create).await?;
+    ensure!(page.contains("stopped the patterns") && !page.contains("add each new topic"), "{page}");
+    for command in page.lines().filter_map(|line| line.strip_prefix("  kagami ")?.split(" #").next()) {
+        stage.sites.kagami(command).await?;
+    }
+    stage.paris.client.create_topic("orders", 1, 1, &[]).await?;
+    stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+
+    let (faults, place) = (stage.berlin.cluster.faults(1), "mirror.state.write");
+    faults.hold(place)?;
+    says(&stage, "mirror remove --cluster berlin --all", 0, "mirror stop").await?;
+    stage
+        .sites
+        .run_until(status, |told| told.code == 1 && told.output.contains("orders-0   STOPPING"))
+        .await?;
+    faults.release(place)?;
+    stage.sites.run_until(status, |told| told.output.contains("Failed over")).await.map(drop)
+}
+
+#[tokio::test]
 async fn a_released_log_is_flushed_and_never_holds_a_salvage_file() -> Result<()> {
     let spec = ClusterSpec::new(1, 1).with("replica.high.watermark.checkpoint.interval.ms", "100");
     let mut stage = Stage::start(ClusterSpec::new(1, 1), spec).await?;

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use kagami_tests::client::Client;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
@@ -27,9 +28,10 @@ async fn p14_without_descriptors_it_serves_who_is_there_and_recovers() -> Result
 
     let pid = side.cluster.pid(1)?;
     let open = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
-    limit_descriptors(pid, open + 2).await?;
+    // Standard input, output and error have these three numbers, so the broker can open nothing.
+    limit_descriptors(pid, 3).await?;
     let address = side.cluster.broker_address(1);
-    // As many as it can take, and some more that wait in vain.
+    // These clients wait in vain.
     let mut crowd = Vec::new();
     for _ in 0..20 {
         crowd.push(TcpStream::connect(&address).await?);
@@ -57,5 +59,23 @@ async fn p14_without_descriptors_it_serves_who_is_there_and_recovers() -> Result
     side.client.await_brokers(1, LIMIT).await?;
     assert_eq!(side.end("orders", 0).await?, 2);
     assert_eq!(side.end("new", 0).await?, 3);
+    Ok(())
+}
+
+#[tokio::test]
+async fn threat_connections_take_the_descriptors_that_files_need() -> Result<()> {
+    const OPEN_FILES: usize = 200;
+    let side = Side::start(ClusterSpec::new(1, 1)).await?;
+    let pid = side.cluster.pid(1)?;
+    limit_descriptors(pid, OPEN_FILES).await?;
+    let mut crowd = Vec::new();
+    for _ in 0..OPEN_FILES {
+        crowd.push(TcpStream::connect(side.cluster.broker_address(1)).await?);
+    }
+    let reads = crowd.iter_mut().map(|connection| Box::pin(connection.read_u8()));
+    let (closed, ..) = tokio::time::timeout(LIMIT, futures::future::select_all(reads)).await?;
+    ensure!(closed.is_err(), "the broker has answered a client that asked nothing");
+    let open = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
+    ensure!(open < OPEN_FILES - 10, "{open} descriptors are in use");
     Ok(())
 }

@@ -79,6 +79,14 @@ impl World {
                 self.trace(|| format!("the drain to {}: {verdict:?}", cluster_name(command.copy)));
             }
             Step::CopyOffsets => command.machine.offsets_copied(),
+            // The second look at the copy would hide a wrong comparison.
+            Step::Confirm if self.is(Mutation::DrainIgnoresCopy) => {
+                command.machine.step = Step::Ask(Side::Source, FenceAction::Seal);
+            }
+            Step::Confirm => {
+                let verdict = command.machine.confirmed(&self.drain_ends(command.copy));
+                self.trace(|| format!("the ticket of {}: {verdict:?}", cluster_name(command.copy)));
+            }
             Step::TakenOver => return false,
         }
         true

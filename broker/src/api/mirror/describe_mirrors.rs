@@ -104,6 +104,7 @@ async fn describe(
                 },
             }
         }
+        partitions.iter_mut().for_each(|detail| detail.failover_accepted = topic.is_failover_accepted());
         if !partitions.is_empty() {
             described.topics.push(TopicPartitions {
                 topic_name: TopicName(text(&*topic.name)),
@@ -177,7 +178,7 @@ fn asks_source(detail: &PartitionDetail) -> bool {
     [MirrorState::Unknown, MirrorState::Preparing].iter().any(|state| *detail.state == *state.name())
 }
 
-/// The association ended because the source no longer has the topic.
+/// The source had deleted the topic before its failover.
 fn source_gone(topic: &TopicImage) -> Option<String> {
     let mirror = topic.mirror.as_ref()?;
     Some(mirror.source_gone?.reason(&mirror.mirror, &topic.name))

@@ -2,7 +2,6 @@
 //! are Kafka's (LogCleaner and MemoryRecords.filterTo), delete horizons those of KIP-534.
 
 use std::collections::HashMap;
-use std::io::Read as _;
 use std::ops::ControlFlow;
 
 use common::ids::ProducerId;
@@ -13,16 +12,14 @@ use protocol::record_batch::{
 
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
-use crate::log::compression::{compress, decompressor};
+use crate::log::compression::{UNPACKED_CEILING_BYTES, compress, extend_within, unpack_into};
 use crate::log::producer_state::{BatchContent, LastRecord};
 use crate::log::record_walk::{RecordPlace, walk_records};
 use crate::log::scanner::control_content;
 use crate::log::transaction_index::AbortedTransaction;
 
-/// Batches in a log were checked when they came; this only stops a damaged one from growing for ever.
-const MAX_UNCOMPRESSED_BYTES: u64 = 1 << 30;
-
-/// Why a batch cannot be cleaned: what stands in the log is damaged.
+/// Why a batch cannot be cleaned: it is damaged, or it unpacks to too much. The cleaner must not pass over such a
+/// batch. If it later dropped a tombstone, an older value in that batch would count again.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct BadBatch(pub String);
@@ -62,8 +59,33 @@ pub(crate) struct CleaningRules {
 #[derive(Debug, Default)]
 pub(crate) struct Scratch {
     body: Vec<u8>,
-    retained: Vec<RecordPlace>,
+    retained: Retained,
     rewritten: Vec<u8>,
+}
+
+/// One bit for each record of a batch, by the record's index. A batch can hold tens of millions of records.
+#[derive(Debug, Default)]
+struct Retained {
+    words: Vec<u64>,
+    count: u32,
+}
+
+impl Retained {
+    fn clear(&mut self) {
+        self.words.clear();
+        self.count = 0;
+    }
+
+    fn insert(&mut self, record: &RecordPlace) {
+        let word = record.index as usize / 64;
+        self.words.resize(self.words.len().max(word + 1), 0);
+        self.words[word] |= 1 << (record.index % 64);
+        self.count += 1;
+    }
+
+    fn contains(&self, record: &RecordPlace) -> bool {
+        self.words.get(record.index as usize / 64).is_some_and(|word| word & (1 << (record.index % 64)) != 0)
+    }
 }
 
 impl Scratch {
@@ -78,9 +100,7 @@ fn uncompressed<'a>(batch: &Batch<'a>, buffer: &'a mut Vec<u8>) -> Result<&'a [u
     if compression == Compression::None {
         return Ok(batch.body());
     }
-    buffer.clear();
-    decompressor(compression, batch.body())
-        .and_then(|reader| reader.take(MAX_UNCOMPRESSED_BYTES).read_to_end(buffer))
+    unpack_into(compression, batch.body(), UNPACKED_CEILING_BYTES, buffer)
         .map_err(|error| BadBatch(error.to_string()))?;
     Ok(buffer)
 }
@@ -149,15 +169,15 @@ pub(crate) fn filter_batch(
         each_record(header, body, |record| {
             let keep = header.is_control() || is_retained(header, body, record, map, !horizon_passed);
             if keep {
-                retained.push(*record);
+                retained.insert(record);
                 // Markers have a value always; what a horizon is for are records without one.
                 holds_tombstone |= record.value_is_null && !header.is_control();
             }
             ControlFlow::Continue(())
         })?;
     }
-    let dropped = (header.records_count.max(0) as u32).saturating_sub(retained.len() as u32);
-    if retained.is_empty() {
+    let dropped = (header.records_count.max(0) as u32).saturating_sub(retained.count);
+    if retained.count == 0 {
         if !keep_empty {
             return filtered(Outcome::Dropped, dropped);
         }
@@ -221,7 +241,7 @@ fn emptied(batch: &Batch<'_>) -> [u8; HEADER_BYTES] {
 fn rewrite(
     batch: &Batch<'_>,
     body: &[u8],
-    retained: &[RecordPlace],
+    retained: &Retained,
     horizon: Option<i64>,
     records: &mut Vec<u8>,
     out: &mut Vec<u8>,
@@ -235,27 +255,30 @@ fn rewrite(
             header.base_timestamp.wrapping_add(record.timestamp_delta)
         }
     };
-    // As Kafka: the base is the horizon, or the first record's timestamp.
-    let base_timestamp = horizon.or(retained.first().map(timestamp)).unwrap_or(NO_TIMESTAMP);
-    let max_timestamp = retained.iter().map(timestamp).max().unwrap_or(NO_TIMESTAMP).max(NO_TIMESTAMP);
-    records.clear();
-    for record in retained {
-        let bytes =
-            body.get(record.start..record.end).ok_or_else(|| BadBatch("record out of range".into()))?;
-        let delta = timestamp(record).wrapping_sub(base_timestamp);
-        if delta == record.timestamp_delta {
-            records.extend_from_slice(bytes);
-        } else {
-            put_with_delta(bytes, delta, records)?;
-        }
-    }
     let compression = header.compression().map_err(|error| BadBatch(error.to_string()))?;
+    // New timestamp deltas can make the records longer, and the next cleaning has to unpack them again.
+    let most_bytes = if compression == Compression::None { usize::MAX } else { UNPACKED_CEILING_BYTES };
+    let (mut base_timestamp, mut max_timestamp) = (horizon, NO_TIMESTAMP);
+    let mut written = Ok(());
+    records.clear();
+    each_record(header, body, |record| {
+        if !retained.contains(record) {
+            return ControlFlow::Continue(());
+        }
+        let timestamp = timestamp(record);
+        max_timestamp = max_timestamp.max(timestamp);
+        // As Kafka: the base is the horizon, or the first record's timestamp.
+        let delta = timestamp.wrapping_sub(*base_timestamp.get_or_insert(timestamp));
+        written = put_with_delta(body, record, delta, records, most_bytes);
+        if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    written?;
     let start = out.len();
     out.extend_from_slice(&batch.bytes[..HEADER_BYTES]);
     compress(compression, records, out).map_err(|error| BadBatch(error.to_string()))?;
     let cleaned = CleanedHeader {
-        records_count: retained.len() as i32,
-        base_timestamp,
+        records_count: retained.count as i32,
+        base_timestamp: base_timestamp.unwrap_or(NO_TIMESTAMP),
         max_timestamp,
         delete_horizon: horizon.is_some(),
     };
@@ -264,8 +287,21 @@ fn rewrite(
 }
 
 /// A record with another timestamp delta; all else as it is.
-fn put_with_delta(record: &[u8], delta: i64, out: &mut Vec<u8>) -> Result<(), BadBatch> {
+fn put_with_delta(
+    body: &[u8],
+    place: &RecordPlace,
+    delta: i64,
+    out: &mut Vec<u8>,
+    most_bytes: usize,
+) -> Result<(), BadBatch> {
     let malformed = || BadBatch("malformed record".into());
+    let mut put = |bytes: &[u8]| {
+        extend_within(out, bytes, most_bytes).map_err(|error| BadBatch(format!("after cleaning, {error}")))
+    };
+    let record = body.get(place.start..place.end).ok_or_else(malformed)?;
+    if delta == place.timestamp_delta {
+        return put(record);
+    }
     let length_end = varint_end(record, 0).ok_or_else(malformed)?;
     let attributes = *record.get(length_end).ok_or_else(malformed)?;
     let delta_end = varint_end(record, length_end + 1).ok_or_else(malformed)?;
@@ -273,11 +309,10 @@ fn put_with_delta(record: &[u8], delta: i64, out: &mut Vec<u8>) -> Result<(), Ba
     let mut encoded = [0; 10];
     let encoded = put_varlong(delta, &mut encoded);
     let mut length = [0; 10];
-    out.extend_from_slice(put_varlong((1 + encoded.len() + rest.len()) as i64, &mut length));
-    out.push(attributes);
-    out.extend_from_slice(encoded);
-    out.extend_from_slice(rest);
-    Ok(())
+    put(put_varlong((1 + encoded.len() + rest.len()) as i64, &mut length))?;
+    put(&[attributes])?;
+    put(encoded)?;
+    put(rest)
 }
 
 fn varint_end(bytes: &[u8], start: usize) -> Option<usize> {

@@ -188,10 +188,18 @@ impl Pass<'_> {
         let mut reader = SegmentReader::new(file, path.clone(), view.size_bytes, self.settings.chunk_bytes());
         let mut out = Vec::new();
         loop {
+            let mut written = 0;
             let read = reader.next_chunk(|batch| {
                 visit(batch, &mut out).map_err(|BadBatch(reason)| {
                     LogError::corrupt(&path, format!("at byte {}: {reason}", batch.position))
-                })
+                })?;
+                // A rewritten batch can be far larger than the batch that was read.
+                if out.len() > self.settings.chunk_bytes() {
+                    write(&out)?;
+                    written += out.len();
+                    out.clear();
+                }
+                Ok::<(), LogError>(())
             });
             let read = match read {
                 Ok(0) => return Ok(()),
@@ -200,7 +208,7 @@ impl Pass<'_> {
                 Err(error) => return Err(self.judged(source, error)),
             };
             write(&out)?;
-            if !self.throttle.take(read + out.len() as u64) || self.is_cut(source) {
+            if !self.throttle.take(read + (written + out.len()) as u64) || self.is_cut(source) {
                 return Err(PassError::Aborted);
             }
             out.clear();

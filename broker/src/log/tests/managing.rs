@@ -272,10 +272,58 @@ fn damage_to_one_log_leaves_the_others() {
             std::fs::remove_file(path).unwrap();
         }
     }
+    for start in 2..4 {
+        let manager = open(&[directory.path()]);
+        assert!(manager.log(id(1, 0)).is_none() && manager.log(id(1, 1)).is_some(), "start {start}");
+        assert!(manager.create(placement(1, 0), NOW).is_err(), "it does not begin again at 0");
+        assert!(manager.directories()[0].is_online());
+        manager.close(BrokerEpoch(start)).unwrap();
+    }
+    // A new topic of that name inherits nothing from the checkpoints.
     let manager = open(&[directory.path()]);
-    assert!(manager.log(id(1, 0)).is_none() && manager.log(id(1, 1)).is_some());
-    assert!(manager.create(placement(1, 0), NOW).is_err(), "it does not begin again at 0");
-    assert!(manager.directories()[0].is_online());
+    manager.create(LogPlacement { id: id(2, 0), ..placement(1, 0) }, NOW).unwrap();
+    manager.close(BrokerEpoch(4)).unwrap();
+    assert_eq!(open(&[directory.path()]).log(id(2, 0)).unwrap().read().log_end_offset(), Offset::ZERO);
+}
+
+#[test]
+fn a_new_log_does_not_take_the_start_of_a_deleted_log_of_its_name() {
+    for restarts_first in [false, true] {
+        let directory = directory();
+        let mut manager = open(&[directory.path()]);
+        let old = manager.create(placement(1, 0), NOW).unwrap();
+        fill(&old, 10);
+        old.write().increase_log_start_offset(Offset(27));
+        manager.checkpoint(NOW);
+        if restarts_first {
+            manager.close(BrokerEpoch(1)).unwrap();
+            manager = open(&[directory.path()]);
+        }
+        assert!(manager.delete(id(1, 0)).unwrap());
+        fill(&manager.create(LogPlacement { id: id(2, 0), ..placement(1, 0) }, NOW).unwrap(), 5);
+        if restarts_first {
+            manager.close(BrokerEpoch(2)).unwrap();
+        }
+        let new = open(&[directory.path()]).log(id(2, 0)).unwrap();
+        let range = (new.read().log_start_offset(), new.read().log_end_offset());
+        assert_eq!(range, (Offset(0), Offset(15)), "restarts first: {restarts_first}");
+    }
+}
+
+#[test]
+fn retention_waits_for_the_configs_of_the_topic() {
+    let directory = directory();
+    let manager = open(&[directory.path()]);
+    fill(&manager.create(placement(1, 0), NOW).unwrap(), 5);
+    manager.close(BrokerEpoch(1)).unwrap();
+    let manager = open(&[directory.path()]);
+    let start_after_retention = || {
+        manager.maintain(NOW + 2 * config().retention_ms);
+        manager.log(id(1, 0)).unwrap().read().log_start_offset()
+    };
+    assert_eq!(start_after_retention(), Offset(0));
+    manager.create(placement(1, 0), NOW).unwrap();
+    assert_eq!(start_after_retention(), Offset(15));
 }
 
 #[test]

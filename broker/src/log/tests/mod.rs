@@ -1,6 +1,7 @@
 //! Tests of whole logs; those of single parts stand beside the parts.
 
 mod appending;
+pub mod bombs;
 mod cleaning;
 mod cleaning_support;
 mod compacted_cuts;

@@ -26,6 +26,17 @@ fn old_segments_go_by_time() {
 }
 
 #[test]
+fn an_idle_log_whose_records_have_all_expired_keeps_its_end_through_a_crash() {
+    let mut test = TestLog::new(LogConfig { retention_ms: 1000, segment_ms: 1000, ..config() });
+    test.fill(2);
+    assert!(test.log.roll_if_due(NOW + 9000).unwrap());
+    assert_eq!(test.log.delete_old_segments(NOW + 9000, Offset(6)).unwrap(), 1);
+    // The checkpoints are from before.
+    test.reopen(crashed());
+    assert_eq!((test.log.log_start_offset(), test.log.log_end_offset()), (Offset(6), Offset(6)));
+}
+
+#[test]
 fn old_segments_go_by_size() {
     let mut test = TestLog::new(LogConfig { retention_bytes: 1500, retention_ms: -1, ..config() });
     test.fill(40);

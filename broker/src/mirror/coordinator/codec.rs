@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::*;
-use common::mirror_state::MirrorState;
+use common::mirror_state::{MIRROR_STATE_TOPIC, MirrorState};
 use protocol::mirror::read_mirror_states::LastHeard;
 use protocol::mirror::read_mirror_states::ReadPartitionState;
 use protocol::mirror::write_mirror_states::PartitionState as WritePartitionState;
@@ -162,8 +162,25 @@ pub fn store_error(code: i16) -> StoreError {
         Some(ErrorCode::CorruptMessage) => {
             StoreError::Unreadable("damaged, or of a later version".to_owned())
         }
+        Some(ErrorCode::MessageTooLarge) => too_large("the records do not fit into a batch"),
         Some(code) => StoreError::Unavailable(code.name().to_owned()),
         None => StoreError::Unavailable(format!("error {code}")),
+    }
+}
+
+/// No retry helps, so the reason says what the operator must change.
+fn too_large(why: &str) -> StoreError {
+    StoreError::Unavailable(format!(
+        "{why}. Raise max.message.bytes of the topic {MIRROR_STATE_TOPIC}, or its segment.bytes if that is smaller"
+    ))
+}
+
+impl From<&CoordinatorError> for StoreError {
+    fn from(error: &CoordinatorError) -> StoreError {
+        match error {
+            CoordinatorError::TooLarge { .. } => too_large(&error.to_string()),
+            _ => StoreError::Unavailable(error.to_string()),
+        }
     }
 }
 
@@ -210,6 +227,15 @@ mod tests {
         let written = to_write_state(TopicId::ZERO, &record(), StateEpoch(1));
         let expected = StateRecord { state_epoch: StateEpoch::NONE, ..record() };
         assert_eq!(from_write_state("t".into(), &written), Some((expected, StateEpoch(1))));
+    }
+
+    #[test]
+    fn a_write_that_is_too_large_names_the_topic_and_the_key_at_each_broker() {
+        let error = CoordinatorError::TooLarge { bytes: 160, most: 100 };
+        for told in [StoreError::from(&error), store_error(coordinator_code(&error).code())] {
+            let words = "max.message.bytes of the topic __mirror_state";
+            assert!(matches!(&told, StoreError::Unavailable(why) if why.contains(words)), "{told:?}");
+        }
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl MirrorStateService {
                 results
                     .map(|result| match result {
                         Ok(written) => written.map_err(|refusal| StoreError::from(&refusal)),
-                        Err(error) => Err(StoreError::Unavailable(error.to_string())),
+                        Err(error) => Err(StoreError::from(&error)),
                     })
                     .collect()
             }

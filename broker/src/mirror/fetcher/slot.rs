@@ -9,6 +9,7 @@ use common::ids::*;
 use parking_lot::Mutex;
 use protocol::record_batch::batches;
 
+use crate::log::MarkerWatch;
 use crate::mirror::deps::{LocalPartition, MirrorAppendError};
 use crate::mirror::lag::{Contact, Lag};
 use crate::mirror::state::{FailureKind, FailureReason, FetchStop, MirrorEvent, Token};
@@ -42,6 +43,9 @@ pub struct FetchSlot {
     /// The fetcher holds this lock while it appends. After a caller has closed the slot and taken this lock once, the
     /// fetcher appends nothing more for the slot (rules.md#cut-after-the-fetcher).
     appending: Mutex<()>,
+    /// As the source last told.
+    source: Mutex<Option<SourceEnds>>,
+    markers: Mutex<MarkerWatch>,
 }
 
 impl FetchSlot {
@@ -56,6 +60,8 @@ impl FetchSlot {
         lag: Arc<Lag>,
         events: EventSink,
     ) -> FetchSlot {
+        let markers =
+            MarkerWatch::new(partition.unended_transactions(), source_compacts || partition.compacts());
         FetchSlot {
             id,
             topic,
@@ -71,6 +77,8 @@ impl FetchSlot {
             source_log_start: AtomicI64::new(0),
             followed_log_start: AtomicI64::new(0),
             appending: Mutex::new(()),
+            source: Mutex::new(None),
+            markers: Mutex::new(markers),
         }
     }
 
@@ -124,6 +132,7 @@ impl FetchSlot {
     /// An answer without error arrived.
     pub fn succeeded(&self, source: SourceEnds, now_ms: i64) {
         self.lag.source_is_at(self.token.step, source.high_watermark, source.last_stable, now_ms);
+        *self.source.lock() = Some(source);
         self.source_log_start.fetch_max(source.log_start.0, Ordering::AcqRel);
         self.follow_log_start();
         if !self.succeeded.swap(true, Ordering::AcqRel) && self.is_open() {
@@ -161,11 +170,27 @@ impl FetchSlot {
         let mut rest = records.clone();
         while !rest.is_empty() {
             let piece = rest.split_to(piece_bytes(&rest, LOCKED_BYTES));
+            if let Some(reason) = self.missed_marker(from, &piece) {
+                return self.stop(FetchStop::Failed(reason));
+            }
             match self.append_piece(from, &piece) {
                 Some(log_end) => from = log_end,
                 None => return,
             }
         }
+    }
+
+    /// rules.md#no-marker-is-missed.
+    fn missed_marker(&self, from: Offset, records: &[u8]) -> Option<FailureReason> {
+        let source = (*self.source.lock())?;
+        let stable = source.log_start..source.last_stable;
+        let missed = self.markers.lock().missed(from, records, stable, source.high_watermark)?;
+        let detail = format!(
+            "its cleaner removed the marker of the transaction at offset {} before the mirror copied that marker. \
+             Fail the topic over, then run `kagami mirror add` with `--recopy --delete-local-records`",
+            missed.first_offset
+        );
+        Some(FailureReason::new(FailureKind::SourceDiffers, detail))
     }
 
     /// Returns the log's end, if the slot goes on.

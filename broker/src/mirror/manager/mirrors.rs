@@ -216,6 +216,8 @@ impl Mirrors {
         let waiting = Arc::<WaitingTopics>::default();
         let refresh = Refresh {
             mirror: name.clone(),
+            broker: self.config.broker,
+            file: self.config.file.clone(),
             client: mirror.client.clone(),
             metadata: self.deps.metadata.clone(),
             controller: self.deps.controller.clone(),

@@ -1,6 +1,8 @@
 //! Connections to the source: opened when needed, kept for the next question, and each one proven to
 //! lead to the cluster it is meant for before anything else is said (rules.md#source-identity).
 
+mod witnesses;
+
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use crate::mirror::deps::{ConnectFailure, ConnectSettings, SourceConnection, Sou
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure};
 use common::client::NodeIdentity;
 
+use super::belief::Belief;
 use super::metadata::{self, SourceMetadata};
 use super::settings::SourceSettings;
 
@@ -67,8 +70,11 @@ pub struct SourceClient {
     /// The node that the source's metadata named for an address. A connection to it has to lead there: addresses
     /// are reused.
     nodes: Mutex<HashMap<String, i32>>,
-    /// The address that answered last, tried first.
-    preferred: Mutex<Option<String>>,
+    belief: Mutex<Belief>,
+    /// The clock of `belief` begins here.
+    created: Instant,
+    /// How long the newest connection took to open.
+    last_opening: Mutex<Duration>,
     /// Why the controller did not take this source at first contact; told once, then tried again.
     refusal: Mutex<Option<FailureReason>>,
     trouble: Mutex<Option<Trouble>>,
@@ -105,7 +111,9 @@ impl SourceClient {
             identity: ArcSwap::from_pointee(identity),
             idle: Mutex::new(HashMap::new()),
             nodes: Mutex::new(HashMap::new()),
-            preferred: Mutex::new(None),
+            belief: Mutex::default(),
+            created: Instant::now(),
+            last_opening: Mutex::default(),
             refusal: Mutex::new(None),
             trouble: Mutex::new(None),
             verifying: tokio::sync::Mutex::default(),
@@ -131,7 +139,7 @@ impl SourceClient {
         }
         self.identity.store(Arc::new(identity));
         self.idle.lock().clear();
-        *self.preferred.lock() = None;
+        self.belief.lock().adopt(None);
     }
 
     pub fn refuse(&self, reason: FailureReason) {
@@ -149,7 +157,7 @@ impl SourceClient {
         client_id: &str,
         max_response_bytes: usize,
     ) -> Result<Checked, SourceFailure> {
-        let settings = self.settings.load_full();
+        let (settings, began) = (self.settings.load_full(), Instant::now());
         let request_timeout = settings.request_timeout;
         let connect_timeout = settings.connect_timeout.min(QUESTION_TIMEOUT);
         let security = settings.security().await?;
@@ -191,6 +199,7 @@ impl SourceClient {
         self.identity.load().check(metadata.cluster_id.as_deref())?;
         self.check_unchanged(&settings)?;
         self.note_nodes(&metadata);
+        *self.last_opening.lock() = began.elapsed();
         let cluster_id = metadata.cluster_id.unwrap_or_default();
         Ok(Checked { connection, cluster_id })
     }
@@ -210,7 +219,11 @@ impl SourceClient {
     /// From an answer whose cluster was checked.
     fn note_nodes(&self, metadata: &SourceMetadata) {
         let brokers = metadata.brokers.iter();
-        let nodes = brokers.map(|(node_id, (host, port))| (format!("{host}:{port}"), *node_id)).collect();
+        let nodes: HashMap<_, _> =
+            brokers.map(|(node_id, (host, port))| (format!("{host}:{port}"), *node_id)).collect();
+        // The addresses of a source's brokers can change for ever.
+        let named = &self.settings().bootstrap_servers;
+        self.idle.lock().retain(|address, _| nodes.contains_key(address) || named.contains(address));
         *self.nodes.lock() = nodes;
     }
 
@@ -254,11 +267,11 @@ impl SourceClient {
         Ok(version)
     }
 
-    /// Asks any node: first the node that answered last, then the configured nodes. The client keeps each failure for
+    /// Asks any node: first the node that it believes, then the configured nodes. The client keeps each failure for
     /// the mirror's status, also while it still waits for a hung source.
     pub async fn call(&self, request: Request) -> Result<(Response, i16), SourceFailure> {
         let since = Instant::now();
-        let mut asking = pin!(self.ask_any(request));
+        let mut asking = pin!(self.ask_believed(request));
         let result = match tokio::time::timeout(PATIENCE, &mut asking).await {
             Ok(result) => result,
             Err(_) => {
@@ -283,37 +296,6 @@ impl SourceClient {
         self.trouble.lock().clone()
     }
 
-    async fn ask_any(&self, request: Request) -> Result<(Response, i16), SourceFailure> {
-        self.settings().check()?;
-        let mut addresses: Vec<String> = self.preferred.lock().clone().into_iter().collect();
-        for address in &self.settings.load().bootstrap_servers {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
-            }
-        }
-        let mut last = SourceFailure::CouldNotAsk("bootstrap.servers names nobody".to_owned());
-        for address in addresses {
-            match self.call_at(&address, request.clone()).await {
-                Ok(answer) => {
-                    *self.preferred.lock() = Some(address);
-                    return Ok(answer);
-                }
-                // The next broker may have a good certificate. If no broker answers, the refusal tells the most.
-                Err(SourceFailure::Failed(reason))
-                    if matches!(reason.kind, FailureKind::Authentication | FailureKind::ForbiddenAddress) =>
-                {
-                    last = SourceFailure::Failed(reason);
-                }
-                // Another cluster, or our own, is told; the other addresses would hide it.
-                Err(failed @ SourceFailure::Failed(_)) => return Err(failed),
-                Err(_) if matches!(last, SourceFailure::Failed(_)) => {}
-                Err(could_not_ask) => last = could_not_ask,
-            }
-        }
-        *self.preferred.lock() = None;
-        Err(last)
-    }
-
     /// Whether the node that answers serves an API; asked before questions plain Kafka does not know.
     pub async fn serves(&self, key: ApiKey) -> Result<bool, SourceFailure> {
         if let Some(serves) = self.idle_serves(key) {
@@ -321,12 +303,14 @@ impl SourceClient {
         }
         // Any cheap question leaves a checked connection behind.
         self.call(Request::Metadata(metadata::request(Some(&[])))).await?;
-        self.idle_serves(key).ok_or_else(|| SourceFailure::CouldNotAsk("its connection is in use".to_owned()))
+        let silent = || SourceFailure::CouldNotAsk("it has stopped answering".to_owned());
+        let believed = self.believed().ok_or_else(silent)?;
+        Ok(self.version_at(&believed, key).await?.is_some())
     }
 
     fn idle_serves(&self, key: ApiKey) -> Option<bool> {
-        let preferred = self.preferred.lock().clone()?;
-        self.idle.lock().get(&preferred).map(|connection| connection.version_of(key).is_some())
+        let believed = self.believed()?;
+        self.idle.lock().get(&believed).map(|connection| connection.version_of(key).is_some())
     }
 
     pub async fn metadata(&self, topics: Option<&[Arc<str>]>) -> Result<SourceMetadata, SourceFailure> {
@@ -335,7 +319,6 @@ impl SourceClient {
             Response::Metadata(response) if response.error_code == 0 => {
                 let found = metadata::parse(&response, version)?;
                 self.identity.load().check(found.cluster_id.as_deref())?;
-                self.note_nodes(&found);
                 Ok(found)
             }
             Response::Metadata(response) => {

@@ -119,7 +119,12 @@ impl Compared<'_> {
 
     fn local_marks(&self, from: Offset) -> Result<Vec<BatchMark>, SourceFailure> {
         let marks = self.local.marks(from, MARKS_AT_ONCE);
-        marks.map_err(|error| SourceFailure::CouldNotAsk(format!("the local log: {error}")))
+        marks.map_err(|error| {
+            SourceFailure::CouldNotAsk(format!(
+                "this broker cannot read its own log for the comparison ({error}). If the log is damaged, make \
+                 another replica the leader"
+            ))
+        })
     }
 
     async fn has_same_epoch(&self, offset: Offset) -> Result<bool, SourceFailure> {

@@ -73,12 +73,19 @@ pub fn check_names(response: &MetadataResponse) -> Result<(), SourceFailure> {
     Ok(())
 }
 
-pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata, SourceFailure> {
+/// Leaves the topics out.
+pub fn parse_brokers(response: &MetadataResponse) -> Result<SourceMetadata, SourceFailure> {
     check_names(response)?;
     let brokers = response.brokers.iter().filter_map(|broker| {
         let port = u16::try_from(broker.port).ok().filter(|port| *port > 0)?;
         Some((broker.node_id.0, (Arc::from(broker.host.as_str()), port)))
     });
+    let cluster_id = response.cluster_id.as_ref().map(|id| id.to_string());
+    Ok(SourceMetadata { cluster_id, brokers: brokers.collect(), topics: HashMap::new() })
+}
+
+pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata, SourceFailure> {
+    let cluster = parse_brokers(response)?;
     let topics = response.topics.iter().filter_map(|topic| {
         let name: Arc<str> = Arc::from(topic.name.as_ref()?.0.as_str());
         let partitions = topic.partitions.iter().map(|partition| {
@@ -98,11 +105,7 @@ pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata
         };
         Some((name, parsed))
     });
-    Ok(SourceMetadata {
-        cluster_id: response.cluster_id.as_ref().map(|id| id.to_string()),
-        brokers: brokers.collect(),
-        topics: topics.collect(),
-    })
+    Ok(SourceMetadata { topics: topics.collect(), ..cluster })
 }
 
 impl SourceMetadata {
@@ -137,6 +140,18 @@ impl SourceMetadata {
         };
         Ok(SourceLeader { host: host.clone(), port: *port, node_id: leader, epoch })
     }
+}
+
+/// The leader with the highest epoch that several brokers tell. `None`: that epoch has no leader, or a broker knows
+/// another topic of this name.
+pub fn newest_leader(told: &[SourceMetadata], topic: &str, id: TopicIdPartition) -> Option<SourceLeader> {
+    let mut topics = told.iter().filter_map(|one| one.topics.get(topic));
+    if topics.any(|found| found.check_id(id.topic_id).is_err()) {
+        return None;
+    }
+    let epoch_of = |one: &&SourceMetadata| one.topics.get(topic)?.partitions.get(&id.partition)?.epoch;
+    // Among equal epochs the first answer counts.
+    told.iter().rev().max_by_key(epoch_of)?.leader_of(topic, id).ok()
 }
 
 impl SourceTopic {
@@ -197,6 +212,26 @@ mod tests {
         let found = leader(&answer(id(1), 1, 7), 12, 0);
         let expected = SourceLeader { host: "a".into(), port: 9092, node_id: 1, epoch: LeaderEpoch(7) };
         assert_eq!(found, Ok(expected));
+    }
+
+    #[test]
+    fn of_several_answers_the_highest_epoch_names_the_leader() {
+        let told = |topic, leader, epoch| {
+            let mut answer = answer(id(topic), leader, epoch);
+            answer.brokers[0].node_id = WireBroker(leader);
+            parse(&answer, 12).unwrap()
+        };
+        for (what, answers, leader) in [
+            ("one broker", vec![told(1, 1, 7)], Some(1)),
+            ("the first broker is deposed", vec![told(1, 1, 7), told(1, 2, 8), told(1, 1, 7)], Some(2)),
+            ("the second broker lags", vec![told(1, 2, 8), told(1, 1, 7)], Some(2)),
+            ("the deposed leader has no successor", vec![told(1, 1, 7), told(1, -1, 8)], None),
+            ("a broker does not know the topic yet", vec![told(1, 1, 7), SourceMetadata::default()], Some(1)),
+            ("the topic is made anew", vec![told(1, 1, 7), told(2, 2, 0)], None),
+        ] {
+            let found = newest_leader(&answers, "t", TopicIdPartition::new(id(1), 0));
+            assert_eq!(found.map(|found| found.node_id), leader, "{what}");
+        }
     }
 
     #[test]

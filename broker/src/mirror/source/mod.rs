@@ -2,6 +2,7 @@
 //! ask" is never an answer (rules.md#could-not-ask).
 
 pub mod asker;
+mod belief;
 pub mod client;
 pub mod comparing;
 pub mod ends;

@@ -56,6 +56,7 @@ impl MirrorPartition {
             Phase::Doing(Action::Read | Action::Save(_))
             | Phase::Pausing { action: Action::Read | Action::Save(_), .. } => {}
             Phase::ImageBehind => self.begin(Action::Read, out),
+            _ if self.unrecorded_deletion().is_some() => self.resume(at, out),
             // Ours, or that of a request that seemed lost: it stands, and is completed.
             _ if cut_appeared => {
                 self.drop_fetcher(out);

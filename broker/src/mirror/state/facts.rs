@@ -5,6 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::image::{MetadataImage, TopicImage};
 use common::metadata::record::{Cut, LeaderRecoveryState, TopicMirror};
+use common::mirror_state::SourceGone;
 
 use super::shared::{OwnRelease, releases_of};
 
@@ -28,8 +29,10 @@ pub struct MirrorFacts {
     pub topic: Arc<str>,
     pub mirror: Arc<str>,
     pub association: Association,
-    /// The suffix stands: the operator, or a deletion at the source, wants it stopped.
+    /// The suffix stands: an operator wants it stopped.
     pub removed: bool,
+    /// The source has deleted the topic.
+    pub source_gone: Option<SourceGone>,
     /// An operator has paused the mirror, and this topic is not failed over.
     pub paused: bool,
     /// `--recopy` was accepted for this association.
@@ -83,6 +86,7 @@ impl MirrorFacts {
             mirror: mirror.mirror.clone(),
             association,
             removed: mirror.removed,
+            source_gone: mirror.source_gone,
             paused: false,
             recopy: mirror.recopy,
             delete_local: mirror.delete_local,

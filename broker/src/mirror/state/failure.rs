@@ -14,6 +14,8 @@ pub enum FailureKind {
     SourceCut,
     /// The source has other batches than were copied from it.
     SourceDiffers,
+    /// The source has deleted the topic.
+    SourceDeleted,
     /// The addresses lead to another cluster than at first contact.
     OtherSourceCluster,
     /// The addresses lead back to this cluster.
@@ -45,10 +47,11 @@ pub enum FailureKind {
 }
 
 impl FailureKind {
-    pub const ALL: [FailureKind; 18] = [
+    pub const ALL: [FailureKind; 19] = [
         FailureKind::SourceShorter,
         FailureKind::SourceCut,
         FailureKind::SourceDiffers,
+        FailureKind::SourceDeleted,
         FailureKind::OtherSourceCluster,
         FailureKind::OwnCluster,
         FailureKind::TopicIdMismatch,
@@ -71,6 +74,7 @@ impl FailureKind {
             FailureKind::SourceShorter => "source log is shorter",
             FailureKind::SourceCut => "source was cut",
             FailureKind::SourceDiffers => "source log differs",
+            FailureKind::SourceDeleted => "source topic was deleted",
             FailureKind::OtherSourceCluster => "source is another cluster",
             FailureKind::OwnCluster => "source is this cluster",
             FailureKind::TopicIdMismatch => "source topic has another id",
@@ -92,13 +96,18 @@ impl FailureKind {
     /// The source no longer has the history that was copied. That does not pass: once such a log has outgrown
     /// the copy it looks like the right one in every other way, so no timer tries again (rules.md#source-epochs).
     pub fn waits_for_operator(self) -> bool {
-        matches!(self, FailureKind::SourceShorter | FailureKind::SourceCut | FailureKind::SourceDiffers)
+        use FailureKind::*;
+        matches!(self, SourceShorter | SourceCut | SourceDiffers | SourceDeleted)
     }
 }
 
 /// Ends the reason of such a failure.
 const OPERATOR_DECIDES: &str = "all records here are kept; nothing is copied before the topic is removed from the \
                                 mirror and added again";
+/// Ends the reason of `SourceDeleted`. It has no topic's name, so that a summary can join many topics.
+const AFTER_DELETION: &str = "all records here are kept, and stay read-only. `kagami mirror failover --topic` makes \
+                              the topic writable. Or `kagami topic delete` removes it, and `kagami mirror add` then \
+                              copies what the source has under this name";
 
 /// A kind and what was seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,10 +128,11 @@ impl fmt::Display for FailureReason {
         if !self.detail.is_empty() {
             write!(f, ": {}", self.detail)?;
         }
-        if self.kind.waits_for_operator() {
-            write!(f, "; {OPERATOR_DECIDES}")?;
+        match self.kind {
+            FailureKind::SourceDeleted => write!(f, "; {AFTER_DELETION}"),
+            kind if kind.waits_for_operator() => write!(f, "; {OPERATOR_DECIDES}"),
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 

@@ -168,8 +168,13 @@ impl MirrorPartition {
             let detail = format!("from {own} to {wanted}");
             return self.fail(FailureReason::new(FailureKind::EpochJump, detail), at, out);
         }
+        let ceiling = LeaderEpoch::HIGHEST_IMPORTED;
+        if wanted > ceiling {
+            let detail = format!("from {own} to {wanted}; a mirror copies no epoch above {ceiling}");
+            return self.fail(FailureReason::new(FailureKind::EpochJump, detail), at, out);
+        }
         // With the margin it may lie no further ahead than the controller lets it.
-        let furthest = own.0.saturating_add(LARGEST_EPOCH_JUMP);
+        let furthest = own.0.saturating_add(LARGEST_EPOCH_JUMP).min(ceiling.0);
         let minimum = LeaderEpoch(wanted.0.saturating_add(RAISE_MARGIN).min(furthest));
         self.begin(Action::Raise { minimum, source }, out);
     }

@@ -1,12 +1,12 @@
 //! What is made durable, and what is shown.
 
-use common::mirror_state::MirrorState;
+use common::mirror_state::{MirrorState, SourceGone};
 
 use crate::mirror::coordinator::record::{Heard, StateEpoch, StateRecord};
 
 use super::effect::{MirrorEffect, MirrorReport};
 use super::event::StoreError;
-use super::failure::{FailureReason, Moment};
+use super::failure::{FailureKind, FailureReason, Moment};
 use super::{Action, Effects, MirrorPartition, PendingSave, Phase, Then, describe};
 
 impl MirrorPartition {
@@ -29,6 +29,9 @@ impl MirrorPartition {
                 let stopping = matches!(self.recorded_state(), MirrorState::Stopping | MirrorState::Stopped);
                 if self.facts.removed && !stopping {
                     return self.save(MirrorState::Stopping, at, out);
+                }
+                if let Some(reason) = self.unrecorded_deletion() {
+                    return self.fail(reason, at, out);
                 }
                 match save.then {
                     Then::Resume => self.resume(at, out),
@@ -107,6 +110,16 @@ impl MirrorPartition {
             ..self.record_of(MirrorState::Failed, at)
         };
         self.save_record(record, Then::Resume, out);
+    }
+
+    /// The source has deleted the topic, no failover is ordered, and the record does not tell of that yet (ADR 42).
+    pub(super) fn unrecorded_deletion(&self) -> Option<FailureReason> {
+        let detail = match self.facts.source_gone.filter(|_| !self.facts.removed)? {
+            SourceGone::Deleted => "",
+            SourceGone::MadeAnew => "the source made a new one with the same name",
+        };
+        let reason = FailureReason::new(FailureKind::SourceDeleted, detail);
+        (self.own_record()?.reason != reason.to_string()).then_some(reason)
     }
 
     pub(super) fn drop_fetcher(&mut self, out: &mut Effects) {

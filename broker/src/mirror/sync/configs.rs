@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use common::config::topic::deleting;
+use common::config::{TopicConfig, TopicConfigSources};
 use common::metadata::image::ConfigMap;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::{ErrorCode, StrBytes};
-
-use crate::mirror::source::SourceSettings;
 
 const TOPIC: i8 = 2;
 /// Set on the topic itself, not inherited.
@@ -41,13 +41,16 @@ pub fn refusal(result: &DescribeConfigsResult) -> Option<String> {
 }
 
 /// What is set on the source's topic and copied.
-pub fn wanted(result: &DescribeConfigsResult, excluded: &SourceSettings) -> BTreeMap<String, String> {
+pub fn wanted(
+    result: &DescribeConfigsResult,
+    is_excluded: impl Fn(&str) -> bool,
+) -> BTreeMap<String, String> {
     result
         .configs
         .iter()
         .filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG && !entry.is_sensitive)
         .filter_map(|entry| Some((entry.name.to_string(), entry.value.as_ref()?.to_string())))
-        .filter(|(key, value)| !excluded.excludes(key) && value.len() <= LONGEST_VALUE && key.len() <= 249)
+        .filter(|(key, value)| !is_excluded(key) && value.len() <= LONGEST_VALUE && key.len() <= 249)
         .take(MOST_KEYS)
         .collect()
 }
@@ -62,7 +65,7 @@ pub struct ConfigChange {
 pub fn difference(
     wanted: &BTreeMap<String, String>,
     current: Option<&ConfigMap>,
-    excluded: &SourceSettings,
+    is_excluded: impl Fn(&str) -> bool,
 ) -> Option<ConfigChange> {
     let value_here = |key: &String| current.and_then(|current| current.get(key));
     let set: BTreeMap<String, String> = wanted
@@ -73,18 +76,27 @@ pub fn difference(
     let unset: Vec<String> = current
         .into_iter()
         .flat_map(|current| current.keys())
-        .filter(|key| !excluded.excludes(key) && !wanted.contains_key(*key))
+        .filter(|key| !is_excluded(key) && !wanted.contains_key(*key))
         .cloned()
         .collect();
     (!set.is_empty() || !unset.is_empty()).then_some(ConfigChange { set, unset })
 }
 
 impl ConfigChange {
-    /// For a topic in which some leader has not made its PREPARING cut. With the source's retention, that leader would
-    /// give its older records up before it has saved them. A limit that keeps more passes, because the other
+    /// The keys that would delete more records after this change, with the old and the new value.
+    pub fn stricter(&self, here: TopicConfigSources<'_>) -> Vec<(&'static str, String, String)> {
+        let mut copied = here.topic.cloned().unwrap_or_default();
+        copied.retain(|key, _| !self.unset.contains(key));
+        copied.extend(self.set.clone());
+        let new = TopicConfig::resolve(&TopicConfigSources { topic: Some(&copied), ..here });
+        deleting::stricter(&TopicConfig::resolve(&here), &new)
+    }
+
+    /// For a topic in which some leader has not made its PREPARING cut. With the source's retention or compaction, that
+    /// leader would give records up before it has saved them. A limit that keeps more passes, because the other
     /// partitions may be copying already. `None`: nothing else changes.
     pub fn without_retention(mut self, current: Option<&ConfigMap>) -> Option<ConfigChange> {
-        let may_change = |key: &str| !["cleanup.policy", "retention.ms", "retention.bytes"].contains(&key);
+        let may_change = |key: &str| deleting::keys().all(|deleting| deleting != key);
         let keeps_more = |key: &str, value: &str| {
             let old = current.and_then(|configs| configs.get(key)?.parse::<i64>().ok());
             value.parse::<i64>().is_ok_and(|new| new < 0 || old.is_some_and(|old| (0..=new).contains(&old)))
@@ -98,6 +110,7 @@ impl ConfigChange {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::mirror::source::SourceSettings;
     use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
     /// What a source describes: key, value, where it comes from.
@@ -116,8 +129,9 @@ pub(crate) mod tests {
         result
     }
 
-    fn default_settings() -> SourceSettings {
-        SourceSettings::of(&here(&[("bootstrap.servers", "a:1")]))
+    fn default_exclusion() -> impl Fn(&str) -> bool {
+        let settings = SourceSettings::of(&here(&[("bootstrap.servers", "a:1")]));
+        move |key: &str| settings.excludes(key)
     }
 
     fn here(pairs: &[(&str, &str)]) -> ConfigMap {
@@ -126,7 +140,7 @@ pub(crate) mod tests {
 
     #[test]
     fn case_25_what_is_set_on_the_topic_is_copied_except_excluded_keys() {
-        let excluded = default_settings();
+        let excluded = default_exclusion();
         let source = source(&[
             ("retention.ms", "60000", 1),
             ("min.insync.replicas", "2", 1),
@@ -155,10 +169,11 @@ pub(crate) mod tests {
     fn before_the_preparing_cut_only_the_other_keys_change() {
         let change = |wanted| {
             let current = here(&[("retention.bytes", "-1"), ("cleanup.policy", "compact")]);
-            let change = difference(&here(wanted), Some(&current), &default_settings());
+            let change = difference(&here(wanted), Some(&current), default_exclusion());
             change.unwrap().without_retention(Some(&current))
         };
         assert_eq!(change(&[("retention.ms", "1")]), None);
+        assert_eq!(change(&[("min.compaction.lag.ms", "0"), ("delete.retention.ms", "0")]), None);
         let other = ConfigChange { set: here(&[("segment.ms", "5")]), unset: Vec::new() };
         assert_eq!(change(&[("retention.ms", "1"), ("segment.ms", "5")]), Some(other));
     }
@@ -176,7 +191,7 @@ pub(crate) mod tests {
 
     #[test]
     fn equal_configs_make_no_change() {
-        let excluded = default_settings();
+        let excluded = default_exclusion();
         let same = here(&[("retention.ms", "1")]);
         assert_eq!(difference(&same, Some(&same), &excluded), None);
         assert_eq!(difference(&ConfigMap::new(), None, &excluded), None);

@@ -2,6 +2,7 @@
 //! the mirror's coordinator alone. The differences are computed by pure code.
 
 pub mod acls;
+mod agreement;
 pub mod configs;
 pub mod offsets;
 pub mod refresh;

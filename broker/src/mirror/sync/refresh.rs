@@ -1,11 +1,12 @@
 //! The sync job for topics, partitions and configs. What is to be done is computed in `topics` and `configs`.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use common::config::Properties;
 use common::config::mirror::topics::has_active_patterns;
+use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::mirror_state::SourceGone;
@@ -14,13 +15,14 @@ use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request a
 use protocol::{Request, Response};
 use tracing::{info, warn};
 
-use crate::metadata::MetadataCache;
+use crate::metadata::{MetadataCache, topic_config_sources};
 use crate::mirror::coordinator::MirrorStateService;
 use crate::mirror::local::MirrorController;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::{SourceClient, SourceMetadata};
 use crate::mirror::state::SourceFailure;
 
+use super::agreement::{self, Configs};
 use super::configs;
 use super::remarks::Remarks;
 use super::runner::SyncJob;
@@ -37,6 +39,9 @@ const PAUSE_WITH_PATTERNS: Duration = Duration::from_secs(3);
 /// Brings topics, partitions and configs of one mirror in line with the source.
 pub struct Refresh {
     pub mirror: Arc<str>,
+    pub broker: BrokerId,
+    /// This broker's configuration file, which has defaults for topics.
+    pub file: Arc<Properties>,
     pub client: Arc<SourceClient>,
     pub metadata: Arc<MetadataCache>,
     pub controller: MirrorController,
@@ -45,8 +50,6 @@ pub struct Refresh {
     /// Why topics are not created yet.
     pub waiting: Arc<WaitingTopics>,
 }
-
-type Configs = HashMap<Arc<str>, BTreeMap<String, String>>;
 
 #[derive(Default)]
 pub struct Memory {
@@ -86,6 +89,7 @@ impl SyncJob for Refresh {
             let confirmed = self.confirm_missing(&image, &plan).await;
             let mut gone = missing.listed(confirmed);
             gone.extend(topics::made_anew(&image, &self.mirror, &listing));
+            let gone = agreement::gone(&self.client, &image, gone).await;
             self.report_gone(gone, remarks).await;
         }
         let has_configs = self.create_and_grow(&plan, remarks).await;
@@ -194,9 +198,13 @@ impl Refresh {
                 has_configs = false;
                 continue;
             };
+            let deleting = agreement::deleting_topics(&configs);
+            // A new topic has no records to lose, so it does not wait for brokers that are silent.
+            let disputed = agreement::disputed(&self.client, &deleting, &configs).await.unwrap_or_default();
+            has_configs &= disputed.is_empty();
             let (mut creates, mut created) = (Vec::new(), Vec::new());
             for (name, topic_id, partitions) in chunk {
-                let Some(configs) = configs.get(name) else {
+                let Some(configs) = configs.get(name).filter(|_| !disputed.contains(name)) else {
                     self.waiting.lacks_configs(name);
                     continue;
                 };
@@ -233,17 +241,32 @@ impl Refresh {
         for chunk in plan.present.chunks(CHUNK).skip(first_chunk).take(CHUNKS_IN_A_CYCLE) {
             let Some(found) = self.configs_of(chunk, remarks).await else { continue };
             let image = self.metadata.image();
-            let (mut changes, mut changed) = (Vec::new(), Vec::new());
+            let (mut planned, mut deleting) = (Vec::new(), Vec::new());
             for (name, wanted) in &found {
                 let resource =
                     ConfigResource { resource_type: ConfigResourceType::Topic, name: name.clone() };
                 let current = image.configs.get(&resource).map(|configs| &**configs);
                 let Some(topic) = image.topic(name) else { continue };
-                let mut change = configs::difference(wanted, current, &excluded);
+                let mut change = configs::difference(wanted, current, |key| excluded.excludes(key));
                 if topic.partitions.iter().any(|partition| partition.mirror.preparing_cut.is_none()) {
                     change = change.and_then(|change| change.without_retention(current));
                 }
-                if let Some(change) = change {
+                let Some(change) = change else { continue };
+                let harmless = change.clone().without_retention(current);
+                if !change.stricter(topic_config_sources(&image, self.broker, &self.file, name)).is_empty() {
+                    deleting.push(name.clone());
+                }
+                planned.push((name, topic, change, harmless));
+            }
+            let disputed = agreement::disputed(&self.client, &deleting, &found).await.unwrap_or(deleting);
+            let (mut changes, mut changed) = (Vec::new(), Vec::new());
+            for (name, topic, change, harmless) in planned {
+                let is_agreed = !disputed.contains(name);
+                if !is_agreed && remarks.is_new(&format!("{name}: disputed")) {
+                    warn!(mirror = %self.mirror, topic = &**name,
+                        "a config that deletes more waits until two brokers of the source answer, and all agree");
+                }
+                if let Some(change) = if is_agreed { Some(change) } else { harmless } {
                     changed.push(name.clone());
                     changes.push(wire::Configs {
                         mirror: self.mirror.to_string(),
@@ -276,7 +299,9 @@ impl Refresh {
                     let topic: Arc<str> = Arc::from(result.resource_name.as_str());
                     match configs::refusal(result) {
                         Some(why) => not_read(&topic, why, remarks),
-                        None => drop(found.insert(topic, configs::wanted(result, &excluded))),
+                        None => {
+                            drop(found.insert(topic, configs::wanted(result, |key| excluded.excludes(key))))
+                        }
                     }
                 }
                 Some(found)

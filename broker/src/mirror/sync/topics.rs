@@ -37,7 +37,8 @@ pub fn mirrored<'a>(
     mirror: &'a str,
 ) -> impl Iterator<Item = &'a Arc<TopicImage>> + 'a {
     image.topics.by_id.values().filter(move |topic| {
-        topic.mirror.as_ref().is_some_and(|topic| &*topic.mirror == mirror && !topic.removed)
+        let copy = topic.mirror.as_ref();
+        copy.is_some_and(|copy| &*copy.mirror == mirror && !copy.removed && copy.source_gone.is_none())
     })
 }
 
@@ -294,6 +295,18 @@ mod tests {
     #[test]
     fn a_removed_topic_is_left_alone() {
         assert_eq!(plan(&image(3, true), "m", &listing(vec![])).missing, Vec::<Arc<str>>::new());
+    }
+
+    /// The id can come back with another log, so the configs of that topic must not delete records here.
+    #[test]
+    fn a_topic_that_the_source_has_deleted_is_not_reported_again_and_follows_nothing() {
+        let mut image = image(3, false);
+        let here = Arc::make_mut(image.topics.by_id.get_mut(&id(1)).unwrap());
+        Arc::make_mut(here.mirror.as_mut().unwrap()).source_gone = Some(SourceGone::Deleted);
+        for there in [vec![], vec![topic("t", Some(id(1)), 6)]] {
+            let plan = plan(&image, "m", &listing(there));
+            assert!(plan.missing.is_empty() && plan.present.is_empty() && plan.grows.is_empty(), "{plan:?}");
+        }
     }
 
     /// Interleaving 9: the right to describe the topic was revoked, complete listings come without it.

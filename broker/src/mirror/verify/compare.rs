@@ -7,7 +7,10 @@ use bytes::Bytes;
 use protocol::record_batch::{BatchHeader, check_crc};
 
 use super::compaction::{CompactionRules, Lack, Lacking};
-use super::expand::{ComparedRecord, Content, expand};
+use super::expand::{ComparedRecord, Content, Expanded, expand};
+
+/// After it has unpacked so many bytes, a comparison pauses before its next batch.
+const STEP_BYTES: usize = 16 << 20;
 
 /// Offsets of the compared range by outcome. Only differing and missing ones are failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,16 +42,29 @@ impl Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     More(Side),
+    /// The caller can look at the time, and let others work.
+    Pause,
     Done,
 }
 
 #[derive(Default)]
 struct Lane {
     batches: VecDeque<(BatchHeader, Bytes)>,
-    records: VecDeque<ComparedRecord>,
+    /// The next record, and the other records of its batch.
+    records: Option<(ComparedRecord, Expanded)>,
+    /// Since the last pause.
+    unpacked_bytes: usize,
     ended: bool,
     /// What the other side has and this one lacks.
     lacking: Lacking,
+}
+
+impl Lane {
+    fn pop_record(&mut self) -> Option<ComparedRecord> {
+        let (record, mut rest) = self.records.take()?;
+        self.records = rest.next().map(|next| (next, rest));
+        Some(record)
+    }
 }
 
 pub struct Comparison {
@@ -103,7 +119,7 @@ impl Comparison {
             Side::Local => &self.local,
             Side::Source => &self.source,
         };
-        !lane.ended && lane.batches.is_empty() && lane.records.is_empty()
+        !lane.ended && lane.batches.is_empty() && lane.records.is_none()
     }
 
     fn lane(&mut self, side: Side) -> &mut Lane {
@@ -137,8 +153,14 @@ impl Comparison {
 
     fn compare(&mut self) -> Result<Need, String> {
         loop {
-            if self.local.records.is_empty()
-                && self.source.records.is_empty()
+            if self.local.unpacked_bytes + self.source.unpacked_bytes >= STEP_BYTES
+                && (self.local.records.is_none() || self.source.records.is_none())
+            {
+                (self.local.unpacked_bytes, self.source.unpacked_bytes) = (0, 0);
+                return Ok(Need::Pause);
+            }
+            if self.local.records.is_none()
+                && self.source.records.is_none()
                 && let (Some((header, local)), Some((_, source))) =
                     (self.local.batches.front(), self.source.batches.front())
             {
@@ -183,8 +205,7 @@ impl Comparison {
 
     fn compare_front(&mut self, offset: i64) {
         self.reached = self.reached.max(offset + 1);
-        let (Some(local), Some(source)) = (self.local.records.pop_front(), self.source.records.pop_front())
-        else {
+        let (Some(local), Some(source)) = (self.local.pop_record(), self.source.pop_record()) else {
             return;
         };
         if self.waits() {
@@ -203,7 +224,7 @@ impl Comparison {
     }
 
     fn one_sided(&mut self, side: Side, offset: i64) -> Result<(), String> {
-        let Some(record) = self.lane(side).records.pop_front() else { return Ok(()) };
+        let Some(record) = self.lane(side).pop_record() else { return Ok(()) };
         self.reached = self.reached.max(offset + 1);
         self.explain(side, &record);
         if !self.counts(offset) {
@@ -273,14 +294,16 @@ impl Front {
 /// The offset of a side's next record; its batch is unpacked when it comes to the front.
 fn front(lane: &mut Lane) -> Result<Front, String> {
     loop {
-        if let Some(record) = lane.records.front() {
+        if let Some((record, _)) = &lane.records {
             return Ok(Front::At(record.offset));
         }
         let Some((header, batch)) = lane.batches.pop_front() else {
             return Ok(if lane.ended { Front::Ended } else { Front::Waiting });
         };
         check_crc(&batch).map_err(|error| format!("batch at {}: {error}", header.base_offset))?;
-        lane.records = expand(&header, &batch)?;
+        let mut records = expand(&header, &batch)?;
+        lane.unpacked_bytes += records.size_bytes();
+        lane.records = records.next().map(|first| (first, records));
     }
 }
 

@@ -1,5 +1,7 @@
 use super::*;
-use protocol::record_batch::{BatchBuilder, EndTxnMarker, batches};
+use protocol::record_batch::{BatchBuilder, EndTxnMarker, RecordHeader, batches};
+
+use crate::log::bombs::bomb;
 
 fn batch(base: i64, values: &[&str]) -> Bytes {
     let mut builder = BatchBuilder::new().base_offset(base).leader_epoch(3);
@@ -22,6 +24,7 @@ fn tally_of(mut comparison: Comparison, local: &[Bytes], source: &[Bytes]) -> Ta
         let side = match comparison.advance().unwrap() {
             Need::Done => return comparison.tally(),
             Need::More(side) => side,
+            Need::Pause => continue,
         };
         let lane = if side == Side::Local { &mut local } else { &mut source };
         match lane.next() {
@@ -220,4 +223,34 @@ fn a_damaged_batch_is_an_error_and_not_a_difference() {
     comparison.push(Side::Local, header, Bytes::from(damaged));
     comparison.push(Side::Source, header, batch(0, &["a"]));
     assert!(comparison.advance().is_err());
+}
+
+#[test]
+fn key_value_and_headers_are_compared_in_records_of_each_size() {
+    let with = |key: &str, value: &str, header: Option<&[u8]>| {
+        let mut builder = BatchBuilder::new();
+        let headers = [RecordHeader { name: "h", value: header }];
+        builder.push(7, Some(key.as_bytes()), Some(value.as_bytes()), &headers);
+        [builder.record(7, None, None).build()]
+    };
+    for size in [1, 100, 20_000] {
+        let value = "v".repeat(size);
+        for other in [with("x", &value, None), with("k", &value[1..], None), with("k", &value, Some(b""))] {
+            let tally = compare(0, 2, false, &with("k", &value, None), &other);
+            assert_eq!((tally.equal, tally.differing), (1, 1), "{size}");
+        }
+    }
+}
+
+#[test]
+fn threat_a_comparison_unpacks_many_bombs_without_a_pause() {
+    let mut comparison = Comparison::new(0, 51, None);
+    for bytes in [bomb(0, 17), bomb(17, 17), bomb(34, 17)] {
+        comparison.push(Side::Source, BatchHeader::parse(&bytes).unwrap(), bytes.into());
+    }
+    comparison.end(Side::Source);
+    comparison.end(Side::Local);
+    let needs = [(); 4].map(|()| comparison.advance().unwrap());
+    assert_eq!(needs, [Need::Pause, Need::Pause, Need::Pause, Need::Done]);
+    assert_eq!(comparison.tally().missing, 51);
 }

@@ -1,17 +1,16 @@
-//! PURE: the records of a batch in a form that can be compared, decompressed under a cap.
+//! PURE: the records of a batch in a form that can be compared, decompressed under a cap. A batch can hold tens of
+//! millions of records, so they come one at a time, as slices of the unpacked bytes.
 
-use std::collections::VecDeque;
+use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hasher as _};
 
-use protocol::record_batch::{BatchHeader, HEADER_BYTES, Records, TimestampType};
+use bytes::Bytes;
+use protocol::record_batch::{BatchHeader, HEADER_BYTES, Record, Records, TimestampType};
 
-use crate::log::unpacked;
-
-/// A batch may unpack to this much; what is larger is told, not compared.
-const UNPACKED_BYTES: usize = 256 * 1024 * 1024;
+use crate::log::{UNPACKED_CEILING_BYTES, unpacked};
 
 /// What both sides must agree on for one offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ComparedRecord {
     pub offset: i64,
     timestamp: i64,
@@ -19,9 +18,24 @@ pub struct ComparedRecord {
     producer: (i64, i16, Option<i32>),
     transactional: bool,
     control: bool,
-    /// Key, value and headers, each with its length, so that no two records run into one another.
-    content: Vec<u8>,
+    content: Encoded,
     kind: Content,
+}
+
+/// One record as its batch holds it. Only key, value and headers are compared, because the deltas depend on the batch.
+#[derive(Clone, Debug)]
+struct Encoded(Bytes);
+
+impl PartialEq for Encoded {
+    fn eq(&self, other: &Encoded) -> bool {
+        first_record(&self.0).zip(first_record(&other.0)).is_some_and(|(one, other)| {
+            (one.key, one.value) == (other.key, other.value) && one.headers().eq(other.headers())
+        })
+    }
+}
+
+fn first_record(bytes: &[u8]) -> Option<Record<'_>> {
+    Records::new(bytes, 1).next()?.ok()
 }
 
 /// What a cleaner goes by.
@@ -79,49 +93,61 @@ fn kind_of(control: bool, key: Option<&[u8]>, value: Option<&[u8]>) -> Content {
     Content::Control { commit }
 }
 
-pub fn expand(header: &BatchHeader, batch: &[u8]) -> Result<VecDeque<ComparedRecord>, String> {
+/// The records of one batch that are not compared yet.
+pub struct Expanded {
+    header: BatchHeader,
+    rest: Bytes,
+}
+
+/// If one record of the batch is malformed, or if the batch unpacks to too much, the call gives no record.
+pub fn expand(header: &BatchHeader, batch: &Bytes) -> Result<Expanded, String> {
     let body = batch.get(HEADER_BYTES..).unwrap_or_default();
     let at = header.base_offset;
     let compression = header.compression().map_err(|error| error.to_string())?;
-    let body =
-        unpacked(compression, body, UNPACKED_BYTES).map_err(|error| format!("the batch at {at}: {error}"))?;
-    let timestamp_type = header.timestamp_type();
-    Records::new(&body, header.records_count)
-        .map(|record| {
-            let record = record.map_err(|error| error.to_string())?;
-            let mut content = Vec::new();
-            put(&mut content, record.key);
-            put(&mut content, record.value);
-            for (name, value) in record.headers() {
-                put(&mut content, Some(name));
-                put(&mut content, value);
-            }
-            let sequence = (header.base_sequence >= 0).then(|| {
-                protocol::record_batch::increment_sequence(header.base_sequence, record.offset_delta)
-            });
-            Ok(ComparedRecord {
-                offset: header.base_offset.wrapping_add(i64::from(record.offset_delta)),
-                timestamp: match timestamp_type {
-                    TimestampType::LogAppendTime => header.max_timestamp,
-                    TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
-                },
-                timestamp_type,
-                producer: (header.producer_id, header.producer_epoch, sequence),
-                transactional: header.is_transactional(),
-                control: header.is_control(),
-                content,
-                kind: kind_of(header.is_control(), record.key, record.value),
-            })
-        })
-        .collect()
+    let rest = match unpacked(compression, body, UNPACKED_CEILING_BYTES) {
+        Ok(Cow::Borrowed(body)) => batch.slice_ref(body),
+        Ok(Cow::Owned(body)) => Bytes::from(body),
+        Err(error) => return Err(format!("the batch at {at}: {error}")),
+    };
+    match Records::new(&rest, header.records_count).find_map(Result::err) {
+        Some(error) => Err(error.to_string()),
+        None => Ok(Expanded { header: *header, rest }),
+    }
 }
 
-fn put(content: &mut Vec<u8>, part: Option<&[u8]>) {
-    match part {
-        None => content.extend((-1i64).to_be_bytes()),
-        Some(bytes) => {
-            content.extend((bytes.len() as i64).to_be_bytes());
-            content.extend(bytes);
-        }
+impl Expanded {
+    pub fn size_bytes(&self) -> usize {
+        self.rest.len()
     }
+}
+
+impl Iterator for Expanded {
+    type Item = ComparedRecord;
+
+    fn next(&mut self) -> Option<ComparedRecord> {
+        let bytes = self.rest.split_to(record_bytes(&self.rest)?);
+        let (header, record) = (&self.header, first_record(&bytes)?);
+        let sequence = (header.base_sequence >= 0)
+            .then(|| protocol::record_batch::increment_sequence(header.base_sequence, record.offset_delta));
+        Some(ComparedRecord {
+            offset: header.base_offset.wrapping_add(i64::from(record.offset_delta)),
+            timestamp: match header.timestamp_type() {
+                TimestampType::LogAppendTime => header.max_timestamp,
+                TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
+            },
+            timestamp_type: header.timestamp_type(),
+            producer: (header.producer_id, header.producer_epoch, sequence),
+            transactional: header.is_transactional(),
+            control: header.is_control(),
+            kind: kind_of(header.is_control(), record.key, record.value),
+            content: Encoded(bytes),
+        })
+    }
+}
+
+/// The size of the first record, with its length field: a zigzag varint, which `expand` has checked.
+fn record_bytes(records: &[u8]) -> Option<usize> {
+    let field = records.iter().position(|byte| byte & 0x80 == 0)? + 1;
+    let zigzag = records[..field].iter().rev().fold(0_u32, |high, byte| (high << 7) | u32::from(byte & 0x7f));
+    Some(field + (zigzag >> 1) as usize)
 }

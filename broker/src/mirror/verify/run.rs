@@ -18,6 +18,7 @@ use crate::mirror::source::SourceClient;
 use crate::mirror::source::comparing::{Compared, Gap};
 use crate::mirror::source::lineage::{self, At};
 use crate::mirror::state::{SourceFailure, SourceLeader};
+use crate::unpacking::aside;
 
 use super::compaction::CompactionRules;
 use super::compare::{Comparison, Need, Progress, Side, Tally};
@@ -126,7 +127,12 @@ pub async fn verify_partition(
         Some(_) => (here.high_watermark, bounds.log_end),
         None => (to, to),
     };
-    while comparison.advance().map_err(VerifyError::Records)? != Need::Done {
+    loop {
+        let need;
+        (need, comparison) = aside(move || (comparison.advance(), comparison)).await;
+        if need.map_err(VerifyError::Records)? == Need::Done {
+            break;
+        }
         if target.ends_at.is_some_and(|end| Instant::now() >= end) {
             let Progress { to: reached, tally } = comparison.settled();
             return Ok(Verified { from, to: Offset(reached), tally, until: Some(to), outside });
@@ -152,7 +158,6 @@ pub async fn verify_partition(
             source.next =
                 feed(&mut comparison, Side::Source, &theirs, source.next).map_err(VerifyError::Records)?;
         }
-        tokio::task::yield_now().await;
     }
     Ok(Verified { from, to, tally: comparison.tally(), until: None, outside })
 }

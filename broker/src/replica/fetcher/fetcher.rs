@@ -63,7 +63,7 @@ pub(super) struct Followed {
     pub(super) comparison: Option<Comparison>,
     /// What the leader's session holds of it: an answer belongs to this, and to nothing that metadata
     /// said since.
-    asked: Option<(LeaderEpoch, Offset)>,
+    pub(super) asked: Option<(LeaderEpoch, Offset)>,
     attempt: u32,
     resume_at: Option<Instant>,
 }
@@ -127,7 +127,12 @@ impl Fetcher {
                     for answered in &response.partitions {
                         fault::point("replica.fetched.apply", answered.id).await;
                     }
+                    self.session.answered(response.error, response.session_id);
+                    let asked = self.hold_back_doubted(&response).await;
                     self.apply(response);
+                    if let Err(error) = asked {
+                        self.failed(&error).await;
+                    }
                 }
                 Err(error) => self.failed(&error).await,
             }
@@ -273,7 +278,6 @@ impl Fetcher {
     }
 
     fn apply(&mut self, response: LeaderResponse) {
-        self.session.answered(response.error, response.session_id);
         // Metadata that came while the fetch was out decides before its answer does.
         self.take_commands();
         for answered in response.partitions {

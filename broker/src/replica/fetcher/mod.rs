@@ -8,6 +8,7 @@ pub mod fetch_state;
 mod fetcher;
 pub mod leader_endpoint;
 pub mod manager;
+mod missed_markers;
 pub mod session;
 
 pub use manager::{FetcherConfig, FetcherManager};

@@ -15,6 +15,7 @@ use protocol::{ApiKey, ErrorCode, StrBytes};
 use super::cluster::*;
 use crate::api::{delete_records, describe_log_dirs, describe_producers, list_offsets, testing};
 use crate::log::AppendOrigin;
+use crate::log::bombs::{CLAIMED_MS, bomb};
 use crate::replica::AppendOptions;
 
 fn topic() -> TopicName {
@@ -30,6 +31,30 @@ async fn list(cluster: &Cluster, broker: i32, timestamp: i64, version: i16) -> (
     let response = list_offsets::handle(&call, &cluster.broker(broker).context, request).await;
     let answer = &response.topics[0].partitions[0];
     (ErrorCode::from_code(answer.error_code).expect("code"), answer.offset, answer.timestamp)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn threat_stored_bombs_claim_a_time_that_no_record_has() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(4);
+    cluster.add_to_mirror();
+    // In each partition, the wanted record stands behind so many MiB of bombs.
+    for (partition, mib) in (0..).zip([130, 130, 2, 0]) {
+        let wanted = BatchBuilder::new().base_offset(i64::from(mib)).leader_epoch(0);
+        let mut log = if mib > 0 { bomb(0, mib) } else { Vec::new() };
+        log.extend_from_slice(&wanted.record(CLAIMED_MS, None, None).build());
+        cluster.partition(1, partition).append_mirrored(LeaderEpoch(0), &log).expect("mirrored");
+    }
+    let asked = ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(CLAIMED_MS);
+    let partitions = (0..4).map(|index| asked.clone().with_partition_index(index)).collect();
+    let request = ListOffsetsRequest::default()
+        .with_topics(vec![ListOffsetsTopic::default().with_name(topic()).with_partitions(partitions)]);
+    let call = testing::call(ApiKey::ListOffsets, 9);
+    let response = list_offsets::handle(&call, &cluster.broker(1).context, request).await;
+    let answers: Vec<_> =
+        response.topics[0].partitions.iter().map(|answer| (answer.error_code, answer.offset)).collect();
+    let refused = (ErrorCode::PolicyViolation.code(), -1);
+    assert_eq!(answers, [(0, 130), refused, refused, (0, 0)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

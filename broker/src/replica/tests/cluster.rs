@@ -71,6 +71,7 @@ pub struct Cluster {
     image: Mutex<Arc<MetadataImage>>,
     deltas: Mutex<Vec<(Arc<MetadataImage>, MetadataDelta)>>,
     pub loss_cuts: Mutex<Vec<LossCut>>,
+    pub sessions_have_lapsed: Mutex<bool>,
 }
 
 /// Hands proposals to the cluster, in a task of their own as the real ones are.
@@ -80,6 +81,10 @@ struct Controller {
 }
 
 impl ReplicaDeps for Controller {
+    fn has_session(&self) -> bool {
+        self.cluster.lock().upgrade().is_some_and(|cluster| !*cluster.sessions_have_lapsed.lock())
+    }
+
     fn alter_partition(&self, proposals: Vec<IsrProposalItem>) {
         let (cluster, broker) = (self.cluster.lock().upgrade(), self.broker);
         let Some(cluster) = cluster else { return };
@@ -115,6 +120,7 @@ impl Cluster {
             image: Mutex::default(),
             deltas: Mutex::default(),
             loss_cuts: Mutex::default(),
+            sessions_have_lapsed: Mutex::default(),
         });
         *weak.lock() = Arc::downgrade(&cluster);
         for broker in &cluster.brokers {

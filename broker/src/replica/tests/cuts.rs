@@ -132,6 +132,23 @@ async fn mirrored_batches_are_fenced_and_their_epochs_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_session_deletes_nothing_for_its_source() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(1);
+    cluster.add_to_mirror();
+    let leader = cluster.partition(1, 0);
+    let epoch = leader.status().leader_epoch;
+    leader.append_mirrored(epoch, &mirrored(0, 0, 3)).expect("mirrored");
+    *cluster.sessions_have_lapsed.lock() = true;
+    assert!(matches!(leader.raise_log_start(epoch, Offset(2)), Err(MirrorAppendError::NotLeader)));
+    assert!(matches!(leader.restart_log_at(epoch, Offset(500)), Err(MirrorAppendError::NotLeader)));
+    assert_eq!(leader.status().log_start_offset, Offset(0));
+    *cluster.sessions_have_lapsed.lock() = false;
+    leader.raise_log_start(epoch, Offset(2)).expect("raised");
+    assert_eq!(leader.status().log_start_offset, Offset(2));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_of_a_mirror_follow_a_log_that_starts_anew() {
     let cluster = Cluster::start(2, 1).await;
     cluster.create_topic(1);

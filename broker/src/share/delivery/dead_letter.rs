@@ -26,6 +26,8 @@ use super::partition::{SharePartition, unreadable};
 use super::runs::Cause;
 use super::window::GivenUp;
 use crate::log::unpacked;
+use crate::replica::Partition;
+use crate::unpacking::aside;
 
 /// A topic takes dead letters only if this key is true.
 const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
@@ -36,6 +38,7 @@ const REQUEST_TIMEOUT_MS: i32 = 10_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bounds one read of the log, and the copies of one batch of letters.
 const COPY_BYTES: usize = 512 << 10;
+/// Bounds one batch. After so many bytes in all, a read unpacks no further batch.
 const MOST_UNPACKED_BYTES: usize = 64 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +68,10 @@ pub async fn send(broker: &Surroundings, source: &SharePartition, mut records: &
     };
     let mut copies = Copies::default();
     if target.copy_record {
-        if let Err(error) = copies.read(source, offset, records) {
+        let (replica, wanted) = (partition.clone(), records.to_vec());
+        let read;
+        (read, copies) = aside(move || (copies.read(&replica, offset, &wanted), copies)).await;
+        if let Err(error) = read {
             warn!(%group, %partition, offset, %error, "a dead letter goes without key and value");
         }
         records = &records[..copies.places.len().max(1)];
@@ -93,20 +99,28 @@ pub async fn send(broker: &Surroundings, source: &SharePartition, mut records: &
 
 impl Copies {
     /// Copies as many records as one read gives. A record that compaction has removed has neither key nor value.
-    fn read(&mut self, source: &SharePartition, from: i64, wanted: &[GivenUp]) -> Result<(), DeliveryError> {
-        let Some(slice) = source.replica.replicated_batches(Offset(from), COPY_BYTES)? else { return Ok(()) };
-        let mut wanted = wanted.iter().map(|record| record.offset).peekable();
-        let bytes = slice.read().map_err(unreadable)?;
-        for batch in batches(&bytes) {
+    fn read(&mut self, source: &Partition, from: i64, wanted: &[GivenUp]) -> Result<(), DeliveryError> {
+        let Some(slice) = source.replicated_batches(Offset(from), COPY_BYTES)? else { return Ok(()) };
+        self.take(&slice.read().map_err(unreadable)?, wanted.iter().map(|record| record.offset))
+    }
+
+    fn take(&mut self, bytes: &[u8], wanted: impl Iterator<Item = i64>) -> Result<(), DeliveryError> {
+        let mut wanted = wanted.peekable();
+        let mut unpacked_bytes = 0;
+        for batch in batches(bytes) {
+            if unpacked_bytes >= MOST_UNPACKED_BYTES {
+                break;
+            }
             let batch = batch.map_err(unreadable)?;
             if wanted.peek().is_none_or(|offset| *offset > batch.header.last_offset()) {
                 continue;
             }
             let compression = batch.header.compression().map_err(unreadable)?;
             let body = unpacked(compression, batch.body(), MOST_UNPACKED_BYTES).map_err(unreadable)?;
+            unpacked_bytes += body.len();
             for record in Records::new(&body, batch.header.records_count) {
                 let record = record.map_err(unreadable)?;
-                let found = batch.header.base_offset + i64::from(record.offset_delta);
+                let found = batch.header.base_offset.saturating_add(i64::from(record.offset_delta));
                 while let Some(offset) = wanted.next_if(|offset| *offset <= found) {
                     self.push(if offset == found { [record.key, record.value] } else { [None, None] });
                 }
@@ -219,5 +233,20 @@ async fn call(broker: &Surroundings, to: BrokerId, request: Request) -> Result<(
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Err(Failure::TooLarge),
         _ if code.retriable() => Err(Failure::Passing(why)),
         _ => Err(Failure::Lasting(why)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::bombs::bomb;
+
+    #[test]
+    fn threat_one_read_of_dead_letters_unpacks_many_bombs() {
+        let log = [bomb(0, 33), bomb(33, 33), bomb(66, 33)].concat();
+        let mut copies = Copies::default();
+        // No batch has a record at its last offset. The next batch shows that this record is absent.
+        copies.take(&log, [32, 65, 98].into_iter()).unwrap();
+        assert_eq!(copies.places, [[None, None]]);
     }
 }

@@ -24,7 +24,8 @@ use crate::coordinator::Peers;
 use crate::coordinator::share_states::{ShareKey, ShareStateError, ShareStates, StateWrite};
 use crate::metadata::{DynamicBrokerConfig, MetadataCache};
 use crate::replica::fetch_session::PartitionKey;
-use crate::replica::read::{Isolation, OffsetQuery};
+use crate::replica::list_offset::{ListLimits, OffsetQuery};
+use crate::replica::read::Isolation;
 use crate::replica::{Partition, PartitionError, ReadFailure, ReplicaManager};
 
 /// Dead letters that a keeper sends together.
@@ -265,10 +266,14 @@ impl Keeper {
                 OffsetQuery::Timestamp(broker.clock.now_ms().saturating_sub(age_ms).max(0))
             }
         };
+        let mut limits = ListLimits::default();
         loop {
             let changed = replica.changed();
             let end = replica.status().high_watermark;
-            match replica.list_offset(Some(*leader_epoch), query, Isolation::ReadUncommitted) {
+            match replica
+                .list_offset(Some(*leader_epoch), query, Isolation::ReadUncommitted, &mut limits)
+                .await
+            {
                 Err(ReadFailure::OffsetNotAvailable) => changed.await,
                 // If no record is young enough, the group begins with the next record.
                 listed => return Ok(listed?.map_or(end, |found| found.offset)),

@@ -14,6 +14,7 @@ use super::change::{alter_mirror, configs_of};
 use super::check::{Checks, check_source};
 use super::choice::list_mirrors;
 use super::create::create_mirror;
+use super::exclusion::{ConfigConsent, NewlyCopied};
 use super::gather::describe_all;
 use super::selection::Selection;
 use super::wish::{Difference, Stored, Wish, in_force, is_secret};
@@ -39,6 +40,8 @@ pub struct ApplyArguments {
     /// Go on even if a check of a source fails.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    consent: ConfigConsent,
     /// Change nothing. The exit code is 4 if the command would change something.
     #[arg(long)]
     dry_run: bool,
@@ -71,6 +74,7 @@ struct Plan {
     checks: Checks,
     /// The keys to set. `None`: the mirror does not exist.
     changes: Option<BTreeMap<String, Option<String>>>,
+    newly_copied: Option<NewlyCopied>,
     rows: Vec<Row>,
 }
 
@@ -92,7 +96,11 @@ impl Plan {
             }
         };
         rows.extend(topic_rows(&wish, &checks, topics)?);
-        Ok(Plan { wish, checks, changes, rows })
+        let newly_copied = match &changes {
+            Some(changes) => NewlyCopied::ask(session, mirror, changes).await?,
+            None => None,
+        };
+        Ok(Plan { wish, checks, changes, newly_copied, rows })
     }
 
     async fn carry_out(&self, session: &mut Session) -> Result<(), Failure> {
@@ -162,13 +170,19 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         verdict
             .map_err(|why| Failure::refused(format!("mirror {mirror}: {why}. To go on anyway: --force")))?;
     }
+    for plan in &plans {
+        if let Some(copied) = &plan.newly_copied {
+            copied.check(&plan.wish.mirror, arguments.consent)?;
+        }
+    }
     let changes = rows.iter().filter(|row| row.action != LEFT_ALONE).count();
     if changes == 0 {
         return output::done("Nothing to change.", json!({ "changed": 0 }));
     }
     if arguments.dry_run {
         let (flags, file) = (session.site().flags(), words::quoted(&arguments.file.to_string_lossy()));
-        let next = output::next(format!("kagami mirror apply {flags} -f {file}"));
+        let consent = if arguments.consent.delete_older_records { " --delete-older-records" } else { "" };
+        let next = output::next(format!("kagami mirror apply {flags} -f {file}{consent}"));
         let found = words::count(changes, "difference");
         return Err(Failure::Differs(format!("{found}, nothing was changed. To follow the file: {next}")));
     }
@@ -190,8 +204,13 @@ fn show(plans: &[Plan], rows: &[Row]) {
         output::print_table(&headings.each_ref().map(String::as_str), rows.iter().map(cells).collect());
     }
     let differences = rows.iter().map(|row| COLUMNS.into_iter().zip(row.cells()).collect::<Value>());
-    let sources =
-        plans.iter().map(|plan| json!({ "mirror": plan.wish.mirror, "checks": plan.checks.as_value() }));
+    let sources = plans.iter().map(|plan| {
+        let mut source = json!({ "mirror": plan.wish.mirror, "checks": plan.checks.as_value() });
+        if let Some(copied) = &plan.newly_copied {
+            source["older"] = copied.as_value();
+        }
+        source
+    });
     output::fields(
         json!({ "differences": differences.collect::<Value>(), "sources": sources.collect::<Value>() }),
     );

@@ -32,6 +32,7 @@ pub struct Preview {
     pub writable: usize,
     pub missing: Missing,
     pub cuts: Cuts,
+    stops_patterns: bool,
     is_all: bool,
     /// Holds only the chosen topics.
     look: MirrorLook,
@@ -42,6 +43,14 @@ pub struct FailedOver {
     pub before: Preview,
     pub standing: Standing,
     pub took: Duration,
+}
+
+/// The controller also stops the patterns if a request names the last topics that the mirror copies.
+fn takes_the_rest(look: &MirrorLook, chosen: &BTreeSet<String>) -> bool {
+    let copied =
+        look.partitions.iter().filter(|one| one.partition >= 0 && !one.writable && !one.failover_accepted);
+    let mut copied = copied.peekable();
+    copied.peek().is_some() && copied.all(|one| chosen.contains(&one.topic))
 }
 
 impl Preview {
@@ -57,8 +66,13 @@ impl Preview {
         // What an expression means is settled once: a topic that comes while the command runs was not asked for.
         let chosen = selection.choose(names);
         if chosen.is_empty() && !(selection.is_all() && look.head.patterns_active) {
-            return Err(Failure::refused(format!("no topic of mirror {mirror} matches")));
+            return Err(Failure::refused(match selection.is_all() {
+                true => format!("mirror {mirror} has no topic, so there is nothing to fail over"),
+                false => format!("no topic of mirror {mirror} matches"),
+            }));
         }
+        let stops_patterns =
+            look.head.patterns_active && (selection.is_all() || takes_the_rest(&look, &chosen));
         look.partitions.retain(|partition| chosen.contains(&partition.topic));
         let copies: Vec<_> =
             look.partitions.iter().filter(|partition| !partition.writable).cloned().collect();
@@ -68,6 +82,7 @@ impl Preview {
             missing: Missing::of(&copies, look.at_ms),
             cuts: Cuts::of(&copies),
             topics: chosen.into_iter().collect(),
+            stops_patterns,
             is_all: selection.is_all(),
             look,
         })
@@ -104,7 +119,15 @@ impl Preview {
         })
     }
 
+    pub fn patterns_row(&self, source: &str) -> Option<(&'static str, String)> {
+        let text = format!("the patterns of the mirror stop, so the brokers add no new topic of {source}");
+        self.stops_patterns.then_some(("new topics", text))
+    }
+
     pub fn headline(&self, source: &str) -> String {
+        if self.topics.is_empty() {
+            return "The mirror has no topic, so there is nothing to fail over.".to_owned();
+        }
         let all = format!("{} of {}", count(self.partitions, "partition"), count(self.topics.len(), "topic"));
         match self.is_done() {
             true => format!("Writable here already: {all}."),
@@ -122,6 +145,9 @@ impl Preview {
     }
 
     fn rows_without_cuts(&self, source: &str) -> Vec<(&'static str, String)> {
+        if self.topics.is_empty() {
+            return Vec::from_iter(self.patterns_row(source));
+        }
         let mut rows = self.missing.rows(source);
         let pending = self.look.partitions.iter().filter(|partition| partition.partition < 0);
         let pending = words::some_of(pending.map(|partition| &partition.topic));
@@ -138,6 +164,7 @@ impl Preview {
         rows.extend(
             untold.iter().map(|(why, names)| ("no answer", format!("{}: {why}", words::some_of(names)))),
         );
+        rows.extend(self.patterns_row(source));
         rows.extend(self.drill_row().map(|text| ("drill", text)));
         if !self.is_done() {
             rows.extend(group_offsets::failover_rows(self.look.head.group_offsets.as_ref(), self.look.at_ms));
@@ -226,4 +253,29 @@ pub async fn fail_over(
     let began = Instant::now();
     let before = begin(session, mirror, selection, command).await?;
     finish(session, mirror, before, began, progress).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::gather::DescribedPartition;
+
+    #[test]
+    fn the_failover_of_the_last_copied_topics_takes_the_rest() {
+        let rows = [("a", 0, false), ("b", 0, false), ("stopping", 0, true), ("pending", -1, false)];
+        let partitions = rows.map(|(topic, partition, failover_accepted)| DescribedPartition {
+            topic: topic.to_owned(),
+            partition,
+            failover_accepted,
+            ..Default::default()
+        });
+        let look = MirrorLook { partitions: partitions.to_vec(), head: Default::default(), at_ms: 0 };
+        for (chosen, takes) in [("a b", true), ("a", false), ("stopping pending", false)] {
+            assert_eq!(
+                takes_the_rest(&look, &chosen.split(' ').map(str::to_owned).collect()),
+                takes,
+                "{chosen}"
+            );
+        }
+    }
 }

@@ -72,7 +72,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
         }
-        if !seen.is_done() || seen.look.head.drill.is_some() {
+        if !seen.is_done() || seen.stops_patterns || seen.look.head.drill.is_some() {
             consent.ask("the mirror's name", &mirror).await?;
         }
         session.renew();
@@ -116,15 +116,19 @@ fn note(preview: &Preview, writable: usize) {
     output::fields(json!({
         "topics": preview.topics, "partitions": preview.partitions, "writable": writable, "took_ms": null,
         "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
-        "group_offsets": preview.group_offsets_value(),
+        "group_offsets": preview.group_offsets_value(), "stops_patterns": preview.stops_patterns,
     }));
 }
 
 async fn report(session: &mut Session, mirror: &str, FailedOver { before, standing, took }: &FailedOver) {
     note(before, standing.done);
     output::fields(json!({ "left": standing.left }));
-    println!("{}", lines(&before.cuts.rows(before.look.at_ms)));
     let flags = session.site().flags();
+    if before.topics.is_empty() && standing.left.is_empty() {
+        let status = output::next(format!("kagami status {flags}"));
+        return println!("This command shows how to start the patterns again: {status}");
+    }
+    println!("{}", lines(&before.cuts.rows(before.look.at_ms)));
     if !standing.left.is_empty() {
         let status = output::next(format!("kagami status {flags}"));
         return println!("{} writable. The failover goes on. Look: {status}", standing.share());

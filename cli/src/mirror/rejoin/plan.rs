@@ -90,7 +90,7 @@ impl Plan {
             let cuts: Cuts = cuts_of(topic).collect();
             let to_copy =
                 topic.partitions.iter().map(|one| (one.records_to_copy >= 0).then_some(one.records_to_copy));
-            let to_copy = to_copy.sum::<Option<i64>>().map_or("unknown".to_owned(), words::number);
+            let to_copy = words::total_if_known(to_copy).map_or("unknown".to_owned(), words::number);
             vec![
                 topic.name.to_string(),
                 words::number(topic.partitions.len()),

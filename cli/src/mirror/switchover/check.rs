@@ -144,7 +144,7 @@ pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Resul
             None if led < partition_count(topics) => {
                 "some partitions of the copy have too few replicas in sync".to_owned()
             }
-            None if has_offsets => break partitions.iter().map(|partition| partition.lag).sum::<i64>(),
+            None if has_offsets => break words::total(partitions.iter().map(|partition| partition.lag)),
             None => "no full round of group offsets ends".to_owned(),
             Some(why) => why,
         };

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::config::MirrorConfig;
 use common::config::mirror::TopicPropertiesExclude;
 use common::config::topic::validate_topic_config;
 use protocol::messages::DescribeConfigsRequest;
@@ -13,13 +12,12 @@ use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 
 use super::pair::{Pair, pause_since, topic_names};
-use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::mirror::change::{configs_of, text};
+use crate::mirror::exclusion::{EXCLUDE, excluded};
 use crate::session::Session;
 use crate::terminal;
 
-const EXCLUDE: &str = "mirror.topic.properties.exclude";
 const TOPIC_RESOURCE: i8 = 2;
 /// The source of a config that is set on the topic itself.
 const TOPIC_CONFIG: i8 = 1;
@@ -30,6 +28,7 @@ pub const LAST_LOOK: Duration = Duration::from_secs(1);
 
 type Configs = BTreeMap<String, String>;
 
+#[derive(Clone)]
 pub struct Comparison {
     excluded: TopicPropertiesExclude,
     /// The topics that have not been equal yet.
@@ -78,14 +77,6 @@ pub async fn await_equal(pair: &mut Pair, topics: &[TopicStanding]) -> Result<()
     }
     terminal::clear_progress();
     Ok(())
-}
-
-/// Reads the list as the brokers do. They never read it without an address, so any address stands in.
-fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, Failure> {
-    let mut values = Configs::from([(BOOTSTRAP_SERVERS.to_owned(), "source:9092".to_owned())]);
-    values.extend(list.map(|list| (EXCLUDE.to_owned(), list)));
-    let config = MirrorConfig::from_values(&values).map_err(|error| Failure::refused(error.to_string()))?;
-    Ok(config.topic_properties_exclude)
 }
 
 /// The mirror never copies an excluded key, or a value of Apache Kafka that Kagami refuses.

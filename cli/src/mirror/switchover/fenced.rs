@@ -23,6 +23,7 @@ struct Run<'a> {
     pair: &'a mut Pair,
     machine: Switchover,
     waits_for: String,
+    may_have_ticket: bool,
 }
 
 /// Ends when the copy's controller has begun the release. Gives the start of the pause, if this command saw the start.
@@ -37,7 +38,7 @@ pub async fn hand_over(
     let (began, max_pause) = (Instant::now(), pair.arguments.max_pause);
     pair.go_on_for(max_pause + LIFT_PATIENCE);
     let waits_for = "the source has not confirmed the fence".to_owned();
-    let mut run = Run { pair, machine: Switchover::new(topics.to_vec()), waits_for };
+    let mut run = Run { pair, machine: Switchover::new(topics.to_vec()), waits_for, may_have_ticket: false };
     let drained = tokio::select! {
         drained = Box::pin(run.drain(began, with_groups, configs)) => Some(drained),
         () = interrupts.pressed() => Some(Err(Failure::Interrupted("interrupted".to_owned()).into())),
@@ -46,7 +47,8 @@ pub async fn hand_over(
     let late = || Failure::timed_out(format!("after {}, {}", words::duration(max_pause), run.waits_for));
     let mut result = drained.unwrap_or_else(|| Err(late().into()));
     run.pair.renew();
-    if result.is_ok() {
+    let has_begun_step_4 = result.is_ok();
+    if has_begun_step_4 {
         result = despite(interrupts, Box::pin(run.seal_and_take_over())).await;
     }
     let failure = match result {
@@ -60,7 +62,7 @@ pub async fn hand_over(
             Err(_) => Failure::refused(why),
         },
     };
-    let outlook = Box::pin(run.give_up(progress)).await;
+    let outlook = Box::pin(run.give_up(progress, has_begun_step_4)).await;
     Err(and(failure, &format!("{outlook}. Run the switchover again: {}", run.pair.again())))
 }
 
@@ -92,6 +94,8 @@ pub async fn copy_offsets(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(
 
 impl Run<'_> {
     async fn ask(&mut self, side: Side, action: FenceAction) -> Result<(), Stop> {
+        fault::point("switchover.before", format!("{action:?}")).await;
+        self.may_have_ticket |= action == FenceAction::Expect;
         let duration_ms = match action {
             FenceAction::Set => self.pair.arguments.max_pause.as_millis() as i64,
             _ => self.pair.move_clients_ms(),
@@ -103,12 +107,7 @@ impl Run<'_> {
             .map_err(|_| Stop::Outdated(format!("the fence was lifted; {}", self.waits_for)))
     }
 
-    async fn drain(
-        &mut self,
-        began: Instant,
-        with_groups: bool,
-        mut configs: Comparison,
-    ) -> Result<(), Stop> {
+    async fn drain(&mut self, began: Instant, with_groups: bool, configs: Comparison) -> Result<(), Stop> {
         self.ask(Side::Source, FenceAction::Set).await?;
         let ((source, _), since_ms) = (self.pair.names(), self.machine.fence.since_ms);
         let (topics, since) = (words::count(self.machine.topics.len(), "topic"), words::rfc3339(since_ms));
@@ -118,6 +117,20 @@ impl Run<'_> {
             &format!("{source} refuses writes to {topics} since {since}; producers wait and try again"),
         )
         .await;
+        while self.machine.step != Step::Ask(Side::Source, FenceAction::Seal) {
+            Box::pin(self.await_copy(began, with_groups, configs.clone())).await?;
+            Box::pin(self.take_ticket()).await?;
+        }
+        step_done(3, &drained_text(&self.machine.topics, with_groups)).await;
+        Ok(())
+    }
+
+    async fn await_copy(
+        &mut self,
+        began: Instant,
+        with_groups: bool,
+        mut configs: Comparison,
+    ) -> Result<(), Stop> {
         let mut progress = terminal::Progress::begin();
         while self.machine.step != Step::CopyOffsets {
             if let Step::Ask(side, action) = self.machine.step {
@@ -150,31 +163,43 @@ impl Run<'_> {
         if with_groups {
             copy_offsets(self.pair, &self.machine.topics).await?;
         }
-        step_done(3, &drained_text(&self.machine.topics, with_groups)).await;
         self.machine.offsets_copied();
+        Ok(())
+    }
+
+    /// Ends when the leaders of the copy have confirmed the ticket, or when the drain must begin anew.
+    async fn take_ticket(&mut self) -> Result<(), Stop> {
+        self.waits_for = "the copy has not confirmed the ticket".to_owned();
+        let (since, mut progress) = (Instant::now(), terminal::Progress::begin());
+        while let Step::Ask(Side::Copy, action) = self.machine.step {
+            self.ask(Side::Copy, action).await?;
+            let here = self.pair.ends(Side::Copy, &self.machine.topics).await?;
+            if let Err(hindrance) = self.machine.confirmed(&here) {
+                self.waits_for = hindrance.to_string();
+                progress.show(&self.waits_for);
+                pause_since(since).await;
+            }
+        }
         Ok(())
     }
 
     async fn seal_and_take_over(&mut self) -> Result<(), Stop> {
         while let Step::Ask(side, action) = self.machine.step {
-            fault::point("switchover.before", format!("{action:?}")).await;
             self.ask(side, action).await?;
         }
         Ok(())
     }
 
     /// Says who takes writes now. A permanent fence stays.
-    async fn give_up(&mut self, progress: Progress) -> String {
+    async fn give_up(&mut self, progress: Progress, has_begun_step_4: bool) -> String {
         let (source, copy) = self.pair.names();
         let topics = named(&self.machine.topics);
         let request = |action| AlterFenceRequest { action, topics: topics.clone(), ..Default::default() };
-        let has_begun_step_4 =
-            matches!(self.machine.step, Step::Ask(Side::Copy, _) | Step::Ask(_, FenceAction::Seal));
         let was_sealed = progress == Progress::Sealed || self.machine.fence.stage == FenceStage::Permanent;
         self.pair.go_on_for(LIFT_PATIENCE);
         match self.pair.alter(Side::Source, request(FenceAction::Lift)).await {
             Ok(_) => {
-                if has_begun_step_4 {
+                if self.may_have_ticket {
                     // If this request fails, `status` at the copy shows the ticket until the next switchover.
                     let _ = self.pair.alter(Side::Copy, request(FenceAction::Withdraw)).await;
                 }

@@ -92,7 +92,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
         return stranded::require_none(&pair, &stranded);
     }
     // These topics get a message of their own.
-    pair.known_to_stay.extend(stranded.iter().cloned());
+    pair.known_to_stay.extend(stranded.values().flatten().cloned());
     let mut interrupts = interrupt::take_over();
     let mut paused_at = None;
     if progress < Progress::TakenOver {

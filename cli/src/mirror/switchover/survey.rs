@@ -138,7 +138,10 @@ fn judge(
             });
         }
         let obstacles = [
-            (there.partitions == 0, "does not exist with the id of the copy"),
+            (
+                there.partitions == 0,
+                "does not exist with the id of the copy. First fail that topic over at the copy, or delete it there",
+            ),
             (!there.released, "is a read-only copy itself"),
             (there.fence.is_some(), "is part of a switchover to another cluster"),
             (there.partitions != here.partitions, "has partitions that the copy does not have yet"),

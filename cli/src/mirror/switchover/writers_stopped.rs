@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::client::QUICK;
-use common::switchover::{Ends, Side, named};
+use common::switchover::{Ends, Hindrance, Side, named};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{BrokerId, ListOffsetsRequest};
 use protocol::mirror::AlterFenceRequest;
@@ -40,9 +40,10 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
         Box::pin(super::earlier::keep_switched(pair, &mut topics)).await?;
     }
     output::fields(json!({ "topics": topic_names(&topics), "partitions": partition_count(&topics) }));
+    let mut compared = None;
     if is_copying {
         interrupt::last_line("interrupted. Nothing was changed".to_owned());
-        Box::pin(drain(pair, &topics)).await?;
+        compared = Some(Box::pin(drain(pair, &topics)).await?);
     } else {
         for number in 1..=3 {
             step_done(number, DONE_BEFORE).await;
@@ -51,7 +52,7 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
     if pair.arguments.dry_run {
         show_step(4, "-", &format!("{copy} would take writes"));
     } else {
-        despite(&mut interrupt::take_over(), Box::pin(hand_over(pair, &topics, is_copying))).await?;
+        despite(&mut interrupt::take_over(), Box::pin(hand_over(pair, &topics, compared))).await?;
     }
     show_step(5, "-", &format!("left out. {source} still takes writes: keep its writers stopped"));
     if !pair.arguments.dry_run {
@@ -60,7 +61,8 @@ pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure> {
+/// Gives what the leaders of the copy told when the logs were equal.
+async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, Failure> {
     let (source, _) = pair.names();
     Box::pin(require_open_source(pair, topics)).await?;
     let lag = words::count(Box::pin(copy_is_healthy(pair, topics)).await?, "record");
@@ -79,7 +81,9 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure>
         &format!("no fence; the log ends at {source} stood still for {}", words::duration(STILL_FOR)),
     )
     .await;
-    while let Err(hindrance) = pair.ends(Side::Copy, topics).await?.equal(&first, topics) {
+    let compared = loop {
+        let here = pair.ends(Side::Copy, topics).await?;
+        let Err(hindrance) = here.equal(&first, topics) else { break here };
         require_still(pair, topics, &first).await?;
         if began.elapsed() > STILL_FOR + pair.arguments.max_pause {
             return Err(Failure::timed_out(format!(
@@ -87,7 +91,7 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure>
             )));
         }
         pause_since(began).await;
-    }
+    };
     Box::pin(super::configs::await_equal(pair, topics)).await?;
     Box::pin(super::acls::await_round(pair, topics)).await?;
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
@@ -98,21 +102,41 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Failure>
     Box::pin(require_open_source(pair, topics)).await?;
     require_still(pair, topics, &first).await?;
     step_done(3, &drained_text(topics, with_groups)).await;
-    Ok(())
+    Ok(compared)
 }
 
-async fn hand_over(pair: &mut Pair, topics: &[TopicStanding], is_copying: bool) -> Result<(), Failure> {
-    let (source, copy) = pair.names();
-    if is_copying {
-        let request = |action, ticket| AlterFenceRequest {
-            action,
-            ticket,
-            topics: named(topics),
-            ..Default::default()
-        };
+async fn take_over(pair: &mut Pair, topics: &[TopicStanding], compared: &Ends) -> Result<(), Failure> {
+    let request =
+        |action, ticket| AlterFenceRequest { action, ticket, topics: named(topics), ..Default::default() };
+    pair.go_on_for(pair.arguments.max_pause + pair.arguments.target.common.timeout());
+    let began = Instant::now();
+    let hindrance = loop {
         let marked = pair.alter(Side::Copy, request(FenceAction::Expect, -1)).await?;
         let ticket = marked.first().and_then(|topic| topic.fence.as_ref()).map_or(-1, |mark| mark.version);
-        pair.alter(Side::Copy, request(FenceAction::TakeOver, ticket)).await?;
+        match pair.ends(Side::Copy, topics).await?.unchanged(compared, topics, ticket) {
+            Ok(()) => {
+                pair.alter(Side::Copy, request(FenceAction::TakeOver, ticket)).await?;
+                return Ok(());
+            }
+            Err(Hindrance::TicketUnconfirmed(_)) if began.elapsed() < pair.arguments.max_pause => {
+                pause_since(began).await;
+            }
+            Err(hindrance) => break hindrance,
+        }
+    };
+    // If this request fails, `status` at the copy shows the ticket until the next switchover.
+    let _ = pair.alter(Side::Copy, request(FenceAction::Withdraw, -1)).await;
+    Err(Failure::refused(format!(
+        "{hindrance}. Nothing was changed. Run the switchover again: {}",
+        pair.again()
+    )))
+}
+
+/// Without `compared`, an earlier command has made the copy take over.
+async fn hand_over(pair: &mut Pair, topics: &[TopicStanding], compared: Option<Ends>) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
+    if let Some(compared) = compared {
+        Box::pin(take_over(pair, topics, &compared)).await?;
     }
     let took = await_release(pair, topics, None).await?;
     // Nothing holds a writer back, so a record may have come at the last moment.
@@ -126,7 +150,7 @@ async fn hand_over(pair: &mut Pair, topics: &[TopicStanding], is_copying: bool) 
             let released_at = here.get(key).map(|end| end.release_offset).filter(|offset| *offset >= 0)?;
             Some((end.log_end_offset - released_at).max(0))
         });
-        if let Some(missing) = lacking.sum::<Option<i64>>() {
+        if let Some(missing) = words::total_if_known(lacking) {
             break missing;
         }
         pause_since(began).await;

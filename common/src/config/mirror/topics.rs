@@ -38,6 +38,12 @@ pub fn has_active_patterns(image: &MetadataImage, mirror: &str) -> bool {
         && expressions(value(image, mirror, INCLUDE)).next().is_some()
 }
 
+/// The value of `INCLUDE`, if a failover has stopped these patterns.
+pub fn stopped_patterns<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    let is_stopped = image.mirrors.get(mirror)?.mode.patterns_stopped;
+    Some(value(image, mirror, INCLUDE)).filter(|value| is_stopped && expressions(value).next().is_some())
+}
+
 #[derive(Clone, Debug)]
 pub struct StandingPatterns {
     include: Patterns,

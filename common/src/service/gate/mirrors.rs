@@ -12,9 +12,9 @@ use protocol::rights::{Kind, Verb};
 use uuid::Uuid;
 
 use super::Denied;
-use crate::config::mirror::topics::has_active_patterns;
+use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use crate::ids::TopicId;
-use crate::security::acl::Resource;
+use crate::security::acl::{Operation, Resource};
 use crate::service::Call;
 
 /// `None`: the client has its rights on all topics.
@@ -105,6 +105,10 @@ pub fn shown(
 fn add_mode(call: &Call, described: &mut DescribedMirror) {
     let Some(mirror) = call.image.mirrors.get(described.mirror_name.as_str()) else { return };
     described.patterns_active = has_active_patterns(&call.image, &mirror.name);
+    described.stopped_patterns = stopped_patterns(&call.image, &mirror.name).map(|patterns| {
+        let may_read = call.may_quietly(Operation::DescribeConfigs, Resource::Mirror(&mirror.name));
+        if may_read { patterns.to_owned().into() } else { "".into() }
+    });
     described.pause = mirror.mode.pause.map(|pause| pause.described());
     let sees = |topic: &str| call.sees(Resource::Topic(topic));
     described.drill = mirror.mode.drill.as_ref().map(|drill| drill.described(&call.image, sees));

@@ -129,6 +129,7 @@ fn detail(
         partition_index: index,
         leader_id: BrokerId(partition.registration.leader.map_or(-1, |leader| leader.0)),
         writable: topic.is_writable(index),
+        failover_accepted: topic.is_failover_accepted(),
         ..Default::default()
     };
     let term = context.controller.status().borrow().term;

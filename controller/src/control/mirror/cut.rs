@@ -213,6 +213,11 @@ pub fn raise(
     if request.minimum <= partition.registration.leader_epoch {
         return Ok(Vec::new());
     }
+    // A cut has no such ceiling: its epoch comes from the own log, and a failover must work above the ceiling too.
+    if request.minimum > LeaderEpoch::HIGHEST_IMPORTED {
+        let why = format!("leader epoch {} lies above {}", request.minimum, LeaderEpoch::HIGHEST_IMPORTED);
+        return refuse(ErrorCode::InvalidRequest, why);
+    }
     let raised = raised_epoch(partition.registration.leader_epoch, request.minimum.0)?;
     Ok(vec![MetadataRecord::PartitionChange {
         topic_id: topic.id,

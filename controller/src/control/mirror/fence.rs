@@ -278,6 +278,7 @@ impl Change<'_> {
 
 /// A client that moves here ignores leaders with a lower epoch than it has seen at the source. The STOPPING cut adds 1.
 fn raised_epochs(topic: &TopicImage, at_source: i32) -> impl Iterator<Item = MetadataRecord> {
+    let at_source = at_source.min(LeaderEpoch::HIGHEST_IMPORTED.0);
     (0..).zip(&topic.partitions).filter_map(move |(partition, image)| {
         let jump = i64::from(at_source) - i64::from(image.registration.leader_epoch.0);
         let change = PartitionChange { leader_epoch: Some(LeaderEpoch(at_source)), ..Default::default() };
@@ -287,4 +288,25 @@ fn raised_epochs(topic: &TopicImage, at_source: i32) -> impl Iterator<Item = Met
             change,
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::metadata::record::PartitionRegistration;
+
+    use super::*;
+    use crate::control::testing::*;
+
+    #[test]
+    fn a_take_over_raises_no_epoch_above_the_ceiling() {
+        let ceiling = LeaderEpoch::HIGHEST_IMPORTED.0;
+        for (own, after) in [(ceiling - 9, ceiling), (ceiling + 1, ceiling + 1)] {
+            let (mut image, leader_epoch) = (with_brokers(&[1]), LeaderEpoch(own));
+            let partition = PartitionRegistration { leader_epoch, ..registration(&[1], &[1], Some(1)) };
+            add_topic(&mut image, "t", topic_id(1), vec![partition]);
+            let records = raised_epochs(image.topic("t").unwrap(), own + 999_000).collect();
+            replay(&mut image, records);
+            assert_eq!(image.topic("t").unwrap().partitions[0].registration.leader_epoch.0, after);
+        }
+    }
 }

@@ -251,7 +251,7 @@ fn a_loss_names_high_watermark_and_log_end_and_belongs_to_no_association() {
 }
 
 #[test]
-fn counterexample_16_a_late_source_deleted_puts_no_suffix_on_a_newer_association() {
+fn counterexample_16_a_source_deleted_puts_no_suffix_and_marks_no_newer_association() {
     let (mut image, association) = mirrored();
     let report = |association| Proposal::SourceDeleted {
         topic_id: topic_id(1),
@@ -260,17 +260,17 @@ fn counterexample_16_a_late_source_deleted_puts_no_suffix_on_a_newer_association
     };
     commit(&mut image, report(association));
     let mirror = image.topic("t").unwrap().mirror.clone().unwrap();
-    assert_eq!((mirror.removed, mirror.source_gone), (true, Some(SourceGone::MadeAnew)));
+    assert_eq!((mirror.removed, mirror.source_gone), (false, Some(SourceGone::MadeAnew)));
     assert_eq!(ask(&image, report(association)).unwrap(), vec![], "reported twice");
     let newer = set_mirror_name(&mut image, "t", "m");
     assert_eq!(image.topic("t").unwrap().mirror.as_ref().unwrap().source_gone, None, "of the earlier one");
     assert_eq!(ask(&image, report(association)).unwrap_err(), ErrorCode::InvalidRequest);
-    assert_eq!(ask(&image, report(newer)).unwrap().len(), 2);
+    assert_eq!(ask(&image, report(newer)).unwrap().len(), 1);
 }
 
 #[test]
 fn raises_only_lift_and_only_mirrors() {
-    let (mut image, _) = mirrored();
+    let (mut image, association) = mirrored();
     let raise = |image: &MetadataImage, minimum| {
         Proposal::Raise(RaiseRequest { id: id(0), leader_epoch: epoch(image), minimum: LeaderEpoch(minimum) })
     };
@@ -280,6 +280,16 @@ fn raises_only_lift_and_only_mirrors() {
     commit(&mut image, proposal);
     assert_eq!(epoch(&image), LeaderEpoch(30));
     assert_eq!(image.partition(id(0)).unwrap().registration.leader, Some(BrokerId(1)));
+    // Many raises end at the ceiling, and a cut still works there.
+    let ceiling = LeaderEpoch::HIGHEST_IMPORTED;
+    while epoch(&image) < ceiling {
+        let proposal = raise(&image, ceiling.0.min(epoch(&image).0 + 999_000));
+        commit(&mut image, proposal);
+    }
+    assert_eq!(ask(&image, raise(&image, ceiling.0 + 1)).unwrap_err(), ErrorCode::InvalidRequest);
+    let cut = cut_request(&image, CutKind::Preparing, Some(association), 0);
+    commit(&mut image, Proposal::Cut(CutRequest { highest_batch_epoch: ceiling, ..cut }));
+    assert_eq!(epoch(&image), ceiling.next());
     let mut ordinary = with_brokers(&[1]);
     add_topic(&mut ordinary, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
     assert_eq!(ask(&ordinary, raise(&ordinary, 30)).unwrap_err(), ErrorCode::InvalidRequest);

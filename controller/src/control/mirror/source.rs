@@ -11,7 +11,6 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, SourceGone};
 use protocol::error_code::ErrorCode;
 
-use super::topics::removed;
 use crate::control::partition_count::grow;
 use crate::control::placement::{PlacementSpec, place};
 use crate::control::result::{ControlError, refuse};
@@ -67,8 +66,8 @@ pub fn source_cluster(
     }])
 }
 
-/// A confirmed deletion at the source appends the suffix, unless the report is of an earlier association
-/// (rules.md#association).
+/// A confirmed deletion at the source marks the association, unless the report is of an earlier association
+/// (rules.md#association). Only an operator appends the suffix: the topic may live on in a third cluster (ADR 42).
 pub fn source_deleted(
     image: &MetadataImage,
     topic_id: TopicId,
@@ -80,13 +79,13 @@ pub fn source_deleted(
     };
     match &topic.mirror {
         Some(mirror) if mirror.association == association => {
-            let why = MetadataRecord::MirrorSourceGone { topic_id, association, gone };
-            if mirror.removed {
+            let is_news = match mirror.source_gone {
+                None => !mirror.removed,
                 // The source can make the new topic long after it has deleted the old topic.
-                let is_news = mirror.source_gone == Some(SourceGone::Deleted) && gone == SourceGone::MadeAnew;
-                return done(Vec::from_iter(is_news.then_some(why)));
-            }
-            done(vec![removed(topic, &mirror.mirror), why])
+                Some(known) => known == SourceGone::Deleted && gone == SourceGone::MadeAnew,
+            };
+            let mark = MetadataRecord::MirrorSourceGone { topic_id, association, gone };
+            done(Vec::from_iter(is_news.then_some(mark)))
         }
         _ => refuse(
             ErrorCode::InvalidRequest,

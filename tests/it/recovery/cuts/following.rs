@@ -12,6 +12,8 @@ use crate::support::{MIRROR_RESOURCE, Partition, TOPIC_RESOURCE, batch, values, 
 
 const FLAG: &str = "--delete-older-records";
 const RETENTION: &str = "retention.ms";
+const POLICY: &str = "cleanup.policy";
+const EXCLUDE: &str = "mirror.topic.properties.exclude";
 const DAY_MS: &str = "86400000";
 
 #[tokio::test]
@@ -21,6 +23,8 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
     stage.paris.write("orders", 0, batch(&values("old", 10))).await?;
     stage.caught_up("orders", 0).await?;
 
+    // After the restart below, no refresh with the old list is under way.
+    action(&stage, &format!("alter --cluster berlin --config {EXCLUDE}={POLICY}"), 0).await?;
     action(&stage, "pause --cluster berlin", 0).await?;
     let is_paused =
         |all: &[Partition]| all.iter().any(|of| of.reason.as_deref() == Some("the mirror is paused"));
@@ -62,5 +66,22 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
     let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
     ensure_refused(&stage, &alter(stage.berlin.bootstrap()), 1, "does not lead to the source").await?;
     assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
-    action(&stage, &alter(stage.paris.bootstrap()), 0).await.map(drop)
+    action(&stage, &alter(stage.paris.bootstrap()), 0).await?;
+    a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(&mut stage).await
+}
+
+async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage: &mut Stage) -> Result<()> {
+    stage.paris.set_config(TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
+    await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
+    let file = format!("[{DR}]\nsource = 'paris'\nconfig = {{ '{EXCLUDE}' = 'segment.ms' }}\n");
+    std::fs::write(stage.sites.directory().join("mirrors.toml"), file)?;
+    let alter = format!("alter --cluster berlin --config {EXCLUDE}=");
+    let refuses = |told: &Outcome| {
+        told.code == 1 && told.errors.contains("cleanup.policy of orders from delete to compact")
+    };
+    for line in [&format!("{alter} --dry-run"), &alter, "apply --cluster berlin -f mirrors.toml --force"] {
+        stage.sites.run_until(&format!("mirror {line}"), refuses).await?;
+    }
+    action(stage, &format!("{alter} {FLAG}"), 0).await?;
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", POLICY, "compact").await
 }

@@ -86,7 +86,9 @@ async fn a_transaction_that_an_undo_has_cut_cannot_commit_and_is_aborted() -> Re
         ClusterSpec::new(1, 1).with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "3600000");
     let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
     stage.mirror(&[("orders", 1)]).await?;
-    stage.berlin.client.create_topic("own", 1, 1, &[]).await?;
+    stage.berlin.client.create_topic("own", 2, 1, &[]).await?;
+    let mut whole = Producer::start(stage.berlin.client.another(), "whole", Version::Two, 900_000).await?;
+    whole.send("own", 1, &values("whole", 1)).await?;
     action(&stage, "failover --cluster berlin --all", 0).await?;
     let mut producer = Producer::start(stage.berlin.client.another(), "torn", Version::Two, 900_000).await?;
     for topic in ["orders", "own"] {
@@ -97,6 +99,16 @@ async fn a_transaction_that_an_undo_has_cut_cannot_commit_and_is_aborted() -> Re
     ensure!(!again.contains("cut here        1") && again.contains("cut earlier     1 record"), "{again}");
     let refused = producer.end(true).await.err().and_then(|error| error.downcast::<Refused>().ok());
     assert_eq!(refused, Some(Refused(ApiKey::EndTxn, ErrorCode::InvalidTxnState)));
+
+    // The topic takes writes again, and the transaction grows. The record stays cut.
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    // If the broker's session has lapsed, the coordinator has searched again, and refuses this write too.
+    producer.send("own", 1, &values("more", 1)).await.ok();
+    let refused = producer.end(true).await.err().and_then(|error| error.downcast::<Refused>().ok());
+    assert_eq!(refused, Some(Refused(ApiKey::EndTxn, ErrorCode::InvalidTxnState)));
+    // This transaction is older than the undo, but the topic joins it only now.
+    whole.send("orders", 0, &values("whole", 1)).await?;
+    whole.end(true).await?;
 
     stage.berlin.stop(1)?;
     stage.berlin.restart(1)?;

@@ -200,3 +200,41 @@ async fn a_fenced_topic_that_the_copy_has_deleted_is_named_and_can_still_move() 
     ensure!(stage.berlin.write("orders", 0, batch(&["moved"])).await? == 1);
     stage.paris.await_end("orders", 0, 2).await.map(drop)
 }
+
+/// The topic comes back with the same id, so only its leader can tell that the records are gone.
+#[tokio::test]
+async fn a_switchover_notices_a_topic_that_the_copy_has_added_again_after_the_comparison() -> Result<()> {
+    let mut stage = stage().await?;
+    let (faults, compared) = (stage.sites.faults(), "switchover.step@3");
+    faults.hold(compared)?;
+    let running = stage.sites.spawn(&format!("{TO_BERLIN} --writers-stopped"))?;
+    faults.reached(compared).await?;
+    add_orders_again(&mut stage).await?;
+    stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+    faults.release(compared)?;
+    let told = running.finish().await?;
+    ensure!(told.code == 1 && told.errors.contains("orders-0 has changed since"), "{told:?}");
+
+    let (broker, compared, preparing) =
+        (stage.berlin.faults(1), "switchover.before@Expect", "mirror.cut.send");
+    faults.hold(compared)?;
+    let mut running = stage.sites.spawn(TO_BERLIN)?;
+    faults.reached(compared).await?;
+    // Without its first cut, the new copy stays empty.
+    broker.hold(preparing)?;
+    add_orders_again(&mut stage).await?;
+    broker.reached(preparing).await?;
+    faults.release(compared)?;
+    running.await_text("no leader at the copy says that it copies orders-0").await?;
+    broker.release(preparing)?;
+    let told = running.finish().await?;
+    ensure!(told.code == 0, "{told:?}");
+    ensure!(stage.berlin.write("orders", 0, batch(&["moved"])).await? == 1);
+    Ok(())
+}
+
+async fn add_orders_again(stage: &mut Stage) -> Result<()> {
+    stage.berlin.delete_topic("orders").await?;
+    await_unlisted(stage, "topic", "orders").await?;
+    stage.berlin.add(DR, "orders").await.map(drop)
+}

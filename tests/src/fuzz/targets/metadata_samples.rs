@@ -217,6 +217,10 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::UnregisterBroker { broker_id, broker_epoch }],
         topic(TopicId(Uuid::from_bytes([10; 16])), "new", 3),
         vec![MetadataRecord::RemoveTopic { topic_id: ORDERS }],
+        vec![
+            MetadataRecord::HighEpoch { topic_id: ORDERS, leader_epoch: LeaderEpoch(1_500_000) },
+            MetadataRecord::RemoveTopic { topic_id: ORDERS },
+        ],
         vec![MetadataRecord::PartitionChange { topic_id: ORDERS, partition: 1, change }],
         vec![MetadataRecord::Partition { topic_id: ORDERS, partition: 2, registration: registration() }],
         vec![config(ConfigResourceType::Topic, "orders", "cleanup.policy", None)],

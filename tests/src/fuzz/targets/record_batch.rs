@@ -122,8 +122,10 @@ fn copied(log: &Log, bytes: &[u8], trail: &mut Trail) -> bool {
     trail.note(i32::from(whole == checked));
     for batch in batches(&bytes[..checked]) {
         let Some(batch) = trail.result(batch) else { break };
-        if let Some(records) = trail.result(expand(&batch.header, batch.bytes)) {
-            trail.size(records.len());
+        if let Some(records) = trail.result(expand(&batch.header, &Bytes::copy_from_slice(batch.bytes))) {
+            let count = records.count();
+            assert_eq!(count, batch.header.records_count as usize, "records of a batch that was expanded");
+            trail.size(count);
         }
     }
     if let Some(cleaned) = trail.result(proof::clean(&bytes[..checked], NOW_MS)) {

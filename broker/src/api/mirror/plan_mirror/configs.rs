@@ -4,7 +4,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use common::config::{TopicConfig, TopicConfigSources};
+use common::config::TopicConfigSources;
+use common::config::topic::deleting;
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -13,14 +14,10 @@ use protocol::{ErrorCode, Request, Response};
 
 use super::{Partitions, Plan, source_code, text, unknown};
 use crate::metadata::topic_config_sources;
-use crate::mirror::source::SourceSettings;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::state::SourceFailure;
 use crate::mirror::sync::configs;
 
-const POLICY: &str = "cleanup.policy";
-const RETENTION_MS: &str = "retention.ms";
-const RETENTION_BYTES: &str = "retention.bytes";
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 
 impl Plan {
@@ -46,15 +43,24 @@ impl Plan {
                 at_risk.push((topic, indexes));
             }
         }
+        let (settings, only) = (self.client.settings(), &self.request.only_configs);
+        let is_copied = |key: &&str| match only.is_empty() {
+            true => !settings.excludes(key),
+            false => only.iter().any(|named| named.as_str() == *key),
+        };
+        let copied: Vec<&str> = deleting::keys().filter(is_copied).collect();
         for chunk in at_risk.chunks(TOPICS_IN_A_REQUEST) {
             let names: Vec<Arc<str>> = chunk.iter().map(|(topic, _)| topic.name.clone()).collect();
             let told = self.source_configs(&names).await;
             for (topic, indexes) in chunk {
-                let here =
-                    topic_config_sources(&self.image, self.mirroring.broker, &self.defaults, &topic.name);
+                let here = topic_config_sources(
+                    &self.image,
+                    self.mirroring.broker,
+                    &self.defaults.properties,
+                    &topic.name,
+                );
                 let changes = told.as_ref().map_err(Clone::clone);
-                let changes =
-                    changes.and_then(|told| stricter(here, told.get(&*topic.name), &self.client.settings()));
+                let changes = changes.and_then(|told| stricter(here, told.get(&*topic.name), &copied));
                 for index in indexes {
                     let Some(planned) = found.get_mut(&topic.id).and_then(|all| all.get_mut(index)) else {
                         continue;
@@ -74,7 +80,7 @@ impl Plan {
     ) -> Result<HashMap<String, DescribeConfigsResult>, SourceFailure> {
         let mut request = configs::request(topics);
         for resource in &mut request.resources {
-            resource.configuration_keys = Some([POLICY, RETENTION_MS, RETENTION_BYTES].map(text).to_vec());
+            resource.configuration_keys = Some(deleting::keys().map(text).collect());
         }
         match self.client.call(Request::DescribeConfigs(request)).await? {
             (Response::DescribeConfigs(answer), _) => Ok(answer
@@ -87,11 +93,11 @@ impl Plan {
     }
 }
 
-/// PURE: of the changes that the mirror would make, those that delete more.
+/// PURE: of the changes that the mirror would make to `keys`, those that delete more.
 fn stricter(
     here: TopicConfigSources<'_>,
     told: Option<&DescribeConfigsResult>,
-    settings: &SourceSettings,
+    keys: &[&str],
 ) -> Result<Vec<StricterConfig>, SourceFailure> {
     let not_told = |why: &str| SourceFailure::CouldNotAsk(format!("DescribeConfigs: {why}"));
     let told = told.ok_or_else(|| not_told("the answer leaves the topic out"))?;
@@ -101,40 +107,15 @@ fn stricter(
         Some(why) => return Err(not_told(&why)),
         None => {}
     }
+    let is_excluded = |key: &str| !keys.contains(&key);
     let change =
-        configs::difference(&configs::wanted(told, settings), here.topic, settings).unwrap_or_default();
-    let mut copied = here.topic.cloned().unwrap_or_default();
-    copied.retain(|key, _| !change.unset.contains(key));
-    copied.extend(change.set);
-    let old = TopicConfig::resolve(&here);
-    let new = TopicConfig::resolve(&TopicConfigSources { topic: Some(&copied), ..here });
-
-    let policy = |config: &TopicConfig| match (config.compact, config.delete) {
-        (true, true) => "compact,delete",
-        (true, false) => "compact",
-        (false, true) => "delete",
-        (false, false) => "none",
-    };
-    let entry = |name: &str, old: String, new: String| StricterConfig {
+        configs::difference(&configs::wanted(told, is_excluded), here.topic, is_excluded).unwrap_or_default();
+    let entry = |(name, old, new): (&str, String, String)| StricterConfig {
         name: text(name),
         old_value: text(old),
         new_value: text(new),
     };
-    let mut found = Vec::new();
-    // A negative value means no limit.
-    let has_limit = new.retention_ms >= 0 || new.retention_bytes >= 0;
-    if (new.compact && !old.compact) || (new.delete && !old.delete && has_limit) {
-        found.push(entry(POLICY, policy(&old).to_owned(), policy(&new).to_owned()));
-    }
-    for (name, before, after) in [
-        (RETENTION_MS, old.retention_ms, new.retention_ms),
-        (RETENTION_BYTES, old.retention_bytes, new.retention_bytes),
-    ] {
-        if new.delete && after >= 0 && (before < 0 || after < before) {
-            found.push(entry(name, before.to_string(), after.to_string()));
-        }
-    }
-    Ok(found)
+    Ok(change.stricter(here).into_iter().map(entry).collect())
 }
 
 #[cfg(test)]
@@ -148,16 +129,15 @@ mod tests {
         list.split(' ').filter_map(|pair| pair.split_once('='))
     }
 
-    fn changes(here: &'static str, told: &DescribeConfigsResult, mirror: &'static str) -> Option<String> {
+    fn changes(here: &'static str, told: &DescribeConfigsResult, excluded: &str) -> Option<String> {
         let map = |list| -> ConfigMap {
             pairs(list).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
         let (topic, cluster, file) = (map(here), map("log.retention.ms=50"), Default::default());
         let here =
             TopicConfigSources { topic: Some(&topic), broker: None, cluster: Some(&cluster), file: &file };
-        let mut mirror = map(mirror);
-        mirror.extend(map("bootstrap.servers=a:1"));
-        let found = stricter(here, Some(told), &SourceSettings::of(&mirror)).ok()?;
+        let keys = Vec::from_iter(deleting::keys().filter(|key| *key != excluded));
+        let found = stricter(here, Some(told), &keys).ok()?;
         Some(found.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     }
 
@@ -173,6 +153,27 @@ mod tests {
             ("retention.ms=-1", "", "retention.ms from -1 to 50"),
             ("retention.ms=9 retention.bytes=9", "retention.ms=-1 retention.bytes=10", ""),
             ("", "retention.ms=50 retention.bytes=0", "retention.bytes from -1 to 0"),
+            ("min.compaction.lag.ms=9", "delete.retention.ms=1", ""),
+            (
+                "cleanup.policy=compact min.compaction.lag.ms=9",
+                "cleanup.policy=compact delete.retention.ms=1",
+                "min.compaction.lag.ms from 9 to 0; delete.retention.ms from 86400000 to 1",
+            ),
+            (
+                "cleanup.policy=compact delete.retention.ms=1",
+                "cleanup.policy=compact min.compaction.lag.ms=1",
+                "",
+            ),
+            (
+                "cleanup.policy=compact",
+                "cleanup.policy=compact max.compaction.lag.ms=1 min.cleanable.dirty.ratio=0 segment.ms=1",
+                "",
+            ),
+            (
+                "cleanup.policy=compact min.cleanable.dirty.ratio=1 max.compaction.lag.ms=9",
+                "cleanup.policy=compact max.compaction.lag.ms=8",
+                "min.cleanable.dirty.ratio from 1 to 0.5; max.compaction.lag.ms from 9 to 8",
+            ),
         ] {
             let told = source(&Vec::from_iter(pairs(there).map(|(key, value)| (key, value, 1))));
             assert_eq!(changes(here, &told, "").as_deref(), Some(expected), "{here} | {there}");
@@ -180,7 +181,7 @@ mod tests {
         let nothing = Some(String::new());
         assert_eq!(changes("", &source(&[("retention.ms", "1", 5)]), ""), nothing, "a default of the source");
         let shorter = source(&[("retention.ms", "1", 1)]);
-        assert_eq!(changes("", &shorter, "mirror.topic.properties.exclude=retention.*"), nothing);
+        assert_eq!(changes("", &shorter, "retention.ms"), nothing);
         let refused =
             |code: ErrorCode| changes("retention.ms=-1", &source(&[]).with_error_code(code.code()), "");
         assert_eq!(refused(ErrorCode::TopicAuthorizationFailed), nothing);

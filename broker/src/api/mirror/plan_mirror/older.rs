@@ -32,7 +32,7 @@ impl Plan {
             // The copy will hold as many offsets from there on as the source holds now.
             let end = below.plus(source.log_end.0 - source.log_start.0);
             let (log, now_ms) = (partition.shared_log(), self.mirroring.clock.now_ms());
-            let count = move || log.read().retained_below(below, end, now_ms).ok();
+            let count = move || log.retained_below(below, end, now_ms).ok();
             retained = tokio::task::spawn_blocking(count).await.ok().flatten();
         }
         PlannedPartition { older_records_retained: retained.unwrap_or(older), ..planned }
@@ -47,6 +47,7 @@ impl Plan {
     pub(super) async fn after_pause(&self) -> HashMap<TopicId, Partitions> {
         let mut found: HashMap<TopicId, Partitions> = HashMap::new();
         let mut copies = Vec::new();
+        let counts = self.request.only_configs.is_empty();
         for topic in self.topics() {
             for (index, partition) in (0..).zip(topic.partitions.iter()) {
                 if partition.registration.leader != Some(self.mirroring.broker) {
@@ -54,7 +55,7 @@ impl Plan {
                 }
                 let id = TopicIdPartition::new(topic.id, index);
                 let planned = match self.log_range(id) {
-                    Some(log) if self.will_follow(topic) && log.log_end > log.log_start => {
+                    Some(log) if counts && self.will_follow(topic) && log.log_end > log.log_start => {
                         copies.push((topic.name.clone(), id, log));
                         continue;
                     }

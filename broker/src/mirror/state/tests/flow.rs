@@ -281,6 +281,19 @@ fn a_jump_of_more_than_a_million_epochs_is_damage() {
 }
 
 #[test]
+fn a_source_raises_no_epoch_above_the_ceiling() {
+    let ceiling = LeaderEpoch::HIGHEST_IMPORTED.0;
+    let told = |epoch| {
+        let mut machine = Machine::lead(MirrorFacts { leader_epoch: LeaderEpoch(ceiling - 100), ..cut() });
+        machine.read(Some(record(MirrorState::Mirroring, ceiling - 100)));
+        machine.checked(check(epoch, 0));
+        machine
+    };
+    assert_eq!(names(&told(ceiling - 1).effects), [format!("raise {ceiling}")]);
+    assert!(told(ceiling + 1).saving().unwrap().reason.starts_with(FailureKind::EpochJump.text()));
+}
+
+#[test]
 fn a_failure_is_retried_with_growing_pauses_and_forgotten_after_a_success() {
     let mut machine = Machine::mirroring();
     let corrupt = FetchStop::Failed(FailureReason::new(FailureKind::CorruptBatch, "at 7"));

@@ -4,6 +4,7 @@
 mod counterexamples;
 mod decisions;
 mod flow;
+mod gone;
 mod heard;
 mod properties;
 mod salvage;
@@ -40,6 +41,7 @@ pub(super) fn added() -> MirrorFacts {
         mirror: "m".into(),
         association: ASSOCIATION,
         removed: false,
+        source_gone: None,
         paused: false,
         recopy: false,
         delete_local: false,

@@ -99,11 +99,15 @@ impl OffsetSync {
         }
         let mut round = Round::default();
         let at_source = source::offsets(&self.client, &self.config, &topics, &mut round).await;
-        let at_source = at_source.inspect_err(|_| memory.barrier.source_lost())?;
+        let (at_source, coordinators) = at_source.inspect_err(|_| memory.barrier.source_lost())?;
         memory.sight.check(&self.client, &topics, self.clock.steady_ms(), &mut round).await;
         let differences = self.compare(at_source, &topics, memory, &mut round).await?;
         if !differences.is_empty() {
-            let Some(image) = self.await_records(&topics, &mut memory.barrier).await? else {
+            let mut told_by: Vec<&str> =
+                differences.iter().filter_map(|(group, _)| coordinators.get(group)).map(|at| &**at).collect();
+            told_by.sort_unstable();
+            told_by.dedup();
+            let Some(image) = self.await_records(&topics, &told_by, &mut memory.barrier).await? else {
                 return Ok(None);
             };
             round.not_waited_for = memory.barrier.given_up().map(|id| topics.shown(id)).collect();
@@ -152,9 +156,10 @@ impl OffsetSync {
     async fn await_records(
         &self,
         topics: &Topics,
+        coordinators: &[&str],
         barrier: &mut Barrier,
     ) -> Result<Option<Arc<MetadataImage>>, String> {
-        let ends = source::ends(&self.client, topics).await?;
+        let ends = source::ends(&self.client, topics, coordinators).await?;
         let mut pause = FIRST_PAUSE;
         loop {
             let image = self.metadata.image();

@@ -29,7 +29,9 @@ impl Topics {
     pub fn of(image: &MetadataImage, mirror: &str) -> Topics {
         let mut topics = Topics::default();
         for topic in image.topics.by_id.values() {
-            let Some(of) = topic.mirror.as_ref().filter(|of| *of.mirror == *mirror && !of.removed) else {
+            // A topic that the source has deleted never catches up, and must not delay the offsets of other topics.
+            let copy = topic.mirror.as_ref().filter(|of| of.source_gone.is_none());
+            let Some(of) = copy.filter(|of| *of.mirror == *mirror && !of.removed) else {
                 continue;
             };
             if ![OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC].contains(&&*topic.name) {

@@ -15,7 +15,11 @@ use super::barrier::Ends;
 use super::node::{Node, Read, check};
 use super::plan::{Group, Positions, Topics};
 use super::report::{Cause, Round};
+use crate::mirror::source::metadata::newest_leader;
 use crate::mirror::source::{SourceClient, ends, sight};
+
+/// The address of the broker that has told a group's offsets. Empty if the source has one broker.
+pub type Coordinators = BTreeMap<Group, Arc<str>>;
 
 /// The groups that have offsets for the mirror's topics. A broker that fails hides only the groups that it coordinates.
 pub async fn offsets(
@@ -23,7 +27,7 @@ pub async fn offsets(
     config: &MirrorGroups,
     topics: &Topics,
     round: &mut Round,
-) -> Result<BTreeMap<Group, Positions>, String> {
+) -> Result<(BTreeMap<Group, Positions>, Coordinators), String> {
     let metadata = client.metadata(Some(&[OFFSETS_TOPIC.into()])).await.map_err(|why| why.to_string())?;
     let has_coordinators = metadata
         .topics
@@ -32,11 +36,11 @@ pub async fn offsets(
     if !has_coordinators || metadata.brokers.is_empty() {
         round.listing_failure = Some("some groups of the source have no coordinator".to_owned());
     }
-    let addresses: Vec<String> =
-        metadata.brokers.values().map(|(host, port)| format!("{host}:{port}")).collect();
+    let addresses: Vec<Arc<str>> =
+        metadata.brokers.values().map(|(host, port)| format!("{host}:{port}").into()).collect();
     let asked: Vec<_> =
         addresses.iter().map(|address| offsets_at(Node::Source(client, address), config, topics)).collect();
-    let mut found = BTreeMap::new();
+    let (mut found, mut coordinators) = (BTreeMap::new(), Coordinators::new());
     for (answer, address) in join_all(asked).await.into_iter().zip(&addresses) {
         let (read, excluded) = answer.unwrap_or_else(|why| {
             round.listing_failure = Some(format!("{address} did not list its groups: {why}"));
@@ -45,12 +49,16 @@ pub async fn offsets(
         round.left_alone.extend(excluded.into_iter().map(|group| (Cause::Excluded, group.id)));
         for (group, positions) in read {
             match positions {
-                Ok(positions) => found.extend((!positions.is_empty()).then_some((group, positions))),
+                Ok(positions) if positions.is_empty() => {}
+                Ok(positions) => {
+                    coordinators.extend((addresses.len() > 1).then(|| (group.clone(), address.clone())));
+                    found.insert(group, positions);
+                }
                 Err(why) => round.left_alone.extend([(Cause::NotRead(why), group.id)]),
             }
         }
     }
-    Ok(found)
+    Ok((found, coordinators))
 }
 
 /// The source has shown all of these topics, and need not prove that again before this time.
@@ -102,18 +110,22 @@ async fn offsets_at(
 }
 
 /// Also of partitions that the source has added, and that do not exist here yet.
-pub async fn ends(client: &SourceClient, topics: &Topics) -> Result<Ends, String> {
+///
+/// The believed broker may be a deposed leader that does not know it, and that tells an old end. So the `coordinators`
+/// that have told the new offsets name the leaders too.
+pub async fn ends(client: &SourceClient, topics: &Topics, coordinators: &[&str]) -> Result<Ends, String> {
     let names: Vec<Arc<str>> = topics.by_id.values().map(|topic| topic.name.clone()).collect();
-    let metadata = client.metadata(Some(&names)).await.map_err(|why| why.to_string())?;
+    let answers = client.metadata_with(&names, coordinators).await.map_err(|why| why.to_string())?;
     let mut ends = Ends::new();
     let mut by_leader: BTreeMap<String, BTreeMap<Arc<str>, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for (topic_id, topic) in &topics.by_id {
-        let there = metadata.topics.get(&topic.name).map_or(0, |there| there.partitions.len());
+        let there = answers.iter().filter_map(|answer| answer.topics.get(&topic.name));
+        let there = there.map(|there| there.partitions.len()).max().unwrap_or(0);
         for index in 0..topic.partitions.max(i32::try_from(there).unwrap_or(0)) {
             let id = TopicIdPartition::new(*topic_id, index);
             ends.insert(id, None);
             // This also compares the topic's id, which old sources do not tell with the offsets.
-            let Ok(leader) = metadata.leader_of(&topic.name, id) else { continue };
+            let Some(leader) = newest_leader(&answers, &topic.name, id) else { continue };
             let wanted = ends::of(index, leader.epoch);
             let of_leader = by_leader.entry(leader.address()).or_default();
             of_leader.entry(topic.name.clone()).or_default().push(wanted);

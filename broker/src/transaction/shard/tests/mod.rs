@@ -39,6 +39,7 @@ fn empty(producer: Producer) -> Transaction {
         started_ms: None,
         updated_ms: 1_000_000,
         version: 0,
+        whole_at: None,
     }
 }
 

@@ -1,0 +1,125 @@
+//! The topic configs that a mirror does not copy. An excluded config can protect the last copy of records, so `alter`
+//! and `apply` ask the brokers before the mirror begins to copy that config (ADR 36).
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use common::config::MirrorConfig;
+use common::config::mirror::TopicPropertiesExclude;
+use common::config::topic::deleting;
+use serde_json::Value;
+
+use super::change::configs_of;
+use super::resumption::Resumption;
+use crate::command_config::BOOTSTRAP_SERVERS;
+use crate::failure::Failure;
+use crate::session::Session;
+
+pub const EXCLUDE: &str = "mirror.topic.properties.exclude";
+
+#[derive(Args, Clone, Copy)]
+pub struct ConfigConsent {
+    /// Accept topic configs that the mirror no longer excludes, and that delete more records. No broker saves them.
+    #[arg(long)]
+    pub delete_older_records: bool,
+}
+
+/// Reads the list as the brokers do. They never read it without an address, so any address stands in.
+pub fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, Failure> {
+    let mut values = BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), "source:9092".to_owned())]);
+    values.extend(list.map(|list| (EXCLUDE.to_owned(), list)));
+    let config = MirrorConfig::from_values(&values).map_err(|error| Failure::refused(error.to_string()))?;
+    Ok(config.topic_properties_exclude)
+}
+
+/// PURE: the configs that can delete records, and that only the old list excludes.
+fn no_longer_excluded(old: Option<String>, new: Option<String>) -> Result<Vec<&'static str>, Failure> {
+    let (old, new) = (excluded(old)?, excluded(new)?);
+    Ok(deleting::keys().filter(|key| old.is_excluded(key) && !new.is_excluded(key)).collect())
+}
+
+/// What the copies delete under a new list.
+pub struct NewlyCopied {
+    keys: Vec<&'static str>,
+    counted: Resumption,
+}
+
+impl NewlyCopied {
+    /// `None`: the changes endanger no record. Then the command needs no source, so an operator can exclude more.
+    pub async fn ask(
+        session: &mut Session,
+        mirror: &str,
+        changes: &BTreeMap<String, Option<String>>,
+    ) -> Result<Option<NewlyCopied>, Failure> {
+        let Some(new) = changes.get(EXCLUDE) else { return Ok(None) };
+        let old = configs_of(session, mirror).await?.and_then(|mut stored| stored.remove(EXCLUDE)?);
+        let keys = no_longer_excluded(old, new.clone())?;
+        if keys.is_empty() {
+            return Ok(None);
+        }
+        let counted = Box::pin(Resumption::of_configs(session, mirror, &keys)).await;
+        Ok(Some(NewlyCopied { keys, counted }))
+    }
+
+    pub fn as_value(&self) -> Value {
+        self.counted.as_value()
+    }
+
+    /// `None`: no copy deletes more.
+    fn loss(&self) -> Option<String> {
+        let stricter =
+            self.counted.older.stricter_configs().map(|text| format!("With the new {EXCLUDE}, {text}."));
+        let unknown = self.counted.unknown.as_ref().map(|why| {
+            format!(
+                "Whether the source's {} would delete more records here is not known: {why}.",
+                self.keys.join(", ")
+            )
+        });
+        [stricter, unknown].into_iter().flatten().reduce(|first, second| format!("{first} {second}"))
+    }
+
+    /// Shows the loss if the operator has accepted it, and refuses otherwise.
+    pub fn check(&self, mirror: &str, consent: ConfigConsent) -> Result<(), Failure> {
+        let Some(loss) = self.loss() else { return Ok(()) };
+        if consent.delete_older_records {
+            println!("Mirror {mirror}: {loss}");
+            return Ok(());
+        }
+        Err(Failure::refused(format!(
+            "mirror {mirror}: nothing was changed. {loss} To keep the records, leave {} in the list. To go on, add \
+             --delete-older-records",
+            self.keys.join(", ")
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::older::Older;
+    use super::*;
+
+    #[test]
+    fn only_a_deleting_config_that_leaves_the_list_needs_a_check() {
+        for (old, new, keys) in [
+            (None, Some("cleanup.policy"), ""),
+            (Some("cleanup.policy"), Some("cleanup.*,retention.ms"), ""),
+            (Some("segment.ms"), None, ""),
+            (Some("cleanup.policy"), None, "cleanup.policy"),
+            (Some("retention.*,min.comp.*"), Some("retention.ms"), "retention.bytes min.compaction.lag.ms"),
+        ] {
+            let found = no_longer_excluded(old.map(str::to_owned), new.map(str::to_owned)).unwrap();
+            assert_eq!(found.join(" "), keys, "{old:?} to {new:?}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_loss_needs_the_flag() {
+        for (unknown, delete_older_records, passes) in
+            [(None, false, true), (Some("down"), false, false), (Some("down"), true, true)]
+        {
+            let counted = Resumption { older: Older::default(), unknown: unknown.map(str::to_owned) };
+            let copied = NewlyCopied { keys: vec!["cleanup.policy"], counted };
+            assert_eq!(copied.check("dr", ConfigConsent { delete_older_records }).is_ok(), passes);
+        }
+    }
+}
