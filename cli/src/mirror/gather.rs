@@ -101,13 +101,27 @@ impl MirrorLook {
 
 /// `cuts` is a constant of `cut_detail`.
 pub async fn look_at(session: &mut Session, mirror: &str, cuts: i8) -> Result<MirrorLook, Failure> {
+    match look_at_visible(session, mirror, cuts).await? {
+        // With hidden topics a failover or a wait would report success for a part of the mirror.
+        (_, Some(hidden)) => Err(Failure::refused(hidden)),
+        (look, None) => Ok(look),
+    }
+}
+
+/// If the user may not see some topics, also returns a sentence that says so.
+pub async fn look_at_visible(
+    session: &mut Session,
+    mirror: &str,
+    cuts: i8,
+) -> Result<(MirrorLook, Option<String>), Failure> {
     let at_ms = SystemClock::new().now_ms();
     let mut gathered = Box::pin(gather_answers(session, Some(mirror), cuts)).await?;
     let head = gathered.head.take().ok_or_else(|| Failure::not_told(&format!("mirror {mirror}")));
     // Only one broker tells of the group offsets.
     let group_offsets = gathered.reports.group_offsets.remove(mirror);
     let head = head.map(|head| DescribedMirror { group_offsets, ..head });
-    Ok(MirrorLook { partitions: gathered.all_partitions()?, head: head?, at_ms })
+    let hidden = gathered.hidden.pop_first().map(|(_, why)| why);
+    Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms }, hidden))
 }
 
 /// What the coordinators have told of their sync jobs, by mirror.

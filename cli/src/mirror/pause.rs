@@ -93,7 +93,7 @@ pub async fn pause(
 }
 
 /// A leader that is cut off from the controllers goes on copying, and so it deletes what the source deletes.
-/// Gives a warning if the pause has run out before all leaders confirmed it.
+/// Gives a warning if the pause has run out before all leaders confirmed it, or if some topics are hidden.
 async fn await_leaders(
     session: &mut Session,
     mirror: &str,
@@ -102,7 +102,8 @@ async fn await_leaders(
 ) -> Result<Option<String>, Failure> {
     let (standing, _) = Box::pin(watch(session, mirror, &[], Wanted::Paused, NO_CUTS, progress)).await?;
     if standing.left.is_empty() {
-        return Ok(None);
+        let unchecked = |why| format!("{why}. So it is not known whether their leaders know of the pause");
+        return Ok(standing.hidden.map(unchecked));
     }
     let (left, flags) = (words::some_of(&standing.left), session.site().flags());
     if session.time_left().is_zero() {

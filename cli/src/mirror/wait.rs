@@ -8,7 +8,7 @@ use common::mirror_state::MirrorState;
 use protocol::mirror::cut_detail::NO_CUTS;
 use tokio::time::{Instant, sleep};
 
-use super::gather::{DescribedPartition, look_at};
+use super::gather::{DescribedPartition, look_at_visible};
 use super::history::Ended;
 use super::pause::is_paused;
 use crate::failure::Failure;
@@ -26,6 +26,8 @@ pub struct Standing {
     pub done: usize,
     /// Each with its state and reason.
     pub left: Vec<String>,
+    /// Says that the user may not see some topics. Only the wait for a pause goes on without them.
+    pub hidden: Option<String>,
 }
 
 pub type OnProgress<'a> = &'a mut (dyn FnMut(&Standing) + Send);
@@ -158,8 +160,9 @@ pub async fn watch(
     let (mut standing, mut partitions) = (Standing::default(), Vec::new());
     loop {
         let (asked, mut seems_resumed) = (Instant::now(), false);
-        match look_at(session, mirror, cuts).await {
-            Ok(look) => {
+        match look_at_visible(session, mirror, cuts).await {
+            Ok((_, Some(hidden))) if !matches!(wanted, Wanted::Paused) => standing.left = vec![hidden],
+            Ok((look, hidden)) => {
                 partitions = look.partitions;
                 seems_resumed = matches!(wanted, Wanted::Paused) && look.head.pause.is_none();
                 let left = if matches!(wanted, Wanted::AllWritable | Wanted::Paused) {
@@ -169,7 +172,7 @@ pub async fn watch(
                     missing(&partitions, topics, &mut wanted)
                 };
                 let done = partitions.iter().filter(|partition| wanted.lacks(partition).is_none()).count();
-                standing = Standing { partitions: partitions.len(), done, left };
+                standing = Standing { partitions: partitions.len(), done, left, hidden };
             }
             Err(Failure::Usage(message)) => return Err(Failure::Usage(message)),
             // What is missing says more than that there was no time left to ask once more.

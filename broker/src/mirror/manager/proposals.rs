@@ -18,7 +18,8 @@ pub enum Proposal {
 }
 
 impl Proposal {
-    /// Where a test may stop it.
+    /// Where a test may stop it. Inlined, so that a release build does not hold the names.
+    #[inline(always)]
     pub fn fault_point(&self) -> (&'static str, TopicIdPartition) {
         match self {
             Proposal::Cut(id, ..) => ("mirror.cut.send", *id),
