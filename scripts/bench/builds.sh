@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# builds.sh WORK_DIR OUT.jsonl OLD_BIN NEW_BIN [produce e2e mirror start]      two builds of Kagami, in one run
+# builds.sh WORK_DIR OUT.jsonl OLD_BIN NEW_BIN [produce e2e mirror start pairs]      two builds of Kagami, in one run
 #
 # Tells whether a change has made Kagami slower. OLD_BIN and NEW_BIN are folders with the three programs. Each part
 # measures both builds RUNS times (default 6). The builds take turns at going first, because the first one of a pair
-# often pays for the other. Needs python3, a C compiler and librdkafka's headers.
+# often pays for the other. The part `pairs` runs only if named: PAIRS (default 60) short turns of produce and consume
+# show a difference of a few percent on a noisy machine. Needs python3, a C compiler and librdkafka's headers.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-[ $# -ge 4 ] || { sed -n '2,6s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+[ $# -ge 4 ] || { sed -n '2,7s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 mkdir -p "$1"; work=$(realpath "$1"); out=$(realpath "$2"); base=${PORT:-21000}
 declare -A bin=([old]=$(realpath "$3") [new]=$(realpath "$4") [source]=$(realpath "$3"))
 declare -A port=([old]=$base [new]=$((base + 100)) [source]=$((base + 200)))
@@ -29,6 +30,9 @@ produce() {
   up "$1"
   bench "$1" --bootstrap "$(address "$1")" --size 1024 throughput --gen rk --records 2000000 --consume
   down "$1"
+}
+pairs() {
+  bench "$1" --bootstrap "$(address "$1")" --size 1024 throughput --gen rk --records 200000 --consume --variant short
 }
 e2e() { bench "$1" --bootstrap "$(address "$1")" --size 1024 e2e --rate 2000 --seconds 5 --warmup 1; }
 mirror() {
@@ -66,11 +70,12 @@ for part; do
   case $part in
     produce) ;;
     e2e) up old; up new ;;
+    pairs) for build in old new; do KAGAMI_BROKER_PROPS=log.segment.delete.delay.ms=0 up $build; done ;;
     mirror) up source ;;
     start) up old; up new; fill old; fill new ;;
     *) echo "builds.sh: there is no part $part" >&2; exit 2 ;;
   esac
-  in_turn "$part"
+  if [ "$part" = pairs ]; then RUNS=${PAIRS:-60} in_turn pairs; else in_turn "$part"; fi
   down old new source
 done
 python3 "$here/ratios.py" "$out" old new

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """ratios.py OUT.jsonl [BASE OTHER]: the medians of two labels (default: kafka and kagami), and their ratios."""
-import json, statistics, sys
+import json, math, statistics, sys
 
 base, other = sys.argv[2:4] or ("kafka", "kagami")
 rows = {}
@@ -38,6 +38,14 @@ for (name, what), by in rows.items():
     m = lambda x: f"{statistics.median(x):.3g}" if x else "-"
     ratio = f"{statistics.median(g) / statistics.median(k):.2f}" if k and g and statistics.median(k) else "-"
     print(f"| {name} | {what} | {m(k)} | {m(g)} | {ratio} | {len(k or [])}, {len(g or [])} |")
+
+# Two runs that follow each other meet nearly the same machine. So many such pairs show a difference of a percent.
+paired = [(name, by[base], by[other]) for (name, what), by in rows.items() if what == "CPU s/GB" and len(by.get(base, [])) == len(by.get(other, [])) >= 30]
+if paired: print(f"\n| CPU s/GB, pair by pair | pairs | {other.title()} / {base.title()} | 95 % interval |\n| --- | --- | --- | --- |")
+for name, k, g in paired:
+    logs = [math.log(b / a) for a, b in zip(k, g)]
+    mean, error = statistics.mean(logs), 2 * statistics.stdev(logs) / math.sqrt(len(logs))
+    print(f"| {name} | {len(logs)} | {math.exp(mean):.3f} | {math.exp(mean - error):.3f} to {math.exp(mean + error):.3f} |")
 
 # A variant (TLS, ACLs) beside the same system without the variant.
 variants = [(name, what, by, rows.get((name.split(", ")[0], what), {})) for (name, what), by in rows.items() if ", " in name and what in ("MB/s", "CPU s/GB")]

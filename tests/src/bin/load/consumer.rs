@@ -67,18 +67,23 @@ async fn settle(connection: &mut Connection, members: &mut [Member], partitions:
             .iter()
             .any(|member| member.owned == 0 || member.next.member_epoch != members[0].next.member_epoch)
     {
-        sleep(BETWEEN_ROUNDS).await;
-        // The newest member asks before the others have given up anything. That is the worst order.
-        for member in members.iter_mut().rev() {
-            member.beat(connection).await?;
-        }
+        round(connection, members).await?;
         rounds += 1;
     }
     Ok(rounds)
 }
 
+async fn round(connection: &mut Connection, members: &mut [Member]) -> Result<()> {
+    sleep(BETWEEN_ROUNDS).await;
+    // The newest member asks before the others have given up anything. That is the worst order.
+    for member in members.iter_mut().rev() {
+        member.beat(connection).await?;
+    }
+    Ok(())
+}
+
 /// `broker_cpu_ms` is all that the broker uses from the join until the group is stable, with the heartbeats of all
-/// members. `idle_broker_cpu_ms` is what the broker uses in an equally long time without requests.
+/// members. `without_a_join_ms` is what the same number of heartbeats costs in the stable group.
 pub async fn joins(run: &Run) -> Result<Value> {
     let partitions = run.scaled(1_000);
     let topic = wire::topic(run, partitions).await?;
@@ -88,19 +93,22 @@ pub async fn joins(run: &Run) -> Result<Value> {
         members.push(Member::join(&mut connection, &topic, number).await?);
     }
     settle(&mut connection, &mut members, partitions).await?;
-    let (mut rounds, mut cpu_ms, mut idle_ms) = (0, Vec::new(), Vec::new());
+    let (mut most, mut cpu_ms, mut stable_ms) = (0, Vec::new(), Vec::new());
     for _ in 0..JOINS {
-        let rested = ThreadTimes::of(run.pid);
         sleep(BETWEEN_JOINS).await;
-        let (before, begin) = (ThreadTimes::of(run.pid), Instant::now());
+        let before = ThreadTimes::of(run.pid);
         members.push(Member::join(&mut connection, &topic, members.len()).await?);
-        rounds = settle(&mut connection, &mut members, partitions).await?.max(rounds);
-        cpu_ms.push(ThreadTimes::ms_between(&before, &ThreadTimes::of(run.pid)));
-        let share = begin.elapsed().div_duration_f64(BETWEEN_JOINS);
-        idle_ms.push(ThreadTimes::ms_between(&rested, &before).map(|ms| ms * share));
+        let rounds = settle(&mut connection, &mut members, partitions).await?;
+        let settled = ThreadTimes::of(run.pid);
+        for _ in 0..rounds {
+            round(&mut connection, &mut members).await?;
+        }
+        most = rounds.max(most);
+        cpu_ms.push(ThreadTimes::ms_between(&before, &settled));
+        stable_ms.push(ThreadTimes::ms_between(&settled, &ThreadTimes::of(run.pid)));
     }
     let mean = |all: Vec<Option<f64>>| all.into_iter().sum::<Option<f64>>().map(|sum| sum / JOINS as f64);
-    Ok(json!({"most_heartbeats": rounds, "broker_cpu_ms": mean(cpu_ms), "idle_broker_cpu_ms": mean(idle_ms)}))
+    Ok(json!({"most_heartbeats": most, "broker_cpu_ms": mean(cpu_ms), "without_a_join_ms": mean(stable_ms)}))
 }
 
 pub fn assignments(run: &Run) -> Value {
