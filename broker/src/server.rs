@@ -54,6 +54,7 @@ use crate::log::{LogError, LogManager};
 use crate::metadata::certificates::Certificates;
 use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is_unfenced};
 use crate::metadata::loader::{AHEAD_PATIENCE, MetadataLoader};
+use crate::metadata::master_keys::MasterKeyCheck;
 use crate::metadata::store::MetadataStore;
 use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
@@ -191,6 +192,7 @@ impl BrokerServer {
             config.groups.clone(),
             cache.clone(),
             replicas.clone(),
+            peers.clone(),
             Arc::new(SystemClock::new()),
         );
         let dynamic_config = Arc::new(DynamicBrokerConfig::new(config.clone()));
@@ -199,10 +201,12 @@ impl BrokerServer {
         let (caught_up_sender, caught_up) = watch::channel(false);
         let certificates =
             Arc::new(Certificates { file: config.clone(), entrances, caught_up: caught_up.clone() });
+        let master_keys = Arc::new(MasterKeyCheck::new(config.security.master_keys.clone()));
         // Coordinators and mirror last: they append to partitions that must lead by then.
         let publisher = MetadataPublisher::new(
             cache.clone(),
             vec![
+                master_keys.clone(),
                 certificates.clone(),
                 replicas.clone(),
                 dynamic_config.clone(),
@@ -290,8 +294,13 @@ impl BrokerServer {
         let addresses = bound.addresses();
         serve_listeners(&config, bound.listeners, context, &metrics, caught_up, &listeners);
         let http = TaskGroup::new();
-        let status =
-            StatusPages { cache: applied, channel: channel.clone(), broker_id: config.node_id, own_rights };
+        let status = StatusPages {
+            cache: applied,
+            channel: channel.clone(),
+            broker_id: config.node_id,
+            own_rights,
+            master_keys,
+        };
         let metrics_address = serve_metrics(&config, metrics, status.clone(), &http).await?;
 
         for (name, address) in &addresses {

@@ -10,8 +10,17 @@ use common::process::properties_file;
 use common::security::tls::inline_stores;
 
 use crate::failure::Failure;
+use crate::target::{self, Addresses};
 
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+
+/// `None`: the file names no cluster.
+pub fn addresses(path: &Path, what: &str) -> Result<Option<Addresses>, Failure> {
+    let properties =
+        properties_file::load(path).map_err(|error| Failure::usage(format!("{what}: {error}")))?;
+    let key = format!("{BOOTSTRAP_SERVERS} of {}", path.display());
+    properties.get(BOOTSTRAP_SERVERS).map(|list| target::parse(list, &key, false)).transpose()
+}
 
 pub fn security(path: &Path, what: &str) -> Result<Security, Failure> {
     let usage = |error: &dyn Display| Failure::usage(format!("{what}: {error}"));

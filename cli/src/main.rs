@@ -50,6 +50,7 @@ mod quorum;
 mod runbook;
 mod session;
 mod site;
+mod stakes;
 mod status;
 mod storage;
 mod target;
@@ -163,7 +164,8 @@ fn mode(mut matches: &ArgMatches, is_json: bool) -> output::Mode {
     let flag = |id: &str| matches.try_get_one::<bool>(id).ok().flatten().copied();
     // A verb that has --confirm changes nothing without that flag.
     let dry_run = flag("dry_run") == Some(true) || flag("confirm") == Some(false);
-    output::Mode { command: names.join(" "), is_json, dry_run }
+    let may_ask = flag("yes") == Some(false);
+    output::Mode { command: names.join(" "), is_json, dry_run, may_ask }
 }
 
 /// A program that asks for JSON gets JSON also for a command line that cannot be parsed.
@@ -211,7 +213,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Verify(command) => verify::run(command).await,
             Command::Runbook(arguments) => runbook::run(arguments),
             Command::Quorum(command) => quorum::run(command).await,
-            Command::MasterKey(command) => master_key::run(&command),
+            Command::MasterKey(command) => master_key::run(command).await,
             Command::Certificate(command) => certificate::run(command),
             Command::Acl(command) => acl::run(command).await,
             Command::Topic(command) => topic::run(command).await,

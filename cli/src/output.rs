@@ -4,7 +4,7 @@
 //! stays away from standard output, and `finish` prints the fields as one object, however the verb ends.
 
 use std::fmt::Arguments;
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use comfy_table::{Table, presets};
@@ -23,6 +23,8 @@ pub struct Mode {
     pub command: String,
     pub is_json: bool,
     pub dry_run: bool,
+    /// The verb has questions, and `--yes` has not answered them.
+    pub may_ask: bool,
 }
 
 #[derive(Default)]
@@ -30,6 +32,8 @@ struct Action {
     fields: Map<String, Value>,
     next: Vec<String>,
     is_printed: bool,
+    /// Text that went to a file or to a program, and that a question may still need.
+    unseen: String,
 }
 
 fn action() -> MutexGuard<'static, Action> {
@@ -48,10 +52,20 @@ pub fn is_json() -> bool {
 /// on standard error, because nobody should answer a question without its preview.
 pub fn write_text(text: Arguments<'_>) {
     if !is_json() {
+        if MODE.get().is_some_and(|mode| mode.may_ask) && !std::io::stdout().is_terminal() {
+            let unseen = text.to_string();
+            action().unseen.push_str(&unseen);
+        }
         write(text);
     } else if crate::terminal::is_attended() {
         write_error(text);
     }
+}
+
+/// A person must see the preview before the question, even if standard output goes elsewhere.
+pub fn show_unseen() {
+    let unseen = std::mem::take(&mut action().unseen);
+    write_error(format_args!("{unseen}"));
 }
 
 /// Writes to standard output. A reader that has read enough (`| head`) ends the output and not the command: a

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::client::{CallError, Changed, Cluster, Dialer, NodeKind};
-use protocol::{ApiRequest, ErrorCode};
+use protocol::messages::MetadataRequest;
+use protocol::{ApiKey, ApiRequest, ErrorCode};
 use tokio::time::Instant;
 
 use crate::failure::Failure;
@@ -19,6 +20,7 @@ pub struct Session {
     timeout: Duration,
     cluster: Cluster,
     patience: Arc<Patience>,
+    will_warn: bool,
 }
 
 impl Session {
@@ -31,7 +33,29 @@ impl Session {
             Cluster::new(Dialer { security, ..Dialer::new(client_id) }, kind, addresses.addresses, deadline);
         let heard = patience.clone();
         cluster.on_trouble(move |reason, left| heard.tell(reason, left));
-        Ok(Session { site: site.clone(), timeout, cluster, patience })
+        cluster.prefer_current();
+        Ok(Session { site: site.clone(), timeout, cluster, patience, will_warn: false })
+    }
+
+    /// The session says once on standard error that an answer may be old.
+    pub fn with_warning(self) -> Session {
+        Session { will_warn: true, ..self }
+    }
+
+    /// No broker has reached the active controller, so the last answer may come from old metadata.
+    pub fn may_be_stale(&self) -> bool {
+        self.cluster.may_be_stale()
+    }
+
+    /// Looks whether a broker reaches the active controller. That broker gets the next requests.
+    pub async fn finds_current(&mut self) -> bool {
+        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+        !self.are_controllers() && self.cluster.call(request).await.is_ok() && !self.may_be_stale()
+    }
+
+    /// Whether the cluster is known to lack the API. Apache Kafka lacks all APIs of mirrors.
+    pub fn lacks(&self, key: ApiKey) -> bool {
+        self.cluster.lacks(key)
     }
 
     pub fn site(&self) -> &Site {
@@ -62,7 +86,14 @@ impl Session {
 
     /// The answer of the cluster, which may be an error.
     pub async fn call<R: ApiRequest>(&mut self, request: R) -> Result<R::Response, Failure> {
-        self.cluster.call(request).await.map_err(|error| failure("the cluster", error))
+        let response = self.cluster.call(request).await.map_err(|error| failure("the cluster", error))?;
+        if self.may_be_stale() && !R::KEY.spec().forwarded && std::mem::take(&mut self.will_warn) {
+            let name = self.site.name();
+            eprintln!(
+                "warning: no broker of {name} has reached the active controller. Their answers may be old"
+            );
+        }
+        Ok(response)
     }
 
     /// As `call`, for a change of the cluster's metadata. `what` is the thing that changes.
@@ -81,6 +112,16 @@ impl Session {
         request: R,
         patience: Duration,
     ) -> Result<R::Response, Failure> {
+        Ok(self.call_with_offset(address, request, patience).await?.0)
+    }
+
+    /// As `call_at`. The node had at least the returned metadata offset.
+    pub async fn call_with_offset<R: ApiRequest>(
+        &self,
+        address: &str,
+        request: R,
+        patience: Duration,
+    ) -> Result<(R::Response, i64), Failure> {
         let answer = self.cluster.call_at(address, request, patience).await;
         answer.map_err(|error| Failure::refused(format!("{address}: {error}")))
     }

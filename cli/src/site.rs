@@ -65,6 +65,10 @@ impl Site {
         sites.find(|site| site.addresses.addresses.iter().any(is_listed))
     }
 
+    pub fn has_one_of(&self, others: &Addresses) -> bool {
+        self.addresses.addresses.iter().any(|address| others.addresses.contains(address))
+    }
+
     pub fn through(self, addresses: Addresses) -> Site {
         Site { addresses, are_given: true, ..self }
     }
@@ -110,7 +114,7 @@ impl Site {
     }
 
     pub fn session(&self, timeout: Duration) -> Result<Session, Failure> {
-        Session::new(self, timeout, CLIENT_ID)
+        Session::new(self, timeout, CLIENT_ID).map(Session::with_warning)
     }
 
     /// Without a file the command speaks PLAINTEXT.

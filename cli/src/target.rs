@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, Args};
 
+use crate::command_config;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
@@ -79,19 +80,32 @@ impl CommonArgs {
         let (name, None) = (names.next(), names.next()) else {
             return Err(Failure::usage("--cluster: give only one name"));
         };
+        let of_file = match (name, &given, &self.command_config) {
+            (None, None, Some(path)) => command_config::addresses(path, "--command-config")?,
+            _ => None,
+        };
         let site = match (name, given) {
             (Some(name), None) => Site::named(name)?,
             (Some(name), Some(addresses)) => Site::named(name)?.through(addresses),
             // Not with the default cluster's file: its password must not go to another cluster.
             (None, Some(addresses)) => Site::at(addresses),
             (None, None) => match std::env::var(DEFAULT_CLUSTER) {
-                Ok(name) if !name.is_empty() => Site::named(&name)?,
-                _ => {
-                    return Err(Failure::usage(format!(
+                Ok(name) if !name.is_empty() => {
+                    let site = Site::named(&name)?;
+                    if of_file.is_some_and(|of_file| !site.has_one_of(&of_file)) {
+                        return Err(Failure::usage(format!(
+                            "{DEFAULT_CLUSTER} is {name}, but the file of --command-config names other brokers. \
+                             Give --cluster NAME or --bootstrap-server HOST:PORT"
+                        )));
+                    }
+                    site
+                }
+                _ => of_file.map(Site::at).ok_or_else(|| {
+                    Failure::usage(format!(
                         "name a cluster: give --cluster NAME or --bootstrap-server HOST:PORT, or set \
                          {DEFAULT_CLUSTER}"
-                    )));
-                }
+                    ))
+                })?,
             },
         };
         Ok(site.with_client_file(self.command_config.as_deref()))

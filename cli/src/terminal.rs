@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use crate::failure::Failure;
+use crate::output;
+use crate::session::Session;
+use crate::stakes::AtStake;
 
 const LONGEST_ANSWER: u64 = 4096;
 /// A longer line would wrap on a small terminal, and then it cannot be drawn again.
@@ -32,15 +35,30 @@ impl Consent {
     }
 
     /// A person must type `name`. A script goes on, because it must not hang. `what` is "the mirror's name".
-    pub async fn ask(&self, what: &str, name: &str) -> Result<(), Failure> {
+    ///
+    /// The cluster can change while the question is open. So after the answer `look_again` replaces `shown`, and the
+    /// command refuses if more is at stake than before. The verb must act on the look that this function returns.
+    pub async fn ask<T: AtStake>(
+        &self,
+        session: &mut Session,
+        (what, name): (&str, &str),
+        shown: T,
+        look_again: impl AsyncFnOnce(&mut Session, T) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         if !self.will_ask() {
-            return Ok(());
+            return Ok(shown);
         }
+        output::show_unseen();
         eprint!("Type {what} to go on ({name}): ");
-        match read_line().await {
-            Some(answer) if answer == name => Ok(()),
-            _ => Err(Failure::refused(format!("the answer was not {name}. Nothing was changed"))),
+        if read_line().await.as_deref() != Some(name) {
+            return Err(Failure::refused(format!("the answer was not {name}. Nothing was changed")));
         }
+        let accepted = shown.stakes();
+        session.renew();
+        let now = Box::pin(look_again(session, shown)).await?;
+        now.stakes().require_within(&accepted)?;
+        session.renew();
+        Ok(now)
     }
 
     /// For a verb that deletes records: a script must say `--yes`.

@@ -72,6 +72,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         config.groups.clone(),
         metadata.clone(),
         replicas.clone(),
+        peers.clone(),
         Arc::new(SystemClock::new()),
     );
     let config = Arc::new(DynamicBrokerConfig::new(Arc::new(config)));

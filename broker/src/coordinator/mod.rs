@@ -7,6 +7,7 @@ pub mod elections;
 pub mod load;
 pub mod locator;
 mod log;
+mod pace;
 pub mod peers;
 pub mod producer_ids;
 pub mod replica_log;

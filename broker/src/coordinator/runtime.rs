@@ -19,6 +19,7 @@ use tracing::info;
 use super::answer::{CoordinatorError, Responder};
 use super::elections::{Leadership, led_by, may_have_moved};
 use super::log::CoordinatorLogs;
+use super::pace::{Pace, SlowLane};
 use super::shard::{At, Outcome, Shard};
 use super::task::{Changes, NewSoft, Operation, ShardTask, Surroundings, View};
 use crate::metadata::{MetadataCache, MetadataSubscriber};
@@ -31,6 +32,7 @@ pub struct CoordinatorRuntime<S: Shard> {
     broker: BrokerId,
     surroundings: Arc<Surroundings>,
     new_soft: NewSoft<S>,
+    slow_lane: SlowLane,
     runtime: Handle,
     tasks: TaskGroup,
     shards: Mutex<BTreeMap<i32, Running<S>>>,
@@ -73,6 +75,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             broker,
             surroundings: Arc::new(Surroundings { topic, logs, metadata, clock, write_timeout, left_out }),
             new_soft: Arc::new(new_soft),
+            slow_lane: SlowLane::default(),
             runtime: Handle::current(),
             tasks: TaskGroup::new(),
             shards: Mutex::default(),
@@ -178,6 +181,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             operations: receiver,
             changes: changes.clone(),
             view: shown,
+            pace: Pace::new(self.slow_lane.clone()),
         };
         let stopped = stop.clone();
         let _context = self.runtime.enter();

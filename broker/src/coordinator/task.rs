@@ -19,12 +19,13 @@ use tracing::{debug, error, info, warn};
 use super::answer::{Answer, CoordinatorError};
 use super::load::{LoadError, Loaded, load};
 use super::log::{CoordinatorLog, CoordinatorLogError, CoordinatorLogs};
+use super::pace::{Pace, Slice};
 use super::serving::{Serving, Settled, Turn};
 use super::shard::{At, Event, Outcome, Shard};
 use crate::metadata::MetadataCache;
 
-/// Operations and events that run before the answers of the first leave.
-const TURN_OPERATIONS: usize = 1_024;
+/// So many operations may go before timers that are due.
+const OPERATIONS_BEFORE_TIMERS: usize = 1_024;
 const LOAD_AGAIN: Duration = Duration::from_millis(500);
 /// Changes of the metadata that wait for a shard. Beyond them it is told that everything may have changed.
 const WAITING_CHANGES: usize = 1_024;
@@ -87,6 +88,7 @@ pub(super) struct ShardTask<S: Shard> {
     pub operations: mpsc::Receiver<Operation<S>>,
     pub changes: Arc<Changes>,
     pub view: watch::Sender<View<S>>,
+    pub pace: Pace,
 }
 
 /// Why a shard is not served any more, or not yet.
@@ -163,6 +165,7 @@ impl<S: Shard> ShardTask<S> {
     ) -> Result<Infallible, Stopped> {
         let mut commit: Option<Commit> = None;
         let mut is_writing = false;
+        let mut before_timers = 0;
         loop {
             if commit.is_none()
                 && let Some(end) = serving.awaited()
@@ -191,19 +194,23 @@ impl<S: Shard> ShardTask<S> {
             if has_operation && is_writing {
                 tokio::task::yield_now().await;
             }
-            self.take_turn(&*log, &mut serving, first)?;
+            let slice = self.pace.begin().await;
+            self.take_turn(&*log, &mut serving, first, &slice, &mut before_timers)?;
             is_writing = serving.awaited().is_some() || is_writing && !has_operation;
             serving.take_settled().into_iter().for_each(Settled::send);
+            self.pace.end(slice).await;
         }
     }
 
     /// Operations come before timers. So if a client's request arrived in time, a slow broker does not expire the
-    /// client.
+    /// client. `before_timers` counts the operations since the timers had their turn.
     fn take_turn(
         &mut self,
         log: &dyn CoordinatorLog,
         serving: &mut Serving<S>,
         first: Option<Operation<S>>,
+        slice: &Slice,
+        before_timers: &mut usize,
     ) -> Result<(), Stopped> {
         let turn = Turn {
             now_ms: self.surroundings.clock.now_ms(),
@@ -220,15 +227,25 @@ impl<S: Shard> ShardTask<S> {
             self.append_if(serving.is_full(), log, serving, &turn)?;
         }
         let mut next = first;
-        for _ in 0..TURN_OPERATIONS {
-            let Some(operation) = next.take().or_else(|| self.operations.try_recv().ok()) else { break };
+        while let Some(operation) = next.take().or_else(|| self.operations.try_recv().ok()) {
             serving.run(&turn, operation);
             self.append_if(serving.is_full(), log, serving, &turn)?;
+            *before_timers += 1;
+            if slice.is_over() || *before_timers >= OPERATIONS_BEFORE_TIMERS {
+                break;
+            }
         }
-        for _ in 0..TURN_OPERATIONS {
-            let Some(event) = serving.next_due(turn.steady_ms) else { break };
-            serving.run_event(&turn, event, self.event_stored());
-            self.append_if(serving.is_full(), log, serving, &turn)?;
+        if self.operations.is_empty() || *before_timers >= OPERATIONS_BEFORE_TIMERS {
+            *before_timers = 0;
+            // Timers get a time of their own: else a flood of operations would let only one timer run in each turn.
+            let slice = slice.again();
+            while let Some(event) = serving.next_due(turn.steady_ms) {
+                serving.run_event(&turn, event, self.event_stored());
+                self.append_if(serving.is_full(), log, serving, &turn)?;
+                if slice.is_over() {
+                    break;
+                }
+            }
         }
         self.append_if(true, log, serving, &turn)
     }

@@ -4,6 +4,7 @@ use common::ids::TopicId;
 use protocol::consumer_offsets::GroupValue;
 
 use super::member::{CONSUMER, Members};
+use super::mirrored::FullRounds;
 use super::offsets::tombstone;
 use super::rebalance::{State, group_record};
 use super::shard::{AllMembers, Committed, Group, GroupShard, Timer};
@@ -20,6 +21,7 @@ impl GroupShard {
         soft: &AllMembers,
         at: &At<'_, Timer>,
         retention_ms: i64,
+        rounds: &FullRounds,
         caller: Responder<bool>,
     ) -> Outcome {
         let mut step = Tombstones::new(MOST_RECORDS, at.most_bytes);
@@ -35,7 +37,12 @@ impl GroupShard {
             for (topic, partitions) in group.topics.iter() {
                 let is_read = is_subscribed(topic);
                 for (partition, committed) in partitions.iter() {
-                    if is_read || !rule.has_expired(&committed, at.now_ms, retention_ms) {
+                    let has_expired = |now_ms| rule.has_expired(&committed, now_ms, retention_ms);
+                    // Few offsets are old, so few need a look at their topic.
+                    let expires = !is_read
+                        && has_expired(at.now_ms)
+                        && self.retention_clock_ms(at, rounds, topic, *partition).is_some_and(has_expired);
+                    if !expires {
                         is_empty = false;
                     } else if !step.add(tombstone(id, topic, *partition)) {
                         break 'groups;

@@ -93,8 +93,13 @@ impl Room<'_, '_> {
         let request = &join.request;
         let id = request.member_id.as_str();
         if self.is_full(id, config) || self.outgrows_record(join) {
+            let was_member = self.members.all.contains_key(id);
             self.remove(&id.into());
-            self.form_if_all_joined();
+            if was_member {
+                self.members_left();
+            } else {
+                self.form_if_all_joined();
+            }
             return self.refuse_join(caller, ErrorCode::GroupMaxSizeReached, id);
         }
         if !self.members.supports(&request.protocol_type, &request.protocols) {

@@ -66,7 +66,9 @@ impl GroupShard {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             let image = at.image.topic_by_id(TopicId(topic.topic_id)).map(|image| &**image);
             for partition in &topic.partitions {
-                let stored = allowed.and_then(|()| self.behind_cuts(image, partition)).and_then(|position| {
+                let position = allowed
+                    .and_then(|()| self.behind_cuts(&soft.recent_cuts, at.steady_ms, image, partition));
+                let stored = position.and_then(|position| {
                     offset_record(at.now_ms, request, topic, partition, position, config)
                 });
                 let answer = OffsetCommitResponsePartition::default()

@@ -14,6 +14,9 @@ use super::member::{Gathering, Member, MemberId, Members, Phase};
 use super::shard::Timer;
 use crate::coordinator::{At, CoordinatorRecord, Outcome, Responder};
 
+/// With a rebalance timeout of 0, a timer that sets itself again would spin.
+const LEAST_WAIT_AGAIN_MS: i64 = 1_000;
+
 /// A member that has not been in any generation yet sends no heartbeats. If its client has gone, it ends after this.
 const NEW_MEMBER_MS: i64 = 300_000;
 /// Until it is checked that the record of an empty group was not refused.
@@ -137,7 +140,7 @@ impl Room<'_, '_> {
         if leader.is_none() && !self.members.all.is_empty() {
             // Members with an instance id keep their place until their sessions end.
             self.members.phase = Phase::Joining;
-            return self.phase_ends_in(self.members.rebalance_timeout_ms());
+            return self.phase_ends_in(self.members.rebalance_timeout_ms().max(LEAST_WAIT_AGAIN_MS));
         }
         self.members.leader = leader;
         self.members.generation = self.members.generation.checked_add(1).unwrap_or(1);

@@ -9,7 +9,7 @@ use common::metadata::{MetadataDelta, MetadataImage};
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::Clock;
 use common::process::task::TaskGroup;
-use protocol::ErrorCode;
+use futures::future::join_all;
 use protocol::messages::delete_groups_response::DeletableGroupResult;
 use protocol::messages::describe_groups_response::DescribedGroup;
 use protocol::messages::list_groups_response::ListedGroup;
@@ -20,20 +20,24 @@ use protocol::messages::{
     ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     SyncGroupRequest, SyncGroupResponse,
 };
+use protocol::mirror::DescribeMirrorsRequest;
+use protocol::{ErrorCode, Response};
 
 use super::join::Join;
+use super::mirrored::FullRounds;
 use super::offsets::Commit;
 use super::pending::end_transaction;
 use super::rebalance::text;
 use super::shard::{AllMembers, GroupShard, Timer};
 use crate::coordinator::locator::{Locator, Place};
 use crate::coordinator::replica_log::ReplicaLogs;
-use crate::coordinator::{At, CoordinatorError, CoordinatorRuntime, Outcome, Responder};
+use crate::coordinator::{At, CoordinatorError, CoordinatorRuntime, Outcome, Peers, Responder};
 use crate::metadata::{MetadataCache, MetadataSubscriber};
 use crate::replica::ReplicaManager;
 use crate::replica::permits::{Marker, Permit};
 
 const SHUTDOWN: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// ListGroups compares each group with each filter. There are far fewer states and types.
 const MOST_FILTERS: usize = 100;
 
@@ -51,6 +55,7 @@ impl GroupCoordinator {
         config: GroupConfig,
         metadata: Arc<MetadataCache>,
         replicas: Arc<ReplicaManager>,
+        peers: Arc<Peers>,
         clock: Arc<dyn Clock>,
     ) -> Arc<GroupCoordinator> {
         let logs = Arc::new(ReplicaLogs(replicas));
@@ -61,12 +66,13 @@ impl GroupCoordinator {
             broker,
             logs,
             metadata.clone(),
-            clock,
+            clock.clone(),
             write_timeout,
             move || AllMembers { config: shared.clone(), ..AllMembers::default() },
         );
         let tasks = TaskGroup::new();
-        let (shutdown, expiry) = (tasks.shutdown_token(), expire(runtime.clone(), config.clone()));
+        let shutdown = tasks.shutdown_token();
+        let expiry = expire(runtime.clone(), config.clone(), metadata.clone(), peers, clock);
         tasks.spawn("offset-expiry", async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
@@ -95,8 +101,9 @@ impl GroupCoordinator {
         join.check(&self.config)?;
         // A copy, because a slice would keep the whole frame in memory while the member waits.
         let group = GroupId(text(&join.request.group_id));
-        let answer =
-            self.run(&group, move |shard, soft, at, caller| shard.join(soft, at, &join, caller)).await?;
+        let answer = self
+            .run_for_member(&group, move |shard, soft, at, caller| shard.join(soft, at, &join, caller))
+            .await?;
         if answer.error_code == ErrorCode::GroupMaxSizeReached.code() {
             tracing::warn!(
                 group = group.as_str(),
@@ -110,19 +117,24 @@ impl GroupCoordinator {
     pub async fn sync(&self, request: SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
         check_id(&request.group_id)?;
         let group = GroupId(text(&request.group_id));
-        self.run(&group, move |shard, soft, at, caller| shard.sync(soft, at, &request, caller)).await
+        self.run_for_member(&group, move |shard, soft, at, caller| shard.sync(soft, at, &request, caller))
+            .await
     }
 
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> Result<HeartbeatResponse, ErrorCode> {
         check_id(&request.group_id)?;
         let group = request.group_id.clone();
-        self.run(&group, move |shard, soft, at, caller| shard.heartbeat(soft, at, &request, caller)).await
+        self.run_for_member(&group, move |shard, soft, at, caller| {
+            shard.heartbeat(soft, at, &request, caller)
+        })
+        .await
     }
 
     pub async fn leave(&self, request: LeaveGroupRequest) -> Result<LeaveGroupResponse, ErrorCode> {
         check_id(&request.group_id)?;
         let group = request.group_id.clone();
-        self.run(&group, move |shard, soft, at, caller| shard.leave(soft, at, &request, caller)).await
+        self.run_for_member(&group, move |shard, soft, at, caller| shard.leave(soft, at, &request, caller))
+            .await
     }
 
     /// Each topic has its name and its id. With a permit the offsets belong to a transaction, and `version` is the
@@ -227,6 +239,22 @@ impl GroupCoordinator {
         Ok(DeletableGroupResult::default().with_group_id(group).with_error_code(result.code()))
     }
 
+    /// For a request of a member. That request counts as a use of the group (group-offsets.md#in-use).
+    pub(super) async fn run_for_member<R: Send + 'static>(
+        &self,
+        group: &GroupId,
+        operation: impl FnOnce(&GroupShard, &mut AllMembers, &mut At<'_, Timer>, Responder<R>) -> Outcome
+        + Send
+        + 'static,
+    ) -> Result<R, ErrorCode> {
+        let id = group.clone();
+        self.run(group, move |shard, soft, at, caller| {
+            shard.note_members(soft, &id, at);
+            operation(shard, soft, at, caller)
+        })
+        .await
+    }
+
     pub(super) async fn run<R: Send + 'static>(
         &self,
         group: &GroupId,
@@ -236,12 +264,7 @@ impl GroupCoordinator {
     ) -> Result<R, ErrorCode> {
         match self.locator.place(&self.metadata.image(), group) {
             Place::Here(partition) => {
-                let group = group.clone();
-                let written = self.runtime.write(partition, move |shard, soft, at, caller| {
-                    shard.note_members(soft, &group, at);
-                    operation(shard, soft, at, caller)
-                });
-                written.await.map_err(|error| error.code())
+                self.runtime.write(partition, operation).await.map_err(|error| error.code())
             }
             Place::At(_) | Place::Nowhere => Err(ErrorCode::NotCoordinator),
         }
@@ -266,20 +289,44 @@ pub fn answered<R: Send + 'static>(caller: Responder<R>, answer: R) -> Outcome {
 }
 
 /// Looks for offsets that have expired, in steps that leave room for the operations of clients.
-async fn expire(runtime: Arc<CoordinatorRuntime<GroupShard>>, config: GroupConfig) {
+async fn expire(
+    runtime: Arc<CoordinatorRuntime<GroupShard>>,
+    config: GroupConfig,
+    metadata: Arc<MetadataCache>,
+    peers: Arc<Peers>,
+    clock: Arc<dyn Clock>,
+) {
     let retention_ms = i64::from(config.offsets_retention_minutes) * 60_000;
     loop {
         tokio::time::sleep(milliseconds(config.offsets_retention_check_interval_ms)).await;
+        let rounds = Arc::new(full_rounds(&metadata.image(), &peers, clock.now_ms()).await);
         for partition in runtime.partitions() {
             let expire = || {
+                let rounds = rounds.clone();
                 runtime.write(partition, move |shard, soft, at, caller| {
-                    shard.expire(soft, at, retention_ms, caller)
+                    shard.expire(soft, at, retention_ms, &rounds, caller)
                 })
             };
             // What could not be removed now is found again after the interval.
             while expire().await == Ok(true) {}
         }
     }
+}
+
+/// Only the broker that runs the rounds of a mirror tells of them.
+async fn full_rounds(image: &MetadataImage, peers: &Peers, now_ms: i64) -> FullRounds {
+    let mut rounds = FullRounds::default();
+    if image.mirrors.is_empty() {
+        return rounds;
+    }
+    let ask = |broker: &BrokerId| peers.call(*broker, DescribeMirrorsRequest::default().into(), PEER_TIMEOUT);
+    let asked: Vec<_> = image.brokers.keys().map(ask).collect();
+    for answer in join_all(asked).await {
+        if let Ok(Response::DescribeMirrors(answer)) = answer {
+            rounds.note(&answer, now_ms);
+        }
+    }
+    rounds
 }
 
 fn milliseconds(milliseconds: i64) -> Duration {

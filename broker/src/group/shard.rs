@@ -14,7 +14,7 @@ use super::consumer::{ConsumerGroup, Seen};
 use super::group_offsets::GroupOffsets;
 use super::kind::GroupKind;
 use super::member::{MemberId, Members};
-use super::mirrored::LastUses;
+use super::mirrored::{LastUses, RecentCuts};
 use super::pending::{OpenTransactions, PendingOffsets};
 use super::rebalance::{Room, State, is_stored};
 use super::share::{ShareGroup, ShareTimer};
@@ -87,6 +87,7 @@ pub struct AllMembers {
     /// Members of the classic groups that have some, and of groups whose last record is not stored yet.
     pub(super) classic: HashMap<Arc<str>, Members>,
     pub(super) last_uses: LastUses,
+    pub(super) recent_cuts: RecentCuts,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -180,7 +181,7 @@ impl Shard for GroupShard {
             }
             Event::Due(Timer::Phase(group)) => return self.with(soft, at, &group, |room| room.phase_ended()),
             Event::Due(Timer::Share(group, timer)) => return self.share_timer_due(soft, at, &group, timer),
-            Event::Due(Timer::Cuts) => return self.follow_cuts(at),
+            Event::Due(Timer::Cuts) => return self.follow_cuts(&mut soft.recent_cuts, at),
             Event::Due(Timer::Forget(topic, id)) => return self.forget_topic(at, &topic, id),
         }
         Outcome::default()

@@ -150,13 +150,14 @@ impl Log {
         self.check_online()?;
         let (batches, bytes) = self.check_copied(records)?;
         let first = batches.first().map_or(self.log_end, |batch| batch.header.base_offset);
+        let mut ready = Ok(());
         if first < self.log_end {
             let start = self.log_start;
-            self.truncate_fully_and_start_at(Offset(first))?;
+            ready = self.truncate_fully_and_start_at(Offset(first));
             self.log_start = start;
         }
-        let written = self.write(&records[..bytes], &batches, now_ms);
-        if written.is_err() && self.log_end < self.log_start {
+        let written = ready.and_then(|()| self.write(&records[..bytes], &batches, now_ms));
+        if written.as_ref().is_err_and(LogError::is_exhausted) && self.log_end < self.log_start {
             self.truncate_fully_and_start_at(Offset(self.log_start))?;
         }
         let rolled = written?;
@@ -230,7 +231,7 @@ impl Log {
     /// Writes checked batches and takes them into indexes, epochs and producer state. Returns whether a
     /// new segment was begun.
     fn write(&mut self, records: &[u8], batches: &[PlacedBatch], now_ms: i64) -> Result<bool, LogError> {
-        let mark = self.mark();
+        let mark = self.mark(batches);
         let result = self.write_groups(records, batches, now_ms);
         self.taking_back(mark, result)
     }

@@ -49,8 +49,20 @@ impl Log {
 
     /// The state of producers as of `end`: the newest snapshot at or below, and the batches since.
     pub(super) fn producer_state_at(&self, end: i64) -> Result<ProducerState, LogError> {
-        let first = self.segments[0].base_offset();
         let snapshot = producer_snapshot::load_newest(&self.directory, &self.snapshots, Offset(end))?;
+        let taken_at = snapshot.as_ref().map(|state| state.end_offset);
+        let state = self.replay(snapshot, end)?;
+        // The cleaner may have removed the marker of a transaction that is open in an older snapshot. That transaction
+        // would stay open for ever. The batches alone are right, because a marker goes only after all its data.
+        let may_miss_marker = taken_at.is_some_and(|taken_at| {
+            (taken_at.0 + 1..=end).contains(&self.compacted_end)
+                && state.first_open_offset().is_some_and(|first| first < taken_at)
+        });
+        if may_miss_marker { self.replay(None, end) } else { Ok(state) }
+    }
+
+    fn replay(&self, snapshot: Option<ProducerState>, end: i64) -> Result<ProducerState, LogError> {
+        let first = self.segments[0].base_offset();
         let mut state = snapshot.unwrap_or_else(|| ProducerState::at(Offset(first)));
         let from = state.end_offset.0.max(first);
         self.each_producer_batch(from, end, |batch| {
@@ -69,7 +81,7 @@ impl Log {
         mut visit: impl FnMut(&ProducerBatch) -> ControlFlow<()>,
     ) -> Result<(), LogError> {
         for segment in &self.segments[self.segment_for(from)..] {
-            if segment.base_offset() >= end || segment.size_bytes() == 0 {
+            if segment.base_offset() >= end {
                 break;
             }
             let start = match segment.holding(from)? {

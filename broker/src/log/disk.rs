@@ -82,6 +82,16 @@ pub(crate) fn write_at(file: &File, path: &Path, bytes: &[u8], position: u64) ->
     written.map_err(|error| LogError::io("write", path, error))
 }
 
+/// Writes at `end`, where the file ends. If space runs out half way, the file ends there again: a start would take the
+/// rest for entries, or for damage.
+pub(crate) fn append_at(file: &File, path: &Path, bytes: &[u8], end: u64) -> Result<(), LogError> {
+    let written = write_at(file, path, bytes, end);
+    if written.as_ref().is_err_and(LogError::is_exhausted) {
+        set_length(file, path, end)?;
+    }
+    written
+}
+
 /// What a file held when it was written has to be there: an end that comes earlier is damage to that file, any
 /// other failure the disk's.
 pub(crate) fn read_at(file: &File, path: &Path, bytes: &mut [u8], position: u64) -> Result<(), LogError> {

@@ -6,6 +6,8 @@
 //! crash leaves, at most one directory has that name, and where none has, the complete copy takes it
 //! (`settle_moves`). A copy that was not complete when the broker stopped begins anew: what was cut off the
 //! current log meanwhile is not known, and epochs alone would not tell (rules.md#cut-before-fetch).
+//!
+//! The cleaner leaves a log alone while the log has a copy, as in Kafka.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;

@@ -93,7 +93,7 @@ impl<const ENTRY: usize> IndexFile<ENTRY> {
         let path = path();
         let file = self.file.get(|| path.clone())?;
         if !self.pending.is_empty() {
-            disk::write_at(&file, &path, &self.pending, u64::from(self.written) * ENTRY as u64)?;
+            disk::append_at(&file, &path, &self.pending, u64::from(self.written) * ENTRY as u64)?;
             self.written += (self.pending.len() / ENTRY) as u32;
             self.pending = Vec::new();
         }

@@ -50,6 +50,10 @@ impl Log {
             None => state,
         };
         let compacted_end = read_compacted_end(&directory)?;
+        // The cleaner flushes what it relies on. If the checkpoint is lost, recovery must still not take the cleaner's
+        // gaps for damage.
+        let flushed = if compacted_end == DROPPING { Offset::ZERO } else { Offset(compacted_end) };
+        let state = OpenState { recovery_point: state.recovery_point.max(flushed), ..state };
         let mut segments = Vec::with_capacity(found.segments.len().max(1));
         let mut damaged = Vec::new();
         for base_offset in &found.segments {
@@ -180,9 +184,11 @@ impl Log {
             other => other?,
         }
         self.drop_snapshots_above(self.log_end)?;
-        // Of use are those that segments begin with, and the newest; each orderly stop leaves one more.
+        // Of use are those that segments begin with, the one behind what was compacted, and the newest; each
+        // orderly stop leaves one more.
         let newest = self.snapshots.last().copied();
-        let bases: BTreeSet<i64> = self.segments.iter().map(Segment::base_offset).collect();
+        let bases: BTreeSet<i64> =
+            self.segments.iter().map(Segment::base_offset).chain([self.compacted_end]).collect();
         let (kept, stale): (Vec<Offset>, Vec<Offset>) =
             self.snapshots.iter().partition(|offset| Some(**offset) == newest || bases.contains(&offset.0));
         self.snapshots = kept;

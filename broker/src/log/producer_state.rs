@@ -1,7 +1,7 @@
 //! What a log knows of its producers (KIP-98): the last batches of each, for sequence checks and
 //! duplicates, and the transactions that are open, which hold the last stable offset.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use common::ids::{Offset, ProducerEpoch, ProducerId};
 use protocol::record_batch::{BatchHeader, NO_SEQUENCE, increment_sequence};
@@ -164,6 +164,13 @@ pub struct ProducerState {
     pub end_offset: Offset,
 }
 
+/// Some producers as they were before an append.
+#[derive(Debug)]
+pub(super) struct ProducersMark {
+    entries: Vec<(ProducerId, Option<ProducerEntry>)>,
+    end_offset: Offset,
+}
+
 impl ProducerState {
     pub fn at(end_offset: Offset) -> ProducerState {
         ProducerState {
@@ -276,6 +283,27 @@ impl ProducerState {
                 None
             }
         }
+    }
+
+    /// Before batches of these producers are applied.
+    pub(super) fn mark(&self, producers: impl Iterator<Item = ProducerId>) -> ProducersMark {
+        let producers: BTreeSet<ProducerId> = producers.collect();
+        let entries = producers.into_iter().map(|id| (id, self.producers.get(&id).cloned())).collect();
+        ProducersMark { entries, end_offset: self.end_offset }
+    }
+
+    /// Undoes the batches that were applied since `mark`. They all lie at or above `log_end`.
+    pub(super) fn take_back(&mut self, mark: ProducersMark, log_end: Offset) {
+        self.open.retain(|first_offset, _| *first_offset < log_end);
+        self.unreplicated.retain(|completed| completed.last_offset < log_end);
+        for (id, entry) in mark.entries {
+            self.producers.remove(&id);
+            if let Some(entry) = entry {
+                self.open.extend(entry.transaction_first_offset.map(|first_offset| (first_offset, id)));
+                self.producers.insert(id, entry);
+            }
+        }
+        self.end_offset = mark.end_offset;
     }
 
     /// The first offset and the producer of each open transaction, the oldest first.

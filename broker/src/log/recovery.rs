@@ -102,9 +102,10 @@ impl Log {
         let base_offset = self.segments[index].base_offset();
         let file_bytes = self.segments[index].size_bytes();
         let limit = self.segments.get(index + 1).map_or(i64::MAX, Segment::base_offset);
-        // Snapshots above stem from a time that may not be this log's any more.
+        // Snapshots above stem from a time that may not be this log's any more. No cut goes below what was
+        // compacted. That part ends in the last segment if the segment behind it had no file yet.
         if index + 1 == self.segments.len() {
-            self.drop_snapshots_above(base_offset)?;
+            self.drop_snapshots_above(base_offset.max(self.compacted_end))?;
         }
         let mut producers = self.producer_state_at(base_offset)?;
         if unflushed {

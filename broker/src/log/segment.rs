@@ -53,6 +53,19 @@ pub(crate) struct Segment {
     created_ms: i64,
 }
 
+/// All that an append can change in a segment, as it was before.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SegmentMark {
+    size_bytes: u64,
+    offset_entries: u32,
+    time_entries: u32,
+    aborted_entries: u32,
+    max_timestamp: Option<MaxTimestamp>,
+    times_behind: bool,
+    bytes_since_entry: u64,
+    first_timestamp_ms: Option<i64>,
+}
+
 impl Segment {
     /// A segment without a file; that comes with the first batch.
     pub fn new(directory: Arc<Path>, base_offset: i64, now_ms: i64) -> Segment {
@@ -435,8 +448,8 @@ impl Segment {
     /// Empties the indexes, before they are built anew from the batches.
     pub fn clear_indexes(&mut self) -> Result<(), LogError> {
         let Segment { directory, base_offset, offsets, times, .. } = self;
-        offsets.clear(|| segment_path(directory, *base_offset, OFFSET_INDEX))?;
-        times.clear(|| segment_path(directory, *base_offset, TIME_INDEX))?;
+        offsets.keep(0, || segment_path(directory, *base_offset, OFFSET_INDEX))?;
+        times.keep(0, || segment_path(directory, *base_offset, TIME_INDEX))?;
         let path = self.path(TRANSACTION_INDEX);
         self.transactions.clear(&path)?;
         for extension in [OFFSET_INDEX, TIME_INDEX] {
@@ -451,13 +464,39 @@ impl Segment {
         Ok(())
     }
 
-    /// What a write that stopped half way has left behind the last batch goes.
-    pub fn cut_torn_end(&self) -> Result<(), LogError> {
+    pub fn mark(&self) -> SegmentMark {
+        SegmentMark {
+            size_bytes: self.size_bytes,
+            offset_entries: self.offsets.len(),
+            time_entries: self.times.len(),
+            aborted_entries: self.transactions.len(),
+            max_timestamp: self.max_timestamp,
+            times_behind: self.times_behind,
+            bytes_since_entry: self.bytes_since_entry,
+            first_timestamp_ms: self.first_timestamp_ms,
+        }
+    }
+
+    /// Removes all that was written since `mark`, also the bytes of a write that stopped half way.
+    pub fn take_back(&mut self, mark: SegmentMark) -> Result<(), LogError> {
+        self.size_bytes = mark.size_bytes;
+        self.max_timestamp = mark.max_timestamp;
+        self.times_behind = mark.times_behind;
+        self.bytes_since_entry = mark.bytes_since_entry;
+        self.first_timestamp_ms = mark.first_timestamp_ms;
         let path = self.path(LOG);
         match fs::metadata(&path) {
-            Ok(metadata) if metadata.len() > self.size_bytes => self.cut_file_to_size(),
-            _ => Ok(()),
+            Ok(metadata) if metadata.len() > self.size_bytes => self.cut_file_to_size()?,
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(LogError::io("stat", &path, error));
+            }
+            _ => {}
         }
+        let Segment { directory, base_offset, offsets, times, transactions, .. } = self;
+        let path = |extension| segment_path(directory, *base_offset, extension);
+        offsets.keep(mark.offset_entries, || path(OFFSET_INDEX))?;
+        times.keep(mark.time_entries, || path(TIME_INDEX))?;
+        transactions.keep(&path(TRANSACTION_INDEX), mark.aborted_entries)
     }
 
     /// After the indexes were built anew: bytes that are no batch go.
@@ -476,13 +515,13 @@ impl Segment {
     }
 
     pub fn close_idle_files(&self) {
-        for file in [&self.log, self.offsets.file(), self.times.file()] {
+        for file in [&self.log, self.offsets.file(), self.times.file(), self.transactions.file()] {
             file.close_if_idle();
         }
     }
 
     pub fn close_files(&self) {
-        for file in [&self.log, self.offsets.file(), self.times.file()] {
+        for file in [&self.log, self.offsets.file(), self.times.file(), self.transactions.file()] {
             file.close();
         }
     }

@@ -1,24 +1,39 @@
-//! What an append had begun when something ran out (space, descriptors) is taken back: the log ends where
-//! it ended, and goes on as soon as there is some again. Taking back needs no space.
+//! If something runs out during an append (space, descriptors), the log takes the whole append back, however far it
+//! had come. The log goes on as soon as the shortage ends. Taking back needs no space, and only files that the append
+//! has just used. It is no truncation: nobody has seen the batches, because the append holds the log's lock.
 
+use common::ids::{LeaderEpoch, Offset, ProducerId};
+
+use super::append::PlacedBatch;
 use super::error::LogError;
 use super::log::Log;
-use super::segment::Segment;
+use super::producer_state::ProducersMark;
+use super::segment::{Segment, SegmentMark};
 
-/// Where a log stood before an append.
-#[derive(Clone, Copy, Debug)]
+/// All that an append can change, as it was before.
+#[derive(Debug)]
 pub(super) struct Mark {
     log_end: i64,
-    active_base: i64,
+    gap_start: Option<i64>,
     unflushed_records: i64,
+    active_base: i64,
+    active: SegmentMark,
+    /// It may have no batch yet. Then the epoch of a copied batch replaces it.
+    newest_epoch: Option<(LeaderEpoch, Offset)>,
+    producers: ProducersMark,
 }
 
 impl Log {
-    pub(super) fn mark(&self) -> Mark {
+    pub(super) fn mark(&self, batches: &[PlacedBatch]) -> Mark {
+        let headers = batches.iter().map(|batch| &batch.header).filter(|header| header.has_producer_id());
         Mark {
             log_end: self.log_end,
-            active_base: self.active().base_offset(),
+            gap_start: self.gap_start,
             unflushed_records: self.unflushed_records,
+            active_base: self.active().base_offset(),
+            active: self.active().mark(),
+            newest_epoch: self.epochs.newest(1).first().copied(),
+            producers: self.producers.mark(headers.map(|header| ProducerId(header.producer_id))),
         }
     }
 
@@ -38,19 +53,26 @@ impl Log {
     }
 
     fn take_back(&mut self, mark: Mark) -> Result<(), LogError> {
-        let begun = self.log_end > mark.log_end || self.active().base_offset() > mark.active_base;
-        if begun {
-            self.cut_end(mark.log_end)?;
-        } else {
-            // The common case: the write stopped half way, behind the last batch that counts.
-            self.active().cut_torn_end()?;
-        }
-        if self.active().base_offset() > mark.log_end {
-            // An empty segment had given way to one that begins where the batch would have.
-            self.segments.pop();
-            self.segments.push(Segment::new(self.directory.clone(), mark.log_end, self.last_flush_ms));
-        }
+        self.log_end = mark.log_end;
+        self.gap_start = mark.gap_start;
         self.unflushed_records = mark.unflushed_records;
-        Ok(())
+        self.recent.clear();
+        self.producers.take_back(mark.producers, Offset(mark.log_end));
+        self.epochs.truncate_from_end(Offset(mark.log_end));
+        if let Some((epoch, start)) = mark.newest_epoch {
+            self.epochs.assign(epoch, start);
+        }
+        self.directory_changed = true;
+        self.drop_snapshots_above(mark.log_end)?;
+        // From the last one down: a crash in between must leave no hole.
+        while let Some(begun) = self.segments.last().filter(|last| last.base_offset() > mark.active_base) {
+            begun.delete()?;
+            self.segments.pop();
+        }
+        if self.segments.last().is_none_or(|last| last.base_offset() < mark.active_base) {
+            // An empty segment had given way to one that begins where the batch would have.
+            self.segments.push(Segment::new(self.directory.clone(), mark.active_base, self.last_flush_ms));
+        }
+        self.active_mut().take_back(mark.active)
     }
 }

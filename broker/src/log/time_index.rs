@@ -64,8 +64,9 @@ impl TimeIndex {
         self.file.truncate(keep, path)
     }
 
-    pub fn clear(&mut self, path: impl FnOnce() -> PathBuf) -> Result<(), LogError> {
-        self.file.truncate(0, path)
+    /// Keeps the first `entries`.
+    pub fn keep(&mut self, entries: u32, path: impl FnOnce() -> PathBuf) -> Result<(), LogError> {
+        self.file.truncate(entries, path)
     }
 
     pub fn write_out(&mut self, path: impl FnOnce() -> PathBuf) -> Result<(), LogError> {

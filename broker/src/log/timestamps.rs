@@ -135,7 +135,7 @@ impl TimeSearch {
     }
 
     /// Takes all steps on this thread. `log` gives the log for each step.
-    pub(super) fn finish<L: Deref<Target = Log>>(
+    pub fn finish<L: Deref<Target = Log>>(
         mut self,
         log: impl Fn() -> L,
     ) -> Result<Option<TimestampedOffset>, LogError> {
@@ -232,16 +232,5 @@ impl Candidate {
 
     fn corrupt(&self, error: &dyn std::fmt::Display) -> LogError {
         LogError::corrupt(&self.path, format!("at byte {}: {error}", self.position))
-    }
-}
-
-/// For a log that nobody else uses. Behind a lock, these calls would keep the appends waiting.
-impl Log {
-    pub fn offset_for_timestamp(&self, timestamp_ms: i64) -> Result<Option<TimestampedOffset>, LogError> {
-        TimeSearch::at_or_after(timestamp_ms).finish(|| self)
-    }
-
-    pub fn offset_of_max_timestamp(&self) -> Result<Option<TimestampedOffset>, LogError> {
-        TimeSearch::greatest().finish(|| self)
     }
 }

@@ -9,6 +9,7 @@ use common::ids::{Offset, ProducerId};
 
 use super::disk;
 use super::error::LogError;
+use super::lazy_file::LazyFile;
 
 /// Version, producer id, first, last and last stable offset.
 const ENTRY_BYTES: usize = 2 + 8 + 8 + 8 + 8;
@@ -28,6 +29,8 @@ pub struct AbortedTransaction {
 #[derive(Debug, Default)]
 pub(crate) struct TransactionIndex {
     entries: u32,
+    /// Stays open after a write, so that taking the write back needs no descriptor.
+    file: LazyFile,
 }
 
 impl TransactionIndex {
@@ -40,17 +43,24 @@ impl TransactionIndex {
         if length % ENTRY_BYTES as u64 != 0 {
             return Err(LogError::corrupt(path, format!("{length} bytes are no whole number of entries")));
         }
-        Ok(TransactionIndex { entries: (length / ENTRY_BYTES as u64) as u32 })
+        Ok(TransactionIndex { entries: (length / ENTRY_BYTES as u64) as u32, file: LazyFile::default() })
     }
 
     pub fn is_empty(&self) -> bool {
         self.entries == 0
     }
 
-    /// Aborts are rare: the file is opened, written and closed.
+    pub fn len(&self) -> u32 {
+        self.entries
+    }
+
+    pub fn file(&self) -> &LazyFile {
+        &self.file
+    }
+
     pub fn push(&mut self, path: &Path, aborted: AbortedTransaction) -> Result<(), LogError> {
-        let file = disk::open(path)?;
-        disk::write_at(&file, path, &encode(aborted), u64::from(self.entries) * ENTRY_BYTES as u64)?;
+        let file = self.file.get(|| path.to_path_buf())?;
+        disk::append_at(&file, path, &encode(aborted), u64::from(self.entries) * ENTRY_BYTES as u64)?;
         self.entries += 1;
         Ok(())
     }
@@ -76,14 +86,25 @@ impl TransactionIndex {
             return Ok(());
         }
         let keep = self.read(path)?.iter().take_while(|aborted| aborted.last_offset < end).count();
-        disk::set_length(&disk::open(path)?, path, (keep * ENTRY_BYTES) as u64)?;
-        self.entries = keep as u32;
+        self.keep(path, keep as u32)
+    }
+
+    /// Keeps the first `entries`.
+    pub fn keep(&mut self, path: &Path, entries: u32) -> Result<(), LogError> {
+        if entries == 0 {
+            return self.clear(path);
+        }
+        if entries < self.entries {
+            let file = self.file.get(|| path.to_path_buf())?;
+            disk::set_length(&file, path, u64::from(entries) * ENTRY_BYTES as u64)?;
+            self.entries = entries;
+        }
         Ok(())
     }
 
     pub fn clear(&mut self, path: &Path) -> Result<(), LogError> {
         disk::remove(path)?;
-        self.entries = 0;
+        *self = TransactionIndex::default();
         Ok(())
     }
 

@@ -8,6 +8,7 @@ pub mod controllers;
 pub mod dynamic_config;
 pub mod lifecycle;
 pub mod loader;
+pub mod master_keys;
 mod peer_address;
 pub mod publisher;
 pub mod separation;

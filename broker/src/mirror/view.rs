@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::mirror_reason::{PAUSED, SEPARATOR};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, utc};
 use parking_lot::RwLock;
@@ -60,7 +61,7 @@ impl ViewEntry {
         let ago = |at_ms: i64| (now.steady_ms - at_ms).max(0);
         let copies = self.report.state == MirrorState::Mirroring && !self.paused;
         let reasons = [
-            self.paused.then(|| "the mirror is paused".to_owned()),
+            self.paused.then(|| PAUSED.to_owned()),
             copies.then(|| hindrance(&reading, now)).flatten(),
             Some(self.report.reason.clone()).filter(|reason| !reason.is_empty()),
         ];
@@ -69,7 +70,7 @@ impl ViewEntry {
             destination: reading.destination,
             lag: reading.lag().filter(|_| copies),
             silence: reading.silence.filter(|_| copies),
-            reason: reasons.into_iter().flatten().collect::<Vec<_>>().join("; "),
+            reason: reasons.into_iter().flatten().collect::<Vec<_>>().join(SEPARATOR),
             answered_ms_ago: reading.answered_ms.map(ago),
             complete_ms_ago: reading.complete_ms.map(ago),
         }

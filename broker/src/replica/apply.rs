@@ -326,6 +326,7 @@ impl ReplicaManager {
             }
             let effects = partition.apply(&mut inner, ReplicaEvent::Assigned { assignment, now_ms });
             partition.abort_copied_transactions(&mut inner);
+            let is_copy = !inner.writable;
             drop(inner);
             for effect in effects {
                 match effect {
@@ -336,7 +337,8 @@ impl ReplicaManager {
                     }
                     ReplicaEffect::Follow { leader, leader_epoch } => {
                         leaderless.extend(partition.log_end_without_leader());
-                        to_fetch.push(FetchAssignment { partition: partition.clone(), leader, leader_epoch })
+                        let partition = partition.clone();
+                        to_fetch.push(FetchAssignment { partition, leader, leader_epoch, is_copy })
                     }
                     _ => {}
                 }

@@ -265,6 +265,7 @@ fn loss_cut(cut: &LossCut) -> Cut {
         directory: Bytes::copy_from_slice(cut.directory.0.as_bytes()),
         only_release: false,
         source_cut_id: 0,
+        has_open_transaction: false,
         log_end: cut.log_end.0,
     }
 }

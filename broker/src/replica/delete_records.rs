@@ -60,6 +60,17 @@ impl Partition {
         Ok(target)
     }
 
+    /// For a log whose later records replace the earlier records. A power cut must not take the replacements after the
+    /// earlier records have gone. The call blocks while the disk works.
+    pub fn delete_replaced_records(&self, before: Offset) -> Result<Offset, DeleteRecordsFailure> {
+        let log = self.lock().log.clone();
+        let deletes = before > log.read().log_start_offset();
+        if deletes && log.flush().is_err() {
+            return Err(PartitionError::Offline.into());
+        }
+        self.delete_records(before)
+    }
+
     /// The lowest log start over the replicas that are alive; `None`: not known yet.
     pub fn low_watermark(&self) -> Result<Option<Offset>, PartitionError> {
         let inner = self.lock();

@@ -53,9 +53,7 @@ pub trait ReplicaDeps: Send + Sync + 'static {
 
     /// `false`: the controller may have given this broker's partitions to other leaders, and the metadata here may not
     /// show that.
-    fn has_session(&self) -> bool {
-        true
-    }
+    fn has_session(&self) -> bool;
 
     /// Tells the controller how far replicas go that have no leader, without blocking. What got lost is told again
     /// every second.

@@ -7,6 +7,7 @@ mod cuts;
 mod fetching;
 mod hostile;
 mod identity;
+mod missed_markers;
 mod moves;
 mod read_replicas;
 mod replication;

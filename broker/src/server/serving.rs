@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::StartError;
 use crate::api::BrokerContext;
 use crate::metadata::lifecycle::is_unfenced;
+use crate::metadata::master_keys::MasterKeyCheck;
 use crate::metadata::{ControllerChannel, MetadataCache};
 use crate::own_rights::OwnRights;
 
@@ -71,6 +72,7 @@ pub(super) struct StatusPages {
     pub channel: Arc<ControllerChannel>,
     pub broker_id: BrokerId,
     pub own_rights: Option<Arc<OwnRights>>,
+    pub master_keys: Arc<MasterKeyCheck>,
 }
 
 impl Status for StatusPages {
@@ -84,6 +86,7 @@ impl Status for StatusPages {
             return Err("catching up with the metadata".to_owned());
         }
         if is_unfenced(&image, self.broker_id, epoch) {
+            self.master_keys.result()?;
             self.own_rights.as_ref().map_or(Ok(()), |own| own.check(&image.acls))
         } else {
             Err("fenced by the controller".to_owned())

@@ -144,20 +144,18 @@ async fn agree(
     arguments: &AddArguments,
     chosen: &[Chosen],
 ) -> Result<Option<Counted>, Failure> {
-    let consent = arguments.consent;
+    let (consent, question) = (arguments.consent, ("the mirror's name", mirror));
     if session.are_controllers() {
         println!("The number of records that this deletes is not known, because only brokers can count.");
-        consent.ask("the mirror's name", mirror).await?;
+        consent.ask(session, question, (), async |_, ()| Ok(())).await?;
         session.renew();
         return Ok(None);
     }
     let mut counted = Counted::ask(session, mirror, arguments, chosen).await?;
-    if plan::warn(&counted) && consent.will_ask() {
-        consent.ask("the mirror's name", mirror).await?;
-        session.renew();
-        let seen = counted.cuts();
-        counted = Counted::ask(session, mirror, arguments, chosen).await?;
-        counted.cuts().require_within(&seen)?;
+    if plan::warn(&counted) {
+        let look_again =
+            async |session: &mut Session, _| Counted::ask(session, mirror, arguments, chosen).await;
+        counted = consent.ask(session, question, counted, look_again).await?;
     }
     // The counting must not use up the time of the change.
     session.renew();
@@ -285,7 +283,7 @@ async fn choose(session: &mut Session, mirror: &str, patterns: &[String]) -> Res
 }
 
 /// The source's topics that the patterns choose, as a broker resolves them with the mirror's own credentials.
-async fn source_topics(
+pub async fn source_topics(
     session: &mut Session,
     mirror: &str,
     patterns: &[String],

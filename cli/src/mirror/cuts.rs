@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::gather::{DescribedPartition, not_negative};
 use super::older::OlderFiles;
-use crate::failure::Failure;
 use crate::words::{self, count};
 
 #[derive(Clone, Debug)]
@@ -83,23 +82,6 @@ impl Cuts {
     /// Records and markers of transactions, as far as the leaders have told them.
     pub fn offsets(&self) -> i64 {
         words::total(self.details().map(|detail| detail.offsets))
-    }
-
-    /// The person has agreed to `seen`, and may have taken minutes for that.
-    pub fn require_within(&self, seen: &Cuts) -> Result<(), Failure> {
-        if self.offsets() > seen.offsets() {
-            return Err(Failure::refused(format!(
-                "clients still write here: now {} would be cut. Nothing was changed. Stop these clients, or give --yes",
-                self.amount()
-            )));
-        }
-        if self.unknown > seen.unknown {
-            return Err(Failure::refused(format!(
-                "the cut of {} is not known any more. Nothing was changed. Run the command again",
-                count(self.unknown, "partition")
-            )));
-        }
-        Ok(())
     }
 
     /// For the history. Empty if nothing was cut.
@@ -307,20 +289,6 @@ mod tests {
                 assert_eq!(row.is_some(), words.is_some(), "{rows:?}");
                 assert!(row.zip(words).is_none_or(|((_, text), words)| text.starts_with(words)), "{rows:?}");
             }
-        }
-    }
-
-    #[test]
-    fn an_answer_allows_no_more_than_the_person_has_seen() {
-        let cuts = |known: usize, unknown: usize| -> Cuts {
-            [vec![Some(cut(9, false)); known], vec![None; unknown]].into_iter().flatten().collect()
-        };
-        for (known, unknown, is_allowed) in [(2, 1, true), (1, 0, true), (3, 0, false), (1, 2, false)] {
-            assert_eq!(
-                cuts(known, unknown).require_within(&cuts(2, 1)).is_ok(),
-                is_allowed,
-                "{known} {unknown}"
-            );
         }
     }
 

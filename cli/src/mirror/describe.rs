@@ -30,6 +30,11 @@ pub async fn describe(
     loop {
         let mut session = target.session()?;
         let (mut partitions, reports) = describe_with_reports(&mut session, mirror.as_deref()).await?;
+        // A person who watches may be waiting for the topic.
+        if !watch {
+            let place = mirror.as_ref().map_or("of a mirror".to_owned(), |name| format!("of mirror {name}"));
+            selection.require_matches(partitions.iter().map(|partition| &*partition.topic), &place)?;
+        }
         let topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
         partitions.retain(|partition| topics.contains(&partition.topic));
         if output::is_json() {

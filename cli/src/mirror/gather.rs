@@ -3,9 +3,11 @@
 //! answer, the other brokers still list its partitions: a failover that left them out would report success.
 //! The active controller knows what brokers report to it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::client::QUICK;
+use common::mirror_reason::tells_of_pause;
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
 use futures::future::join_all;
@@ -60,16 +62,10 @@ impl DescribedPartition {
         known.then(|| (self.source_offset - self.destination_offset).max(0))
     }
 
-    /// Its leader has heard of a pause. The answer of a broker has no other mark for this.
+    /// Its leader has heard of a pause.
     pub fn shows_pause(&self) -> bool {
-        self.reason.as_deref().is_some_and(|reason| reason.starts_with("the mirror is paused"))
+        self.reason.as_deref().is_some_and(tells_of_pause)
     }
-}
-
-/// Whether a broker's reason says that the mirror's address leads to a wrong cluster. Then the name of that address is
-/// not the name of the source. The answer of a broker has no other mark for this.
-pub fn tells_of_wrong_cluster(reason: &str) -> bool {
-    ["source is another cluster", "source is this cluster"].iter().any(|words| reason.starts_with(words))
 }
 
 /// Every partition of the mirror (or of all mirrors), once, in order.
@@ -155,7 +151,7 @@ async fn gather_answers(
     };
     let mut gathered = Gathered::default();
     if session.are_controllers() {
-        gathered.take(Answerer::Controller, session.call(request).await?);
+        gathered.take(Answerer::Controller, false, session.call(request).await?);
         return Ok(gathered);
     }
     let brokers = brokers(session).await?;
@@ -165,23 +161,19 @@ async fn gather_answers(
     // At once, and not for long: a broker that hangs must not hold up a failover of the others.
     let request = &request;
     let answers = join_all(addresses.into_iter().map(|(broker, address)| async move {
-        (broker, session.call_at(&address, request.clone(), QUICK).await)
+        (broker, session.call_with_offset(&address, request.clone(), QUICK).await)
     }));
-    let mut failures = Vec::new();
-    let mut answered = false;
+    let (mut failures, mut answered) = (Vec::new(), Vec::new());
     for (broker, answer) in answers.await {
         match answer {
-            Ok(response) => {
-                gathered.take(Answerer::Broker(broker), response);
-                answered = true;
-            }
+            Ok((response, metadata_offset)) => answered.push((broker, metadata_offset, response)),
             Err(failure) => failures.push(failure.to_string()),
         }
     }
-    if !answered {
+    if answered.is_empty() {
         return Err(Failure::refused(format!("no broker answered: {}", failures.join("; "))));
     }
-    Ok(gathered)
+    Ok(Gathered::of(answered))
 }
 
 #[derive(Clone, Copy)]
@@ -217,22 +209,37 @@ struct Gathered {
     reports: Reports,
     /// For each mirror that the user sees only in part: a sentence that says so.
     hidden: BTreeMap<String, String>,
-    /// Some answer knew the mirror: that of a broker that lags behind counts for nothing then.
-    known: bool,
+    /// The mirrors that the newest metadata has.
+    known: BTreeSet<String>,
     head: Option<DescribedMirror>,
     refusal: Option<Failure>,
 }
 
 impl Gathered {
-    fn take(&mut self, answerer: Answerer, response: DescribeMirrorsResponse) {
+    /// Each answer comes with its broker's metadata offset. The newest metadata tells what exists, which broker leads,
+    /// and what may be writable (rules.md#current-broker).
+    fn of(mut answers: Vec<(BrokerId, i64, DescribeMirrorsResponse)>) -> Gathered {
+        answers.sort_by_key(|(_, metadata_offset, _)| Reverse(*metadata_offset));
+        let newest = answers.first().map(|(_, metadata_offset, _)| *metadata_offset);
+        let mut gathered = Gathered::default();
+        for (broker, metadata_offset, response) in answers {
+            gathered.take(Answerer::Broker(broker), Some(metadata_offset) < newest, response);
+        }
+        gathered
+    }
+
+    fn take(&mut self, answerer: Answerer, is_behind: bool, response: DescribeMirrorsResponse) {
         for mut mirror in response.mirrors {
             let name = mirror.mirror_name.to_string();
+            if is_behind && !self.known.contains(&name) {
+                continue;
+            }
             if mirror.error_code != ErrorCode::None.code() {
                 let message = mirror.error_message.as_deref();
                 self.refusal = Some(Failure::code(&format!("mirror {name}"), mirror.error_code, message));
                 continue;
             }
-            self.known = true;
+            self.known.insert(name.clone());
             let topics = std::mem::take(&mut mirror.topics);
             self.head.get_or_insert_with(|| mirror.clone());
             if let count @ 1.. = mirror.hidden_topics {
@@ -249,6 +256,9 @@ impl Gathered {
                     let worth = worth(answerer, &detail);
                     let mut new = described(&name, &key.1, topic.topic_id, detail, worth);
                     new.warning = mirror.warning.as_deref().map(str::to_owned);
+                    if is_behind && !self.fits_newer(&key, worth, &new) {
+                        continue;
+                    }
                     let better = self.partitions.get(&key).is_none_or(|(had, old)| {
                         (worth, new.destination_offset >= 0) > (*had, old.destination_offset >= 0)
                     });
@@ -258,6 +268,21 @@ impl Gathered {
                 }
             }
         }
+    }
+
+    /// During a failover most brokers are a little behind. So an older answer counts if newer metadata agrees.
+    fn fits_newer(&mut self, key: &(String, String, i32), worth: Worth, older: &DescribedPartition) -> bool {
+        let Some((had, newer)) = self.partitions.get_mut(key) else { return false };
+        // For a topic that waits to be created, the broker that knows the reason names itself as the leader.
+        if older.partition >= 0 && older.leader != newer.leader {
+            return false;
+        }
+        let fits = older.topic_id == newer.topic_id && (newer.writable || !older.writable);
+        if !fits && (*had, worth) == (Worth::Elsewhere, Worth::Leader) {
+            newer.reason =
+                newer.leader.map(|leader| format!("broker {leader} leads it and has old metadata"));
+        }
+        fits
     }
 
     /// With hidden topics a failover or a wait would report success for a part of the mirror.
@@ -270,7 +295,7 @@ impl Gathered {
 
     fn partitions(self) -> Result<Vec<DescribedPartition>, Failure> {
         match self.refusal {
-            Some(refusal) if !self.known => Err(refusal),
+            Some(refusal) if self.known.is_empty() => Err(refusal),
             _ => Ok(self.partitions.into_values().map(|(_, partition)| partition).collect()),
         }
     }
@@ -348,11 +373,28 @@ mod tests {
     }
 
     fn gather(answers: Vec<(i32, DescribeMirrorsResponse)>) -> Result<Vec<DescribedPartition>, Failure> {
-        let mut gathered = Gathered::default();
-        for (broker, answer) in answers {
-            gathered.take(Answerer::Broker(BrokerId(broker)), answer);
-        }
-        gathered.partitions()
+        Gathered::of(answers.into_iter().map(|(broker, answer)| (BrokerId(broker), 7, answer)).collect())
+            .partitions()
+    }
+
+    #[test]
+    fn old_metadata_counts_only_where_newer_metadata_agrees() {
+        let writable = |index| PartitionDetail { writable: true, ..detail(index, 1, "STOPPED", 9) };
+        let old = answer(vec![writable(0), writable(1), detail(2, 1, "MIRRORING", 5), writable(3)]);
+        let mut new = answer(vec![
+            detail(0, 2, "MIRRORING", 7),
+            detail(1, 1, "UNKNOWN", -1),
+            detail(2, 1, "UNKNOWN", -1),
+        ]);
+        new.mirrors[0].drill = Some(Default::default());
+        let gathered = Gathered::of(vec![(BrokerId(1), 7, old.clone()), (BrokerId(2), 8, new)]);
+        assert!(gathered.head.as_ref().unwrap().drill.is_some());
+        let partitions = gathered.partitions().unwrap();
+        let told: Vec<_> = partitions.iter().map(|one| (one.writable, one.destination_offset)).collect();
+        assert_eq!(told, [(false, 7), (false, -1), (false, 5)]);
+        assert_eq!(partitions[1].reason.as_deref(), Some("broker 1 leads it and has old metadata"));
+        let deleted = Gathered::of(vec![(BrokerId(1), 7, old), (BrokerId(2), 8, unknown_mirror())]);
+        assert!(deleted.partitions().is_err());
     }
 
     #[test]

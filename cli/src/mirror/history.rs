@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
-use protocol::mirror::{CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest};
+use protocol::mirror::{
+    CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
+};
+use protocol::{ApiKey, ErrorCode};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -169,7 +172,29 @@ impl Entry {
 
 /// Oldest first.
 pub async fn read(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
-    let response = session.call(DescribeMirrorHistoryRequest { mirror_name: mirror.map(text) }).await?;
+    entries(ask(session, mirror).await?)
+}
+
+/// As `read`. A cluster that is too old to keep a history has no entries. Every other failure stays a failure.
+pub(super) async fn read_if_kept(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
+    match ask(session, mirror).await {
+        Err(_) if session.lacks(ApiKey::DescribeMirrorHistory) => Ok(Vec::new()),
+        Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => Ok(Vec::new()),
+        answer => entries(answer?),
+    }
+}
+
+async fn ask(session: &mut Session, mirror: Option<&str>) -> Result<DescribeMirrorHistoryResponse, Failure> {
+    let request = DescribeMirrorHistoryRequest { mirror_name: mirror.map(text) };
+    let response = session.call(request.clone()).await?;
+    // This broker may have lost its controllers a moment ago.
+    if response.error_code == ErrorCode::RequestTimedOut.code() && Box::pin(session.finds_current()).await {
+        return session.call(request).await;
+    }
+    Ok(response)
+}
+
+fn entries(response: DescribeMirrorHistoryResponse) -> Result<Vec<Entry>, Failure> {
     Failure::check("history", response.error_code, response.error_message.as_deref())?;
     Ok(response.entries.into_iter().map(Entry::from).collect())
 }

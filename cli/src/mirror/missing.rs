@@ -100,7 +100,7 @@ impl Missing {
         let span = span.map(|span| format!(" ({} of data)", words::duration_ms(span))).unwrap_or_default();
         let remedy = format!("If {source} runs Kagami, a later `failback` saves what is missing");
         vec![
-            ("missing here", self.told_of(source) + &span),
+            ("missing here", format!("in these topics, {}{span}", self.told_of(source))),
             ("not known", format!("{}. {remedy}", self.untold(source))),
         ]
     }

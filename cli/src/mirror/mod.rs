@@ -20,11 +20,13 @@ pub mod missing;
 mod older;
 pub mod pause;
 mod plan;
+mod planned_loss;
 pub mod rejoin;
 mod remove;
 mod resumption;
 mod reverse;
 mod selection;
+mod settling;
 pub mod switchover;
 pub mod wait;
 mod wish;
@@ -34,6 +36,7 @@ use clap::Subcommand;
 use crate::failure::Failure;
 use crate::target::AnyTarget;
 
+pub use add::source_topics;
 pub use gather::describe_all;
 pub use selection::Selection;
 

@@ -81,12 +81,22 @@ async fn send(
     Ok(response)
 }
 
+/// A pause without an end may protect records. If that pause gets an end, the controller later resumes without a check.
+async fn check_new_end(session: &mut Session, mirror: &str, length: Option<Duration>) -> Result<(), Failure> {
+    let endless = ControlMirrorRequest { validate_only: true, ..request(mirror, action::PAUSE, None) };
+    if length.is_none() || send(session, endless).await?.changed {
+        return Ok(());
+    }
+    Box::pin(Resumption::count(session, mirror)).await.check(&session.site().flags(), mirror)
+}
+
 pub async fn pause(
     session: &mut Session,
     mirror: &str,
     length: Option<Duration>,
     command: &Command,
 ) -> Result<(), Failure> {
+    check_new_end(session, mirror, length).await?;
     let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::PAUSE, length) };
     send(session, request).await?;
     await_leaders(session, mirror, length, &mut |_| {}).await.map(drop)
@@ -148,6 +158,7 @@ pub(super) async fn check_drill(session: &mut Session, mirror: &str) -> Result<O
 pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
+    check_new_end(&mut session, &mirror, arguments.length).await?;
     let request = request(&mirror, action::PAUSE, arguments.length);
     let response =
         send(&mut session, ControlMirrorRequest { validate_only: arguments.dry_run, ..request }).await?;

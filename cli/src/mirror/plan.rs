@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use protocol::ErrorCode;
 use protocol::messages::TopicName;
-use protocol::mirror::cut_detail::CutDetail;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use super::add::{AddArguments, Chosen};
 use super::change::{plural, text};
-use super::cuts::{Cut, Cuts, lines, reopened_row};
+use super::cuts::{lines, reopened_row};
 use super::older::Older;
+use super::planned_loss;
+use super::settling::Settling;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 
 /// Topics named in the last line.
 const NAMED: usize = 10;
 /// A partition may be between two leaders.
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// A partition, or a topic that has none here.
 #[derive(Clone, Debug, PartialEq)]
@@ -161,7 +161,7 @@ async fn ask(
     mirror: &str,
     recopy: bool,
     chosen: &[Chosen],
-) -> Result<(Older, Vec<Row>), Failure> {
+) -> Result<Counted, Failure> {
     let topics = chosen
         .iter()
         .map(|topic| TopicToPlan { topic_id: topic.topic_id, name: TopicName(text(&topic.name)) });
@@ -174,7 +174,8 @@ async fn ask(
     let mut response = session.call(request.clone()).await?;
     Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
     count_cuts(session, request, &mut response.topics).await;
-    Ok((Older::of(&response.topics), rows(response.topics)))
+    let planned = response.topics;
+    Ok(Counted { older: Older::of(&planned), rows: rows(planned.clone()), planned })
 }
 
 /// Only a look at the batches shows which transactions a cut reopens. At metadata level 1 the brokers refuse that look,
@@ -202,6 +203,13 @@ async fn count_cuts(session: &mut Session, mut request: PlanMirrorRequest, topic
 pub struct Counted {
     older: Older,
     rows: Vec<Row>,
+    planned: Vec<PlannedTopic>,
+}
+
+impl AtStake for Counted {
+    fn stakes(&self) -> Stakes {
+        planned_loss::stakes(&self.planned)
+    }
 }
 
 impl Counted {
@@ -212,33 +220,18 @@ impl Counted {
         arguments: &AddArguments,
         chosen: &[Chosen],
     ) -> Result<Counted, Failure> {
-        let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
+        let settling = Settling::begin(session, SETTLES_WITHIN);
         loop {
-            let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
-            match require_known(&rows) {
+            let counted = ask(session, mirror, arguments.recopy, chosen).await?;
+            match require_known(&counted.rows) {
                 Err(why) if arguments.allows_cut() => {
-                    if !rows.iter().any(|row| row.may_pass) || Instant::now() >= until {
+                    if !counted.rows.iter().any(|row| row.may_pass) || !settling.wait().await {
                         return Err(Failure::refused(why));
                     }
                 }
-                _ => return Ok(Counted { older, rows }),
+                _ => return Ok(counted),
             }
-            sleep(LOOK_AGAIN).await;
         }
-    }
-
-    /// The plan of an Add counts offsets, and markers of transactions have offsets too.
-    pub fn cuts(&self) -> Cuts {
-        let cut = |row: &Row| {
-            let detail = CutDetail { offsets: row.to_delete?, records: -1, bytes: -1, ..Default::default() };
-            Some(Cut {
-                topic: row.topic.clone(),
-                partition: row.partition.unwrap_or(-1),
-                broker: None,
-                detail,
-            })
-        };
-        self.rows.iter().map(cut).collect()
     }
 
     /// The partitions that this Add may cut. In a topic that `is_copied`, only those that still wait are cut.
@@ -276,7 +269,7 @@ pub async fn show(
     arguments: &AddArguments,
     chosen: &[Chosen],
 ) -> Result<(), Failure> {
-    let (older, rows) = ask(session, mirror, arguments.recopy, chosen).await?;
+    let Counted { older, rows, .. } = ask(session, mirror, arguments.recopy, chosen).await?;
     let known = if arguments.allows_cut() { require_known(&rows) } else { Ok(()) };
     let verdict = known.and_then(|()| verdict(&rows, arguments.delete_local_records));
     if output::is_json() {

@@ -8,18 +8,17 @@ use protocol::messages::TopicName;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
 
 use super::change::text;
 use super::gather::look_at;
 use super::older::Older;
+use super::settling::Settling;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::words;
 
 /// A partition may be between two leaders.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 pub struct Resumption {
     pub(super) older: Older,
@@ -34,18 +33,17 @@ impl Resumption {
 
     /// If `keys` names topic configs, the brokers tell only what the copying of these configs deletes.
     pub(super) async fn of_configs(session: &mut Session, mirror: &str, keys: &[&str]) -> Resumption {
-        let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
+        let settling = Settling::begin(session, SETTLES_WITHIN);
         loop {
             let counted = match Box::pin(plan(session, mirror, keys)).await {
                 Ok(topics) => Resumption::of(&topics),
                 Err(why) => Resumption::unknown(why.to_string()),
             };
-            if counted.unknown.is_none() || session.are_controllers() || Instant::now() >= until {
+            if counted.unknown.is_none() || session.are_controllers() || !settling.wait().await {
                 // A source that hangs must not use up the time of the change.
                 session.renew();
                 return counted;
             }
-            sleep(LOOK_AGAIN).await;
         }
     }
 

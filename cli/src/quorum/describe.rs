@@ -32,11 +32,16 @@ pub async fn ask(session: &mut Session) -> Result<describe_quorum_response::Part
     Ok(partition)
 }
 
+/// `None`: the active controller tells of no master key and of no secret.
+pub fn secrets(partition: &describe_quorum_response::PartitionData) -> Result<Option<SealedValues>, Failure> {
+    SealedValues::find(&partition.unknown_tagged_fields)
+        .map_err(|error| Failure::refused(format!("quorum: the count of secrets cannot be read: {error}")))
+}
+
 pub async fn run(target: AnyTarget) -> Result<(), Failure> {
     let mut session = target.session()?;
     let partition = ask(&mut session).await?;
-    let secrets = SealedValues::find(&partition.unknown_tagged_fields)
-        .map_err(|error| Failure::refused(format!("quorum: the count of secrets cannot be read: {error}")))?;
+    let secrets = secrets(&partition)?;
     let leader = partition.leader_id.0;
     let voters = partition.current_voters.iter().map(|voter| (voter, "voter"));
     let nodes = voters.chain(partition.observers.iter().map(|observer| (observer, "observer")));

@@ -74,7 +74,8 @@ pub async fn run(UpgradeArgs { consent, target }: UpgradeArgs) -> Result<(), Fai
         println!("Nothing was changed. Next: {next}");
         return Ok(());
     }
-    consent.ask("the word upgrade", "upgrade").await?;
+    // The controller checks all nodes again when it raises the levels.
+    consent.ask(&mut session, ("the word upgrade", "upgrade"), (), async |_, ()| Ok(())).await?;
     session.renew();
     update(&mut session, &raises, false).await?;
     println!("The cluster works at the new levels.");

@@ -123,7 +123,7 @@ fn completeness(mirror: &MirrorStatus) -> Option<String> {
     };
     let what = format!("everything that {} had at {}", mirror.source_name(), clock(oldest_ms, mirror.at_ms));
     Some(match known == all && mirror.described.hidden_topics == 0 {
-        true => format!("This copy has {what}."),
+        true => format!("The topics of this mirror have {what}."),
         false => format!(
             "For {} this copy has {what}. For the others no time is known.",
             count(known, "partition")

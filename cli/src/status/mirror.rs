@@ -1,19 +1,17 @@
 //! PURE: one mirror, put together from the summaries of all brokers that answered.
 
 use common::config::mirror::COPIES_NO_GROUPS;
+use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED, tells_of_wrong_cluster};
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{self, NAMED};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup};
 
 use super::model::{Names, Tone};
-use crate::mirror::gather::{not_negative, tells_of_wrong_cluster};
+use crate::mirror::gather::not_negative;
 
 /// The alert rules have the same limit.
 const BEHIND_MS: i64 = 60_000;
 const UNRECORDED: &str = "the leader has not recorded the failover yet";
-/// Words of the reason after a deletion at the source. The answer of a broker has no other mark for that.
-const DELETED: &str = "source topic was deleted";
-const MADE_ANEW: &str = "source topic was deleted: the source made a new one";
 
 /// What one broker told of a mirror.
 pub struct Told {
@@ -262,7 +260,7 @@ impl MirrorStatus {
 
     /// The source has deleted the topics of these partitions, and no operator has decided on them yet.
     pub fn deleted(&self) -> impl Iterator<Item = &Group> {
-        self.groups.iter().filter(|group| group.fails_with(DELETED))
+        self.groups.iter().filter(|group| group.fails_with(SOURCE_DELETED))
     }
 
     /// A value of each read-only group. `None` if one value is not known, or if no such group exists.
@@ -320,7 +318,7 @@ impl MirrorStatus {
             (has(Kind::Silent), Condition::SourceSilent),
             (self.described.drill.is_some(), Condition::Drill),
             (self.described.pause.is_some(), Condition::Paused),
-            (self.of_kind(Kind::Failed).any(|group| !group.fails_with(DELETED)), Condition::Failed),
+            (self.of_kind(Kind::Failed).any(|group| !group.fails_with(SOURCE_DELETED)), Condition::Failed),
             (has(Kind::Failed), Condition::NotCopied),
             (has(Kind::Unknown) || self.described.hidden_topics > 0, Condition::Unknown),
             (has(Kind::Stopping), Condition::FailingOver),

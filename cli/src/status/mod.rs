@@ -21,7 +21,8 @@ use crate::failure::Failure;
 use crate::site::Site;
 use crate::target::ServerTarget;
 use crate::terminal::Progress;
-use crate::{interrupt, output};
+use crate::{interrupt, output, words};
+use mirror::Kind;
 use model::Status;
 use observe::Observer;
 
@@ -44,6 +45,9 @@ pub struct StatusCommand {
     /// Wait until nothing needs a person. Exit code 3 if --timeout comes first.
     #[arg(long, conflicts_with = "watch")]
     wait: bool,
+    /// Also require that this mirror copies all its topics. Without this flag, a failover needs no person.
+    #[arg(long, value_name = "MIRROR", conflicts_with = "watch")]
+    copying: Option<String>,
     #[command(flatten)]
     target: ServerTarget,
 }
@@ -63,7 +67,8 @@ pub async fn run(command: StatusCommand) -> Result<(), Failure> {
     loop {
         let status = Box::pin(observer.look(&known_source)).await;
         healthy_since = status.is_healthy().then(|| healthy_since.unwrap_or_else(Instant::now));
-        let awaited = awaited(&status, healthy_since.map(|since| since.elapsed()));
+        let not_copying = command.copying.as_deref().and_then(|name| not_copying(&status, name));
+        let awaited = awaited(&status, healthy_since.map(|since| since.elapsed())).or(not_copying.clone());
         if let Some(awaited) = awaited.filter(|_| command.wait && Instant::now() < deadline) {
             progress.show(&format!("waiting: {awaited}"));
             sleep(WAIT_INTERVAL).await;
@@ -75,7 +80,8 @@ pub async fn run(command: StatusCommand) -> Result<(), Failure> {
             continue;
         }
         return match (status.is_healthy(), command.wait) {
-            (true, _) => Ok(()),
+            (true, true) => not_copying.map_or(Ok(()), |why| Err(Failure::timed_out(why))),
+            (true, false) => not_copying.map_or(Ok(()), |why| Err(Failure::refused(why))),
             (false, true) => Err(Failure::timed_out(first_trouble(&status))),
             (false, false) => Err(Failure::refused(format!("{} needs a person", site.name()))),
         };
@@ -104,6 +110,20 @@ fn awaited(status: &Status, healthy_for: Option<Duration>) -> Option<String> {
     let mirror = status.mirrors.iter().find(|mirror| mirror.lacks_first_round())?;
     (healthy_for < FIRST_ROUND_PATIENCE)
         .then(|| format!("mirror {}: no full round of group offsets has ended yet", mirror.name))
+}
+
+/// Why a healthy cluster does not meet `--copying`.
+fn not_copying(status: &Status, name: &str) -> Option<String> {
+    let Some(mirror) = status.mirrors.iter().find(|mirror| mirror.name == name) else {
+        return Some(format!("{} shows no mirror {name}", status.names.name));
+    };
+    match mirror.count(Kind::Writable) {
+        0 => mirror.groups.is_empty().then(|| format!("mirror {name} has no topic")),
+        writable => Some(format!(
+            "mirror {name} does not copy {} after a failover",
+            words::count(writable, "partition")
+        )),
+    }
 }
 
 fn first_trouble(status: &Status) -> String {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::client::{ClientError, Connection, Dialer};
+use common::client::{ClientError, Connection, Dialer, find_current};
 use common::config::HostPort;
 use common::metadata::features::METADATA_FEATURE;
 use common::process::clock::{Clock, SystemClock};
@@ -120,7 +120,14 @@ impl Observer {
 
     async fn try_entry(&self, address: String, delay: Duration) -> Asked<(String, DescribeClusterResponse)> {
         sleep(delay).await;
-        let connection = self.connect(&address).await?;
+        let first = self.connect(&address).await?;
+        let search = Box::pin(find_current(&self.dialer, first, &self.addresses, self.limit / 4));
+        // Without a quorum any broker will do, and the page tells of the quorum.
+        let connection = match self.in_time(&address, search).await? {
+            Some(current) => current,
+            None => self.connect(&address).await?,
+        };
+        let address = connection.address().to_owned();
         let knows_fenced =
             connection.version_of(ApiKey::DescribeCluster) >= Some(FIRST_VERSION_WITH_FENCED_BROKERS);
         let request = DescribeClusterRequest::default().with_include_fenced_brokers(knows_fenced);

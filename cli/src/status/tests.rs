@@ -119,7 +119,7 @@ fn the_page_of_a_disaster() {
 berlin     1 of 1 nodes answer · 3 of 3 partitions led · fullest disk 41 % · version 0.4, level 3
 mirror dr  SOURCE SILENT since 08:35:55 UTC, for 8 min 20 s.
            Broker 1 here gets nothing from paris: timed out.
-           This copy has everything that paris had at 08:35:54 UTC.
+           The topics of this mirror have everything that paris had at 08:35:54 UTC.
            What paris took later is not known. Clients may still reach paris.
            Partitions: 1 FAILED · 2 waiting for the source
              orders-1   FAILED since 08:35:55 UTC: too short (attempt 14, next in 41 s)

@@ -1,9 +1,11 @@
 //! What `topic delete` would destroy.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use common::client::QUICK;
+use common::ids::TopicId;
 use common::security::acl::Operation;
 use futures::future::join_all;
 use protocol::ErrorCode;
@@ -14,10 +16,12 @@ use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartiti
 use protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
-use super::{describe_configs, topic_name};
+use super::{describe_configs, mirror_name, topic_name};
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::{dry_run, output, words};
 
 const EARLIEST: i64 = -2;
@@ -25,40 +29,84 @@ const EARLIEST: i64 = -2;
 const SETTLES_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Fails if the topic does not exist. A dry run also fails if the user may not delete the topic.
-pub async fn show(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(), Failure> {
-    let what = format!("topic {topic}");
-    if session.are_controllers() {
-        let described = describe_configs(session, topic, None).await?.results.pop();
-        Failure::check(&what, described.ok_or_else(|| Failure::not_told(&what))?.error_code, None)?;
-        let line =
-            format!("Topic {topic}: the number of records is not known, because only brokers can count.");
-        return output::done(&line, json!({ "records_at_most": null }));
-    }
-    let until = Instant::now() + SETTLES_WITHIN;
-    let (counts, partitions) = loop {
-        let (counts, partitions) = count(session, topic, is_dry_run).await?;
-        if counts.len() >= partitions || Instant::now() >= until {
-            break (counts, partitions);
-        }
-        sleep(LOOK_AGAIN).await;
-    };
-    let records = counts.iter().copied().fold(0, i64::saturating_add);
-    let unknown = partitions.saturating_sub(counts.len());
-    let size = format!("{} in {}", words::count(records, "record"), words::count(counts.len(), "partition"));
-    let more = match unknown {
-        0 => String::new(),
-        _ => format!(
-            ", and an unknown number in {} whose leader does not answer",
-            words::count(unknown, "partition")
-        ),
-    };
-    let line = format!("Topic {topic} holds at most {size}{more}. A deletion saves no copy.");
-    output::done(&line, json!({ "records_at_most": (unknown == 0).then_some(records) }))
+/// The offsets of each partition. `None`: its leader does not answer.
+type Logs = BTreeMap<i32, Option<Range<i64>>>;
+
+pub struct Contents {
+    topic: String,
+    /// Zero: not known.
+    pub id: Uuid,
+    /// Each failover, undo and switchover changes this config.
+    mirror_name: Option<String>,
+    /// `None`: only brokers can count.
+    logs: Option<Logs>,
 }
 
-/// The offsets in each partition whose leader answers, and the number of all partitions.
-async fn count(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(Vec<i64>, usize), Failure> {
+impl Contents {
+    /// Fails if the topic does not exist. A dry run also fails if the user may not delete the topic.
+    pub async fn look(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<Contents, Failure> {
+        let (id, logs) = if session.are_controllers() {
+            let what = format!("topic {topic}");
+            let described = describe_configs(session, topic, None).await?.results.pop();
+            Failure::check(&what, described.ok_or_else(|| Failure::not_told(&what))?.error_code, None)?;
+            (Uuid::nil(), None)
+        } else {
+            let until = Instant::now() + SETTLES_WITHIN;
+            loop {
+                let (id, logs) = count(session, topic, is_dry_run).await?;
+                if logs.values().all(Option::is_some) || Instant::now() >= until {
+                    break (id, Some(logs));
+                }
+                sleep(LOOK_AGAIN).await;
+            }
+        };
+        Ok(Contents { topic: topic.to_owned(), id, mirror_name: mirror_name(session, topic).await?, logs })
+    }
+
+    pub fn show(&self, cluster: &str) {
+        let records = self.logs.as_ref().and_then(|logs| words::total_if_known(sizes(logs)));
+        output::fields(json!({ "records_at_most": records }));
+        println!("Topic {} at {cluster} holds {}. A deletion saves no copy.", self.topic, self.amount());
+    }
+
+    fn amount(&self) -> String {
+        let Some(logs) = &self.logs else {
+            return "an unknown number of records, because only brokers can count".to_owned();
+        };
+        let known = sizes(logs).flatten().count();
+        let records = words::count(words::total(sizes(logs).flatten()), "record");
+        let size = format!("at most {records} in {}", words::count(known, "partition"));
+        let silent =
+            format!("{} whose leader does not answer", words::count(logs.len() - known, "partition"));
+        match known {
+            _ if known == logs.len() => size,
+            0 => format!("an unknown number of records in {silent}"),
+            _ => format!("{size}, and an unknown number in {silent}"),
+        }
+    }
+}
+
+impl AtStake for Contents {
+    fn stakes(&self) -> Stakes {
+        let (mut stakes, topic) = (Stakes::default(), &self.topic);
+        stakes.fact(format!("topic {topic} now has the id {}", TopicId(self.id)));
+        stakes.fact(match &self.mirror_name {
+            Some(name) => format!("topic {topic} has another role, and its mirror.name is now {name}"),
+            None => format!("topic {topic} has left its mirror"),
+        });
+        for (index, offsets) in self.logs.iter().flatten() {
+            stakes.loss(format!("records of {topic}-{index}"), offsets.clone());
+        }
+        stakes
+    }
+}
+
+/// Compaction and the markers of transactions leave offsets without a record, so each size is an upper limit.
+fn sizes(logs: &Logs) -> impl Iterator<Item = Option<i64>> {
+    logs.values().map(|offsets| offsets.as_ref().map(|offsets| offsets.end.saturating_sub(offsets.start)))
+}
+
+async fn count(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(Uuid, Logs), Failure> {
     let what = format!("topic {topic}");
     let request = MetadataRequest::default()
         .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))]))
@@ -78,13 +126,12 @@ async fn count(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(
         let address = format!("{}:{}", broker.host, broker.port);
         let starts = log_starts(session, &address, topic, &led).await?;
         let ends = log_ends(session, &address, topic, &led).await?;
-        Some(Vec::from_iter(
-            ends.iter().filter_map(|(index, end)| Some(end.saturating_sub(*starts.get(index)?))),
-        ))
+        Some(Vec::from_iter(ends.iter().filter_map(|(index, end)| Some((*index, *starts.get(index)?..*end)))))
     });
-    // Compaction and the markers of transactions leave offsets without a record, so this is an upper limit.
-    let counts: Vec<i64> = join_all(questions).await.into_iter().flatten().flatten().collect();
-    Ok((counts, found.partitions.len()))
+    let mut told: BTreeMap<i32, Range<i64>> =
+        join_all(questions).await.into_iter().flatten().flatten().collect();
+    let logs = found.partitions.iter().map(|one| (one.partition_index, told.remove(&one.partition_index)));
+    Ok((found.topic_id, logs.collect()))
 }
 
 async fn log_starts(
@@ -124,4 +171,39 @@ async fn log_ends(
     let told = session.call_at(address, request, QUICK).await.ok()?.topics.pop()?.partitions;
     let known = told.into_iter().filter(|partition| partition.error_code == 0 && partition.end_offset >= 0);
     Some(known.map(|partition| (partition.partition, partition.end_offset)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn contents(logs: &[Option<Range<i64>>]) -> Contents {
+        let logs = Some((0..).zip(logs.iter().cloned()).collect());
+        Contents { topic: "t".to_owned(), id: Uuid::from_u128(1), mirror_name: None, logs }
+    }
+
+    #[test]
+    fn what_no_leader_has_counted_is_not_zero() {
+        assert_eq!(contents(&[Some(2..7)]).amount(), "at most 5 records in 1 partition");
+        assert!(contents(&[Some(2..7), None]).amount().contains("1 partition, and an unknown number in 1"));
+        assert!(contents(&[None]).amount().starts_with("an unknown number of records in 1 partition"));
+    }
+
+    #[test]
+    fn an_answer_covers_neither_another_topic_nor_another_role_nor_new_records() {
+        let shown = || contents(&[Some(2..7)]);
+        for (now, is_covered) in [
+            (contents(&[Some(4..7), Some(0..0)]), true),
+            (contents(&[Some(4..8)]), false),
+            (Contents { id: Uuid::from_u128(2), ..shown() }, false),
+            (Contents { mirror_name: Some("dr".to_owned()), ..shown() }, false),
+        ] {
+            assert_eq!(
+                now.stakes().require_within(&shown().stakes()).is_ok(),
+                is_covered,
+                "{:?}",
+                now.stakes()
+            );
+        }
+    }
 }

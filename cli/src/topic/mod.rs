@@ -19,6 +19,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
+use self::contents::Contents;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -169,27 +170,32 @@ async fn create(
 
 async fn delete(target: AnyTarget, topic: String, consent: Consent) -> Result<(), Failure> {
     let mut session = target.session()?;
+    let mut wanted = DeleteTopicState::default().with_name(Some(topic_name(&topic)));
     if consent.dry_run || consent.will_ask() {
-        contents::show(&mut session, &topic, consent.dry_run).await?;
+        let shown = Box::pin(Contents::look(&mut session, &topic, consent.dry_run)).await?;
+        shown.show(session.site().name());
+        if consent.dry_run {
+            let value = json!({ "topic": topic, "deleted": false });
+            return crate::dry_run::done(&format!("Topic {topic} would be deleted."), value);
+        }
+        let look_again = async |session: &mut Session, _| Contents::look(session, &topic, false).await;
+        let id = consent.ask(&mut session, ("the topic's name", &topic), shown, look_again).await?.id;
+        if !id.is_nil() {
+            // By now the name could belong to another topic.
+            wanted = wanted.with_name(None).with_topic_id(id);
+        }
     }
-    if consent.dry_run {
-        let value = json!({ "topic": topic, "deleted": false });
-        return crate::dry_run::done(&format!("Topic {topic} would be deleted."), value);
-    }
-    consent.ask("the topic's name", &topic).await?;
-    session.renew();
     // Both the newer and the older field, as the version in use may be either.
     let request = DeleteTopicsRequest::default()
-        .with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(&topic)))])
+        .with_topics(vec![wanted])
         .with_topic_names(vec![])
         .with_timeout_ms(target.common.timeout().as_millis().min(i32::MAX as u128) as i32);
     let what = format!("topic {topic}");
     let was_there = exists(&mut session, &topic).await?;
     let answer = session.change(&what, request).await?;
     let result = answer.response.responses.first().ok_or_else(|| Failure::not_told(&what))?;
-    let is_gone = answer.after_lost_answer
-        && was_there
-        && result.error_code == ErrorCode::UnknownTopicOrPartition.code();
+    let unknown = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code()];
+    let is_gone = answer.after_lost_answer && was_there && unknown.contains(&result.error_code);
     if !is_gone {
         Failure::check(&what, result.error_code, result.error_message.as_deref())?;
     }

@@ -31,6 +31,22 @@ pub struct Compared {
 }
 
 impl Compared {
+    /// For a partition that only the source has.
+    pub fn only_at_source() -> Compared {
+        let failure = Some("the copy lacked this partition when the comparison began".to_owned());
+        Compared { failure, ..Compared::default() }
+    }
+
+    /// One of the counts. If the comparison has failed, the rest of the log can hold more, so 0 is not known.
+    pub fn known(&self, count: i64) -> Option<i64> {
+        (self.failure.is_none() || count > 0).then_some(count)
+    }
+
+    /// The offsets that the leaders have compared. -1: no leader has begun.
+    pub fn span(&self) -> (i64, i64) {
+        if self.begun { (self.result.from, self.result.to) } else { (-1, -1) }
+    }
+
     pub fn is_equal(&self) -> bool {
         self.failure.is_none() && self.result.differing == 0 && self.missing() == 0
     }
@@ -288,6 +304,10 @@ mod tests {
         assert!(!comparison.is_done(), "it got on in between");
         comparison.answered(&id(), moved, TRIED_FOR * 2);
         let compared = comparison.into_results().remove(&id()).unwrap();
+        assert_eq!(
+            [compared.result.equal, compared.missing()].map(|count| compared.known(count)),
+            [Some(10), None]
+        );
         assert!(compared.failure.is_some_and(|why| why.contains("NOT_LEADER_OR_FOLLOWER")));
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use self::comparison::{Compared, Comparison, Id};
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
-use crate::mirror::{Selection, describe_all};
+use crate::mirror::{Selection, describe_all, source_topics};
 use crate::session::Session;
 use crate::target::ServerTarget;
 use crate::topic::metadata;
@@ -87,7 +87,34 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
         show_progress(&comparison);
     }
     crate::terminal::clear_progress();
-    print(comparison.into_results(), output::is_json())
+    let mut results = comparison.into_results();
+    // If nothing could be compared, the command fails anyway, and need not wait for the source again.
+    if results.values().any(|compared| compared.failure.is_none()) {
+        if deadline.is_none() {
+            session.renew();
+        }
+        let pattern = command.topic.as_deref().unwrap_or(".*");
+        for id in source_partitions(&mut session, &mirror, pattern, &topics).await {
+            results.entry(id).or_insert_with(Compared::only_at_source);
+        }
+    }
+    print(results, output::is_json())
+}
+
+/// For each of the `topics`, the partitions of the source. The question needs more rights than the comparison does, so
+/// a refusal is only a warning.
+async fn source_partitions(
+    session: &mut Session,
+    mirror: &str,
+    pattern: &str,
+    topics: &BTreeSet<String>,
+) -> Vec<Id> {
+    let listed = source_topics(session, mirror, &[pattern.to_owned()]).await.unwrap_or_else(|why| {
+        eprintln!("warning: it is not known whether the source has more partitions than the copy: {why}");
+        Vec::new()
+    });
+    let chosen = listed.iter().filter(|topic| topics.contains(topic.name.as_str()));
+    chosen.flat_map(|topic| (0..topic.partitions).map(move |index| (topic.name.to_string(), index))).collect()
 }
 
 /// Has every leader compare for a while.
@@ -213,14 +240,16 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
         // Scripts compare `result` with these two words, and the ordinary lag must not disturb these scripts.
         let word = if holds { "equal" } else { "DIFFERENT" }.to_owned();
         let result = if as_json { compared.failure.clone().unwrap_or(word) } else { compared.verdict() };
-        let (missing, known) = (compared.missing(), |offsets: i64| (offsets >= 0).then_some(offsets));
-        let whole = compared.result;
+        let (whole, (from, to)) = (&compared.result, compared.span());
+        let (count, known) =
+            (|count| compared.known(count), |offsets: i64| (offsets >= 0).then_some(offsets));
         rows.push(json!({
-            "topic": topic, "partition": partition, "from": whole.from, "to": whole.to, "equal": whole.equal,
-            "compacted": whole.compacted, "differing": whole.differing, "missing": missing,
-            "first_difference": whole.first_difference, "result": result, "missing_at_start": whole.missing_at_start,
+            "topic": topic, "partition": partition, "from": from, "to": to, "equal": count(whole.equal),
+            "compacted": count(whole.compacted), "differing": count(whole.differing),
+            "missing": count(compared.missing()), "missing_at_start": count(whole.missing_at_start),
+            "first_difference": whole.first_difference, "result": result,
             "not_compared_at_source": known(whole.not_compared_at_source),
-            "not_compared_here": known(whole.not_compared_here), "expired_here": whole.expired_here,
+            "not_compared_here": known(whole.not_compared_here), "expired_here": count(whole.expired_here),
         }));
     }
     if as_json {
@@ -228,8 +257,9 @@ fn print(results: BTreeMap<Id, Compared>, as_json: bool) -> Result<(), Failure> 
     } else {
         let columns =
             ["topic", "partition", "from", "to", "equal", "compacted", "differing", "missing", "result"];
-        let cell =
-            |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let cell = |value: &serde_json::Value| {
+            value.as_str().map_or_else(|| output::known(value.as_i64().unwrap_or(-1)), str::to_owned)
+        };
         let table = rows.iter().map(|row| columns.iter().map(|column| cell(&row[*column])).collect());
         output::print_table(&columns, table.collect());
     }

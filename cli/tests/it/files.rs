@@ -20,10 +20,13 @@ fn a_wrong_cluster_is_told_with_its_cure() {
     for (name, content) in [("empty", ""), ("half", "bootstrap.servers=a:1\nsasl.mechanism=PLAIN")] {
         std::fs::write(directory.path().join(format!("{name}.properties")), content).unwrap();
     }
+    std::fs::write(directory.path().join("elsewhere"), "bootstrap.servers=b:1").unwrap();
     for (default, line, says) in [
         ("", "topic list", "give --cluster NAME"),
         ("half", "topic list", "no security.protocol"),
         ("half", "topic list --cluster empty", "names no address"),
+        ("", "topic list --command-config half.properties", "--command-config: the file has security keys"),
+        ("half", "topic list --command-config elsewhere", "names other brokers"),
         ("", "topic list --cluster rome", "Known clusters: empty, half"),
         ("", "topic list --cluster ../half", "not the name of a cluster"),
         ("", "topic list --cluster half --cluster empty", "multiple times"),

@@ -12,6 +12,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::Connection;
+use super::current::find_current;
 use super::dialer::{Dialer, Timeouts};
 use super::error::ClientError;
 use crate::config::HostPort;
@@ -20,6 +21,10 @@ const RETRY: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// For answers that a node gives from memory: a node that hangs must not use up all the time there is.
 pub const QUICK: Duration = Duration::from_secs(5);
+/// After this time a broker must prove again that its metadata is current.
+const PROOF_HOLDS: Duration = Duration::from_secs(1);
+/// Without a quorum, a proof holds up a request for so long. An election takes less than a second.
+const PROOF_PATIENCE: Duration = Duration::from_secs(2);
 /// Of DescribeCluster.
 const ENDPOINT_TYPE_CONTROLLER: i8 = 2;
 
@@ -42,6 +47,9 @@ pub struct Cluster {
     connection: Option<Connection>,
     deadline: Instant,
     on_trouble: Box<OnTrouble>,
+    wants_current: bool,
+    /// When the client last looked for a current broker, and whether it found one.
+    proof: Option<(Instant, bool)>,
 }
 
 /// The answer to a change of the cluster's metadata.
@@ -107,7 +115,33 @@ impl Cluster {
     /// timeouts, which follow from the deadline.
     pub fn new(dialer: Dialer, kind: NodeKind, addresses: Vec<String>, deadline: Instant) -> Cluster {
         let on_trouble = Box::new(|_: &str, _: Duration| {});
-        Cluster { dialer, kind, addresses, next_address: 0, connection: None, deadline, on_trouble }
+        let (connection, wants_current, proof) = (None, false, None);
+        Cluster {
+            dialer,
+            kind,
+            addresses,
+            next_address: 0,
+            connection,
+            deadline,
+            on_trouble,
+            wants_current,
+            proof,
+        }
+    }
+
+    /// From now on the client asks a broker whose metadata is current, if there is such a broker.
+    pub fn prefer_current(&mut self) {
+        self.wants_current = self.kind == NodeKind::Broker;
+    }
+
+    /// The client has looked for a broker whose metadata is current, and has found none.
+    pub fn may_be_stale(&self) -> bool {
+        matches!(self.proof, Some((_, false)))
+    }
+
+    /// Whether the node that was asked last is known to lack the API.
+    pub fn lacks(&self, key: ApiKey) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.version_of(key).is_none())
     }
 
     /// `tell` hears why each try failed, and how much time is left.
@@ -164,15 +198,17 @@ impl Cluster {
         }
     }
 
-    /// Asks one node, for what only that node can answer, such as the leader of a partition.
+    /// Asks one node, for what only that node can answer, such as the leader of a partition. The node had at least the
+    /// returned metadata offset.
     pub async fn call_at<R: ApiRequest>(
         &self,
         address: &str,
         request: R,
         patience: Duration,
-    ) -> Result<R::Response, ClientError> {
+    ) -> Result<(R::Response, i64), ClientError> {
         let patience = patience.min(self.time_left());
-        self.dialer_for(patience).connect(address).await?.ask(request).await
+        let mut connection = self.dialer_for(patience).connect(address).await?;
+        Ok((connection.ask(request).await?, connection.metadata_offset()))
     }
 
     fn in_own_type<R: ApiRequest>(&self, response: Response) -> Result<R::Response, CallError> {
@@ -224,6 +260,9 @@ impl Cluster {
             Some(connection) => connection,
             None => self.connect(address).await?,
         };
+        if self.wants_current && self.proof.is_none_or(|(at, _)| at.elapsed() >= PROOF_HOLDS) {
+            connection = Box::pin(self.choose_current(address, connection)).await?;
+        }
         let is_quick = matches!(request, Request::Metadata(_) | Request::DescribeCluster(_));
         let answer = connection.call_latest(request);
         let answer = match is_quick {
@@ -232,6 +271,22 @@ impl Cluster {
         };
         self.connection = Some(connection);
         answer.map_err(|_| Attempt::Lost("a node does not answer".to_owned()))?.map_err(Attempt::of)
+    }
+
+    async fn choose_current(&mut self, address: &str, first: Connection) -> Result<Connection, Attempt> {
+        let patience = PROOF_PATIENCE.min(self.time_left() / 2);
+        // So close to the deadline even a healthy broker could miss the proof.
+        if patience < RETRY * 2 {
+            return Ok(first);
+        }
+        let dialer = self.dialer_for(self.time_left());
+        let found = timeout(self.time_left(), find_current(&dialer, first, &self.addresses, patience)).await;
+        let found = found.map_err(|_| Attempt::Failed(format!("{address} does not answer")))?;
+        let found = found.map_err(|error| Attempt::Failed(error.to_string()))?;
+        self.proof = Some((Instant::now(), found.is_some()));
+        let Some(current) = found else { return self.connect(address).await };
+        self.next_address = place_of(&mut self.addresses, current.address());
+        Ok(current)
     }
 
     async fn connect(&self, address: &str) -> Result<Connection, Attempt> {
@@ -277,8 +332,18 @@ impl Cluster {
 
     fn move_on(&mut self) {
         self.connection = None;
+        // A proof is of one broker. A search without success was of all brokers.
+        self.proof = self.proof.filter(|(_, found)| !found);
         self.next_address = (self.next_address + 1) % self.addresses.len().max(1);
     }
+}
+
+/// Adds the address if it is new.
+fn place_of(addresses: &mut Vec<String>, address: &str) -> usize {
+    addresses.iter().position(|known| known == address).unwrap_or_else(|| {
+        addresses.push(address.to_owned());
+        addresses.len() - 1
+    })
 }
 
 /// Adds the controllers of an answer. Returns the place of the active controller among all, if there is one.
@@ -287,11 +352,7 @@ fn learn(addresses: &mut Vec<String>, response: &DescribeClusterResponse) -> Opt
     for controller in &response.brokers {
         let Ok(port) = u16::try_from(controller.port) else { continue };
         let address = HostPort::new(controller.host.to_string(), port).to_string();
-        let known = addresses.iter().position(|known| *known == address);
-        let index = known.unwrap_or(addresses.len());
-        if known.is_none() {
-            addresses.push(address);
-        }
+        let index = place_of(addresses, &address);
         if controller.broker_id == response.controller_id {
             active = Some(index);
         }

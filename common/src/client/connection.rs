@@ -42,6 +42,7 @@ pub struct Connection {
     pub(super) versions: PeerVersions,
     /// The node said that it is the node that the connection is meant for.
     pub(super) proved: bool,
+    pub(super) metadata_offset: i64,
     next_correlation_id: i32,
     pub(super) broken: bool,
     pub(super) renewal: Option<Renewal>,
@@ -64,6 +65,7 @@ impl Connection {
             keep_buffer: dialer.keep_buffer,
             versions: PeerVersions::default(),
             proved: false,
+            metadata_offset: -1,
             next_correlation_id: 0,
             broken: false,
             renewal: None,
@@ -108,6 +110,11 @@ impl Connection {
     /// The node at the other side said that it is the node that the connection is meant for.
     pub fn has_proved_identity(&self) -> bool {
         self.proved
+    }
+
+    /// The node had applied the metadata up to this offset when the connection began. -1: not told.
+    pub fn metadata_offset(&self) -> i64 {
+        self.metadata_offset
     }
 
     /// The highest version of an API that both sides know; `None`: there is none.

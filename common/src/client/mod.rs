@@ -3,6 +3,7 @@
 
 mod cluster;
 mod connection;
+mod current;
 mod dialer;
 mod error;
 mod identity;
@@ -13,6 +14,7 @@ mod security;
 
 pub use cluster::{CallError, Changed, Cluster, NodeKind, QUICK, Reasons};
 pub use connection::Connection;
+pub use current::find_current;
 pub use dialer::{Dialer, Timeouts};
 pub use error::ClientError;
 pub use identity::NodeIdentity;

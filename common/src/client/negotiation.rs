@@ -85,6 +85,7 @@ impl Connection {
                 error_code: response.error_code,
             });
         }
+        self.metadata_offset = response.finalized_features_epoch;
         self.versions = PeerVersions::new(
             response.api_keys.iter().map(|range| (range.api_key, range.min_version, range.max_version)),
         );

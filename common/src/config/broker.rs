@@ -293,7 +293,10 @@ pub fn validate_broker_config(key: &str, value: Option<&str>, per_broker: bool) 
         _ if matches!(key, "listeners" | "listener.security.protocol.map") => {
             refused("changing it without a restart is not yet supported")
         }
-        _ => value.map_or(Ok(()), |value| def.validate(value)),
+        _ => value.map_or(Ok(()), |value| {
+            super::definition::check_no_unsealed_key(key, value)?;
+            def.validate(value)
+        }),
     }
 }
 

@@ -1,6 +1,7 @@
 //! What is known of a key, and the check of a value against it.
 
 use super::error::ConfigError;
+use crate::security::is_secret_key;
 
 /// The type of a value and the range that Kafka allows.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -188,6 +189,15 @@ impl ConfigDef {
             _ => left == right,
         }
     }
+}
+
+/// For a value that enters the metadata log. The controller seals only the values of secret keys, and no certificates.
+pub(super) fn check_no_unsealed_key(key: &str, value: &str) -> Result<(), ConfigError> {
+    if !is_secret_key(key) && value.contains("PRIVATE KEY") {
+        let allowed = "this value is stored without a seal; a private key belongs in ssl.keystore.key";
+        return Err(ConfigError::invalid(key, "[hidden]", allowed));
+    }
+    Ok(())
 }
 
 /// Several tables of keys as one table. `N` is their `total_length`.

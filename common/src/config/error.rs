@@ -15,7 +15,7 @@ pub enum ConfigError {
     NotSupported { key: String, value: String, supported: String },
     #[error("Missing required configuration {key}: {allowed}")]
     Missing { key: String, allowed: String },
-    #[error("Unknown configuration {key}{}", nearest_hint(.nearest.as_deref()))]
+    #[error("Unknown configuration {}{}", shown_key(key), nearest_hint(.nearest.as_deref()))]
     Unknown { key: String, nearest: Option<String> },
     /// Known, but not to be changed at this level or at run time.
     #[error("Cannot change configuration {key}: {reason}")]
@@ -79,14 +79,23 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Warning::About { key, text } => write!(f, "configuration {key}: {text}"),
-            // If the backslashes are missing in an inline private key, each line of the private key reads as a key.
-            Warning::UnknownKey { key, .. } if key.len() >= 32 && !key.contains('.') => f.write_str(
-                "a line that may be part of a secret is ignored; does the line before it lack a backslash?",
-            ),
             Warning::UnknownKey { key, nearest } => {
-                write!(f, "unknown configuration {key} is ignored{}", nearest_hint(nearest.as_deref()))
+                let (key, hint) = (shown_key(key), nearest_hint(nearest.as_deref()));
+                write!(f, "unknown configuration {key} is ignored{hint}")
             }
         }
+    }
+}
+
+/// What a message may show of an unknown key. If the backslashes are missing in an inline private key, each line of the
+/// private key reads as a key. The last line can be as short as a word, but base64 has no dots, and mixes the cases.
+pub(super) fn shown_key(key: &str) -> &str {
+    let is_word =
+        key.len() < 32 && key.bytes().all(|byte| byte.is_ascii_lowercase() || b"_-".contains(&byte));
+    if key.contains('.') || is_word {
+        key
+    } else {
+        "[hidden: it may be part of a secret, if the line before it lacks a backslash]"
     }
 }
 
@@ -125,11 +134,23 @@ fn edits_within(limit: usize, key: &BatchComparator<u8>, candidate: &str) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Properties, in_force};
 
     #[test]
     fn threat_a_stray_line_of_a_private_key_is_not_logged() {
-        let warning = Warning::UnknownKey { key: "MIGH".repeat(16), nearest: None };
-        assert!(!warning.to_string().contains("MIGH"));
+        let lines = ["MIGH".repeat(16), "k+3/Zq".to_owned(), "Zg".to_owned()];
+        let file = Properties::parse(&format!("{}\n{}\n{}==\n", lines[0], lines[1], lines[2])).unwrap();
+        for line in lines {
+            for text in [
+                Warning::UnknownKey { key: line.clone(), nearest: None }.to_string(),
+                ConfigError::Unknown { key: line.clone(), nearest: None }.to_string(),
+                in_force(&[], &file),
+                format!("{file:?}"),
+            ] {
+                assert!(text.contains("lacks a backslash") && !text.contains(&line), "{text}");
+            }
+        }
+        assert_eq!(["retention", "Log.Dirs"].map(shown_key), ["retention", "Log.Dirs"]);
     }
 
     #[test]

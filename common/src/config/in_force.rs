@@ -1,6 +1,7 @@
 //! What a daemon's `--check` prints: the values that a properties file gives, without any secret.
 
 use super::definition::ConfigDef;
+use super::error::shown_key;
 use super::properties::Properties;
 use super::reader::{find, without_prefixes};
 use crate::security::is_secret_key;
@@ -13,7 +14,7 @@ pub fn in_force(defs: &'static [ConfigDef], properties: &Properties) -> String {
             Some(def) if def.sensitive || is_secret_key(key) => format!("{key}=[hidden]"),
             Some(_) => format!("{key}={}", value.trim().replace('\n', "\\n")),
             // The key may be the key of a secret with a typing error, so the value stays hidden.
-            None => format!("# {key} has no effect on this daemon"),
+            None => format!("# {} has no effect on this daemon", shown_key(key)),
         });
     }
     lines.push("# Defaults".to_owned());

@@ -10,6 +10,8 @@ use super::listener::HostPort;
 use super::reader::find;
 use super::topic::MIRROR_NAME;
 use crate::expression::{Alternative, Expression, ExpressionError, PROGRAM_BYTES, check_classes};
+use crate::metadata::MetadataImage;
+use crate::metadata::record::ConfigResourceType;
 
 mod secrets;
 
@@ -238,6 +240,14 @@ impl MirrorGroups {
     }
 }
 
+/// As `MirrorGroups::is_off`, for a caller that cannot open the mirror's secrets.
+pub fn copies_no_groups(image: &MetadataImage, mirror: &str) -> bool {
+    let values = image.config(ConfigResourceType::Mirror, mirror);
+    values
+        .and_then(|values| values.get(GROUPS_INCLUDE))
+        .is_some_and(|value| split_list(value).next().is_none())
+}
+
 /// A list of regular expressions, each of which has to match a whole name. `None`: the list is empty.
 #[derive(Clone, Debug)]
 struct Patterns(Option<Expression>);
@@ -322,6 +332,7 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
         key: key.chars().take(256).collect(),
         nearest: nearest_key(key, MIRROR_CONFIGS.iter().map(|def| def.name)),
     })?;
+    super::definition::check_no_unsealed_key(key, value)?;
     let refused = |allowed: &str| {
         let shown = if def.sensitive { "[hidden]".to_owned() } else { value.chars().take(256).collect() };
         Err(ConfigError::Invalid { key: key.to_owned(), value: shown, allowed: allowed.to_owned() })
@@ -350,10 +361,6 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
             if !value.trim_start().starts_with("-----BEGIN ") =>
         {
             refused("allowed is PEM, inline")
-        }
-        // Certificates are stored without a seal.
-        "ssl.truststore.certificates" | "ssl.keystore.certificate.chain" if value.contains("PRIVATE KEY") => {
-            refused("allowed are only certificates; a private key belongs in ssl.keystore.key")
         }
         _ => Ok(()),
     }

@@ -1,17 +1,23 @@
 //! Java's properties format, as far as Kafka's files use it: comments, three separators, escapes,
 //! lines continued with a backslash. The last of equal keys wins.
+//!
+//! Unlike Java, the parser refuses a backslash that joins the next key to a value. Errors and logs quote such a value,
+//! and the next key's value may be a password.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use thiserror::Error;
 
+use super::error::shown_key;
 use crate::security::is_secret_key;
 
 #[derive(Debug, Error)]
 pub enum PropertiesError {
     #[error("line {line}: \\u needs four hexadecimal digits")]
     Unicode { line: usize },
+    #[error("line {line} ends with a backslash, but the next line sets another key. Remove the backslash")]
+    StrayBackslash { line: usize },
     #[error("{0:?} is not of the form KEY=VALUE")]
     Override(String),
     #[error(
@@ -28,8 +34,9 @@ pub struct Properties {
 
 impl fmt::Debug for Properties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown =
-            self.iter().map(|(key, value)| (key, if is_secret_key(key) { "[hidden]" } else { value }));
+        let shown = self
+            .iter()
+            .map(|(key, value)| (shown_key(key), if is_secret_key(key) { "[hidden]" } else { value }));
         f.debug_map().entries(shown).finish()
     }
 }
@@ -58,10 +65,11 @@ impl Properties {
             let mut logical = line.to_owned();
             while ends_with_open_backslash(&logical) {
                 logical.pop();
-                match lines.next() {
-                    Some((_, next)) => logical.push_str(next.trim_start()),
-                    None => break,
+                let Some((lines_before, next)) = lines.next() else { break };
+                if ends_in_public_value(&logical) && sets_a_key(next) {
+                    return Err(PropertiesError::StrayBackslash { line: lines_before });
                 }
+                logical.push_str(next.trim_start());
             }
             let (key, value) = split_key(&logical);
             let unescape = |part| unescape(part).ok_or(PropertiesError::Unicode { line: number + 1 });
@@ -112,6 +120,24 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
 /// An even number of backslashes at the end are escaped backslashes.
 fn ends_with_open_backslash(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
+}
+
+/// Nothing quotes a secret value, and the options of a JAAS entry look like keys.
+fn ends_in_public_value(line: &str) -> bool {
+    let (key, _) = split_key(line);
+    key.len() < line.len() && !is_secret_key(key)
+}
+
+/// Any name with a dot counts before `=`, because a secret's key may be mistyped. A comment can hold an old password.
+/// Before other separators only a secret's key counts: a list can go on with `host.example:9092`.
+fn sets_a_key(line: &str) -> bool {
+    let line =
+        line.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '#' || letter == '!');
+    let (key, value) = split_key(line);
+    let is_name = key.starts_with(|letter: char| letter.is_ascii_alphabetic())
+        && key.contains('.')
+        && key.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+    (is_name && line[key.len()..].trim_start().starts_with('=')) || (is_secret_key(key) && !value.is_empty())
 }
 
 /// The key ends at the first `=`, `:` or white space that is not escaped.
@@ -202,6 +228,30 @@ mod tests {
         assert!(matches!(error, PropertiesError::Unicode { line: 2 }));
         assert!(Properties::parse("b=\\u12x4").is_err());
         assert!(Properties::parse("b=\\u+123").is_err());
+    }
+
+    #[test]
+    fn threat_a_stray_backslash_joins_no_password_to_another_value() {
+        for next in [
+            "ssl.key.password=hunter2",
+            "  listener.name.a.ssl.key.password : hunter2",
+            "ssl.key.password hunter2",
+            "ssl.key.pasword = hunter2",
+            "# ssl.key.password=hunter2",
+            "sasl.jaas.config=\\\n  Module required password=hunter2;",
+        ] {
+            let error = Properties::parse(&format!("a=1\nlisteners=a,\\\n  b\\\n{next}\n")).unwrap_err();
+            assert!(matches!(error, PropertiesError::StrayBackslash { line: 3 }), "{next}: {error}");
+        }
+        for text in [
+            "bootstrap.servers=a.example:9092,\\\n  b.example:9092",
+            "super.users=User:CN=a;\\\n  User:CN=b.example,\\\n  OU=c,\\\n  1.2.840.113549.1.9.1=d",
+            "mirror.topics.include=a,\\\n  top.secret",
+            "sasl.jaas.config=Module required \\\n  client.secret=hunter2;",
+            "listener.name.a.\\\n  ssl.key.password=hunter2",
+        ] {
+            assert_eq!(Properties::parse(text).unwrap().keys().count(), 1, "{text}");
+        }
     }
 
     #[test]

@@ -111,6 +111,8 @@ struct Door {
     opened: Instant,
     new_connections: Mutex<Bucket>,
     log_lines: LineLimit,
+    /// Apart from `log_lines`, so that failed handshakes hide no lack of descriptors.
+    descriptor_warnings: LineLimit,
 }
 
 struct Accepted {
@@ -132,6 +134,7 @@ impl Door {
                 0,
             )),
             log_lines: LineLimit::default(),
+            descriptor_warnings: LineLimit::default(),
             counts: Arc::default(),
             opened: Instant::now(),
             limits: Arc::new(limits),
@@ -156,7 +159,11 @@ impl Door {
             let slot = has_room.then(|| self.counts.admit(peer.ip(), &self.entrance.connections));
             let Some(slot) = slot.flatten() else {
                 self.limits.metrics.connections_refused.inc();
-                tracing::debug!(listener = %name, %peer, has_room, "connection refused: too many");
+                if has_room {
+                    tracing::debug!(listener = %name, %peer, "connection refused: too many");
+                } else if let Some(left_out) = self.descriptor_warnings.pass() {
+                    tracing::warn!(listener = %name, %peer, left_out, "connection refused: {}", descriptors::TOO_FEW);
+                }
                 continue;
             };
             while !self.take_one(&self.new_connections) {

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -40,8 +41,13 @@ impl Stream {
 
     /// The peer's own certificate in DER form. The handshake has checked its chain.
     pub fn peer_certificate(&self) -> Option<&[u8]> {
-        let Stream::Tls(stream) = self else { return None };
-        stream.0.get_ref().1.peer_certificates()?.first().map(|certificate| &certificate[..])
+        self.peer_chain().first().map(|certificate| &certificate[..])
+    }
+
+    /// The certificates that the peer has shown. The peer's own certificate comes first.
+    pub(super) fn peer_chain(&self) -> &[CertificateDer<'static>] {
+        let Stream::Tls(stream) = self else { return &[] };
+        stream.0.get_ref().1.peer_certificates().unwrap_or_default()
     }
 
     fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {

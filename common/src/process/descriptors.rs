@@ -22,6 +22,9 @@ pub fn raise_limit() {
     }
 }
 
+/// Why a node closes a socket of the reserve.
+pub const TOO_FEW: &str = "too few file descriptors are left; raise the limit of open files";
+
 /// Who has opened a connection.
 #[derive(Clone, Copy, Debug)]
 pub enum Caller {

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use common::ids::BrokerId;
-use common::network::grpc::{Link, Peer};
+use common::network::grpc::{Link, Peer, Transport};
 use common::process::descriptors::{self, Caller};
 use common::security::node_name::NodeName;
 use futures::{Stream, stream};
@@ -97,28 +97,30 @@ struct Acceptor {
     last_id: ConnectionId,
     opening: JoinSet<Option<TrackedStream>>,
     /// The tasks in `opening`, the oldest first.
-    by_age: VecDeque<AbortHandle>,
+    by_age: VecDeque<(AbortHandle, SocketAddr)>,
 }
 
 impl Acceptor {
     async fn next(&mut self) -> TrackedStream {
         loop {
             tokio::select! {
-                (socket, address) = accept(&self.listener) => self.begin(socket, address),
+                (socket, address) = accept(&self.listener, &self.context.transport) => self.begin(socket, address),
                 Some(opened) = self.opening.join_next() => if let Ok(Some(stream)) = opened { return stream },
             }
         }
     }
 
     fn begin(&mut self, socket: TcpStream, address: SocketAddr) {
-        self.by_age.retain(|task| !task.is_finished());
+        self.by_age.retain(|(task, _)| !task.is_finished());
         if self.by_age.len() >= MAX_OPENING
-            && let Some(oldest) = self.by_age.pop_front()
+            && let Some((oldest, peer)) = self.by_age.pop_front()
         {
             oldest.abort();
+            self.context.transport.note_refusal(peer, "too many connections have not ended their handshake");
         }
         self.last_id += 1;
-        self.by_age.push_back(self.opening.spawn(open(self.context.clone(), socket, address, self.last_id)));
+        let task = self.opening.spawn(open(self.context.clone(), socket, address, self.last_id));
+        self.by_age.push_back((task, address));
     }
 }
 
@@ -154,12 +156,12 @@ async fn unregistered(listener: Arc<MetadataListener>, broker: BrokerId, peer: P
     }
 }
 
-async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+async fn accept(listener: &TcpListener, transport: &Transport) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok((socket, address)) if descriptors::is_of_reserve(&socket, Caller::Node) => {
                 drop(socket);
-                tracing::warn!(listener = "quorum", %address, "connection refused: raise the limit of open files");
+                transport.note_refusal(address, descriptors::TOO_FEW);
                 sleep(ACCEPT_PAUSE).await;
             }
             Ok(accepted) => return accepted,

@@ -19,10 +19,19 @@ pub async fn propose_mirror(
     request: wire::ProposeMirrorRequest,
 ) -> Result<wire::ProposeMirrorResponse, Status> {
     let sender = sender(request.broker_id, request.broker_epoch);
+    // The cuts stand first among the proposals.
+    let waits: Vec<bool> = request.cuts.iter().map(|cut| cut.has_open_transaction).collect();
     let proposals = proposals(request)?;
     let outcome = context
         .controller
-        .write("mirror", move |op| propose(op.image, op.settings, sender, &proposals, op.random))
+        .write("mirror", move |op| {
+            let timed = proposals.into_iter().enumerate().map(|(place, proposal)| match waits.get(place) {
+                Some(true) => proposal.once_all_know(op.image, op.heartbeats),
+                _ => proposal,
+            });
+            let proposals: Vec<Proposal> = timed.collect();
+            propose(op.image, op.settings, sender, &proposals, op.random)
+        })
         .await;
     match outcome {
         Ok(committed) => Ok(wire::ProposeMirrorResponse {

@@ -9,7 +9,7 @@ use protocol::error_code::ErrorCode;
 use super::ControlError;
 use super::directories::directories_failed;
 use super::heartbeat::Liveness;
-use super::partition::{BrokerEvent, broker_changes, leads_any};
+use super::partition::{BrokerEvent, broker_changes, leads_any, registration_changes};
 use super::result::{ControllerResult, refuse};
 use super::settings::ControlSettings;
 
@@ -104,8 +104,12 @@ pub fn register(
         broker.incarnation_id == request.incarnation_id
             || request.previous_broker_epoch == Some(broker.broker_epoch)
     });
-    let event = if clean { BrokerEvent::Gone } else { BrokerEvent::CameBackUncleanly };
-    let mut records = broker_changes(image, settings, id, event);
+    // An orderly stop says nothing of a directory that is gone. The broker may begin its replicas anew, empty.
+    let is_there = |directory: &DirectoryId| request.directories.contains(directory);
+    let has_all_directories = existing.is_some_and(|broker| broker.directories.iter().all(is_there));
+    let mut records = registration_changes(image, settings, id, |partition| {
+        clean && partition.directory_of(id).as_ref().map_or(has_all_directories, is_there)
+    });
     records.insert(
         0,
         MetadataRecord::RegisterBroker {

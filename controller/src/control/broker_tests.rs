@@ -113,6 +113,33 @@ fn counterexample_24_unclean_restart_leaves_isr_and_elr_and_a_clean_one_does_not
 }
 
 #[test]
+fn a_replica_whose_directory_is_gone_is_not_eligible_after_an_orderly_stop() {
+    let (kept, dropped) = (directory(1), DirectoryId(Uuid::from_u128(0xd2)));
+    let mut image = with_brokers(&[1, 2]);
+    let both = Registration { directories: vec![kept, dropped], ..request(1, 70, None) };
+    let registered = ask(&image, &both, Liveness::Gone).unwrap();
+    replay(&mut image, registered.records);
+    let stopped = |place: DirectoryId| {
+        let mut partition = registration(&[1, 2], &[], None);
+        partition.elr = ids(&[1]);
+        partition.directories = vec![place, directory(2)];
+        partition
+    };
+    // The broker has not told yet where the last replica lies.
+    add_topic(&mut image, "t", topic_id(1), [kept, dropped, DirectoryId::ZERO].map(stopped).to_vec());
+    for (directories, expected) in [(vec![kept, dropped], [true; 3]), (vec![kept], [true, false, false])] {
+        let again = Registration { directories, ..request(1, 71, Some(registered.response.0)) };
+        let mut after = image.clone();
+        replay(&mut after, ask(&image, &again, Liveness::Gone).unwrap().records);
+        let is_eligible = |partition| {
+            let partition = after.partition(TopicIdPartition::new(topic_id(1), partition)).unwrap();
+            partition.registration.elr.contains(&BrokerId(1))
+        };
+        assert_eq!([0, 1, 2].map(is_eligible), expected);
+    }
+}
+
+#[test]
 fn unfenced_only_when_caught_up_to_its_registration() {
     let mut image = MetadataImage::default();
     replay(&mut image, vec![]);

@@ -152,6 +152,16 @@ impl Heartbeats {
         all
     }
 
+    /// An unfenced broker that is not known to have replayed the batch at `offset`.
+    pub fn first_behind(&self, image: &MetadataImage, offset: MetadataOffset) -> Option<BrokerId> {
+        let replayed = |id: &BrokerId| self.contacts.get(id).and_then(|contact| contact.replayed.offset);
+        image
+            .brokers
+            .iter()
+            .find(|(id, broker)| !broker.fenced && replayed(id) < Some(offset))
+            .map(|(id, _)| *id)
+    }
+
     /// The incarnations that were heard over it.
     pub fn connection_closed(&mut self, connection: ConnectionId) -> Vec<(BrokerId, BrokerEpoch)> {
         let mut heard = Vec::new();

@@ -1,5 +1,6 @@
 //! PURE: refuses changes of internal topics that would silently lose the state of coordinators.
 
+use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
@@ -19,9 +20,22 @@ pub(super) fn check_growth(topic: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
+/// A leader stores a state only when the state changes. Without stored states a mirror no longer follows the ACLs of
+/// its source, so rights that the source takes away would stay.
+pub(super) fn check_deletion(image: &MetadataImage, topic: &str) -> Result<(), ControlError> {
+    let mut mirrored = image.topics.by_id.values().filter_map(|topic| topic.mirror.as_ref());
+    if topic == MIRROR_STATE_TOPIC && mirrored.any(|of| !of.removed) {
+        return refuse(
+            ErrorCode::InvalidRequest,
+            format!("Internal topic {topic} cannot be deleted while a mirror copies topics."),
+        );
+    }
+    Ok(())
+}
+
 fn needed_configs(topic: &str) -> &'static [(&'static str, &'static str)] {
     match topic {
-        OFFSETS_TOPIC | TRANSACTION_TOPIC => &[("cleanup.policy", "compact")],
+        OFFSETS_TOPIC | TRANSACTION_TOPIC | MIRROR_STATE_TOPIC => &[("cleanup.policy", "compact")],
         SHARE_STATE_TOPIC => {
             &[("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")]
         }

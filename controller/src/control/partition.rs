@@ -35,7 +35,33 @@ pub fn broker_changes(
     let may_lead = |candidate: BrokerId| {
         if candidate == broker { event == BrokerEvent::Unfenced } else { is_active(image, candidate) }
     };
-    change_partitions(image, settings, &may_lead, |registration, builder| match event {
+    change_partitions(image, settings, &may_lead, |registration, builder| {
+        after_event(event, broker, registration, builder)
+    })
+}
+
+/// The changes of all partitions when a broker registers. `is_intact` tells whether the broker still has all that its
+/// replica has acknowledged.
+pub(super) fn registration_changes(
+    image: &MetadataImage,
+    settings: &ControlSettings,
+    broker: BrokerId,
+    is_intact: impl Fn(&PartitionRegistration) -> bool,
+) -> Vec<MetadataRecord> {
+    let may_lead = |candidate: BrokerId| candidate != broker && is_active(image, candidate);
+    change_partitions(image, settings, &may_lead, |registration, builder| {
+        let event = if is_intact(registration) { BrokerEvent::Gone } else { BrokerEvent::CameBackUncleanly };
+        after_event(event, broker, registration, builder)
+    })
+}
+
+fn after_event<'a>(
+    event: BrokerEvent,
+    broker: BrokerId,
+    registration: &PartitionRegistration,
+    builder: PartitionChangeBuilder<'a>,
+) -> Option<PartitionChangeBuilder<'a>> {
+    match event {
         BrokerEvent::Gone if registration.isr.contains(&broker) || registration.leader == Some(broker) => {
             Some(builder.without(broker))
         }
@@ -50,7 +76,7 @@ pub fn broker_changes(
             Some(builder)
         }
         _ => None,
-    })
+    }
 }
 
 /// Leaders for partitions that have none, but somebody safe who may lead.

@@ -76,6 +76,11 @@ fn decide(users: &ScramUsers, change: &Change<'_>, room: &mut usize) -> Result<M
     let Some(hash) = ScramHash::from_wire_code(change.mechanism) else {
         return refuse(ErrorCode::UnsupportedSaslMechanism, "allowed are SCRAM-SHA-256 and SCRAM-SHA-512");
     };
+    // No password gives such a value. With an empty value, anybody could log in.
+    if change.new.is_some_and(|new| new.salted_password.len() != hash.output_bytes()) {
+        let why = format!("a salted password of {} has {} bytes", hash.mechanism(), hash.output_bytes());
+        return refuse(ErrorCode::UnacceptableCredential, why);
+    }
     let credential = change.new.map(|new| {
         let stretch =
             Stretch { hash, salt: new.salt.to_vec(), iterations: u32::try_from(new.iterations).unwrap_or(0) };
@@ -109,8 +114,17 @@ mod tests {
 
     fn adding(names: impl IntoIterator<Item = String>) -> AlterUserScramCredentialsRequest {
         let new = ScramCredentialUpsertion::default().with_mechanism(1).with_iterations(4096);
+        let new = new.with_salted_password(vec![7; 32].into());
         let named = names.into_iter().map(|name| new.clone().with_name(StrBytes::from_string(name)));
         AlterUserScramCredentialsRequest::default().with_upsertions(named.collect())
+    }
+
+    #[test]
+    fn an_empty_salted_password_is_refused() {
+        let mut request = adding(["a".to_owned()]);
+        request.upsertions[0].salted_password.clear();
+        let refusals = alter(&ScramUsers::default(), &request, &mut SystemRandomness).unwrap().response;
+        assert_eq!(refusals["a"].code, ErrorCode::UnacceptableCredential);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use common::metadata::record::ConfigMap;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::security::sealing::{KeyId, Place, Salt, SealError, Sealing};
+use common::security::sealing::{KeyId, Place, Salt, SealError, Sealing, sealings};
 use common::security::{MasterKeys, Secret, is_secret_key};
 use protocol::StrBytes;
 use protocol::error_code::ErrorCode;
@@ -130,7 +130,7 @@ fn nodes_where(nodes: &NodeKeys, is_chosen: impl Fn(Option<&[KeyId]>) -> bool) -
 
 pub fn census(image: &MetadataImage) -> Census {
     let mut census = Census::new();
-    stored(image).for_each(|(sealing, _)| *census.entry(sealing).or_default() += 1);
+    sealings(image).for_each(|sealing| *census.entry(sealing).or_default() += 1);
     census
 }
 

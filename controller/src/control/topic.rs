@@ -408,6 +408,7 @@ pub fn delete_topics(
             if times.get(&topic.id).is_some_and(|times| *times > 1) {
                 return refuse(ErrorCode::InvalidRequest, format!("Topic {} is named twice.", topic.name));
             }
+            super::internal_topics::check_deletion(image, &topic.name)?;
             records.extend(removal(image, topic));
             Ok((topic.name.clone(), topic.id))
         })

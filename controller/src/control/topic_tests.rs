@@ -199,6 +199,26 @@ fn an_internal_topic_that_is_made_by_hand_keeps_its_records() {
 }
 
 #[test]
+fn threat_the_states_of_a_mirror_stay_while_it_copies() {
+    let mut image = with_brokers(&[1]);
+    add_mirror(&mut image, "m", None);
+    add_topic(&mut image, MIRROR_STATE_TOPIC, topic_id(1), vec![registration(&[1], &[1], Some(1))]);
+    add_topic(&mut image, "t", topic_id(2), vec![registration(&[1], &[1], Some(1))]);
+    set_mirror_name(&mut image, "t", "m");
+    for wanted in [TopicRef::Name(MIRROR_STATE_TOPIC.to_owned()), TopicRef::Id(topic_id(1))] {
+        let result = delete_topics(&image, &[wanted]);
+        assert_eq!(result.response[0].clone().unwrap_err().code, ErrorCode::InvalidRequest);
+        assert_eq!(result.records, vec![]);
+    }
+    let [compact, delete] =
+        ["compact", "delete"].map(|policy| [("cleanup.policy".to_owned(), policy.to_owned())].into());
+    assert!(crate::control::internal_topics::check_configs(MIRROR_STATE_TOPIC, &compact, &delete).is_err());
+
+    set_mirror_name(&mut image, "t", &format!("m{}", common::mirror_state::REMOVED_SUFFIX));
+    assert!(delete_topics(&image, &[TopicRef::Id(topic_id(1))]).response[0].is_ok());
+}
+
+#[test]
 fn internal_topics_keep_their_partition_count() {
     for name in ["__mirror_state", "__consumer_offsets", "__transaction_state", "__share_group_state"] {
         let mut image = with_brokers(&[1]);

@@ -147,6 +147,11 @@ impl<'a> Records<'a> {
         Records { reader: Varints { bytes: body }, index: 0, count, failed: false }
     }
 
+    /// The bytes behind the records that were read.
+    pub fn unread_bytes(&self) -> usize {
+        self.reader.bytes.len()
+    }
+
     fn read(&mut self) -> Result<Record<'a>, &'static str> {
         let length = self.reader.varint().ok_or("its length is cut off")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;

@@ -10,7 +10,10 @@ use protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use protocol::messages::{AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId};
+use protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use protocol::messages::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId, JoinGroupRequest,
+};
 use serde_json::{Value, json};
 
 use crate::support::{LIMIT, MIRROR, MIRROR_RESOURCE, Pair, Side, Wanted, batch, values};
@@ -74,7 +77,7 @@ async fn case_57_58_offsets_follow_a_failover_and_a_failback() -> Result<()> {
     pair.here.remove(MIRROR, TOPIC).await?;
     pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
     assert_eq!(local.read(&here).await?, (80, -1), "the cut");
-    local.commit(&here, 85, 0).await?;
+    local.commit(&here, 85, 1).await?;
     assert_eq!(local.read(&here).await?, (80, -1), "a late commit");
     // The source goes on for a while. The failback deletes these records.
     pair.source.write(TOPIC, 0, batch(&values("lost", 30))).await?;
@@ -139,6 +142,37 @@ async fn case_60_an_offset_waits_for_the_results_that_were_written_before_it() -
     READERS.becomes(&here, 80).await?;
     assert_eq!(pair.here.end("results", 0).await?, 70);
     Ok(())
+}
+
+#[tokio::test]
+async fn case_60_an_offset_waits_for_a_new_topic_that_fits_a_pattern() -> Result<()> {
+    let (mut pair, source, here) = mirrored(1).await?;
+    READERS.commit(&source, 10, 0).await?;
+    pair.source.client.create_topic("results-1", 1, 1, &[]).await?;
+    set(&mut pair.here, MIRROR, "mirror.topics.include", "results-.*").await?;
+    // The mirror has just looked for new topics, so the next rounds come before its next look.
+    pair.here.client.await_leaders("results-1", 1).await?;
+    pair.source.client.create_topic("results-2", 1, 1, &[]).await?;
+    pair.source.write("results-2", 0, batch(&values("result", 70))).await?;
+    READERS.commit(&source, 80, 0).await?;
+    READERS.becomes(&here, 80).await?;
+    pair.source.kill(1)?;
+    pair.here.await_end("results-2", 0, 70).await
+}
+
+#[tokio::test]
+async fn the_questions_of_the_mirror_do_not_keep_the_group_of_a_dead_member_in_use() -> Result<()> {
+    let (_pair, source, here) = mirrored(1).await?;
+    let join = JoinGroupRequest::default()
+        .with_group_id(GroupId(text(READERS.group)))
+        .with_group_instance_id(Some(text("dead")))
+        .with_session_timeout_ms(6_000)
+        .with_rebalance_timeout_ms(6_000)
+        .with_protocol_type(text("consumer"))
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("range"))]);
+    READERS.ask(&here, join).await?;
+    READERS.commit(&source, 30, 0).await?;
+    READERS.becomes(&here, 30).await
 }
 
 /// Mirror case 34.

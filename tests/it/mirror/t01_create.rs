@@ -5,7 +5,7 @@ use kagami_tests::cluster::ClusterSpec;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use protocol::{ErrorCode, Request, Response};
 
-use crate::support::{MIRROR, MIRROR_RESOURCE, Side, TOPIC_RESOURCE};
+use crate::support::{MIRROR, MIRROR_RESOURCE, Pair, Side, TOPIC_RESOURCE};
 
 const STATE_TOPIC: &str = "__mirror_state";
 
@@ -75,5 +75,14 @@ async fn case_02_bad_names_are_refused_and_case_03_so_is_a_mirror_without_a_sour
     }
     assert_eq!(here.try_create_mirror(Some(MIRROR), &[]).await?.0, ErrorCode::InvalidRequest, "case 3");
     assert_eq!(names(&mut here).await?, Vec::<String>::new());
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_first_contact_with_a_healthy_source_causes_no_warning() -> Result<()> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    pair.source.client.create_topic("orders", 1, 1, &[]).await?;
+    pair.mirror("orders", 1).await?;
+    assert_eq!(pair.here.lines(1, &["WARN", "its cluster id"]), [""; 0]);
     Ok(())
 }

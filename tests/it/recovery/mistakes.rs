@@ -5,6 +5,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::salvage;
+use kagami_tests::transactional::{Producer, Version};
 
 use super::{DR, Stage};
 use crate::support::{LIMIT, MIRROR_RESOURCE, Wanted, batch, values, values_of};
@@ -60,6 +61,26 @@ async fn no_command_mistakes_a_drill_for_a_real_failover() -> Result<()> {
         .sites
         .run_until(preview, |told| told.output.contains("own offsets") && told.output.contains("reports"))
         .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_undo_cuts_an_open_transaction_only_after_every_broker_has_confirmed_the_undo() -> Result<()> {
+    let berlin = ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "120000");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    let mut producer = Producer::start(stage.berlin.client.another(), "till", Version::Two, 600_000).await?;
+    producer.send("orders", 0, &["open".to_owned()]).await?;
+    let (faults, place) = (stage.berlin.cluster.faults(1), "broker.heartbeat");
+    faults.hold(place)?;
+    faults.reached(place).await?;
+    let undo = stage.sites.spawn(UNDO)?;
+    let describe = "mirror describe --cluster berlin";
+    stage.sites.run_until(describe, |told| told.output.contains("the cut waits until broker 1")).await?;
+    faults.release(place)?;
+    undo.finish().await?.success("the undo")?;
+    ensure!(producer.end(true).await.is_err(), "the undo has cut the record");
     Ok(())
 }
 

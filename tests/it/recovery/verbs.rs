@@ -49,6 +49,15 @@ async fn verbs_of_files(stage: &Stage) -> Result<()> {
         run(stage, "master-key new", &format!("--file keys {end}"), 0).await?;
     }
     assert_eq!(run(stage, "master-key list", "--file keys", 0).await?.as_array().map(Vec::len), Some(1));
+    let keys = run(stage, "master-key new", "--file keys", 0).await?["keys"].take();
+    let [old, new] = [0, 1].map(|index| keys[index]["id"].as_str().unwrap_or_default());
+    for (end, first) in [("--dry-run", old), ("", new), ("", new)] {
+        let promoted = run(stage, "master-key promote", &format!("{new} --file keys {end}"), 0).await?;
+        assert_eq!(promoted["keys"][0]["id"], first);
+    }
+    run(stage, "master-key promote", "0000000000000000 --file keys", 1).await?;
+    // The cluster does not use this file.
+    run(stage, "master-key remove", &format!("{old} --file keys @"), 1).await?;
     run(stage, "storage separate", &format!("--config node.properties {ID} --confirm --dry-run"), 0).await?;
     run(stage, "storage random-uuid", "", 0).await?;
     run(stage, "quorum recover", "--config nowhere", 1).await?;
@@ -163,7 +172,10 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
     stage.berlin.write("orders", 0, batch(&["after the preview"])).await?;
     asking.type_keys("dr\n").await?;
     let outcome = asking.finish().await?;
-    ensure!(outcome.code == 1 && outcome.output.contains("now at most 4 records"), "{outcome:?}");
+    ensure!(
+        outcome.code == 1 && outcome.output.contains("did not show all records to cut in orders-0"),
+        "{outcome:?}"
+    );
     asks_first(&stage, add, "deletes 4 records", DR).await?;
     stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
 

@@ -18,6 +18,7 @@ mod p13_clocks;
 mod p14_descriptors;
 mod p14_memory;
 mod reassignment;
+mod stale_broker_commands;
 mod stale_source_broker;
 mod unreplicated;
 

@@ -1,4 +1,4 @@
-//! P14: a broker runs out of file descriptors.
+//! P14: a node runs out of file descriptors.
 
 use anyhow::{Result, ensure};
 use kagami_tests::client::Client;
@@ -62,20 +62,63 @@ async fn p14_without_descriptors_it_serves_who_is_there_and_recovers() -> Result
     Ok(())
 }
 
-#[tokio::test]
-async fn threat_connections_take_the_descriptors_that_files_need() -> Result<()> {
-    const OPEN_FILES: usize = 200;
-    let side = Side::start(ClusterSpec::new(1, 1)).await?;
-    let pid = side.cluster.pid(1)?;
-    limit_descriptors(pid, OPEN_FILES).await?;
+const OPEN_FILES: usize = 200;
+
+/// Opens silent connections, and waits until the node has closed one of them.
+async fn fill(address: &str, connections: usize) -> Result<Vec<TcpStream>> {
     let mut crowd = Vec::new();
-    for _ in 0..OPEN_FILES {
-        crowd.push(TcpStream::connect(side.cluster.broker_address(1)).await?);
+    for _ in 0..connections {
+        crowd.push(TcpStream::connect(address).await?);
     }
     let reads = crowd.iter_mut().map(|connection| Box::pin(connection.read_u8()));
-    let (closed, ..) = tokio::time::timeout(LIMIT, futures::future::select_all(reads)).await?;
-    ensure!(closed.is_err(), "the broker has answered a client that asked nothing");
-    let open = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
-    ensure!(open < OPEN_FILES - 10, "{open} descriptors are in use");
+    let closed = tokio::time::timeout(LIMIT, futures::future::select_all(reads)).await?.0;
+    ensure!(closed.is_err(), "the node has answered a peer that asked nothing");
+    Ok(crowd)
+}
+
+/// Counts sockets only, because a node can inherit other descriptors with any number.
+fn highest_descriptor(pid: u32) -> Result<usize> {
+    let number_of_socket = |entry: std::fs::DirEntry| {
+        let is_socket = std::fs::read_link(entry.path()).ok()?.to_str()?.starts_with("socket:");
+        entry.file_name().to_str()?.parse().ok().filter(|number| is_socket && *number < OPEN_FILES)
+    };
+    Ok(std::fs::read_dir(format!("/proc/{pid}/fd"))?
+        .flatten()
+        .filter_map(number_of_socket)
+        .max()
+        .unwrap_or(0))
+}
+
+/// Fills a listener for clients. The last eighth of the descriptors stays free.
+async fn fill_with_clients(side: &Side, node: i32, address: &str) -> Result<Vec<TcpStream>> {
+    let pid = side.cluster.pid(node)?;
+    limit_descriptors(pid, OPEN_FILES).await?;
+    let crowd = fill(address, OPEN_FILES).await?;
+    let highest = highest_descriptor(pid)?;
+    ensure!(highest < 180, "clients have taken descriptor {highest}");
+    eventually("a warning", LIMIT, || async {
+        Ok(side.lines(node, &["WARN", "connection refused", "limit of open files"]).pop())
+    })
+    .await?;
+    Ok(crowd)
+}
+
+#[tokio::test]
+async fn threat_connections_take_the_descriptors_that_files_need() -> Result<()> {
+    let side = Side::start(ClusterSpec::new(1, 1)).await?;
+    fill_with_clients(&side, 1, &side.cluster.broker_address(1)).await.map(drop)
+}
+
+#[tokio::test]
+async fn threat_connections_take_the_descriptors_of_a_controller() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 1)).await?;
+    let controller = side.cluster.controllers()[0];
+    let _clients = fill_with_clients(&side, controller, &side.cluster.controller_address(controller)).await?;
+    // Nodes get one half of what the clients have left, and files get the other half.
+    let _nodes = fill(&side.cluster.quorum_address(controller), 30).await?;
+    let highest = highest_descriptor(side.cluster.pid(controller)?)?;
+    ensure!((180..192).contains(&highest), "the highest descriptor is {highest}");
+    side.await_gauge(controller, "quorum_refusals_total", 1.0..).await?;
+    side.client.create_topic("orders", 1, 1, &[]).await?;
     Ok(())
 }

@@ -247,3 +247,20 @@ async fn threat_a_client_learns_names_through_cursors_patterns_and_mirrors() -> 
     assert!(removed.success("remove").is_err());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_pause_holds_for_topics_that_the_user_may_not_see_and_warns_of_them() -> Result<()> {
+    let rights = [(Alter, Mirror(BACKUP)), (AlterConfigs, Topic(AWAITED))];
+    let Scene { secured, .. } = &Scene::start(&rights).await?;
+    add_mirror(secured, &format!("{}:1", secured.host()), AWAITED).await?;
+    let paused = secured.kagami("alice", &["mirror", "pause", "--mirror", BACKUP]).await?;
+    let warning = paused.errors.clone();
+    let output = paused.success("pause")?;
+    assert!(output.contains("is paused"), "{output}");
+    assert!(
+        warning.contains("may not see 1 of") && warning.contains("leaders know of the pause"),
+        "{warning}"
+    );
+    assert!(!format!("{output}{warning}").contains(AWAITED), "{output}{warning}");
+    Ok(())
+}

@@ -8,6 +8,7 @@ use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::snapshot;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::http;
 use kagami_tests::secured::{Access, Protocol, Secured, SecuredSpec, dialer_of};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
@@ -80,6 +81,16 @@ impl Mirrors {
         Ok(())
     }
 
+    async fn await_readiness(&self, status: u16, words: &str) -> Result<()> {
+        let address = self.pair.here.cluster.metrics_address(1);
+        eventually("/readyz", LIMIT, || async {
+            let page = http::get(&address, "/readyz").await?;
+            ensure!(page.status == status && page.body.contains(words), "{}", page.body);
+            Ok(Some(()))
+        })
+        .await
+    }
+
     async fn await_failure(&mut self, mirror: &str, words: &str) -> Result<()> {
         let described = self.pair.here.await_described(mirror, words, |partitions| {
             let mut failed = partitions.iter().filter(|partition| partition.state == "FAILED");
@@ -102,15 +113,25 @@ async fn case_56_a_rotation_under_load_waits_for_a_node_that_lacks_the_new_key()
     let new_row =
         |values: i32, on: &[i32]| json!({ "id": ids[1], "seals": true, "values": values, "missing_on": on });
 
+    mirrors.pair.here.kagami(&["master-key", "promote", ids[1], "--file", &file]).await?;
+    let server = mirrors.pair.here.bootstrap();
+    let remove = ["master-key", "remove", ids[0], "--file", &file, "--bootstrap-server", &server];
+
     // The operator has forgotten to give the new key to the broker first.
     mirrors.restart_with(CONTROLLER, &[new, old]).await?;
     let waits = || async { Ok(mirrors.pair.here.cluster.log(CONTROLLER).find("waits until the nodes [1]")) };
     eventually("the controller says that it waits", LIMIT, waits).await?;
     mirrors.await_keys(json!([new_row(0, &[1]), old_row(2)])).await?;
+    let (code, _, errors) = mirrors.pair.here.run_kagami(&remove).await?;
+    ensure!(code == 1 && errors.contains("still sealed with it: 2"), "{code} {errors}");
     mirrors.secrets_work(&writer).await?;
 
     mirrors.restart_with(1, &[old, new]).await?;
     mirrors.await_keys(json!([new_row(2, &[]), old_row(0)])).await?;
+    for _ in 0..2 {
+        mirrors.pair.here.kagami(&remove).await?;
+        assert_eq!(fs::read_to_string(&file)?.trim(), new);
+    }
     mirrors.secrets_work(&writer).await?;
 
     // The controller's log still holds entries under the old key.
@@ -125,8 +146,16 @@ async fn case_56_a_rotation_under_load_waits_for_a_node_that_lacks_the_new_key()
         "a secret was closed for a moment"
     );
 
+    mirrors.await_readiness(200, "").await?;
+
     mirrors.restart_with(1, &[old]).await?;
-    mirrors.await_failure(MIRROR, &format!("lacks the master key {}", ids[1])).await
+    let lack = format!("lacks the master key {}", ids[1]);
+    mirrors.await_readiness(503, &lack).await?;
+    ensure!(
+        mirrors.pair.here.cluster.log(1).contains("secrets of the cluster stay closed"),
+        "no error in the log"
+    );
+    mirrors.await_failure(MIRROR, &lack).await
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
 use protocol::ErrorCode;
 
 use crate::support::{LIMIT, Pair, Side, batch, values_of};
@@ -68,4 +69,35 @@ async fn d11_a_copy_follows_the_log_start_of_its_source() -> Result<()> {
     ensure!(pair.caught_up(TOPIC, 0).await? == 40);
     pair.here.equal_replicas(TOPIC, 0).await?;
     Ok(())
+}
+
+/// Guards rules.md#deletes-within-a-session.
+#[tokio::test]
+async fn d17_a_copy_keeps_its_log_start_while_no_heartbeat_is_answered() -> Result<()> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    for value in ["deleted", "kept"] {
+        pair.source.write(TOPIC, 0, batch(&[value])).await?;
+    }
+    pair.mirror(TOPIC, 1).await?;
+    pair.caught_up(TOPIC, 0).await?;
+
+    // No metadata comes either, so the broker goes on leading. A heartbeat waits as long as a session lasts.
+    let controller = pair.here.cluster.controllers()[0];
+    pair.here.cluster.pause(controller)?;
+    let unanswered = || pair.here.lines(1, &["heartbeat not answered"]).len();
+    let before = unanswered();
+    eventually("the session lapses", LIMIT, || async { Ok((unanswered() >= before + 2).then_some(())) })
+        .await?;
+    pair.source.delete_records(TOPIC, 0, 1).await?;
+    // The answers with these records tell the source's new log start.
+    for _ in 0..3 {
+        pair.source.write(TOPIC, 0, batch(&["later"])).await?;
+        pair.caught_up(TOPIC, 0).await?;
+    }
+    let fetched = pair.here.client.fetch(TOPIC, 0, 0, false).await?;
+    ensure!(values_of(&fetched.records)?.first().is_some_and(|value| value == "deleted"), "{fetched:?}");
+
+    pair.here.cluster.resume(controller)?;
+    begins_at(&mut pair.here, 1, "kept").await
 }

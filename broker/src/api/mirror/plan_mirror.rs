@@ -35,6 +35,7 @@ use crate::mirror::state::{
     CutDecision, MirrorFacts, SourceBounds, SourcePosition, Waiting, decide_cut, deleted_by,
 };
 
+use self::configs::SourceConfigs;
 use super::check_mirror_source::{PATIENCE, given_settings, take_turn};
 use super::{source_code, text};
 
@@ -128,8 +129,10 @@ type Partitions = BTreeMap<i32, PlannedPartition>;
 
 impl Plan {
     async fn run(self) -> PlanMirrorResponse {
-        let mut found = if self.request.resume { self.after_pause().await } else { self.led_here().await };
-        self.add_stricter_configs(&mut found).await;
+        let mut told = SourceConfigs::default();
+        let mut found =
+            if self.request.resume { self.after_pause().await } else { self.led_here(&mut told).await };
+        self.add_stricter_configs(&mut found, &mut told).await;
         let mut conflicts = HashMap::new();
         if !self.request.only_led_here {
             let (elsewhere, copied) = tokio::join!(self.led_elsewhere(), self.copied_from_here());
@@ -160,7 +163,7 @@ impl Plan {
         self.request.topics.iter().filter_map(|asked| self.image.topic(asked.name.0.as_str()))
     }
 
-    async fn led_here(&self) -> HashMap<TopicId, Partitions> {
+    async fn led_here(&self, told: &mut SourceConfigs) -> HashMap<TopicId, Partitions> {
         let mut found: HashMap<TopicId, Partitions> = HashMap::new();
         let mut asked: Vec<Planned> = Vec::new();
         for topic in self.topics() {
@@ -197,7 +200,7 @@ impl Plan {
             return found;
         }
         let mut positions: Positions = self.mirroring.manager.mirrors().positions(&self.client, &asked).await;
-        let policies = self.source_policies(&asked, &positions).await;
+        self.ask_policies(&asked, &positions, told).await;
         let until = Instant::now() + COUNTING;
         for one in asked {
             let index = one.id.partition;
@@ -206,7 +209,7 @@ impl Plan {
                     let source = SourceBounds { log_start: position.log_start, log_end: position.log_end };
                     let planned = planned(index, &position, &one.facts);
                     let planned = self.with_retained(one.id, position.local.log_start, source, planned).await;
-                    self.with_cleaners(&one, &position, &policies, planned).await
+                    self.with_cleaners(&one, &position, told, planned).await
                 }
                 Some(Err(why)) => unknown(index, source_code(&why), why.to_string()),
                 None => {

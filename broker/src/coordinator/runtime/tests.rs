@@ -239,3 +239,27 @@ async fn a_compressed_log_is_loaded() {
     let (cluster, _) = Cluster::with(log);
     assert_eq!(cluster.get("k").await, some("1"));
 }
+
+#[tokio::test]
+async fn other_tasks_run_between_long_operations_of_one_turn() {
+    let (cluster, _) = Cluster::with(FakeLog::following());
+    cluster.runtime.loaded(0).await.unwrap();
+    let begun = Arc::new(AtomicU64::new(0));
+    let long = (0..20).map(|_| {
+        let begun = begun.clone();
+        cluster.runtime.write(0, move |shard, soft, at, caller| {
+            begun.fetch_add(1, Ordering::SeqCst);
+            std::thread::sleep(common::network::TIME_SLICE);
+            get("k")(shard, soft, at, caller)
+        })
+    });
+    let watcher = async {
+        while begun.load(Ordering::SeqCst) == 0 {
+            tokio::task::yield_now().await;
+        }
+        begun.load(Ordering::SeqCst)
+    };
+    let (answers, seen) = tokio::join!(futures::future::join_all(long), watcher);
+    assert_eq!(answers, vec![Ok(None); 20]);
+    assert!(seen < 20, "the shard kept the only thread for all its operations");
+}

@@ -39,7 +39,7 @@ impl GroupCoordinator {
         let mut resolved = None;
         loop {
             let (sent, topics) = (beat.clone(), resolved.take());
-            let heard = self.run(&beat.request.group_id, move |shard, soft, at, caller| {
+            let heard = self.run_for_member(&beat.request.group_id, move |shard, soft, at, caller| {
                 let draft = shard.draft(soft, at, &sent.request.group_id);
                 draft.answer(caller, |draft| draft.heartbeat(&sent, topics), Heard::Refused)
             });

@@ -55,7 +55,8 @@ impl GroupShard {
         }
     }
 
-    /// Comes before each operation of a group. So the time of the last heartbeat, or of the leave, stays.
+    /// Comes before each request of a member. So the time of the last heartbeat, or of the leave, stays. Other requests
+    /// must not count: the mirror itself asks for the offsets, also while the session of a dead member runs.
     pub(in crate::group) fn note_members(&self, soft: &mut AllMembers, group: &str, at: &At<'_, Timer>) {
         if self.has_members(soft, group) {
             self.note_use(soft, group, at);
@@ -112,10 +113,12 @@ impl GroupShard {
 }
 
 /// The topic is still copied under the sender's association, and no log was cut since the sender looked at the logs.
+/// A sender that has lost its controllers knows of no pause.
 fn check_topic(image: &MetadataImage, topic: &str, mark: &CopiedOffsets) -> Result<(), ErrorCode> {
     let topic = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let is_copied =
-        topic.mirror.as_ref().is_some_and(|of| of.association.0 == mark.association && !of.removed);
+    let is_copied = topic.mirror.as_ref().is_some_and(|of| {
+        of.association.0 == mark.association && !of.removed && !image.is_paused(&of.mirror)
+    });
     let mut newest_cuts = topic.partitions.iter().filter_map(|partition| partition.mirror.newest_cut());
     if !is_copied || newest_cuts.any(|cut| cut.id.0 > mark.metadata_offset) {
         return Err(ErrorCode::FencedStateEpoch);

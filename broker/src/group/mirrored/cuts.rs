@@ -1,7 +1,7 @@
 //! PURE: after a cut, other records get the offsets of the records that were cut. A consumer whose offset stayed above
 //! the cut would skip the new records (group-offsets.md#cuts).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use common::ids::*;
 use common::metadata::image::TopicImage;
@@ -19,6 +19,34 @@ use crate::group::rebalance::text;
 use crate::group::shard::{Committed, Group, GroupShard, Timer};
 
 const NO_EPOCH: i32 = LeaderEpoch::UNKNOWN.0;
+/// A consumer commits what it has read within this time: it is the default of `max.poll.interval.ms`.
+const LATE_MS: i64 = 300_000;
+
+/// When this coordinator began to follow cuts, oldest first. Each entry stands for the cuts after its `applied`.
+#[derive(Default)]
+pub struct RecentCuts(VecDeque<Following>);
+
+struct Following {
+    applied: Option<CutId>,
+    steady_ms: i64,
+    now_ms: i64,
+}
+
+impl RecentCuts {
+    /// Gives the time of the first step for these cuts, by the wall clock.
+    fn follow(&mut self, applied: Option<CutId>, at: &At<'_, Timer>) -> i64 {
+        if let Some(begun) = self.0.back().filter(|begun| begun.applied == applied) {
+            return begun.now_ms;
+        }
+        self.0.retain(|begun| at.steady_ms - begun.steady_ms < LATE_MS);
+        self.0.push_back(Following { applied, steady_ms: at.steady_ms, now_ms: at.now_ms });
+        at.now_ms
+    }
+
+    fn contains(&self, cut: &Cut, steady_ms: i64) -> bool {
+        self.0.iter().any(|begun| Some(cut.id) > begun.applied && steady_ms - begun.steady_ms < LATE_MS)
+    }
+}
 
 /// The cuts that take records from consumers, each with the offset at which the log ended afterwards. Before a topic
 /// first joins a mirror it has none: there an unclean election leaves offsets as they are, as in Kafka.
@@ -37,11 +65,26 @@ fn cuts_of(topic: &TopicImage, partition: i32) -> impl Iterator<Item = (&Cut, i6
     })
 }
 
+fn stopping_cut(topic: &TopicImage, partition: i32) -> Option<&Cut> {
+    topic.partitions.get(usize::try_from(partition).ok()?)?.mirror.stopping_cut.as_ref()
+}
+
 /// Where a commit belongs whose sender read records that a failover has cut since. While a partition is copied, its
 /// batches have the source's epochs. So an epoch tells old records from new records only after the STOPPING cut.
-fn late_commit(topic: &TopicImage, partition: i32, offset: i64, epoch: i32) -> Option<i64> {
-    let stop = topic.partitions.get(usize::try_from(partition).ok()?)?.mirror.stopping_cut.as_ref()?;
-    let is_old = |cut: &Cut| (0..cut.leader_epoch.0).contains(&epoch) || !topic.is_writable(partition);
+///
+/// A reader of new records must be able to commit, whatever epoch it sends. So an old epoch counts only while the cut
+/// is recent. Epoch 0 never counts, because Sarama sends 0 if it does not know the epoch.
+fn late_commit(
+    topic: &TopicImage,
+    commit: &OffsetCommitRequestPartition,
+    is_recent: impl Fn(&Cut) -> bool,
+) -> Option<i64> {
+    let (partition, offset, epoch) =
+        (commit.partition_index, commit.committed_offset, commit.committed_leader_epoch);
+    let stop = stopping_cut(topic, partition)?;
+    let is_old = |cut: &Cut| {
+        !topic.is_writable(partition) || ((1..cut.leader_epoch.0).contains(&epoch) && is_recent(cut))
+    };
     let cuts =
         cuts_of(topic, partition).filter(|(cut, end)| cut.id >= stop.id && offset > *end && is_old(cut));
     cuts.map(|(_, end)| end).min()
@@ -63,6 +106,11 @@ impl GroupShard {
         Some(cut.id) > self.applied_cut
     }
 
+    /// A failover has cut the partition, and the offsets have not followed yet.
+    pub(in crate::group) fn awaits_failover(&self, topic: &TopicImage, partition: i32) -> bool {
+        stopping_cut(topic, partition).is_some_and(|cut| self.is_new(cut))
+    }
+
     /// Where the cuts that are not applied yet take an offset. `None`: the offset stays. No batch from before a cut has
     /// the cut's epoch, so a client that tells this epoch has read newer records.
     fn lowered(&self, topic: &TopicImage, partition: i32, offset: i64, epoch: i32) -> Option<i64> {
@@ -74,14 +122,17 @@ impl GroupShard {
     /// The offset and the leader epoch to store for a commit.
     pub(in crate::group) fn behind_cuts(
         &self,
+        recent: &RecentCuts,
+        steady_ms: i64,
         topic: Option<&TopicImage>,
         commit: &OffsetCommitRequestPartition,
     ) -> Result<(i64, i32), ErrorCode> {
         let (index, offset, epoch) =
             (commit.partition_index, commit.committed_offset, commit.committed_leader_epoch);
         let Some(topic) = topic.filter(|topic| topic.mirror.is_some()) else { return Ok((offset, epoch)) };
+        let is_recent = |cut: &Cut| self.is_new(cut) || recent.contains(cut, steady_ms);
         let (offset, epoch) =
-            late_commit(topic, index, offset, epoch).map_or((offset, epoch), |end| (end, NO_EPOCH));
+            late_commit(topic, commit, is_recent).map_or((offset, epoch), |end| (end, NO_EPOCH));
         match self.lowered(topic, index, offset, epoch) {
             // The next step of `follow_cuts` would take this offset for an old offset. Clients try again.
             Some(_) => Err(ErrorCode::CoordinatorLoadInProgress),
@@ -116,7 +167,7 @@ impl GroupShard {
     }
 
     /// One step. The last step notes the newest cut, so that no later coordinator applies that cut to newer offsets.
-    pub(in crate::group) fn follow_cuts(&self, at: &mut At<'_, Timer>) -> Outcome {
+    pub(in crate::group) fn follow_cuts(&self, recent: &mut RecentCuts, at: &mut At<'_, Timer>) -> Outcome {
         let mut outcome = Outcome::default();
         let newest = newest_cut(at.image);
         // The controllers were restored to an older copy, so the ids of cuts come again.
@@ -124,8 +175,10 @@ impl GroupShard {
         if newest <= self.applied_cut && !was_taken_back {
             return outcome;
         }
-        let (image, mut bytes) = (at.image, 0);
-        for record in self.groups.iter().flat_map(|(id, group)| self.lowered_offsets(image, id, group)) {
+        let (image, began_ms, mut bytes) = (at.image, recent.follow(self.applied_cut, at), 0);
+        for record in
+            self.groups.iter().flat_map(|(id, group)| self.offsets_after_cuts(image, began_ms, id, group))
+        {
             // The records of a step have to fit into one batch, together with their headers.
             if bytes >= at.most_bytes / 4 {
                 at.timers.set(Timer::Cuts, at.steady_ms);
@@ -141,29 +194,45 @@ impl GroupShard {
 
     /// A plain record also replaces the offset of an open transaction. If only that offset is above a cut, the group
     /// keeps the offset that it had before the transaction.
-    fn lowered_offsets(&self, image: &MetadataImage, id: &str, group: &Group) -> Vec<CoordinatorRecord> {
+    ///
+    /// The retention of an offset begins anew with a failover, at `began_ms`. The source may have been lost for long.
+    fn offsets_after_cuts(
+        &self,
+        image: &MetadataImage,
+        began_ms: i64,
+        id: &str,
+        group: &Group,
+    ) -> Vec<CoordinatorRecord> {
         let lowered = |topic: &str, partition: i32, committed: &Committed| {
             self.lowered(image.topic(topic)?, partition, committed.offset, committed.leader_epoch)
         };
-        let mut above: BTreeSet<(&str, i32)> = BTreeSet::new();
+        let is_renewed = |topic: &str, partition: i32, committed: &Committed| {
+            committed.committed_ms < began_ms
+                && image.topic(topic).is_some_and(|topic| self.awaits_failover(topic, partition))
+                && !group.pending.contains(topic, partition)
+        };
+        let mut changed: BTreeSet<(&str, i32)> = BTreeSet::new();
         for (topic, partitions) in group.topics.iter() {
-            let found =
-                partitions.iter().filter(|(index, committed)| lowered(topic, **index, committed).is_some());
-            above.extend(found.map(|(index, _)| (topic, *index)));
+            let found = partitions.iter().filter(|(index, committed)| {
+                lowered(topic, **index, committed).is_some() || is_renewed(topic, **index, committed)
+            });
+            changed.extend(found.map(|(index, _)| (topic, *index)));
         }
         for (topic, partition, pending) in group.pending.offsets() {
             if lowered(topic, partition, pending).is_some() {
-                above.insert((&**topic, partition));
+                changed.insert((&**topic, partition));
             }
         }
-        let records = above.into_iter().filter_map(|(topic, partition)| {
+        let records = changed.into_iter().filter_map(|(topic, partition)| {
             let mut record = tombstone(id, topic, partition)?;
             if let Some(committed) = group.topics.get(topic).and_then(|offsets| offsets.get(partition)) {
+                let (offset, leader_epoch) = lowered(topic, partition, &committed)
+                    .map_or((committed.offset, committed.leader_epoch), |end| (end, NO_EPOCH));
                 let value = OffsetValue {
-                    offset: lowered(topic, partition, &committed).unwrap_or(committed.offset),
-                    leader_epoch: NO_EPOCH,
+                    offset,
+                    leader_epoch,
                     metadata: text(committed.metadata()),
-                    committed_ms: committed.committed_ms,
+                    committed_ms: committed.committed_ms.max(began_ms),
                     topic_id: committed.topic_id.0,
                 };
                 record.value = Some(value.encode(committed.expires_ms()).ok()?);

@@ -131,6 +131,10 @@ impl Draft<'_, '_> {
     /// Tells whether the subscription has changed.
     fn update_member(&mut self, request: &ShareGroupHeartbeatRequest, client: &Client) -> bool {
         let before = self.group.members.get(&request.member_id).cloned().unwrap_or_default();
+        let is_same_client = (&client.id, &client.host) == (&before.client_id, &before.client_host);
+        if is_same_client && request.subscribed_topic_names.is_none() && request.rack_id.is_none() {
+            return false;
+        }
         let topics = match &request.subscribed_topic_names {
             Some(names) => {
                 names.iter().map(|name| name.0.clone()).collect::<BTreeSet<_>>().into_iter().collect()

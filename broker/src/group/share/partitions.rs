@@ -107,8 +107,13 @@ impl From<PartitionsValue> for Partitions {
 impl<'b> Draft<'_, 'b> {
     /// The topics that exist and that a member subscribes to, by name.
     pub fn subscribed(&self) -> Vec<&'b Arc<TopicImage>> {
-        let image = self.at.image;
-        self.group.subscribers.keys().filter_map(|name| image.topic(name)).collect()
+        let (image, subscribers) = (self.at.image, &self.group.subscribers);
+        if subscribers.len() <= image.topics.by_name.len() {
+            return subscribers.keys().filter_map(|name| image.topic(name)).collect();
+        }
+        // Members may name any number of topics that do not exist.
+        let names = image.topics.by_name.keys().filter(|name| subscribers.contains_key(&text(name)));
+        names.filter_map(|name| image.topic(name)).collect()
     }
 
     /// Changes when the assignor has other partitions to give out.

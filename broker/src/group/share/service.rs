@@ -29,8 +29,13 @@ impl GroupCoordinator {
     ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
         heartbeat::check(&request)?;
         let (group, config) = (request.group_id.clone(), self.config.clone());
-        let (answer, work) =
-            self.share_step(&group, move |draft| draft.heartbeat(&request, &client, &config.share)).await?;
+        let heard = self.run_for_member(&group, move |shard, soft, at, caller| {
+            let drafted = shard.draft_share(soft, at, &request.group_id, |draft| {
+                draft.heartbeat(&request, &client, &config.share)
+            });
+            conclude(drafted, caller)
+        });
+        let (answer, work) = heard.await??;
         if let Some(work) = work {
             let (this, states, shutdown) = (self.clone(), states.clone(), self.tasks.shutdown_token());
             self.tasks.spawn("share-partitions", async move {

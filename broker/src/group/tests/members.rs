@@ -257,6 +257,12 @@ fn a_group_takes_no_member_that_its_record_cannot_hold() {
     let joined = coordinator.stable(vec![large(), large()]);
     assert_eq!(error(coordinator.join(large(), 3).error_code), ErrorCode::GroupMaxSizeReached);
     assert_eq!(coordinator.heartbeat(&joined[0].member_id, 1), ErrorCode::None);
+
+    // A member that has grown goes, and the other member takes its partitions.
+    let grown = vec![protocol("range").with_metadata(vec![0; BATCH_BYTES / 2].into())];
+    let refused = coordinator.join(joining(&joined[1].member_id).with_protocols(grown), 3);
+    assert_eq!(error(refused.error_code), ErrorCode::GroupMaxSizeReached);
+    assert_eq!(coordinator.heartbeat(&joined[0].member_id, 1), ErrorCode::RebalanceInProgress);
 }
 
 #[test]

@@ -4,18 +4,21 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use common::ids::*;
-use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataRecord};
+use common::metadata::mirror_mode::Pause;
+use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, MetadataRecord, MirrorMode};
 use common::metadata::{MetadataBatch, MetadataDelta};
 use common::mirror_state::REMOVED_SUFFIX;
 use protocol::messages::OffsetCommitRequest;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use protocol::mirror::CopiedOffsets;
+use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets};
+use protocol::mirror::{CopiedOffsets, DescribeMirrorsResponse};
 
-use super::offsets::commit;
+use super::offsets::{RETENTION_MS, commit};
 use super::*;
 use crate::coordinator::testing::leader::replayed;
 use crate::coordinator::testing::{ME, TOPIC, image, topic_id};
 use crate::coordinator::{Shard, StoredRecord};
+use crate::group::mirrored::FullRounds;
 use crate::group::offsets::Commit;
 use crate::group::service::answered;
 
@@ -101,10 +104,8 @@ impl Copying {
     /// `None`: the log refused.
     fn send(&mut self, request: &OffsetCommitRequest) -> Option<ErrorCode> {
         let (commit, config) = (Commit { request, version: NEWEST, permit: None }, &self.0.config);
-        let mut answered = self.0.leader.run(|shard, soft, at, caller| {
-            shard.note_members(soft, &request.group_id, at);
-            shard.commit(soft, at, commit, config, caller)
-        });
+        let mut answered =
+            self.0.leader.run(|shard, soft, at, caller| shard.commit(soft, at, commit, config, caller));
         self.0.settle();
         answer(&mut answered).unwrap().ok().map(|answer| error(answer.topics[0].partitions[0].error_code))
     }
@@ -119,6 +120,28 @@ impl Copying {
         let mut request = commit(TOPIC, 1, offset);
         request.topics[0].partitions[0].committed_leader_epoch = epoch;
         self.send(&request)
+    }
+
+    /// What the coordinator does before each request of a member.
+    fn hear_member(&mut self) {
+        drop(self.0.leader.run(|shard, soft, at, caller| {
+            shard.note_members(soft, GROUP, at);
+            answered(caller, ())
+        }));
+    }
+
+    /// Gives the offset that is left. With -1 the mirror knows of no full round.
+    fn expire(&mut self, full_round_began_ms_ago: i64) -> i64 {
+        let group_offsets = Some(GroupOffsets { full_round_began_ms_ago, ..Default::default() });
+        let mirrors = vec![DescribedMirror { mirror_name: text("m"), group_offsets, ..Default::default() }];
+        let mut rounds = FullRounds::default();
+        rounds.note(&DescribeMirrorsResponse { mirrors, ..Default::default() }, self.0.leader.now_ms);
+        drop(
+            self.0
+                .leader
+                .run(|shard, soft, at, caller| shard.expire(soft, at, RETENTION_MS, &rounds, caller)),
+        );
+        self.fetch().0
     }
 
     /// Offset and epoch.
@@ -152,6 +175,7 @@ fn case_57_a_mirror_writes_only_while_nobody_uses_the_group_and_the_topic_is_cop
     assert_eq!(copying.copy(10, mark), TAKEN);
     let member = copying.0.stable(vec![joining("")]).remove(0);
     assert_eq!(copying.copy(20, mark), Some(ErrorCode::UnknownMemberId));
+    copying.hear_member();
     copying.0.leave(&[leaving(&member.member_id)]);
     copying.0.leader.wait_ms(IDLE_MS - 1);
     assert_eq!((copying.copy(20, mark), copying.fetch()), (Some(ErrorCode::UnknownMemberId), (10, -1)));
@@ -187,6 +211,73 @@ fn case_58_a_failover_lowers_offsets_and_late_commits() {
 }
 
 #[test]
+fn a_reader_of_new_records_can_commit_whatever_epoch_it_sends() {
+    let mut copying = Copying::new();
+    let old = copying.epoch();
+    copying.stop(80);
+    assert_eq!((copying.commit(85, 0), copying.fetch()), (TAKEN, (80, -1)), "there are no new records yet");
+    copying.release();
+    assert_eq!((copying.commit(85, 0), copying.fetch()), (TAKEN, (85, 0)), "as Sarama commits");
+    copying.0.leader.wait_ms(299_999);
+    assert_eq!((copying.commit(90, old), copying.fetch()), (TAKEN, (80, -1)));
+    copying.0.leader.wait_ms(1);
+    assert_eq!((copying.commit(90, old), copying.fetch()), (TAKEN, (90, old)));
+    copying.reload();
+    copying.0.settle();
+    assert_eq!((copying.commit(95, old), copying.fetch()), (TAKEN, (95, old)));
+}
+
+#[test]
+fn a_paused_mirror_writes_no_offset() {
+    let mut copying = Copying::new();
+    copying.apply(MetadataRecord::Mirror { name: "m".into() });
+    let mark = copying.mark();
+    for (pause, expected) in
+        [(Some(Pause { since_ms: 0, until_ms: None }), Some(ErrorCode::FencedStateEpoch)), (None, TAKEN)]
+    {
+        let mode = MirrorMode { pause, ..MirrorMode::default() };
+        copying.apply(MetadataRecord::MirrorMode { name: "m".into(), mode });
+        assert_eq!(copying.copy(10, mark), expected);
+    }
+}
+
+#[test]
+fn an_offset_of_a_copy_expires_only_after_a_full_round_or_if_the_mirror_copies_no_groups() {
+    let mut copying = Copying::new();
+    copying.apply(MetadataRecord::Mirror { name: "m".into() });
+    copying.copy(10, copying.mark());
+    copying.0.leader.wait_ms(2 * RETENTION_MS);
+    assert_eq!([-1, RETENTION_MS + 1, RETENTION_MS].map(|ago_ms| copying.expire(ago_ms)), [10, 10, -1]);
+
+    copying.commit(20, -1);
+    copying.0.leader.wait_ms(RETENTION_MS);
+    let resource = ConfigResource { resource_type: ConfigResourceType::Mirror, name: "m".into() };
+    copying.apply(MetadataRecord::Config {
+        resource,
+        key: "mirror.groups.include".into(),
+        value: Some(",".into()),
+    });
+    assert_eq!(copying.expire(-1), -1);
+}
+
+#[test]
+fn the_retention_of_an_offset_begins_anew_with_the_failover() {
+    let mut copying = Copying::new();
+    copying.copy(10, copying.mark());
+    copying.0.leader.wait_ms(2 * RETENTION_MS);
+    copying.set_mirror_name(REMOVED_SUFFIX);
+    assert_eq!(copying.expire(0), 10, "the rounds go on for other topics");
+    copying.cut(CutKind::Stopping, 80);
+    copying.release();
+    copying.0.settle();
+    copying.reload();
+    copying.0.leader.wait_ms(RETENTION_MS - 1);
+    assert_eq!(copying.expire(-1), 10);
+    copying.0.leader.wait_ms(1);
+    assert_eq!(copying.expire(-1), -1);
+}
+
+#[test]
 fn an_unclean_election_lowers_to_the_log_end_and_only_for_topics_of_mirrors() {
     let mut ordinary = Copying(Coordinator::new());
     ordinary.0.leader.image = image(topic_id(1), &[(ME, 0)]);
@@ -209,8 +300,10 @@ fn a_transaction_that_commits_after_a_cut_brings_no_offset_above_the_cut() {
     let record = copying.0.leader.log.last().unwrap().stored(Offset::ZERO, 0);
     shard.replay(&StoredRecord { producer: Some((ProducerId(1), ProducerEpoch(0))), ..record }).unwrap();
     copying.stop(80);
-    let mut records =
-        copying.0.leader.run(|_, _, at, caller| answered(caller, shard.follow_cuts(at).records));
+    let mut records = copying
+        .0
+        .leader
+        .run(|_, _, at, caller| answered(caller, shard.follow_cuts(&mut Default::default(), at).records));
     copying.0.settle();
     for record in now(&mut records) {
         shard.replay(&record.stored(Offset::ZERO, 0)).unwrap();
@@ -236,13 +329,13 @@ fn a_consumer_that_outlives_an_undo_protects_no_offset_after_it_has_left() {
     copying.release();
     copying.0.settle();
     let member = copying.0.stable(vec![joining("")]).remove(0);
-    // As each operation of the group does, this refused commit notes the member.
-    copying.commit(100, -1);
+    copying.hear_member();
     copying.add(100);
     let association = Association(copying.mark().association);
     copying.apply(MetadataRecord::MirrorUndo { topic_id: topic_id(1), association });
     let mark = copying.mark();
     assert_eq!(copying.copy(50, mark), Some(ErrorCode::UnknownMemberId));
+    copying.hear_member();
     copying.0.leave(&[leaving(&member.member_id)]);
     assert_eq!((copying.copy(50, mark), copying.fetch()), (TAKEN, (50, -1)));
 

@@ -62,8 +62,9 @@ impl Coordinator {
     }
 
     pub fn expire(&mut self) -> bool {
-        let mut answered =
-            self.leader.run(|shard, soft, at, caller| shard.expire(soft, at, RETENTION_MS, caller));
+        let mut answered = self
+            .leader
+            .run(|shard, soft, at, caller| shard.expire(soft, at, RETENTION_MS, &Default::default(), caller));
         self.settle();
         now(&mut answered)
     }

@@ -81,6 +81,7 @@ impl LogCleaner {
             throttle: &self.throttle,
             checkpoint: &|| self.logs.checkpoint_cleaned(&log),
             discard: &|files: Vec<PathBuf>| self.logs.delete_later(files, &log, now_ms),
+            is_moving: &|| self.logs.future(log.id()).is_some(),
         };
         let truncations = log.read().truncations();
         let result = pass.run(&plan, now_ms);
@@ -103,6 +104,10 @@ impl LogCleaner {
                 state.uncleanable.remove(&id);
                 continue;
             };
+            // It stays a candidate for the time after its move.
+            if self.logs.future(id).is_some() {
+                continue;
+            }
             let mut guard = log.maintain();
             if let Some(truncations) = state.uncleanable.get(&id) {
                 if *truncations == guard.truncations() {

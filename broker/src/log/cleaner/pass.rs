@@ -18,7 +18,8 @@ use crate::log::shared_log::SharedLog;
 
 #[derive(Debug)]
 pub(crate) enum PassError {
-    /// The log was cut, closed or deleted, a marker is not committed yet, or the cleaner stops. Nothing is wrong.
+    /// The log was cut, closed or deleted, or it moves; a marker is not committed yet; or the cleaner stops.
+    /// Nothing is wrong.
     Aborted,
     Failed(LogError),
 }
@@ -50,6 +51,9 @@ pub(crate) struct Pass<'a> {
     pub checkpoint: &'a dyn Fn() -> Result<(), LogError>,
     /// Files whose segments were replaced.
     pub discard: &'a dyn Fn(Vec<std::path::PathBuf>),
+    /// Whether the broker copies the log to another directory. The copy must not mix segments from before and after
+    /// a cleaning: it could keep a record, and lose the tombstone or the marker that ends the record.
+    pub is_moving: &'a dyn Fn() -> bool,
 }
 
 impl Pass<'_> {
@@ -85,7 +89,11 @@ impl Pass<'_> {
             let group = &segments[group];
             let bytes =
                 self.clean_group(&source, group, &map, &mut transactions, &mut scratch, &mut report)?;
-            let replaced = self.log.maintain().replace_segments(&source, group, now_ms)?;
+            // Under one lock, so that a move that begins now reads only the new segment.
+            let mut log = self.log.maintain();
+            let replaced =
+                if (self.is_moving)() { None } else { log.replace_segments(&source, group, now_ms)? };
+            drop(log);
             let Some(old_files) = replaced else {
                 if let Some(first) = group.first() {
                     remove_cleaned(&source.directory, first.base_offset)?;
@@ -208,7 +216,8 @@ impl Pass<'_> {
                 Err(error) => return Err(self.judged(source, error)),
             };
             write(&out)?;
-            if !self.throttle.take(read + (written + out.len()) as u64) || self.is_cut(source) {
+            let is_stopped = !self.throttle.take(read + (written + out.len()) as u64);
+            if is_stopped || self.is_cut(source) || (self.is_moving)() {
                 return Err(PassError::Aborted);
             }
             out.clear();

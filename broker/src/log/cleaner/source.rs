@@ -239,7 +239,10 @@ impl Log {
             }
             done?;
         }
-        let (segment, damaged) = Segment::open(self.directory.clone(), base_offset, now_ms)?;
+        let opened = Segment::open(self.directory.clone(), base_offset, now_ms);
+        // Also if only descriptors ran out: the old segments in memory describe files that are gone.
+        self.failed |= opened.is_err();
+        let (segment, damaged) = opened?;
         if damaged {
             return Err(LogError::corrupt(&segment.path(LOG), "the cleaned segment's indexes do not fit"));
         }

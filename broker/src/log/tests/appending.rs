@@ -42,7 +42,7 @@ fn append_time_replaces_the_producers() {
     let header = BatchHeader::parse(&bytes).unwrap();
     assert!(check_crc(&bytes).is_ok());
     assert_eq!((header.max_timestamp, header.timestamp_type()), (NOW, TimestampType::LogAppendTime));
-    assert_eq!(test.log.offset_for_timestamp(NOW).unwrap().unwrap().offset, Offset(0));
+    assert_eq!(first_since(&test.log, NOW).unwrap().offset, Offset(0));
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_lying_greatest_timestamp_is_set_right() {
     batch[35..43].copy_from_slice(&i64::MAX.to_be_bytes());
     protocol::record_batch::set_crc(&mut batch);
     test.produce(batch).unwrap();
-    let found = test.log.offset_of_max_timestamp().unwrap().unwrap();
+    let found = with_greatest_time(&test.log).unwrap();
     assert_eq!((found.timestamp_ms, found.offset), (NOW + 1, Offset(1)));
 }
 

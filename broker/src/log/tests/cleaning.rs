@@ -147,7 +147,7 @@ fn tombstones_go_when_their_horizon_has_passed() {
     compacted.put(&[("d", Some("2"))]);
     compacted.roll_and_clean(NOW + 1000);
     assert_eq!(compacted.rows(), [row(1, "b", "1"), row(3, "c", "1"), row(5, "d", "2")]);
-    assert_eq!(compacted.log.read().offset_for_timestamp(NOW + 1).unwrap().unwrap().offset, Offset(1));
+    assert_eq!(first_since(&compacted.log.read(), NOW + 1).unwrap().offset, Offset(1));
 }
 
 #[test]

@@ -210,6 +210,7 @@ fn a_cleaning_that_a_cut_overtakes_marks_nothing_as_compacted() {
         throttle: &Throttle::new(f64::MAX),
         checkpoint: &|| compacted.log.write().truncate_to(Offset(60)).map(drop),
         discard: &drop,
+        is_moving: &|| false,
     };
     assert!(matches!(pass.run(&plan, NOW), Err(PassError::Aborted)));
     assert_eq!(compacted.log.read().compacted_end(), Offset(0));

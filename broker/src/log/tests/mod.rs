@@ -3,6 +3,7 @@
 mod appending;
 pub mod bombs;
 mod cleaning;
+mod cleaning_model;
 mod cleaning_support;
 mod compacted_cuts;
 mod crash_points;
@@ -24,5 +25,6 @@ mod restarting;
 mod retaining;
 mod salvaging;
 mod support;
+mod taking_back;
 mod truncating;
 mod validating;

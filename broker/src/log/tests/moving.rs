@@ -1,8 +1,11 @@
 //! A replica moves between log directories, with all that belongs to it.
 
+use std::sync::Arc;
+
 use common::ids::*;
 use uuid::Uuid;
 
+use super::cleaning_support::{compacting, keyed};
 use super::moving_support::*;
 use super::support::*;
 use crate::log::disk::faults::Faults;
@@ -153,4 +156,52 @@ fn the_cleaner_hears_of_writes_after_a_move() {
         assert!(append(&future, plain(1, 0), 9));
         assert_eq!(manager.take_touched(), [id()], "looked at step {step}");
     }
+}
+
+/// The copy would keep what the cleaner removes, and would count as cleaned.
+#[test]
+fn the_cleaner_leaves_a_log_alone_while_it_moves() {
+    let prepared = || {
+        let root = root();
+        let manager = Arc::new(open_directories(root.path(), None));
+        let log =
+            manager.create(LogPlacement { config: Arc::new(compacting()), ..placement() }, NOW).unwrap();
+        for _ in 0..30 {
+            assert!(append(&log, keyed(&[("k", Some("v"))]), 0));
+        }
+        log.set_high_watermark(Offset(30));
+        let cleaner = LogCleaner::new(manager.clone(), CleanerSettings::default());
+        (root, manager, log, cleaner)
+    };
+    let steps = {
+        let (root, _, _, cleaner) = prepared();
+        let faults = Faults::watch(root.path());
+        assert!(cleaner.clean_one(NOW));
+        faults.steps()
+    };
+    // The move begins at each step of a cleaning at which the log is not locked.
+    let mut given_up = 0;
+    for step in 0..steps {
+        let (root, manager, log, cleaner) = prepared();
+        let faults = Faults::watch(root.path());
+        let (mover, moved) = (manager.clone(), log.clone());
+        faults.meanwhile(step, move || {
+            if moved.is_free() {
+                mover.create_future(&moved, &there(&mover), NOW).unwrap();
+                caught_up(&mover, &moved, &mover.future(id()).unwrap()).unwrap();
+            }
+        });
+        given_up += usize::from(!cleaner.clean_one(NOW));
+        drop(faults);
+        assert!(!cleaner.clean_one(NOW), "step {step}");
+        let before = facts(&log.read());
+        assert!(move_there(&manager));
+        let log = manager.log(id()).unwrap();
+        assert_eq!(facts(&log.read()), before, "step {step}");
+        if log.read().cleaned_to().is_none() {
+            assert!(cleaner.clean_one(NOW), "step {step}: the cleaner goes on after the move");
+        }
+        assert!(facts(&log.read()).batches.len() < 15, "step {step}");
+    }
+    assert!(given_up > 5, "{given_up} of {steps}");
 }

@@ -98,16 +98,16 @@ fn offsets_by_time() {
             (502, Some((20, 502))),
             (503, None),
         ] {
-            let found = test.log.offset_for_timestamp(NOW + timestamp).unwrap();
+            let found = first_since(&test.log, NOW + timestamp);
             let found = found.map(|found| (found.offset.0, found.timestamp_ms - NOW));
             assert_eq!(found, expected, "timestamp {timestamp}");
         }
-        let greatest = test.log.offset_of_max_timestamp().unwrap().unwrap();
+        let greatest = with_greatest_time(&test.log).unwrap();
         assert_eq!((greatest.offset, greatest.timestamp_ms), (Offset(20), NOW + 502));
         test.restart();
     }
     test.log.increase_log_start_offset(Offset(4));
-    assert_eq!(test.log.offset_for_timestamp(0).unwrap().unwrap().offset, Offset(4));
+    assert_eq!(first_since(&test.log, 0).unwrap().offset, Offset(4));
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_record_outside_of_its_batch_is_nobodys() {
     set_crc(&mut batch);
     let mut test = TestLog::new(config());
     test.log.append_as_follower(&batch, NOW).unwrap();
-    assert_eq!(test.log.offset_for_timestamp(NOW).unwrap().unwrap().offset, Offset(i64::MAX - 2));
-    assert_eq!(test.log.offset_for_timestamp(NOW + 1).unwrap(), None);
+    assert_eq!(first_since(&test.log, NOW).unwrap().offset, Offset(i64::MAX - 2));
+    assert_eq!(first_since(&test.log, NOW + 1), None);
     assert!(proof::clean(&batch, NOW).unwrap_err().contains("record 1 lies outside"));
 }

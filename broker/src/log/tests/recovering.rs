@@ -155,7 +155,7 @@ fn d03_d04_companions_of_the_log_are_rebuilt() {
                         "{what}"
                     );
                 }
-                let found = test.log.offset_for_timestamp(NOW + 30).unwrap().unwrap();
+                let found = first_since(&test.log, NOW + 30).unwrap();
                 assert_eq!(found.offset, Offset(30), "{what}");
             }
         }

@@ -9,7 +9,7 @@ use protocol::record_batch::{BatchBuilder, EndTxnMarker, HEADER_BYTES, LOG_OVERH
 
 use crate::log::{
     AppendError, AppendInfo, AppendOrigin, LeaderAppend, Log, LogConfig, LogManager, LogManagerConfig,
-    LogSlice, OpenState,
+    LogSlice, OpenState, TimeSearch, TimestampedOffset,
 };
 
 pub const NOW: i64 = 1_700_000_000_000;
@@ -40,6 +40,14 @@ pub fn crashed() -> OpenState {
 
 pub fn open(path: &Path, config: &Arc<LogConfig>, state: OpenState) -> Log {
     Log::open(path, TopicId::ZERO, config.clone(), state, NOW).unwrap()
+}
+
+pub fn first_since(log: &Log, timestamp_ms: i64) -> Option<TimestampedOffset> {
+    TimeSearch::at_or_after(timestamp_ms).finish(|| log).unwrap()
+}
+
+pub fn with_greatest_time(log: &Log) -> Option<TimestampedOffset> {
+    TimeSearch::greatest().finish(|| log).unwrap()
 }
 
 impl TestLog {

@@ -91,7 +91,7 @@ fn every_codec_is_walked_and_kept() {
         assert_eq!(test.produce(packed.clone()).unwrap().last_offset, Offset(899), "{name}");
         let slice = test.log.read(Offset(0), 1 << 30, Offset(900), true).unwrap().unwrap();
         assert_eq!(bytes_of(&slice)[HEADER_BYTES..], packed[HEADER_BYTES..], "{name}");
-        let found = test.log.offset_for_timestamp(NOW + 500).unwrap().unwrap();
+        let found = first_since(&test.log, NOW + 500).unwrap();
         assert_eq!(found.offset, Offset(500), "{name}");
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::*;
+use common::metadata::record::CutKind;
 use common::process::fault;
 use common::process::task::spawn_on;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request};
@@ -89,7 +90,14 @@ impl ManagerTask {
                 highest_batch_epoch,
                 source_cut_id,
             } => {
+                let has_open_transaction = kind == CutKind::Preparing
+                    && self
+                        .deps
+                        .replicas
+                        .partition(id)
+                        .is_none_or(|log| !log.unended_transactions().is_empty());
                 let cut = propose_mirror_request::Cut {
+                    has_open_transaction,
                     source_cut_id: source_cut_id.map_or(0, |id| id.0),
                     ..proposals::cut(id, kind, association, offset, leader_epoch, highest_batch_epoch)
                 };

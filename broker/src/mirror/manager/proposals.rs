@@ -59,6 +59,7 @@ pub fn cut(
         only_release: false,
         source_cut_id: 0,
         log_end: 0,
+        has_open_transaction: false,
     }
 }
 

@@ -24,6 +24,7 @@ use crate::mirror::state::{
 use super::client::SourceClient;
 use super::comparing::Compared;
 use super::lineage::{self, At};
+use super::metadata::by_leader;
 use super::position::{self, Asked, Recorded};
 
 /// Questions in one round.
@@ -187,11 +188,8 @@ async fn ask_round(client: &SourceClient, questions: Vec<Question>, answers: &An
             return pending.into_iter().for_each(|pending| fail(answers, &pending.question, why.clone()));
         }
     };
-    let mut by_leader: HashMap<String, Vec<Pending>> = HashMap::new();
-    for pending in pending {
-        by_leader.entry(pending.leader.address()).or_default().push(pending);
-    }
-    join_all(by_leader.into_iter().map(|(address, pending)| ask_leader(client, address, pending, answers)))
+    let leaders = by_leader(pending.into_iter().map(|pending| (pending.leader.clone(), pending)));
+    join_all(leaders.into_iter().map(|(address, pending)| ask_leader(client, address, pending, answers)))
         .await;
 }
 

@@ -18,10 +18,15 @@ pub fn of(partition: i32, source_epoch: LeaderEpoch) -> ListOffsetsPartition {
         .with_timestamp(LATEST)
 }
 
-pub fn request(wanted: &BTreeMap<Arc<str>, Vec<ListOffsetsPartition>>) -> ListOffsetsRequest {
-    let topics = wanted.iter().map(|(name, partitions)| {
+/// `wanted` has each partition with the name of its topic.
+pub fn request(wanted: Vec<(Arc<str>, ListOffsetsPartition)>) -> ListOffsetsRequest {
+    let mut by_topic: BTreeMap<Arc<str>, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for (name, partition) in wanted {
+        by_topic.entry(name).or_default().push(partition);
+    }
+    let topics = by_topic.into_iter().map(|(name, partitions)| {
         let name = TopicName(StrBytes::from_string(name.to_string()));
-        ListOffsetsTopic::default().with_name(name).with_partitions(partitions.clone())
+        ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
     });
     ListOffsetsRequest::default().with_replica_id(CONSUMER_REPLICA_ID.into()).with_topics(topics.collect())
 }

@@ -1,6 +1,6 @@
 //! PURE: what the source's Metadata answer says, bounded and checked.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use common::ids::*;
@@ -152,6 +152,15 @@ pub fn newest_leader(told: &[SourceMetadata], topic: &str, id: TopicIdPartition)
     let epoch_of = |one: &&SourceMetadata| one.topics.get(topic)?.partitions.get(&id.partition)?.epoch;
     // Among equal epochs the first answer counts.
     told.iter().rev().max_by_key(epoch_of)?.leader_of(topic, id).ok()
+}
+
+/// Sorts questions by the address of their leader, so that each leader gets one request. The order stays.
+pub fn by_leader<T>(questions: impl IntoIterator<Item = (SourceLeader, T)>) -> BTreeMap<String, Vec<T>> {
+    let mut sorted: BTreeMap<String, Vec<T>> = BTreeMap::new();
+    for (leader, question) in questions {
+        sorted.entry(leader.address()).or_default().push(question);
+    }
+    sorted
 }
 
 impl SourceTopic {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use common::mirror_reason;
+
 use crate::mirror::coordinator::record::StateRecord;
 
 /// What an operator has to know about a FAILED partition. The text of each kind begins its reason in
@@ -74,9 +76,9 @@ impl FailureKind {
             FailureKind::SourceShorter => "source log is shorter",
             FailureKind::SourceCut => "source was cut",
             FailureKind::SourceDiffers => "source log differs",
-            FailureKind::SourceDeleted => "source topic was deleted",
-            FailureKind::OtherSourceCluster => "source is another cluster",
-            FailureKind::OwnCluster => "source is this cluster",
+            FailureKind::SourceDeleted => mirror_reason::SOURCE_DELETED,
+            FailureKind::OtherSourceCluster => mirror_reason::OTHER_CLUSTER,
+            FailureKind::OwnCluster => mirror_reason::OWN_CLUSTER,
             FailureKind::TopicIdMismatch => "source topic has another id",
             FailureKind::FewerPartitions => "source topic has fewer partitions",
             FailureKind::CorruptBatch => "corrupt batch",

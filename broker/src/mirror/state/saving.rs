@@ -1,5 +1,6 @@
 //! What is made durable, and what is shown.
 
+use common::mirror_reason::MADE_ANEW;
 use common::mirror_state::{MirrorState, SourceGone};
 
 use crate::mirror::coordinator::record::{Heard, StateEpoch, StateRecord};
@@ -116,7 +117,7 @@ impl MirrorPartition {
     pub(super) fn unrecorded_deletion(&self) -> Option<FailureReason> {
         let detail = match self.facts.source_gone.filter(|_| !self.facts.removed)? {
             SourceGone::Deleted => "",
-            SourceGone::MadeAnew => "the source made a new one with the same name",
+            SourceGone::MadeAnew => MADE_ANEW,
         };
         let reason = FailureReason::new(FailureKind::SourceDeleted, detail);
         (self.own_record()?.reason != reason.to_string()).then_some(reason)

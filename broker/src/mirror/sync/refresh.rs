@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::config::Properties;
 use common::config::mirror::topics::has_active_patterns;
-use common::ids::BrokerId;
+use common::ids::{BrokerId, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::mirror_state::SourceGone;
@@ -22,6 +22,7 @@ use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::{SourceClient, SourceMetadata};
 use crate::mirror::state::SourceFailure;
 
+use super::APPLY_TIMEOUT;
 use super::agreement::{self, Configs};
 use super::configs;
 use super::remarks::Remarks;
@@ -131,12 +132,15 @@ impl Refresh {
             let source =
                 wire::MirrorSource { mirror: self.mirror.to_string(), source_cluster_id: cluster_id.clone() };
             let request = ProposeMirrorRequest { sources: vec![source], ..Default::default() };
-            self.propose("first contact", &[], request, remarks).await;
+            if let Some(committed) = self.propose("first contact", &[], request, remarks).await {
+                // The controller's answer comes before its record does.
+                self.metadata.wait_for(committed, APPLY_TIMEOUT).await;
+            }
             let image = self.metadata.image();
             let recorded =
                 image.mirrors.get(&self.mirror).and_then(|mirror| mirror.source_cluster_id.clone());
             if recorded.as_deref() != Some(cluster_id.as_str()) {
-                return Err(SourceFailure::CouldNotAsk("its cluster id is being recorded".to_owned()));
+                return Err(SourceFailure::CouldNotAsk("its cluster id is not recorded yet".to_owned()));
             }
         }
         Ok(found)
@@ -315,13 +319,14 @@ impl Refresh {
     }
 
     /// One bad item never blocks the rest: each has a result of its own, in the order of `topics`.
+    /// Returns the offset at which the accepted items are committed.
     async fn propose(
         &self,
         what: &str,
         topics: &[Arc<str>],
         request: ProposeMirrorRequest,
         remarks: &mut Remarks,
-    ) {
+    ) -> Option<MetadataOffset> {
         match self.controller.propose(request).await {
             Ok(answer) if answer.error_code == 0 => {
                 for (index, result) in answer.results.iter().enumerate() {
@@ -340,11 +345,13 @@ impl Refresh {
                         warn!(mirror = %self.mirror, what, topic, remark = why, "mirror change is incomplete");
                     }
                 }
+                return Some(MetadataOffset(answer.metadata_offset));
             }
             Ok(answer) => {
                 warn!(mirror = %self.mirror, what, code = answer.error_code, "mirror change is refused")
             }
             Err(why) => warn!(mirror = %self.mirror, what, why, "mirror change is not committed"),
         }
+        None
     }
 }

@@ -125,8 +125,9 @@ impl Iterator for Expanded {
     type Item = ComparedRecord;
 
     fn next(&mut self) -> Option<ComparedRecord> {
-        let bytes = self.rest.split_to(record_bytes(&self.rest)?);
-        let (header, record) = (&self.header, first_record(&bytes)?);
+        let mut records = Records::new(&self.rest, 1);
+        let (header, record) = (&self.header, records.next()?.ok()?);
+        let record_bytes = self.rest.len() - records.unread_bytes();
         let sequence = (header.base_sequence >= 0)
             .then(|| protocol::record_batch::increment_sequence(header.base_sequence, record.offset_delta));
         Some(ComparedRecord {
@@ -140,14 +141,7 @@ impl Iterator for Expanded {
             transactional: header.is_transactional(),
             control: header.is_control(),
             kind: kind_of(header.is_control(), record.key, record.value),
-            content: Encoded(bytes),
+            content: Encoded(self.rest.split_to(record_bytes)),
         })
     }
-}
-
-/// The size of the first record, with its length field: a zigzag varint, which `expand` has checked.
-fn record_bytes(records: &[u8]) -> Option<usize> {
-    let field = records.iter().position(|byte| byte & 0x80 == 0)? + 1;
-    let zigzag = records[..field].iter().rev().fold(0_u32, |high, byte| (high << 7) | u32::from(byte & 0x7f));
-    Some(field + (zigzag >> 1) as usize)
 }

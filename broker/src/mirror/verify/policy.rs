@@ -1,6 +1,5 @@
 //! How both sides of a topic clean their logs, brokers' defaults included.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -44,17 +43,17 @@ pub fn rules(here: CleaningPolicy, source: CleaningPolicy, now_ms: i64) -> Optio
 /// The source's policy. If the source does not tell it (no permission to describe configs), returns the default,
 /// so that only this cluster's policy decides.
 pub async fn of_source(client: &SourceClient, topic: &Arc<str>) -> CleaningPolicy {
-    of_topics(client, std::slice::from_ref(topic)).await.remove(&**topic).unwrap_or_default()
+    let request = Request::DescribeConfigs(configs::request(std::slice::from_ref(topic)));
+    let Ok((Response::DescribeConfigs(answer), _)) = client.call(request).await else {
+        return CleaningPolicy::default();
+    };
+    let mut results = answer.results.iter();
+    results.find(|result| result.resource_name.as_str() == &**topic).and_then(of_answer).unwrap_or_default()
 }
 
-/// The policies that the source tells, by topic.
-pub async fn of_topics(client: &SourceClient, topics: &[Arc<str>]) -> HashMap<String, CleaningPolicy> {
-    let request = Request::DescribeConfigs(configs::request(topics));
-    let Ok((Response::DescribeConfigs(answer), _)) = client.call(request).await else {
-        return HashMap::new();
-    };
-    let results = answer.results.iter().filter(|result| result.error_code == 0);
-    results.map(|result| (result.resource_name.to_string(), told(result))).collect()
+/// `None`: the source has refused to tell.
+pub fn of_answer(result: &DescribeConfigsResult) -> Option<CleaningPolicy> {
+    (result.error_code == 0).then(|| told(result))
 }
 
 /// Whether a cleaner works at the source. Unlike above, a source that does not tell is never taken for a source

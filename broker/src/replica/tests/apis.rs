@@ -123,6 +123,16 @@ async fn deleted_records_are_gone_on_every_replica() {
     assert_eq!(delete(&cluster, -1).await, (ErrorCode::ReadOnlyTopic, -1));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replaced_records_go_only_after_their_replacements_are_on_disk() {
+    let cluster = Cluster::start(1, 1).await;
+    cluster.create_topic(1);
+    cluster.produce_all(1, 10).await;
+    assert_eq!(cluster.partition(1, 0).delete_replaced_records(Offset(4)), Ok(Offset(4)));
+    let log = cluster.broker(1).replicas.log_manager().log(id(0)).expect("the log");
+    assert_eq!(log.read().recovery_point(), Offset(10));
+}
+
 /// As in Kafka: an absent replica trims its log when it is back, and a new leader waits for the live replicas.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_records_waits_for_replicas_that_are_alive_and_for_no_others() {

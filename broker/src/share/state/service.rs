@@ -10,6 +10,7 @@ use common::names::SHARE_STATE_TOPIC;
 use common::process::clock::Clock;
 use common::process::task::TaskGroup;
 use protocol::ErrorCode;
+use tokio::task::spawn_blocking;
 use tracing::debug;
 
 use super::operations::Operation;
@@ -120,7 +121,8 @@ async fn prune(
         for partition in runtime.partitions() {
             if let Ok(needed) = runtime.read(partition, StateShard::first_needed)
                 && let Some(replica) = replicas.partition(TopicIdPartition::new(topic, partition))
-                && let Err(error) = replica.delete_records(Offset(needed))
+                && let Ok(Err(error)) =
+                    spawn_blocking(move || replica.delete_replaced_records(Offset(needed))).await
             {
                 debug!(partition, %error, "old share states not deleted");
             }

@@ -73,7 +73,7 @@ fn outlook(mirror: &MirrorStatus, here: &Names, token: Option<&str>) -> Markup {
     let source = mirror.source_name();
     let missing = match mirror.missing_records() {
         None => NOT_KNOWN.to_owned(),
-        Some(0) => format!("nothing that {source} has reported"),
+        Some(0) => format!("nothing that {source} has reported for the topics of this mirror"),
         Some(records) => format!("at most {} that {source} has reported", count(records, "record")),
     };
     let after = mirror.reported_ms().map_or("its last answer".to_owned(), |at_ms| clock(at_ms, mirror.at_ms));

@@ -23,9 +23,9 @@ fn the_first_page_in_a_disaster() {
     let page = words(&now::page(&both("too short"), &Wish::default(), Some("token")));
     let expected = "Now Mirror dr · paris → berlin SOURCE SILENT since 08:35:55 UTC for 8 min 20 s \
                     Broker 1 here gets nothing from paris: timed out. \
-                    This copy has everything that paris had at 08:35:54 UTC. \
+                    The topics of this mirror have everything that paris had at 08:35:54 UTC. \
                     What paris took later is not known. Clients may still reach paris. \
-                    If you fail over now missing here nothing that paris has reported \
+                    If you fail over now missing here nothing that paris has reported for the topics of this mirror \
                     not known what paris took after 08:35:55 UTC Fail over … Pause";
     assert!(page.starts_with(expected), "{page}");
     assert!(

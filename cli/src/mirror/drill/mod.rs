@@ -26,6 +26,7 @@ use super::pause::{check_drill, length};
 use super::{Selection, cuts, failover, rejoin};
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::target::ServerTarget;
 use crate::terminal::{self, Consent};
 use crate::{interrupt, output, verify, words};
@@ -72,25 +73,56 @@ struct Run {
     cut: String,
 }
 
+/// What a drill would take now.
+struct Scope {
+    running: Option<Drill>,
+    partitions: Vec<(String, i32)>,
+}
+
+impl Scope {
+    async fn look(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Scope, Failure> {
+        let running = check_drill(session, mirror).await?;
+        let described = describe_all(session, Some(mirror)).await?;
+        selection.require_matches(described.iter().map(|of| &*of.topic), &format!("of mirror {mirror}"))?;
+        Ok(Scope { partitions: choose(&described, selection, running.as_ref())?, running })
+    }
+
+    fn topics(&self) -> Selection {
+        Selection::Exactly(self.partitions.iter().map(|(topic, _)| topic.clone()).collect())
+    }
+}
+
+impl AtStake for Scope {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        stakes.fact(match &self.running {
+            Some(drill) => format!("a drill runs since {}", words::rfc3339(drill.since_ms)),
+            None => "the drill that ran has ended".to_owned(),
+        });
+        // Fewer partitions are a danger too: the test would write to a topic that has had a real failover.
+        stakes.fact(format!("the drill would now take {}", words::count(self.partitions.len(), "partition")));
+        for (topic, partition) in &self.partitions {
+            stakes.fact(format!("the drill would now take {topic}-{partition}"));
+        }
+        stakes
+    }
+}
+
 pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     arguments.consent.require()?;
     let selection =
         if arguments.topic.is_empty() { Selection::all() } else { Selection::new(&arguments.topic)? };
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
-    let running = check_drill(&mut session, &mirror).await?;
-    let described = describe_all(&mut session, Some(&mirror)).await?;
-    selection.require_matches(described.iter().map(|of| &*of.topic), &format!("of mirror {mirror}"))?;
-    let partitions = choose(&described, &selection, running.as_ref())?;
-    let topics = Selection::Exactly(partitions.iter().map(|(topic, _)| topic.clone()).collect());
-    output::fields(json!({ "partitions": partitions.len(), "joined": running.is_some() }));
+    let scope = Box::pin(Scope::look(&mut session, &mirror, &selection)).await?;
+    output::fields(json!({ "partitions": scope.partitions.len(), "joined": scope.running.is_some() }));
 
-    if let Some(drill) = &running {
+    if let Some(drill) = &scope.running {
         let (since, until) = (words::rfc3339(drill.since_ms), words::rfc3339(drill.until_ms));
         println!("A drill runs since {since}, and should end at {until}. This command joins that drill.");
     } else {
-        let preview = Box::pin(failover::preview(&mut session, &mirror, &topics)).await?;
-        let count = words::count(partitions.len(), "partition");
+        let preview = Box::pin(failover::preview(&mut session, &mirror, &scope.topics())).await?;
+        let count = words::count(scope.partitions.len(), "partition");
         println!("The drill makes {count} writable here for {}.", words::duration(arguments.length));
         // In a drill the clients of the source should go on.
         for (name, text) in preview.rows(&preview.source()).iter().filter(|(name, _)| *name != "not stopped")
@@ -104,7 +136,10 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     if arguments.consent.dry_run {
         return output::done("Dry run: nothing was changed.", json!({}));
     }
-    arguments.consent.ask("the mirror's name", &mirror).await?;
+    let look_again = async |session: &mut Session, _| Scope::look(session, &mirror, &selection).await;
+    let scope =
+        arguments.consent.ask(&mut session, ("the mirror's name", &mirror), scope, look_again).await?;
+    let (topics, Scope { running, partitions }) = (scope.topics(), scope);
     // A wrong path must not show only at the end.
     write_report(arguments.report.as_deref(), "The drill has not ended.")?;
 

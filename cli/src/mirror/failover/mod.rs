@@ -8,13 +8,14 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use common::mirror_reason::tells_of_wrong_cluster;
 use common::process::fault;
 use protocol::mirror::cut_detail::{FAILOVER_CUTS, FAILOVER_PREVIEW, NO_CUTS};
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::cuts::Cuts;
-use super::gather::{MirrorLook, look_at, tells_of_wrong_cluster};
+use super::gather::{MirrorLook, look_at};
 use super::group_offsets;
 use super::history::Command;
 use super::missing::Missing;
@@ -23,7 +24,10 @@ use super::wait::{OnProgress, Standing, Wanted, topics_of, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
+use crate::stakes::{AtStake, Stakes};
 use crate::words::{self, count};
+
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 pub struct Preview {
     pub topics: Vec<String>,
@@ -53,7 +57,34 @@ fn takes_the_rest(look: &MirrorLook, chosen: &BTreeSet<String>) -> bool {
     copied.peek().is_some() && copied.all(|one| chosen.contains(&one.topic))
 }
 
+/// The lag and the open transactions are no stakes. They change at each moment while the source lives, so a person
+/// could never confirm a failover. The source keeps these records.
+impl AtStake for Preview {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        for topic in self.topics.iter().filter(|_| !self.is_all) {
+            stakes.fact(format!("the failover would now take topic {topic} too"));
+        }
+        if let Some(drill) = &self.look.head.drill {
+            stakes.fact(format!("a drill runs since {}", words::rfc3339(drill.since_ms)));
+        }
+        stakes
+    }
+}
+
 impl Preview {
+    /// The look just before the request. Afterwards nobody knows any more how far the source was ahead. No leader reads
+    /// its log for this look.
+    async fn last(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Preview, Failure> {
+        let seen = Preview::ask(session, mirror, selection, NO_CUTS).await?;
+        // For a topic that seems writable the command sends nothing, so no controller would correct old metadata.
+        if seen.writable == 0 || !session.may_be_stale() {
+            return Ok(seen);
+        }
+        Box::pin(await_current(session)).await?;
+        Box::pin(Preview::ask(session, mirror, selection, NO_CUTS)).await
+    }
+
     async fn ask(
         session: &mut Session,
         mirror: &str,
@@ -207,18 +238,39 @@ pub async fn preview(session: &mut Session, mirror: &str, selection: &Selection)
     Ok(seen)
 }
 
-/// Ends when the controllers have accepted the failover. No leader reads its log for a preview before that.
+/// Ends when the controllers have accepted the failover.
+async fn submit(
+    session: &mut Session,
+    mirror: &str,
+    before: &Preview,
+    command: &Command,
+) -> Result<(), Failure> {
+    fault::point("failover.request", mirror).await;
+    request::remove(session, mirror, &before.look, before.is_all, command).await
+}
+
 pub(super) async fn begin(
     session: &mut Session,
     mirror: &str,
     selection: &Selection,
     command: &Command,
 ) -> Result<Preview, Failure> {
-    // Afterwards nobody knows any more how far the source was ahead.
-    let before = Preview::ask(session, mirror, selection, NO_CUTS).await?;
-    fault::point("failover.request", mirror).await;
-    request::remove(session, mirror, &before.look, selection.is_all(), command).await?;
+    let before = Preview::last(session, mirror, selection).await?;
+    submit(session, mirror, &before, command).await?;
     Ok(before)
+}
+
+async fn await_current(session: &mut Session) -> Result<(), Failure> {
+    while !session.finds_current().await {
+        if session.time_left().is_zero() {
+            return Err(Failure::timed_out(
+                "no broker reaches the active controller, so the command cannot tell which topics are writable. Check \
+                 that a majority of the controllers runs",
+            ));
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+    Ok(())
 }
 
 async fn finish(

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{FailedOver, Preview, begin, finish, preview};
+use super::{FailedOver, Preview, finish, preview, submit};
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
 use crate::mirror::cuts::lines;
@@ -64,16 +64,20 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         let older = OlderConsent { delete_older_records };
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
+    let mut confirmed = None;
     if consent.dry_run || consent.will_ask() {
         let seen = preview(&mut session, &mirror, &selection).await?;
-        show(&page(&seen, &seen.rows(&seen.source())), consent);
+        println!("{}", page(&seen, &seen.rows(&seen.source())));
         note(&seen, seen.writable);
         if consent.dry_run {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
         }
         if !seen.is_done() || seen.stops_patterns || seen.look.head.drill.is_some() {
-            consent.ask("the mirror's name", &mirror).await?;
+            let look_again =
+                async |session: &mut Session, _| Preview::last(session, &mirror, &selection).await;
+            confirmed =
+                Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
         }
         session.renew();
         began = Instant::now();
@@ -82,7 +86,11 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     interrupt::last_line(format!(
         "If the cluster has accepted the failover, it goes on. Look: kagami status {flags}"
     ));
-    let before = begin(&mut session, &mirror, &selection, &command).await?;
+    let before = match confirmed {
+        Some(before) => before,
+        None => Preview::last(&mut session, &mirror, &selection).await?,
+    };
+    submit(&mut session, &mirror, &before, &command).await?;
     interrupt::last_line(format!("The failover goes on. Look: kagami status {flags}"));
     note(&before, before.writable);
     if !consent.will_ask() {
@@ -96,11 +104,6 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let missing = over.before.missing.sentence(&over.before.source());
     command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
     over.standing.check()
-}
-
-/// A person must see the page before the question, even if standard output goes to a program.
-pub fn show(page: &str, consent: Consent) {
-    if consent.will_ask() { eprintln!("{page}") } else { println!("{page}") }
 }
 
 fn page(preview: &Preview, rows: &[(&str, String)]) -> String {

@@ -22,11 +22,25 @@ pub struct Past {
     of_deleted: Vec<HistoryEntry>,
 }
 
-/// The commands that may have made topics writable, oldest first. Empty if the history cannot be read.
-async fn releases(session: &mut Session, mirror: &str) -> Vec<Entry> {
-    let mut entries = history::read(session, Some(mirror)).await.unwrap_or_default();
+/// The commands that may have made topics writable, oldest first.
+async fn releases(session: &mut Session, mirror: &str) -> Result<Vec<Entry>, Failure> {
+    let mut entries = history::read_if_kept(session, Some(mirror)).await?;
     entries.retain(history::is_release);
-    entries
+    Ok(entries)
+}
+
+fn unchecked(failure: Failure, cluster: &str) -> Failure {
+    let text = |why| {
+        format!(
+            "{why}. Without the history of {cluster} the command cannot tell which cluster took over \
+             last. Nothing was changed. If you are sure where production runs, give --force and --topic"
+        )
+    };
+    match failure {
+        Failure::Refused(why) => Failure::Refused(text(why)),
+        Failure::TimedOut(why) => Failure::TimedOut(text(why)),
+        other => other,
+    }
 }
 
 fn writable(look: &MirrorLook) -> BTreeSet<&str> {
@@ -34,14 +48,21 @@ fn writable(look: &MirrorLook) -> BTreeSet<&str> {
 }
 
 impl Past {
-    pub async fn read(session: &mut Session, other_cluster_id: &str) -> Result<Past, Failure> {
+    /// With `force`, the command goes on without a history that it cannot read.
+    pub async fn read(session: &mut Session, other_cluster_id: &str, force: bool) -> Result<Past, Failure> {
         let mut past = Past::default();
         for mirror in list_mirrors(session).await? {
             if mirror.source_cluster_id.as_deref() == Some(other_cluster_id) {
                 past.mirrors.push(look_at(session, &mirror.mirror_name, NO_CUTS).await?);
             }
         }
-        past.take_history(history::read(session, None).await.unwrap_or_default());
+        let entries = history::read_if_kept(session, None).await;
+        let name = session.site().name();
+        match entries {
+            Ok(entries) => past.take_history(entries),
+            Err(failure) if force => eprintln!("warning: the history of {name} is not known: {failure}"),
+            Err(failure) => return Err(unchecked(failure, name)),
+        }
         Ok(past)
     }
 
@@ -79,8 +100,10 @@ fn times_of(releases: &[HistoryEntry], topics: &[String]) -> BTreeMap<String, i6
     topics.iter().filter_map(|topic| Some((topic.clone(), released_ms(releases, topic)?))).collect()
 }
 
+/// A topic without a time gets the warning of tombstones, so a history that cannot be read hides nothing.
 pub async fn failed_over_ms(session: &mut Session, mirror: &str, topics: &[String]) -> BTreeMap<String, i64> {
-    let releases: Vec<_> = releases(session, mirror).await.into_iter().map(|entry| entry.told).collect();
+    let releases = releases(session, mirror).await.unwrap_or_default();
+    let releases: Vec<_> = releases.into_iter().map(|entry| entry.told).collect();
     times_of(&releases, topics)
 }
 
@@ -180,7 +203,7 @@ pub async fn check_undo(
         return Ok(());
     }
     // The same command line has ended the drill, and has left these topics alone. A repetition must not do more.
-    if is_all && releases(session, mirror).await.last().is_some_and(|entry| &*entry.told.verb == "drill") {
+    if is_all && releases(session, mirror).await?.last().is_some_and(|entry| &*entry.told.verb == "drill") {
         return Err(Failure::refused(format!(
             "the drill is over. These topics had a real failover before the drill: {real}. Nothing was changed. To \
              undo that failover too, name the topics with --topic"

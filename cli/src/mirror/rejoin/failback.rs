@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use protocol::ApiKey;
 use protocol::messages::MetadataRequest;
 use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
@@ -87,9 +88,9 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         )),
         failure => failure,
     })?;
-    let their_past = match Box::pin(Past::read(&mut there, &ours.cluster_id)).await {
-        // With --topic the other cluster may be Apache Kafka.
-        Err(Failure::Refused(why)) if selection.is_some() => {
+    let their_past = match Box::pin(Past::read(&mut there, &ours.cluster_id, force)).await {
+        // With --topic the other cluster may be Apache Kafka. Only --force passes over any other failure.
+        Err(Failure::Refused(why)) if selection.is_some() && (force || there.lacks(ApiKey::ListMirrors)) => {
             eprintln!("warning: the mirrors of {} are not known: {why}", from.name());
             Past::default()
         }
@@ -104,7 +105,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         None => failed_over(&there, &their_past)?,
     };
     if !force {
-        let our_past = Box::pin(Past::read(&mut here, &theirs.cluster_id)).await?;
+        let our_past = Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?;
         check_failback((&here, &our_past), (&there, &their_past), &topics, |topic| {
             ours.topics.contains_key(topic)
         })?;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use protocol::messages::TopicName;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
-use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::obstacles::Obstacles;
@@ -16,12 +15,14 @@ use crate::mirror::change::text;
 use crate::mirror::cuts::{Cut, Cuts};
 use crate::mirror::leaders;
 use crate::mirror::older::Older;
+use crate::mirror::planned_loss;
+use crate::mirror::settling::Settling;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::{output, words};
 
 /// A cluster that has just come back needs a moment until all partitions have leaders.
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 pub struct Plan(pub(super) Vec<PlannedTopic>);
 
@@ -44,16 +45,15 @@ impl Rejoin {
             include_cuts: true,
             ..Default::default()
         };
-        let until = Instant::now() + SETTLES_WITHIN.min(session.time_left() / 2);
+        let settling = Settling::begin(session, SETTLES_WITHIN);
         loop {
             let response = leaders::plan(session, &request).await?;
             let what = format!("mirror {}", self.mirror);
             Failure::check(&what, response.error_code, response.error_message.as_deref())?;
             let obstacles = Obstacles::of(&response.topics, self.may_cut);
-            if !obstacles.may_pass() || Instant::now() >= until {
+            if !obstacles.may_pass() || !settling.wait().await {
                 return Ok((Plan(response.topics), obstacles));
             }
-            sleep(LOOK_AGAIN).await;
         }
     }
 }
@@ -63,6 +63,12 @@ fn cuts_of(topic: &PlannedTopic) -> impl Iterator<Item = Option<Cut>> {
         let detail = one.cut.clone().unwrap_or_default();
         Some(Cut { topic: topic.name.to_string(), partition: one.partition_index, broker: None, detail })
     })
+}
+
+impl AtStake for Plan {
+    fn stakes(&self) -> Stakes {
+        planned_loss::stakes(&self.0)
+    }
 }
 
 impl Plan {

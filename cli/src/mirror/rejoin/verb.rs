@@ -7,7 +7,6 @@ use super::direction::{check_undo, failed_over_ms};
 use super::{Rejoin, Rejoined, tombstones};
 use crate::failure::Failure;
 use crate::mirror::cuts::{Cuts, lines};
-use crate::mirror::failover::verb::show;
 use crate::mirror::history::Command;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::pause::check_drill;
@@ -58,7 +57,7 @@ impl Rejoin {
         question: (&str, &str),
     ) -> Result<(), Failure> {
         let (mirror, now_ms) = (self.mirror.clone(), SystemClock::new().now_ms());
-        let mut plan = self.plan(session).await?;
+        let plan = self.plan(session).await?;
         let seen = plan.cuts();
         let mut rows = seen.rows(now_ms);
         let older = plan.older();
@@ -67,7 +66,7 @@ impl Rejoin {
             rows.push(("--no-salvage", "records that cannot be saved are lost".to_owned()));
         }
         let headline = format!("These topics become read-only copies at {}.", session.site().name());
-        show(&format!("{}\n{headline}\n{}", plan.table(now_ms), lines(&rows)), consent);
+        println!("{}\n{headline}\n{}", plan.table(now_ms), lines(&rows));
         output::fields(json!({
             "mirror": mirror, "topics": self.topics, "partitions": plan.partitions(), "mirroring": null,
             "took_ms": null, "left": [], "cut": seen.as_value(), "older": older.as_value(),
@@ -80,13 +79,11 @@ impl Rejoin {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
         }
-        if consent.will_ask() {
-            consent.ask(question.0, question.1).await?;
-            session.renew();
+        let look_again = async |session: &mut Session, _| {
             self.require_same_drill(session).await?;
-            plan = self.plan(session).await?;
-            plan.cuts().require_within(&seen)?;
-        }
+            self.plan(session).await
+        };
+        let plan = consent.ask(session, question, plan, look_again).await?;
         let status = format!("kagami status {}", session.site().flags());
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
         let command = match &self.drill {

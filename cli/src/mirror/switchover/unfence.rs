@@ -11,6 +11,7 @@ use crate::failure::Failure;
 use crate::mirror::change::text;
 use crate::session::Session;
 use crate::site::Site;
+use crate::stakes::{AtStake, Stakes};
 use crate::target::AnyTarget;
 use crate::terminal::Consent;
 use crate::{output, words};
@@ -70,6 +71,29 @@ impl Peer {
             )),
             Peer::NotKnown(_) | Peer::Copy(_) => None,
         }
+    }
+}
+
+/// Each fence with the other cluster that the fence names.
+struct Peers(Vec<(ListedFence, Peer)>);
+
+/// `--force` accepts a cluster that does not answer. But a person must have read that a cluster has taken over.
+impl AtStake for Peers {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        for (ListedFence { fence, .. }, peer) in &self.0 {
+            let (name, mirror) = (fence.peer_name.as_str(), fence.mirror_name.as_str());
+            match peer {
+                Peer::TakenOver => {
+                    stakes.fact(format!("{name} has taken over the topics of mirror {mirror}"))
+                }
+                Peer::Lacks(_, topics) => {
+                    topics.iter().for_each(|topic| stakes.fact(format!("{name} no longer copies {topic}")));
+                }
+                Peer::Copy(_) | Peer::NotKnown(_) => {}
+            }
+        }
+        stakes
     }
 }
 
@@ -202,24 +226,31 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
             require_no_risk(session.site(), listed, &peer)?;
         }
         show(listed, &peer);
-        peers.push(peer);
+        peers.push((listed.clone(), peer));
     }
     if consent.dry_run {
         println!("Nothing was changed.");
         return Ok(());
     }
-    consent.ask("this cluster's name", &here).await?;
-    for (listed, mut peer) in fences.iter().zip(peers) {
-        // The other cluster may have come back while the person read the question.
-        if matches!(peer, Peer::NotKnown(_)) && consent.will_ask() {
-            peer = Box::pin(ask_peer(listed, &here_id)).await;
+    let look_again = async |session: &mut Session, mut peers: Peers| {
+        for (listed, peer) in &mut peers.0 {
+            match Box::pin(ask_peer(listed, &here_id)).await {
+                // If the other cluster has answered before, the withdrawal asks again, and with more patience.
+                Peer::NotKnown(_) => {}
+                told => *peer = told,
+            }
             if !force {
-                require_no_risk(session.site(), listed, &peer)?;
+                require_no_risk(session.site(), listed, peer)?;
             }
         }
+        Ok(peers)
+    };
+    let Peers(peers) =
+        consent.ask(&mut session, ("this cluster's name", &here), Peers(peers), look_again).await?;
+    for (listed, peer) in &peers {
         session.renew();
-        let lacking = if let Peer::Lacks(_, topics) = &peer { topics.as_slice() } else { &[] };
-        if let Peer::Copy(site) | Peer::Lacks(site, _) = &peer {
+        let lacking = if let Peer::Lacks(_, topics) = peer { topics.as_slice() } else { &[] };
+        if let Peer::Copy(site) | Peer::Lacks(site, _) = peer {
             let mut there = site.session(target.common.timeout())?;
             let outlook = format!("The fence at {here} stays. Run this command again, or give --force");
             match Box::pin(withdraw((&here, &here_id), &mut there, listed, lacking)).await {
@@ -270,6 +301,14 @@ mod tests {
             let risk = peer.risk("berlin", FenceStage::Permanent);
             assert_eq!(risk.map(|risk| risk.contains(words.unwrap_or_default())), words.map(|_| true));
         }
+    }
+
+    #[test]
+    fn an_answer_does_not_cover_a_take_over_that_came_later() {
+        let stakes = |peer| Peers(vec![(ListedFence::default(), peer)]).stakes();
+        let silent = || Peer::NotKnown("No answer".to_owned());
+        assert!(stakes(Peer::TakenOver).require_within(&stakes(silent())).is_err());
+        assert!(stakes(Peer::TakenOver).require_within(&stakes(Peer::TakenOver)).is_ok());
     }
 
     #[test]

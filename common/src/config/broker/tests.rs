@@ -141,3 +141,14 @@ fn only_dynamic_keys_change_at_run_time() {
         assert!(validate_broker_config(key, Some(value), per_broker).is_err(), "{key}");
     }
 }
+
+#[test]
+fn threat_a_private_key_is_stored_only_under_a_sealed_key() {
+    let pem = "-----BEGIN CERTIFICATE-----\n-----BEGIN EC PRIVATE KEY-----\ncanary";
+    let set = |key: &str| validate_broker_config(&format!("listener.name.a.ssl.{key}"), Some(pem), true);
+    for key in ["truststore.certificates", "keystore.certificate.chain", "keystore.location"] {
+        let message = set(key).unwrap_err().to_string();
+        assert!(message.contains("without a seal") && !message.contains("canary"), "{message}");
+    }
+    assert_eq!(set("keystore.key"), Ok(()));
+}

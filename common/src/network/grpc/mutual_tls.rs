@@ -8,7 +8,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::codegen::Service;
 use tonic::transport::Uri;
@@ -18,7 +20,8 @@ use super::{Link, Naming, Peer};
 use crate::security::node_name::NodeName;
 use crate::security::tls::{HandshakeError, TlsContext, refusal};
 
-/// After a change of its stores a node ends one connection in each such interval, so the quorum keeps its leader.
+/// After a change of its stores a node ends one connection of a trusted peer in each such interval, so the quorum
+/// keeps its leader.
 const REDIAL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -51,12 +54,13 @@ impl MutualTls {
     }
 
     pub async fn accept(self: &Arc<Self>, socket: TcpStream) -> Result<(Link, Peer), HandshakeError> {
-        let redial = self.time_to_redial();
+        let changes = self.context.store_changes();
         let stream = self.context.accept(socket).await?;
         let peer = match self.naming.identify(stream.peer_certificate().unwrap_or_default()) {
             Ok((name, key)) => Peer::Certified { name, key },
             Err(error) => Peer::Refused(error.to_string().into()),
         };
+        let redial = self.time_to_redial(changes, stream.peer_chain().to_vec());
         let mut link = Link::new(stream, None);
         link.end_when(redial);
         Ok((link, peer))
@@ -66,7 +70,7 @@ impl MutualTls {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let socket = TcpStream::connect((host, uri.port_u16().unwrap_or_default())).await?;
         socket.set_nodelay(true)?;
-        let redial = self.time_to_redial();
+        let changes = self.context.store_changes();
         let stream = self.context.connect(host, socket).await.map_err(|error| match error {
             HandshakeError::Refused(reason) => DialError::Handshake(reason),
             HandshakeError::Io(error) => error.into(),
@@ -79,6 +83,7 @@ impl MutualTls {
             }
             Err(error) => return Err(DialError::Handshake(format!("at the other side, {error}"))),
         }
+        let redial = self.time_to_redial(changes, stream.peer_chain().to_vec());
         let mut link = Link::new(stream, None);
         // In TLS 1.3 only the first read tells that our certificate was refused, and tonic would hide that reason.
         // An HTTP/2 server sends its settings without being asked.
@@ -87,21 +92,35 @@ impl MutualTls {
         Ok(link)
     }
 
-    /// Resolves when a store has changed since this call, and the connection's turn has come. A new keystore counts
-    /// too, because the controllers can bar only a key that they have seen.
-    fn time_to_redial(self: &Arc<Self>) -> BoxFuture<'static, ()> {
-        let (this, mut changes) = (self.clone(), self.context.store_changes());
-        changes.mark_unchanged();
+    /// Resolves when a store has changed, and the connection's turn has come. A new keystore counts too, because the
+    /// controllers can bar only a key that they have seen. A peer that has lost its trust waits for no turn: a thief
+    /// could hold enough connections to keep one for minutes.
+    ///
+    /// The caller takes `changes` before the handshake, so that a change during the handshake counts.
+    fn time_to_redial(
+        self: &Arc<Self>,
+        mut changes: watch::Receiver<u64>,
+        peer_chain: Vec<CertificateDer<'static>>,
+    ) -> BoxFuture<'static, ()> {
+        let this = self.clone();
         Box::pin(async move {
             // `this` keeps the sender alive.
             let _ = changes.changed().await;
-            let turn = {
-                let mut last = this.last_redial.lock();
-                *last = Instant::now().max(*last + REDIAL_INTERVAL);
-                *last
-            };
-            sleep_until(turn).await;
+            let mut own_turn = None;
+            while this.context.trusts(&peer_chain) {
+                let turn = *own_turn.get_or_insert_with(|| this.next_turn());
+                tokio::select! {
+                    () = sleep_until(turn) => return,
+                    _ = changes.changed() => {}
+                }
+            }
         })
+    }
+
+    fn next_turn(&self) -> Instant {
+        let mut last = self.last_redial.lock();
+        *last = Instant::now().max(*last + REDIAL_INTERVAL);
+        *last
     }
 }
 
@@ -133,5 +152,43 @@ impl Service<Uri> for Connector {
             }
             dialled.map(TokioIo::new)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::config::Properties;
+    use crate::security::Settings;
+    use crate::security::authority::{Authority, Holder};
+    use crate::security::tls::{TlsSettings, read_truststore};
+
+    fn trusting(authorities: &[&Authority]) -> TlsSettings {
+        let pem: String = authorities.iter().map(|authority| authority.certificate()).collect();
+        let keys = [("ssl.truststore.type", "PEM"), ("ssl.truststore.certificates", pem.as_str())];
+        TlsSettings::read(&Settings::bare(&keys.into_iter().collect::<Properties>())).unwrap()
+    }
+
+    #[tokio::test]
+    async fn threat_a_peer_of_a_removed_ca_waits_for_no_turn() {
+        let [first, second, kept] =
+            ["first", "second", "kept"].map(|name| Authority::create(name, 1).unwrap());
+        let context = TlsContext::client(trusting(&[&first, &second, &kept])).unwrap();
+        let tls = MutualTls::new(context.clone(), Naming { cluster_id: String::new(), rules: None });
+        // Many other connections wait already.
+        *tls.last_redial.lock() += Duration::from_secs(3600);
+        let mut ends = [&first, &second, &kept].map(|authority| {
+            let issued = authority.issue(&Holder::server("node", &["host"])).unwrap();
+            let chain = read_truststore(issued.certificate.as_bytes(), None).unwrap();
+            futures::future::maybe_done(tls.time_to_redial(context.store_changes(), chain))
+        });
+        let mut have_ended = || ends.each_mut().map(|end| end.now_or_never().is_some());
+        assert_eq!(have_ended(), [false, false, false]);
+        context.change(&trusting(&[&second, &kept])).unwrap();
+        assert_eq!(have_ended(), [true, false, false]);
+        context.change(&trusting(&[&kept])).unwrap();
+        assert_eq!(have_ended(), [true, true, false], "a connection that has a turn is checked again");
     }
 }

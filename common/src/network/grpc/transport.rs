@@ -106,7 +106,7 @@ impl Transport {
     pub fn register(&self, metrics: &Metrics) {
         let help = "Open connections to the quorum listener without TLS";
         metrics.register("quorum_plaintext_connections", help, &self.plaintext_connections);
-        let help = "Handshakes and calls that the quorum listener has refused";
+        let help = "Connections, handshakes and calls that the quorum listener has refused";
         metrics.register("quorum_refusals", help, &self.refusals);
     }
 

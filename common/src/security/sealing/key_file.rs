@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 use base64::Engine as _;
@@ -11,7 +11,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use super::keys::{KeysError, MasterKeys, Salt, SealError};
+use super::keys::{KeyId, KeysError, MasterKeys, Salt, SealError, take_key};
 use crate::config::definition::split_list;
 use crate::config::{ConfigError, Properties};
 
@@ -79,6 +79,10 @@ fn data_directory_around(file: &Path, properties: &Properties) -> Option<&'stati
 }
 
 pub fn read_file(path: &Path) -> Result<MasterKeys, KeyFileError> {
+    Ok(MasterKeys::parse(&read_text(path)?)?)
+}
+
+fn read_text(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return Err(KeyFileError::NoKeyFile);
@@ -87,7 +91,7 @@ pub fn read_file(path: &Path) -> Result<MasterKeys, KeyFileError> {
     if mode & 0o077 != 0 {
         return Err(KeyFileError::NotPrivate(mode));
     }
-    Ok(MasterKeys::parse(&Zeroizing::new(fs::read_to_string(path)?))?)
+    Ok(Zeroizing::new(fs::read_to_string(path)?))
 }
 
 /// Makes a key and writes it as the last line of the file. Creates a missing file. Gives all keys of the file.
@@ -101,12 +105,45 @@ pub fn add_key(path: &Path) -> Result<MasterKeys, KeyFileError> {
     let line_end = if exists && !Zeroizing::new(fs::read(path)?).ends_with(b"\n") { "\n" } else { "" };
     let mut file = OpenOptions::new().append(true).create_new(!exists).mode(0o600).open(path)?;
     file.write_all(Zeroizing::new([line_end, key.as_str(), "\n"].concat()).as_bytes())?;
-    // A key that a power cut takes away would leave values that nobody can open.
     file.sync_all()?;
-    if let Some(directory) = fs::canonicalize(path)?.parent() {
-        File::open(directory)?.sync_all()?;
-    }
+    sync_directory_of(path)?;
     read_file(path)
+}
+
+/// Makes this key the first key of the file. Gives all keys of the file.
+pub fn promote_key(path: &Path, id: KeyId) -> Result<MasterKeys, KeyFileError> {
+    let [key, rest] = take_key(&read_text(path)?, id);
+    replace(path, &Zeroizing::new([key.as_str(), rest.as_str()].concat()))
+}
+
+/// The caller makes sure that the key seals no value. Gives the keys that are left.
+pub fn remove_key(path: &Path, id: KeyId) -> Result<MasterKeys, KeyFileError> {
+    let [_, rest] = take_key(&read_text(path)?, id);
+    replace(path, &rest)
+}
+
+/// After a crash the file holds the old text or the new text. The file keeps its owner, so the node can still read it.
+fn replace(path: &Path, text: &str) -> Result<MasterKeys, KeyFileError> {
+    let keys = MasterKeys::parse(text)?;
+    let path = fs::canonicalize(path)?;
+    let old = fs::metadata(&path)?;
+    let mut next = path.clone().into_os_string();
+    next.push(format!(".{}", uuid::Uuid::new_v4()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(old.mode() & 0o700).open(&next)?;
+    let mut write = || {
+        fchown(&file, Some(old.uid()), None)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&next, &path)
+    };
+    write().inspect_err(|_| fs::remove_file(&next).unwrap_or_default())?;
+    sync_directory_of(&path)?;
+    Ok(keys)
+}
+
+/// A key that a power cut takes away would leave values that nobody can open.
+fn sync_directory_of(path: &Path) -> io::Result<()> {
+    fs::canonicalize(path)?.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 pub fn new_salt() -> Result<Salt, SealError> {

@@ -3,6 +3,7 @@
 //! A sealed value is `sealed:` and the base64 of: version (1 byte), key id (8), salt (32), AES-256-GCM text and tag.
 
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -33,6 +34,15 @@ pub struct KeyId(pub u64);
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
+    }
+}
+
+impl FromStr for KeyId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<KeyId, Self::Err> {
+        let id = u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
+        id.map(KeyId).ok_or("the id of a master key has 16 hexadecimal digits")
     }
 }
 
@@ -149,6 +159,31 @@ impl MasterKey {
     }
 }
 
+/// The keys in a line of a key file, and the comment behind them.
+fn split_line(line: &str) -> (impl Iterator<Item = &str>, &str) {
+    let (keys, comment) = line.split_at(line.find('#').unwrap_or(line.len()));
+    (keys.split(',').map(str::trim).filter(|key| !key.is_empty()), comment)
+}
+
+/// Splits the text of a key file into the lines of this key, and all other lines. Comments stay with their keys.
+pub(super) fn take_key(text: &str, id: KeyId) -> [Zeroizing<String>; 2] {
+    let [mut taken, mut rest] = [(); 2].map(|()| Zeroizing::new(String::with_capacity(2 * text.len())));
+    for line in text.lines() {
+        let (keys, comment) = split_line(line);
+        let (own, others): (Vec<&str>, Vec<&str>) =
+            keys.partition(|key| MasterKey::parse(key).is_some_and(|key| key.id == id));
+        match own.first() {
+            None => rest.extend([line, "\n"]),
+            Some(_) if others.is_empty() => taken.extend([line, "\n"]),
+            Some(key) => {
+                taken.extend([*key, "\n"]);
+                rest.extend([Zeroizing::new(others.join(",")).as_str(), comment, "\n"]);
+            }
+        }
+    }
+    [taken, rest]
+}
+
 /// The master keys of a node. The first key seals, and all keys open. The default has no key. Clones share the keys.
 #[derive(Clone, Default)]
 pub struct MasterKeys(Arc<Vec<MasterKey>>);
@@ -158,8 +193,7 @@ impl MasterKeys {
     pub fn parse(text: &str) -> Result<MasterKeys, KeysError> {
         let mut keys = Vec::new();
         for (index, line) in text.lines().enumerate() {
-            let line = line.split_once('#').map_or(line, |(before, _)| before);
-            for key in line.split(',').map(str::trim).filter(|key| !key.is_empty()) {
+            for key in split_line(line).0 {
                 keys.push(MasterKey::parse(key).ok_or(KeysError::Line(index + 1))?);
             }
         }

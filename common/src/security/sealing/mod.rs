@@ -5,9 +5,11 @@ mod key_file;
 mod keys;
 mod stored;
 
-pub use key_file::{KEYS_FILE, KEYS_VARIABLE, KeyFileError, add_key, load, new_salt, read_file};
+pub use key_file::{
+    KEYS_FILE, KEYS_VARIABLE, KeyFileError, add_key, load, new_salt, promote_key, read_file, remove_key,
+};
 pub use keys::{KeyId, KeysError, MasterKeys, OpenError, Place, Salt, SealError, Sealing};
-pub use stored::ConfigOpenError;
+pub use stored::{ConfigOpenError, sealings, sealings_of_users};
 
 #[cfg(test)]
 mod tests;

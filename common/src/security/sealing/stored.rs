@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::keys::{MasterKeys, OpenError, Place};
+use super::keys::{KeyId, MasterKeys, OpenError, Place, Sealing};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::{ConfigMap, ConfigResourceType};
 use crate::security::is_secret_key;
@@ -14,7 +14,26 @@ pub struct ConfigOpenError {
     pub reason: OpenError,
 }
 
+/// How each secret of the image is stored.
+pub fn sealings(image: &MetadataImage) -> impl Iterator<Item = Sealing> {
+    let configs = image.configs.values().flat_map(|configs| configs.iter());
+    let of_configs = configs.filter(|(key, _)| is_secret_key(key)).map(|(_, stored)| Sealing::of(stored));
+    of_configs.chain(sealings_of_users(image))
+}
+
+pub fn sealings_of_users(image: &MetadataImage) -> impl Iterator<Item = Sealing> {
+    image.scram.iter().map(|(_, _, stored)| Sealing::of(&stored.keys))
+}
+
 impl MasterKeys {
+    /// A key that seals one of these secrets, and is none of these keys.
+    pub fn lacking_for(&self, mut secrets: impl Iterator<Item = Sealing>) -> Option<KeyId> {
+        secrets.find_map(|sealing| match sealing {
+            Sealing::Under(id) if self.ids().all(|own| own != id) => Some(id),
+            _ => None,
+        })
+    }
+
     /// All configs of a resource, with the secrets in clear. The caller must not log the result.
     pub fn open_configs(
         &self,

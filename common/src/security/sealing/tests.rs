@@ -81,6 +81,25 @@ fn a_new_key_comes_last_in_a_private_file() {
 }
 
 #[test]
+fn a_key_moves_and_leaves_by_its_id_and_a_second_try_changes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("keys");
+    let [a, b, c] = [1, 2, 3].map(|byte| BASE64.encode([byte; 32]));
+    let id = |byte| keys(&[byte]).ids().next().unwrap();
+    fs::write(&file, format!("{a}, {b} # old\n{c} # new")).unwrap();
+    fs::set_permissions(&file, Permissions::from_mode(0o400)).unwrap();
+    for _ in 0..2 {
+        assert_eq!(promote_key(&file, id(3)).unwrap(), keys(&[3, 1, 2]));
+    }
+    for _ in 0..2 {
+        assert_eq!(remove_key(&file, id(1)).unwrap(), keys(&[3, 2]));
+    }
+    assert_eq!(fs::read_to_string(&file).unwrap(), format!("{c} # new\n{b}# old\n"));
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o400);
+    assert_eq!(id(1).to_string().parse(), Ok(id(1)));
+}
+
+#[test]
 fn bad_sources_of_keys_are_refused_and_no_key_is_shown() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -110,6 +110,11 @@ impl TlsContext {
     /// The name that the mapping rules give to a subject.
     pub fn name_of(&self, subject: &str) -> Option<String> {
         self.0.current.load().settings.rules.apply(subject)
+    }
+
+    /// Whether the current truststore takes this chain of a node now.
+    pub fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.0.current.load().trusts(chain)
     }
 
     /// Counts how often the keystore or the truststore has changed.

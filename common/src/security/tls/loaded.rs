@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -81,6 +82,14 @@ impl Loaded {
 
     pub fn trusts_the_same(&self, other: &Loaded) -> bool {
         self.verifier.trusted == other.verifier.trusted
+    }
+
+    /// Checks no host name.
+    pub fn trusts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((own, issuers)) = chain.split_first() else { return false };
+        let verifier = Verifier { checks_host_name: false, ..self.verifier.clone() };
+        let any_host = ServerName::from(Ipv4Addr::LOCALHOST);
+        verifier.verify_server_cert(own, issuers, &any_host, &[], UnixTime::now()).is_ok()
     }
 
     pub fn is_the_same(&self, other: &Loaded) -> bool {

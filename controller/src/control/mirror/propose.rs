@@ -14,6 +14,7 @@ use super::cut::{CutRequest, RaiseRequest, cut, raise};
 use super::release::{ReleaseRequest, release};
 use super::source::{self, SourceTopic};
 use crate::control::broker::{Sender, check_broker_epoch};
+use crate::control::heartbeat::Heartbeats;
 use crate::control::reassignment::complete_after_loss;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 use crate::control::settings::ControlSettings;
@@ -23,13 +24,34 @@ use crate::control::topic::Randomness;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Proposal {
     Cut(CutRequest),
+    /// A cut that waits until this broker knows of the association.
+    EarlyCut {
+        id: TopicIdPartition,
+        behind: BrokerId,
+    },
     Release(ReleaseRequest),
     Raise(RaiseRequest),
-    SourceDeleted { topic_id: TopicId, association: Association, gone: SourceGone },
-    Source { mirror: String, source_cluster_id: String },
+    SourceDeleted {
+        topic_id: TopicId,
+        association: Association,
+        gone: SourceGone,
+    },
+    Source {
+        mirror: String,
+        source_cluster_id: String,
+    },
     Create(SourceTopic),
-    Grow { mirror: String, topic_id: TopicId, partitions: i32 },
-    Configs { mirror: String, topic_id: TopicId, set: BTreeMap<String, String>, unset: Vec<String> },
+    Grow {
+        mirror: String,
+        topic_id: TopicId,
+        partitions: i32,
+    },
+    Configs {
+        mirror: String,
+        topic_id: TopicId,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    },
     Acls(AclChanges),
 }
 
@@ -45,9 +67,18 @@ enum Subject<'a> {
 }
 
 impl Proposal {
+    /// For the cut of a log with an open transaction. Any unfenced broker may be the coordinator, and only a
+    /// coordinator that knows the association refuses the commit (rules.md#coordinators-know-before-the-cut).
+    pub fn once_all_know(self, image: &MetadataImage, heartbeats: &Heartbeats) -> Proposal {
+        let Proposal::Cut(CutRequest { id, association: Some(association), .. }) = self else { return self };
+        let behind = heartbeats.first_behind(image, MetadataOffset(association.0));
+        behind.map_or(self, |behind| Proposal::EarlyCut { id, behind })
+    }
+
     fn subject(&self) -> Subject<'_> {
         match self {
             Proposal::Cut(cut) => Subject::Partition(cut.id),
+            Proposal::EarlyCut { id, .. } => Subject::Partition(*id),
             Proposal::Release(release) => Subject::Partition(release.id),
             Proposal::Raise(raise) => Subject::Partition(raise.id),
             Proposal::SourceDeleted { topic_id, .. }
@@ -96,6 +127,12 @@ pub fn propose(
                         new.extend(complete_after_loss(image, settings, request.id));
                     }
                     (new, None)
+                }
+                Proposal::EarlyCut { behind, .. } => {
+                    let why = format!(
+                        "a transaction is open, so the cut waits until broker {behind} knows of the mirror or is fenced"
+                    );
+                    return refuse(ErrorCode::ConcurrentTransactions, why);
                 }
                 Proposal::Release(request) => (release(image, broker, request)?, None),
                 Proposal::Raise(request) => (raise(image, broker, request)?, None),

@@ -105,6 +105,24 @@ fn a_cut_is_fenced_by_leader_broker_epoch_and_leader_epoch() {
 }
 
 #[test]
+fn the_cut_of_an_open_transaction_waits_for_every_unfenced_broker() {
+    let (mut image, association) = mirrored();
+    let cut = Proposal::Cut(cut_request(&image, CutKind::Preparing, Some(association), 10));
+    let mut heartbeats = Heartbeats::new(9_000);
+    heartbeats.restart(&image, 0);
+    let mut is_made = |image: &MetadataImage, broker, offset| {
+        heartbeats.replayed(BrokerId(broker), MetadataOffset(offset), image.offset, 1);
+        ask(image, cut.clone().once_all_know(image, &heartbeats)).is_ok()
+    };
+    assert!(!is_made(&image, 1, association.0), "broker 2 has not told its offset");
+    assert!(is_made(&image, 2, association.0));
+    assert!(!is_made(&image, 2, association.0 - 1));
+    let epoch = image.brokers[&BrokerId(2)].broker_epoch.0;
+    replay(&mut image, vec![fence(2, epoch, true)]);
+    assert!(is_made(&image, 2, association.0 - 1));
+}
+
+#[test]
 fn a_fenced_broker_proposes_nothing() {
     let (mut image, association) = mirrored();
     replay(&mut image, vec![fence(1, 1, true)]);

@@ -22,6 +22,20 @@ async fn add_partition(side: &mut Side, topic: &str) -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_copy_that_lacks_a_partition_is_not_equal() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    add_partition(&mut stage.paris, "orders").await?;
+    let rows = action(&stage, "verify --cluster berlin", 1).await?;
+    ensure!(
+        rows[0]["result"] == "equal" && rows[1]["partition"] == 1 && rows[1]["missing"].is_null(),
+        "{rows}"
+    );
+    ensure_refused(&stage, "describe --cluster berlin --topic typo", 1, "matches typo").await
+}
+
+#[tokio::test]
 async fn a_partition_that_only_one_side_has_is_saved_and_cut_after_the_source_has_grown() -> Result<()> {
     // A fenced broker gets no new partition.
     let mut stage = steady_stage().await?;

@@ -26,7 +26,10 @@ async fn an_undo_saves_what_was_written_here_although_the_leader_dies_while_it_s
     stage.berlin.write("orders", 1, batch(&["after the preview"])).await?;
     asking.type_keys("dr\n").await?;
     let outcome = asking.finish().await?;
-    ensure!(outcome.code == 1 && outcome.output.contains("now 101 records"), "{outcome:?}");
+    ensure!(
+        outcome.code == 1 && outcome.output.contains("did not show all records to cut in orders-1"),
+        "{outcome:?}"
+    );
 
     stage.berlin.client.await_isr("orders", 3, LIMIT).await?;
     let saving = stage.berlin.place("mirror.salvage.write", "orders", 0).await?;

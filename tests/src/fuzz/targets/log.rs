@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::log::{AppendOrigin, LeaderAppend, Log, LogConfig, LogError, OpenState};
+use broker::log::{AppendOrigin, LeaderAppend, Log, LogConfig, LogError, OpenState, TimeSearch};
 use common::ids::{LeaderEpoch, Offset, TopicId};
 use protocol::record_batch::{batches, check_crc};
 
@@ -89,9 +89,9 @@ fn read(log: &Log, checked: bool, trail: &mut Trail) {
     }
     trail.size(slices);
     for timestamp_ms in [i64::MIN, NOW_MS, NOW_MS + 3, i64::MAX] {
-        trail.result(log.offset_for_timestamp(timestamp_ms));
+        trail.result(TimeSearch::at_or_after(timestamp_ms).finish(|| log));
     }
-    trail.result(log.offset_of_max_timestamp());
+    trail.result(TimeSearch::greatest().finish(|| log));
     trail.result(log.aborted_transactions(start, end));
     log.last_stable_offset(end);
     for epoch in [-1, 0, 3, i32::MAX] {

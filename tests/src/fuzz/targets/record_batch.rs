@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
-use broker::log::{AppendOrigin, LeaderAppend, Log, LogConfig, OpenState, ReadError, TimestampType, proof};
+use broker::log::{
+    AppendOrigin, LeaderAppend, Log, LogConfig, OpenState, ReadError, TimeSearch, TimestampType, proof,
+};
 use broker::mirror::fetcher::answer;
 use broker::mirror::verify::expand::expand;
 use bytes::Bytes;
@@ -82,8 +84,8 @@ fn read_all(log: &Log, trail: &mut Trail) -> Result<(), ReadError> {
         assert!(slice.end_offset > from, "a slice that ends at {} for {from}", slice.end_offset);
         from = slice.end_offset;
     }
-    trail.result(log.offset_for_timestamp(NOW_MS));
-    trail.result(log.offset_of_max_timestamp());
+    trail.result(TimeSearch::at_or_after(NOW_MS).finish(|| log));
+    trail.result(TimeSearch::greatest().finish(|| log));
     trail.result(log.aborted_transactions(Offset(0), end));
     trail.note(i32::from(log.end_offset_for_epoch(LeaderEpoch(1)).is_some()));
     Ok(())

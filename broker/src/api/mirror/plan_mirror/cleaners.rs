@@ -1,40 +1,43 @@
 //! What cleaners have done while a topic was no copy. The last batches of both logs can be equal all the same: the log
 //! here may lack records, or keep a key whose tombstone has come and gone at the source.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use common::ids::Offset;
 use common::metadata::record::ConfigResourceType;
 use protocol::mirror::plan_mirror::PlannedPartition;
 
+use super::configs::SourceConfigs;
 use super::{Plan, source_code, unknown};
 use crate::mirror::manager::{Planned, Positions};
 use crate::mirror::source::comparing::{Compared, Gap};
 use crate::mirror::source::lineage::At;
 use crate::mirror::state::{SourceFailure, SourcePosition};
-use crate::mirror::verify::policy::{self, CleaningPolicy};
+use crate::mirror::verify::policy;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
-type Policies = HashMap<String, CleaningPolicy>;
-
 impl Plan {
     /// Only for topics of which the source has just answered, so that a silent source costs no second time-out.
-    pub(super) async fn source_policies(&self, asked: &[Planned], positions: &Positions) -> Policies {
+    pub(super) async fn ask_policies(
+        &self,
+        asked: &[Planned],
+        positions: &Positions,
+        told: &mut SourceConfigs,
+    ) {
         let answered = asked.iter().filter(|one| positions.get(&one.id).is_some_and(Result::is_ok));
         let topics: BTreeSet<_> = answered.map(|one| one.facts.topic.clone()).collect();
-        if topics.is_empty() || !self.request.include_cuts {
-            return Policies::new();
+        if self.request.include_cuts {
+            told.ask(&self.client, topics).await;
         }
-        policy::of_topics(&self.client, &Vec::from_iter(topics)).await
     }
 
     pub(super) async fn with_cleaners(
         &self,
         one: &Planned,
         position: &SourcePosition,
-        policies: &Policies,
+        told: &SourceConfigs,
         planned: PlannedPartition,
     ) -> PlannedPartition {
         let kept_end = position.local.log_end.plus(-planned.records_to_delete);
@@ -45,11 +48,11 @@ impl Plan {
         let Some(partition) = self.mirroring.replicas.partition(one.id) else { return planned };
         let (here, was_compacted) = partition.cleaning();
         // If the source does not tell its configs, those that the mirror has copied are the best guess.
-        let source = policies.get(&*one.facts.topic);
+        let source = told.of(&one.facts.topic).ok().and_then(policy::of_answer);
         if source.map_or(here.compact, |source| source.compacts) && planned.records_to_copy > 0 {
-            let told = source.and_then(|source| source.delete_retention_ms);
+            let stay_ms = source.and_then(|source| source.delete_retention_ms);
             return PlannedPartition {
-                tombstones_stay_ms: told.unwrap_or(here.delete_retention_ms),
+                tombstones_stay_ms: stay_ms.unwrap_or(here.delete_retention_ms),
                 ..planned
             };
         }

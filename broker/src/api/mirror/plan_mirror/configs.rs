@@ -1,7 +1,7 @@
 //! A copy takes the configs of its source. If these configs delete more than those here, the cleaner or retention
 //! deletes records that the source may have deleted already. No cut takes these records, so no leader saves them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::config::TopicConfigSources;
@@ -14,11 +14,60 @@ use protocol::{ErrorCode, Request, Response};
 
 use super::{Partitions, Plan, source_code, text, unknown};
 use crate::metadata::topic_config_sources;
+use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::state::SourceFailure;
 use crate::mirror::sync::configs;
 
 const TOPICS_IN_A_REQUEST: usize = 1_000;
+
+/// The source's configs that delete records, by topic. One plan asks for each topic once.
+#[derive(Default)]
+pub(super) struct SourceConfigs(HashMap<Arc<str>, Result<DescribeConfigsResult, SourceFailure>>);
+
+impl SourceConfigs {
+    pub(super) async fn ask(&mut self, client: &SourceClient, topics: BTreeSet<Arc<str>>) {
+        let topics: Vec<Arc<str>> = topics.into_iter().filter(|topic| !self.0.contains_key(topic)).collect();
+        for chunk in topics.chunks(TOPICS_IN_A_REQUEST) {
+            let mut told = describe(client, chunk).await;
+            for topic in chunk {
+                let found = match &mut told {
+                    Ok(told) => told.remove(&**topic).ok_or_else(left_out),
+                    Err(why) => Err(why.clone()),
+                };
+                self.0.insert(topic.clone(), found);
+            }
+        }
+    }
+
+    pub(super) fn of(&self, topic: &str) -> Result<&DescribeConfigsResult, SourceFailure> {
+        self.0.get(topic).ok_or_else(left_out)?.as_ref().map_err(Clone::clone)
+    }
+}
+
+async fn describe(
+    client: &SourceClient,
+    topics: &[Arc<str>],
+) -> Result<HashMap<String, DescribeConfigsResult>, SourceFailure> {
+    let mut request = configs::request(topics);
+    for resource in &mut request.resources {
+        resource.configuration_keys = Some(deleting::keys().map(text).collect());
+    }
+    match client.call(Request::DescribeConfigs(request)).await? {
+        (Response::DescribeConfigs(answer), _) => {
+            Ok(answer.results.into_iter().map(|result| (result.resource_name.to_string(), result)).collect())
+        }
+        _ => Err(unexpected("DescribeConfigs")),
+    }
+}
+
+fn not_told(why: &str) -> SourceFailure {
+    SourceFailure::CouldNotAsk(format!("DescribeConfigs: {why}"))
+}
+
+fn left_out() -> SourceFailure {
+    not_told("the answer leaves the topic out")
+}
 
 impl Plan {
     /// Whether the planned command makes the topic follow its source.
@@ -30,7 +79,11 @@ impl Plan {
     }
 
     /// `found` has the partitions that this broker leads: the defaults of another leader can differ.
-    pub(super) async fn add_stricter_configs(&self, found: &mut HashMap<TopicId, Partitions>) {
+    pub(super) async fn add_stricter_configs(
+        &self,
+        found: &mut HashMap<TopicId, Partitions>,
+        told: &mut SourceConfigs,
+    ) {
         let mut at_risk = Vec::new();
         for topic in self.topics().filter(|topic| self.will_follow(topic)) {
             let has_records = |index: &i32| {
@@ -49,46 +102,25 @@ impl Plan {
             false => only.iter().any(|named| named.as_str() == *key),
         };
         let copied: Vec<&str> = deleting::keys().filter(is_copied).collect();
-        for chunk in at_risk.chunks(TOPICS_IN_A_REQUEST) {
-            let names: Vec<Arc<str>> = chunk.iter().map(|(topic, _)| topic.name.clone()).collect();
-            let told = self.source_configs(&names).await;
-            for (topic, indexes) in chunk {
-                let here = topic_config_sources(
-                    &self.image,
-                    self.mirroring.broker,
-                    &self.defaults.properties,
-                    &topic.name,
-                );
-                let changes = told.as_ref().map_err(Clone::clone);
-                let changes = changes.and_then(|told| stricter(here, told.get(&*topic.name), &copied));
-                for index in indexes {
-                    let Some(planned) = found.get_mut(&topic.id).and_then(|all| all.get_mut(index)) else {
-                        continue;
-                    };
-                    match &changes {
-                        Ok(changes) => planned.stricter_configs.clone_from(changes),
-                        Err(why) => *planned = unknown(*index, source_code(why), why.to_string()),
-                    }
+        let names = at_risk.iter().map(|(topic, _)| topic.name.clone()).collect();
+        told.ask(&self.client, names).await;
+        for (topic, indexes) in at_risk {
+            let here = topic_config_sources(
+                &self.image,
+                self.mirroring.broker,
+                &self.defaults.properties,
+                &topic.name,
+            );
+            let changes = told.of(&topic.name).and_then(|told| stricter(here, told, &copied));
+            for index in indexes {
+                let Some(planned) = found.get_mut(&topic.id).and_then(|all| all.get_mut(&index)) else {
+                    continue;
+                };
+                match &changes {
+                    Ok(changes) => planned.stricter_configs.clone_from(changes),
+                    Err(why) => *planned = unknown(index, source_code(why), why.to_string()),
                 }
             }
-        }
-    }
-
-    async fn source_configs(
-        &self,
-        topics: &[Arc<str>],
-    ) -> Result<HashMap<String, DescribeConfigsResult>, SourceFailure> {
-        let mut request = configs::request(topics);
-        for resource in &mut request.resources {
-            resource.configuration_keys = Some(deleting::keys().map(text).collect());
-        }
-        match self.client.call(Request::DescribeConfigs(request)).await? {
-            (Response::DescribeConfigs(answer), _) => Ok(answer
-                .results
-                .into_iter()
-                .map(|result| (result.resource_name.to_string(), result))
-                .collect()),
-            _ => Err(unexpected("DescribeConfigs")),
         }
     }
 }
@@ -96,11 +128,9 @@ impl Plan {
 /// PURE: of the changes that the mirror would make to `keys`, those that delete more.
 fn stricter(
     here: TopicConfigSources<'_>,
-    told: Option<&DescribeConfigsResult>,
+    told: &DescribeConfigsResult,
     keys: &[&str],
 ) -> Result<Vec<StricterConfig>, SourceFailure> {
-    let not_told = |why: &str| SourceFailure::CouldNotAsk(format!("DescribeConfigs: {why}"));
-    let told = told.ok_or_else(|| not_told("the answer leaves the topic out"))?;
     match configs::refusal(told) {
         // Without this right the mirror copies no config.
         Some(_) if told.error_code == ErrorCode::TopicAuthorizationFailed.code() => return Ok(Vec::new()),
@@ -137,7 +167,7 @@ mod tests {
         let here =
             TopicConfigSources { topic: Some(&topic), broker: None, cluster: Some(&cluster), file: &file };
         let keys = Vec::from_iter(deleting::keys().filter(|key| *key != excluded));
-        let found = stricter(here, Some(told), &keys).ok()?;
+        let found = stricter(here, told, &keys).ok()?;
         Some(found.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     }
 

@@ -12,6 +12,7 @@ use super::{Partitions, Plan, keeps, source_code, unknown};
 use crate::log::LogRange;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::source::lineage::{self, At};
+use crate::mirror::source::metadata::by_leader;
 use crate::mirror::state::{SourceBounds, SourceFailure};
 
 impl Plan {
@@ -100,18 +101,18 @@ impl Plan {
             return found;
         }
         let metadata = self.client.metadata(Some(&topics)).await;
-        let mut by_leader: HashMap<String, (Vec<TopicIdPartition>, Vec<At>)> = HashMap::new();
+        let mut led = Vec::new();
         for (topic, id, _) in copies {
             match metadata.as_ref().map_err(Clone::clone).and_then(|told| told.leader_of(topic, *id)) {
                 Ok(leader) => {
-                    let (ids, places) = by_leader.entry(leader.address()).or_default();
-                    ids.push(*id);
-                    places.push(At { topic: topic.clone(), partition: id.partition, epoch: leader.epoch });
+                    let at = At { topic: topic.clone(), partition: id.partition, epoch: leader.epoch };
+                    led.push((leader, (*id, at)));
                 }
                 Err(why) => drop(found.insert(*id, Err(why))),
             }
         }
-        let answers = by_leader.into_iter().map(|(address, (ids, places))| async move {
+        let answers = by_leader(led).into_iter().map(|(address, asked)| async move {
+            let (ids, places): (Vec<TopicIdPartition>, Vec<At>) = asked.into_iter().unzip();
             ids.into_iter().zip(lineage::bounds(&self.client, &address, &places).await)
         });
         found.extend(join_all(answers).await.into_iter().flatten());

@@ -223,7 +223,9 @@ fn a_member_whose_leave_was_refused_goes_with_its_session() {
 #[test]
 fn offsets_expire_only_after_the_subscription_has_ended() {
     let expire = |coordinator: &mut Coordinator| {
-        coordinator.ask(|shard, soft, at, caller| shard.expire(soft, at, 1, caller)).unwrap();
+        coordinator
+            .ask(|shard, soft, at, caller| shard.expire(soft, at, 1, &Default::default(), caller))
+            .unwrap();
         (has_offset(coordinator), coordinator.kind())
     };
     let mut coordinator = with_offset();

@@ -1,12 +1,10 @@
 //! A fetcher waits for the throttle. The wait can be long, so the fetcher keeps asking where the source's logs end:
 //! the lag stays known, and a source that dies is noticed as soon as without a throttle.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use common::ids::*;
-use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::{ApiKey, Response};
 use tokio::time::{Instant, sleep};
 
@@ -57,18 +55,15 @@ impl Worker {
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
         muted: Duration,
     ) -> Result<(), SourceFailure> {
-        let mut wanted: BTreeMap<Arc<str>, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        let mut wanted = Vec::new();
         for slot in partitions.values().map(|fetching| &fetching.slot).filter(|slot| slot.is_open()) {
-            wanted
-                .entry(slot.topic.clone())
-                .or_default()
-                .push(ends::of(slot.id.partition, slot.source_epoch));
+            wanted.push((slot.topic.clone(), ends::of(slot.id.partition, slot.source_epoch)));
         }
         let lacking = || SourceFailure::CouldNotAsk("no common version of ListOffsets".to_owned());
         let version = connection.version_of(ApiKey::ListOffsets).ok_or_else(lacking)?;
         let timeout = self.client.settings().request_timeout + muted;
         self.contact.asked(self.clock.steady_ms(), 0);
-        let answer = match connection.call(ends::request(&wanted).into(), version, timeout).await {
+        let answer = match connection.call(ends::request(wanted).into(), version, timeout).await {
             Ok(Response::ListOffsets(answer)) => answer,
             Ok(_) => return Err(unexpected("ListOffsets")),
             Err(error) => return Err(SourceFailure::CouldNotAsk(error.0)),

@@ -177,7 +177,7 @@ impl SourceClient {
         (answers.len() >= jury.len().min(2)).then_some(answers)
     }
 
-    async fn metadata_at(&self, address: &str, topics: &[Arc<str>]) -> Option<SourceMetadata> {
+    pub async fn metadata_at(&self, address: &str, topics: &[Arc<str>]) -> Option<SourceMetadata> {
         let request = Request::Metadata(metadata::request(Some(topics)));
         let (Response::Metadata(response), version) = self.call_at(address, request).await.ok()? else {
             return None;

@@ -28,7 +28,6 @@ use crate::mirror::state::SourceFailure;
 use crate::own_rights::OwnRights;
 
 const STATES_AT_ONCE: usize = 32;
-const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What `mirror describe` shows.
 #[derive(Debug, Default)]
@@ -181,7 +180,7 @@ impl AclSync {
             .results
             .first()
             .ok_or_else(|| format!("the controller answers with error {}", answer.error_code))?;
-        self.deps.metadata.wait_for(MetadataOffset(answer.metadata_offset), APPLY_TIMEOUT).await;
+        self.deps.metadata.wait_for(MetadataOffset(answer.metadata_offset), super::APPLY_TIMEOUT).await;
         if result.error_code != 0 || !result.error_message.is_empty() {
             return Err(format!("the controller says: {}", result.error_message));
         }

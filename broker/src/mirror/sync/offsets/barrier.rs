@@ -77,6 +77,12 @@ impl Barrier {
         ending.unwrap_or(awaited.map_or(Verdict::Passed, |(id, _)| Verdict::WaitsFor(*id)))
     }
 
+    /// Only a look finds that a given-up copy has caught up. Without that look, the first offsets after an idle time
+    /// would not wait for the copy.
+    pub fn needs_look(&self, offsets_differ: bool) -> bool {
+        offsets_differ || self.given_up().next().is_some()
+    }
+
     /// The time in which the source is away does not count as lag.
     pub fn source_lost(&mut self) {
         self.behind.clear();

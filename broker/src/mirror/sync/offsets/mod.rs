@@ -2,6 +2,7 @@
 //! clusters, waits until the records before the source's offsets are here, and writes what differs.
 
 mod barrier;
+mod coordinators;
 mod here;
 mod node;
 mod plan;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::mirror::MirrorGroups;
-use common::ids::BrokerId;
+use common::ids::{BrokerId, Offset};
 use common::metadata::MetadataImage;
 use common::process::clock::Clock;
 use futures::stream::{self, StreamExt};
@@ -35,6 +36,8 @@ const WRITES_AT_ONCE: usize = 16;
 /// The pause between two looks at the copies doubles from the first value to the second.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// The source may delete a new topic before the mirror has created it. So after this time a new round asks again.
+const COMING_TOPIC_MS: i64 = 10_000;
 
 pub struct OffsetSync {
     pub broker: BrokerId,
@@ -93,7 +96,8 @@ impl SyncJob for OffsetSync {
 impl OffsetSync {
     /// `None`: the mirror has no topic here yet, or its topics have changed during the round.
     async fn round(&self, memory: &mut Memory) -> Result<Option<Round>, String> {
-        let topics = Topics::of(&self.metadata.image(), &self.client.mirror);
+        let began_with = self.metadata.image();
+        let topics = Topics::of(&began_with, &self.client.mirror);
         if topics.by_id.is_empty() {
             return Ok(None);
         }
@@ -102,15 +106,17 @@ impl OffsetSync {
         let (at_source, coordinators) = at_source.inspect_err(|_| memory.barrier.source_lost())?;
         memory.sight.check(&self.client, &topics, self.clock.steady_ms(), &mut round).await;
         let differences = self.compare(at_source, &topics, memory, &mut round).await?;
-        if !differences.is_empty() {
+        if memory.barrier.needs_look(!differences.is_empty()) {
             let mut told_by: Vec<&str> =
                 differences.iter().filter_map(|(group, _)| coordinators.get(group)).map(|at| &**at).collect();
             told_by.sort_unstable();
             told_by.dedup();
-            let Some(image) = self.await_records(&topics, &told_by, &mut memory.barrier).await? else {
+            let awaited = source::with_coming(&self.client, &began_with, &topics).await?;
+            let Some(image) = self.await_records(&topics, &awaited, &told_by, &mut memory.barrier).await?
+            else {
                 return Ok(None);
             };
-            round.not_waited_for = memory.barrier.given_up().map(|id| topics.shown(id)).collect();
+            round.not_waited_for = memory.barrier.given_up().map(|id| awaited.shown(id)).collect();
             self.publish(self.here(&image, &topics), differences, memory, &mut round).await;
         }
         Ok(Some(round))
@@ -152,31 +158,41 @@ impl OffsetSync {
         Ok(differences)
     }
 
-    /// Gives the image under which the copies have passed the source's ends. `None`: the topics have changed.
+    /// Gives the image under which the copies of `awaited` have passed the source's ends. `None`: one of the round's
+    /// `topics` has changed. A new topic does not end the round, because some sources get new topics all the time.
     async fn await_records(
         &self,
         topics: &Topics,
+        awaited: &Topics,
         coordinators: &[&str],
         barrier: &mut Barrier,
     ) -> Result<Option<Arc<MetadataImage>>, String> {
-        let ends = source::ends(&self.client, topics, coordinators).await?;
-        let mut pause = FIRST_PAUSE;
+        let mut ends = source::ends(&self.client, awaited, coordinators).await?;
+        // An empty partition holds no results, so its topic may come later.
+        ends.retain(|id, end| topics.by_id.contains_key(&id.topic_id) || *end != Some(Offset::ZERO));
+        let (began_ms, mut pause) = (self.clock.steady_ms(), FIRST_PAUSE);
         loop {
             let image = self.metadata.image();
-            if Topics::of(&image, &self.client.mirror) != *topics {
+            let present = Topics::of(&image, &self.client.mirror);
+            if !present.includes(topics) {
                 return Ok(None);
             }
-            let copies = self.here(&image, topics).copies(&self.client.mirror).await;
-            match barrier.look(&ends, copies, self.clock.steady_ms(), self.config.wait_max_ms) {
+            let copies = self.here(&image, &present).copies(&self.client.mirror).await;
+            let now_ms = self.clock.steady_ms();
+            match barrier.look(&ends, copies, now_ms, self.config.wait_max_ms) {
                 Verdict::Passed => return Ok(Some(image)),
                 Verdict::EndUnknown(id) => {
-                    return Err(format!("the source did not tell where {} ends", topics.shown(id)));
+                    return Err(format!("the source did not tell where {} ends", awaited.shown(id)));
                 }
                 Verdict::GaveUp(id) => {
-                    return Err(format!("{} lags longer than mirror.groups.wait.max.ms", topics.shown(id)));
+                    return Err(format!("{} lags longer than mirror.groups.wait.max.ms", awaited.shown(id)));
                 }
                 Verdict::WaitsFor(id) if pause == LONGEST_PAUSE => {
-                    let why = format!("newer offsets wait for the records of {}", topics.shown(id));
+                    let why = format!("newer offsets wait for the records of {}", awaited.shown(id));
+                    let has_coming = ends.keys().any(|id| !present.by_id.contains_key(&id.topic_id));
+                    if has_coming && now_ms - began_ms >= COMING_TOPIC_MS {
+                        return Err(why);
+                    }
                     self.report.lock().obstacle = Some(why);
                 }
                 // A short wait is normal.

@@ -12,13 +12,13 @@ use uuid::Uuid;
 use super::barrier::Copies;
 
 /// The topics that a mirror copies now.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topics {
     pub by_id: BTreeMap<TopicId, Topic>,
     by_name: HashMap<Arc<str>, TopicId>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Topic {
     pub name: Arc<str>,
     pub association: Association,
@@ -42,6 +42,22 @@ impl Topics {
             }
         }
         topics
+    }
+
+    /// Adds topics that are not here yet, each with its name, id and partitions. A round only waits for such topics, so
+    /// they need no real association.
+    pub fn with_coming(&self, coming: Vec<(Arc<str>, TopicId, i32)>) -> Topics {
+        let mut topics = self.clone();
+        for (name, id, partitions) in coming {
+            topics.by_name.insert(name.clone(), id);
+            topics.by_id.insert(id, Topic { name, association: Association(-1), partitions });
+        }
+        topics
+    }
+
+    /// All topics of `earlier` are still copied as they were.
+    pub fn includes(&self, earlier: &Topics) -> bool {
+        earlier.by_id.iter().all(|(id, topic)| self.by_id.get(id) == Some(topic))
     }
 
     /// An answer names a topic by id, or in older versions only by name.

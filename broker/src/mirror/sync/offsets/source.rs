@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::config::mirror::MirrorGroups;
+use common::config::mirror::topics::has_active_patterns;
 use common::ids::*;
+use common::metadata::MetadataImage;
 use common::names::OFFSETS_TOPIC;
 use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::messages::ListGroupsRequest;
-use protocol::messages::list_offsets_request::ListOffsetsPartition;
 
 use super::barrier::Ends;
+use super::coordinators::{Coordinators, Told, believe};
 use super::node::{Node, Read, check};
 use super::plan::{Group, Positions, Topics};
 use super::report::{Cause, Round};
-use crate::mirror::source::metadata::newest_leader;
+use crate::mirror::source::metadata::{by_leader, newest_leader};
 use crate::mirror::source::{SourceClient, ends, sight};
-
-/// The address of the broker that has told a group's offsets. Empty if the source has one broker.
-pub type Coordinators = BTreeMap<Group, Arc<str>>;
+use crate::mirror::sync;
 
 /// The groups that have offsets for the mirror's topics. A broker that fails hides only the groups that it coordinates.
 pub async fn offsets(
@@ -36,29 +36,49 @@ pub async fn offsets(
     if !has_coordinators || metadata.brokers.is_empty() {
         round.listing_failure = Some("some groups of the source have no coordinator".to_owned());
     }
-    let addresses: Vec<Arc<str>> =
-        metadata.brokers.values().map(|(host, port)| format!("{host}:{port}").into()).collect();
-    let asked: Vec<_> =
-        addresses.iter().map(|address| offsets_at(Node::Source(client, address), config, topics)).collect();
-    let (mut found, mut coordinators) = (BTreeMap::new(), Coordinators::new());
-    for (answer, address) in join_all(asked).await.into_iter().zip(&addresses) {
-        let (read, excluded) = answer.unwrap_or_else(|why| {
-            round.listing_failure = Some(format!("{address} did not list its groups: {why}"));
-            Default::default()
-        });
-        round.left_alone.extend(excluded.into_iter().map(|group| (Cause::Excluded, group.id)));
-        for (group, positions) in read {
-            match positions {
-                Ok(positions) if positions.is_empty() => {}
-                Ok(positions) => {
-                    coordinators.extend((addresses.len() > 1).then(|| (group.clone(), address.clone())));
-                    found.insert(group, positions);
-                }
-                Err(why) => round.left_alone.extend([(Cause::NotRead(why), group.id)]),
+    let has_witnesses = metadata.brokers.len() > 1;
+    let mut asked = Vec::new();
+    for (&node_id, (host, port)) in &metadata.brokers {
+        let address: Arc<str> = format!("{host}:{port}").into();
+        asked.push(async move {
+            let silent = |why: &str| format!("{address} did not list its groups: {why}");
+            let (read, excluded) = offsets_at(Node::Source(client, &address), config, topics)
+                .await
+                .map_err(|why| silent(&why))?;
+            let mut view = None;
+            if has_witnesses {
+                let told = client.metadata_at(&address, &[OFFSETS_TOPIC.into()]).await;
+                view = Some(told.ok_or_else(|| format!("{address} did not tell the coordinators"))?);
             }
+            Ok::<_, String>((Told { node_id, address, read, view }, excluded))
+        });
+    }
+    let mut answers = Vec::new();
+    for answer in join_all(asked).await {
+        match answer {
+            Ok((told, excluded)) => {
+                round.left_alone.extend(excluded.into_iter().map(|group| (Cause::Excluded, group.id)));
+                answers.push(told);
+            }
+            Err(why) => round.listing_failure = Some(why),
         }
     }
-    Ok((found, coordinators))
+    Ok(believe(&metadata, answers, round))
+}
+
+/// The mirror's topics, and the topics of the source that the mirror is about to create. These may hold results too.
+pub async fn with_coming(
+    client: &SourceClient,
+    image: &MetadataImage,
+    topics: &Topics,
+) -> Result<Topics, String> {
+    let mirror = &client.mirror;
+    let is_pending = image.pending_mirror_topics.values().any(|of| of == mirror);
+    if !is_pending && !has_active_patterns(image, mirror) {
+        return Ok(topics.clone());
+    }
+    let listing = client.metadata(None).await.map_err(|why| why.to_string())?;
+    Ok(topics.with_coming(sync::topics::plan(image, mirror, &listing).creates))
 }
 
 /// The source has shown all of these topics, and need not prove that again before this time.
@@ -117,7 +137,7 @@ pub async fn ends(client: &SourceClient, topics: &Topics, coordinators: &[&str])
     let names: Vec<Arc<str>> = topics.by_id.values().map(|topic| topic.name.clone()).collect();
     let answers = client.metadata_with(&names, coordinators).await.map_err(|why| why.to_string())?;
     let mut ends = Ends::new();
-    let mut by_leader: BTreeMap<String, BTreeMap<Arc<str>, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    let mut led = Vec::new();
     for (topic_id, topic) in &topics.by_id {
         let there = answers.iter().filter_map(|answer| answer.topics.get(&topic.name));
         let there = there.map(|there| there.partitions.len()).max().unwrap_or(0);
@@ -127,14 +147,12 @@ pub async fn ends(client: &SourceClient, topics: &Topics, coordinators: &[&str])
             // This also compares the topic's id, which old sources do not tell with the offsets.
             let Some(leader) = newest_leader(&answers, &topic.name, id) else { continue };
             let wanted = ends::of(index, leader.epoch);
-            let of_leader = by_leader.entry(leader.address()).or_default();
-            of_leader.entry(topic.name.clone()).or_default().push(wanted);
+            led.push((leader, (topic.name.clone(), wanted)));
         }
     }
-    let asked: Vec<_> = by_leader
-        .iter()
-        .map(|(address, wanted)| Node::Source(client, address).ask(ends::request(wanted)))
-        .collect();
+    let asked = by_leader(led).into_iter().map(|(address, wanted)| async move {
+        Node::Source(client, &address).ask(ends::request(wanted)).await
+    });
     for topic in join_all(asked).await.into_iter().flatten().flat_map(|answer| answer.topics) {
         let Some(topic_id) = topics.id_of(&topic.name, TopicId::ZERO.0) else { continue };
         for told in topic.partitions {

@@ -1,10 +1,13 @@
 use common::ids::*;
+use common::names::OFFSETS_TOPIC;
 use protocol::StrBytes;
 use uuid::Uuid;
 
 use super::barrier::{Barrier, Copies, CopyBounds, Ends, Verdict};
-use super::plan::{Difference, Plan, Position, Positions};
+use super::coordinators::{Told, believe};
+use super::plan::{Difference, Group, Plan, Position, Positions};
 use super::report::{Cause, Report, Round};
+use crate::mirror::source::{SourceMetadata, SourcePartition, SourceTopic};
 
 const WAIT_MAX_MS: i64 = 300_000;
 const INPUT: TopicIdPartition = TopicIdPartition { topic_id: TopicId(Uuid::from_u128(1)), partition: 0 };
@@ -120,4 +123,54 @@ fn a_round_with_a_failure_is_not_full() {
     let told = report.described(100);
     assert_eq!((told.full_round_began_ms_ago, told.full_round_ended_ms_ago), (90, 80));
     assert_eq!(told.obstacle.as_deref(), Some("silent"));
+}
+
+#[test]
+fn a_given_up_copy_that_catches_up_in_an_idle_time_is_waited_for_again() {
+    let barrier = &mut Barrier::default();
+    assert!(barrier.needs_look(true) && !barrier.needs_look(false));
+    look(barrier, Some(50), 10, 0);
+    assert_eq!(look(barrier, Some(50), 10, WAIT_MAX_MS), Verdict::GaveUp(OUTPUT));
+    assert!(barrier.needs_look(false));
+    assert_eq!(look(barrier, Some(50), 50, WAIT_MAX_MS + 1), Verdict::Passed);
+    assert!(!barrier.needs_look(false));
+    assert_eq!(look(barrier, Some(60), 50, 2 * WAIT_MAX_MS), Verdict::WaitsFor(OUTPUT));
+}
+
+/// The offsets topic has one partition.
+fn view((leader, epoch): (i32, i32)) -> SourceMetadata {
+    let partition = SourcePartition { leader: Some(leader), epoch: Some(LeaderEpoch(epoch)), error: None };
+    let (name, partitions) = (OFFSETS_TOPIC.into(), [(0, partition)].into());
+    let topic = SourceTopic { name, id: None, internal: true, error: None, partitions };
+    SourceMetadata { topics: [(topic.name.clone(), topic)].into(), ..SourceMetadata::default() }
+}
+
+#[test]
+fn a_deposed_coordinator_of_the_source_gives_no_offset_and_no_full_round() {
+    let (old, new) = ((1, 7), (2, 8));
+    // Brokers 1 and 2, each with its view and the offset that it tells.
+    for (what, before, brokers, offset, is_full) in [
+        ("all is well", new, [(new, None), (new, Some(9))], Some(9), true),
+        ("1 is cut off", old, [(old, Some(2)), (new, Some(9))], Some(9), false),
+        ("1 is cut off, and 2 lists nothing yet", new, [(old, Some(2)), (new, None)], None, false),
+        ("2 does not know yet that it leads", new, [(new, None), (old, None)], None, false),
+        ("the group moved during the round", old, [(new, None), (new, None)], None, false),
+        ("1 learned the news after its answer", new, [(new, Some(2)), (new, Some(9))], None, false),
+    ] {
+        let group = Group { id: "g".into(), is_share: false };
+        let answers = (1..).zip(brokers).map(|(node_id, (known, offset))| Told {
+            node_id,
+            address: format!("{node_id}").into(),
+            read: offset.map(|offset| (group.clone(), Ok(at(offset)))).into_iter().collect(),
+            view: Some(view(known)),
+        });
+        let (mut round, mut report) = (Round::default(), Report::default());
+        let (found, _) = believe(&view(before), answers.collect(), &mut round);
+        report.round_ended(round, 0, 0);
+        assert_eq!(
+            (found.get(&group).cloned(), report.obstacle.is_none()),
+            (offset.map(at), is_full),
+            "{what}"
+        );
+    }
 }

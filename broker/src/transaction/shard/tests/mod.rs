@@ -2,6 +2,7 @@
 
 mod cases;
 mod records;
+mod torn;
 
 use protocol::StrBytes;
 use protocol::messages::TopicName;

@@ -1,0 +1,50 @@
+//! PURE: an offset of a copy expires only if the source has had the chance to renew it (group-offsets.md#no-deletions).
+
+use std::collections::HashMap;
+
+use common::config::mirror::copies_no_groups;
+use protocol::mirror::DescribeMirrorsResponse;
+
+use crate::coordinator::At;
+use crate::group::shard::{GroupShard, Timer};
+
+/// When the newest full round of each mirror began, by the wall clock. A paused mirror has no entry.
+#[derive(Debug, Default)]
+pub struct FullRounds(HashMap<String, i64>);
+
+impl FullRounds {
+    pub fn note(&mut self, answer: &DescribeMirrorsResponse, asked_ms: i64) {
+        for mirror in &answer.mirrors {
+            let ago_ms = mirror.group_offsets.as_ref().map(|told| told.full_round_began_ms_ago);
+            if let Some(ago_ms) = ago_ms.filter(|ago_ms| *ago_ms >= 0) {
+                let began_ms = self.0.entry(mirror.mirror_name.to_string()).or_insert(i64::MIN);
+                *began_ms = asked_ms.saturating_sub(ago_ms).max(*began_ms);
+            }
+        }
+    }
+}
+
+impl GroupShard {
+    /// The time at which the age of a partition's offsets is measured. `None`: no offset of the partition expires now.
+    ///
+    /// A full round renews each old offset that the source has. So an offset that was too old when that round began
+    /// is gone at the source.
+    pub(in crate::group) fn retention_clock_ms(
+        &self,
+        at: &At<'_, Timer>,
+        rounds: &FullRounds,
+        topic: &str,
+        partition: i32,
+    ) -> Option<i64> {
+        let Some(topic) = at.image.topic(topic) else { return Some(at.now_ms) };
+        let Some(copy) = &topic.mirror else { return Some(at.now_ms) };
+        if copy.removed {
+            let is_renewed = topic.is_writable(partition) && !self.awaits_failover(topic, partition);
+            is_renewed.then_some(at.now_ms)
+        } else if copy.source_gone.is_some() || copies_no_groups(at.image, &copy.mirror) {
+            Some(at.now_ms)
+        } else {
+            rounds.0.get(&*copy.mirror).copied()
+        }
+    }
+}

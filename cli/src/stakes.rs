@@ -1,0 +1,91 @@
+//! PURE: what a command would destroy. A person can take minutes for an answer, and that answer covers only the stakes
+//! that the preview has shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::failure::Failure;
+use crate::words;
+
+/// What a verb has found in one look at the cluster.
+pub trait AtStake {
+    fn stakes(&self) -> Stakes;
+}
+
+/// For a verb whose preview holds nothing that can go out of date.
+impl AtStake for () {
+    fn stakes(&self) -> Stakes {
+        Stakes::default()
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Stakes {
+    facts: BTreeSet<String>,
+    losses: BTreeMap<String, Option<Range<i64>>>,
+}
+
+impl Stakes {
+    /// The preview must have had the same sentence.
+    pub fn fact(&mut self, sentence: String) {
+        self.facts.insert(sentence);
+    }
+
+    /// `what` names records, and `extent` holds their offsets or their times. The extent must lie within that of the
+    /// preview. `None` is "not known": a person who accepts that accepts any extent.
+    pub fn loss(&mut self, what: String, extent: Option<Range<i64>>) {
+        if !extent.as_ref().is_some_and(Range::is_empty) {
+            self.losses.insert(what, extent);
+        }
+    }
+
+    pub fn require_within(&self, shown: &Stakes) -> Result<(), Failure> {
+        let losses = self.losses.iter().filter_map(|(what, now)| match (now, shown.losses.get(what)) {
+            (_, Some(None)) => None,
+            (Some(now), Some(Some(shown))) if shown.start <= now.start && now.end <= shown.end => None,
+            (Some(_), _) => Some(format!("the preview did not show all {what}")),
+            (None, _) => Some(format!("the {what} are not known any more")),
+        });
+        let news = words::some_of(self.facts.difference(&shown.facts).cloned().chain(losses));
+        if news.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::refused(format!(
+            "the preview is out of date: {news}. Nothing was changed. Run the command again. If clients still write \
+             here, stop these clients, or give --yes"
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stakes(fact: &str, losses: &[(&str, Option<Range<i64>>)]) -> Stakes {
+        let mut stakes = Stakes::default();
+        stakes.fact(fact.to_owned());
+        losses.iter().for_each(|(what, extent)| stakes.loss((*what).to_owned(), extent.clone()));
+        stakes
+    }
+
+    #[test]
+    fn an_answer_allows_no_more_than_the_person_has_seen() {
+        let shown = stakes("same", &[("a", Some(10..20)), ("empty", Some(5..5)), ("unknown", None)]);
+        for (what, extent, is_covered) in [
+            ("a", Some(10..20), true),
+            ("a", Some(12..15), true),
+            ("a", Some(15..21), false),
+            ("a", Some(9..11), false),
+            ("a", None, false),
+            ("empty", Some(5..6), false),
+            ("unknown", Some(0..99), true),
+            ("unknown", None, true),
+            ("other", Some(10..11), false),
+            ("other", Some(7..7), true),
+        ] {
+            let now = stakes("same", &[(what, extent)]);
+            assert_eq!(now.require_within(&shown).is_ok(), is_covered, "{now:?}");
+        }
+        assert!(stakes("another", &[]).require_within(&shown).is_err());
+    }
+}
