@@ -142,8 +142,8 @@ fn check_removal(id: KeyId, of_file: &[KeyId], uses: &[MasterKeyUse]) -> Result<
     }
     match uses.iter().find(|key| is(key, &id) && key.values > 0) {
         Some(key) => Err(format!(
-            "secrets are still sealed with it: {}. Try again later. `kagami quorum describe` names the nodes \
-             that the controller waits for",
+            "secrets are still sealed with it: {}. Try again later. The log of the active controller names the \
+             nodes that it waits for",
             key.values
         )),
         None => Ok(()),

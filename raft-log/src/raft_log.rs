@@ -66,6 +66,8 @@ struct Inner {
     changer: Changer,
     lineage: Lineage,
     appends: Appends,
+    /// When the last question of `read_index` began, and its answer.
+    last_read: tokio::sync::Mutex<Option<(std::time::Instant, Result<u64, ReadIndexError>)>>,
     leadership: watch::Receiver<Leadership>,
     /// This task is never aborted: it tells the listener that leadership is lost, and then ends by itself.
     following: Mutex<Option<JoinHandle<()>>>,
@@ -136,7 +138,19 @@ impl RaftLog {
 
     /// Confirms with a majority that this node leads, and gives an index at or above all that was
     /// acknowledged before the call; it is applied here on return.
-    pub fn read_index(&self) -> BoxFuture<'_, Result<u64, ReadIndexError>> {
+    ///
+    /// Callers that wait at the same time share one question, so a flood of callers does not flood the voters.
+    pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
+        let called = std::time::Instant::now();
+        let mut last = self.inner.last_read.lock().await;
+        if let Some((_, answer)) = last.as_ref().filter(|(asked, _)| *asked > called) {
+            return answer.clone();
+        }
+        let asked = std::time::Instant::now();
+        last.insert((asked, self.ask_for_read_index().await)).1.clone()
+    }
+
+    fn ask_for_read_index(&self) -> BoxFuture<'_, Result<u64, ReadIndexError>> {
         Box::pin(async move {
             match self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
                 Ok(read) => Ok(read.log_id().index()),

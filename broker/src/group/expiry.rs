@@ -34,6 +34,7 @@ impl GroupShard {
             let Some(rule) = Rule::of(group, members) else { continue };
             let mut is_empty = members.is_none() && !self.has_members(soft, id);
             let is_subscribed = self.subscribed(soft, id);
+            let is_used = soft.last_uses.was_used_after(id, at.steady_ms.saturating_sub(retention_ms));
             for (topic, partitions) in group.topics.iter() {
                 let is_read = is_subscribed(topic);
                 for (partition, committed) in partitions.iter() {
@@ -41,7 +42,9 @@ impl GroupShard {
                     // Few offsets are old, so few need a look at their topic.
                     let expires = !is_read
                         && has_expired(at.now_ms)
-                        && self.retention_clock_ms(at, rounds, topic, *partition).is_some_and(has_expired);
+                        && self
+                            .retention_clock_ms(at, rounds, is_used, topic, *partition)
+                            .is_some_and(has_expired);
                     if !expires {
                         is_empty = false;
                     } else if !step.add(tombstone(id, topic, *partition)) {

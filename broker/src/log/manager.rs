@@ -19,6 +19,7 @@ use super::disk;
 use super::error::LogError;
 use super::future::{FoundFuture, Futures};
 use super::log::{Log, OpenState};
+use super::lost;
 use super::partition_metadata::PartitionMetadata;
 use super::replaced_files::ReplacedFiles;
 use super::shared_log::SharedLog;
@@ -57,6 +58,8 @@ pub struct LogPlacement {
     /// None: the directory that has the fewest logs.
     pub directory: Option<DirectoryId>,
     pub config: Arc<LogConfig>,
+    /// Others count on the records of this replica. If its log is not here, the new log replaces a lost log.
+    pub is_counted_on: bool,
 }
 
 /// A cut that a replica has to apply.
@@ -229,7 +232,7 @@ impl LogManager {
         placement: LogPlacement,
         now_ms: i64,
     ) -> Result<Arc<SharedLog>, LogError> {
-        let LogPlacement { id, topic, topic_record, config, .. } = placement;
+        let LogPlacement { id, topic, topic_record, config, is_counted_on, .. } = placement;
         let path = directory.path().join(format!("{topic}-{}", id.partition));
         if path.exists() {
             // Not in the map, so of another topic, or half made when the broker died.
@@ -239,6 +242,10 @@ impl LogManager {
         self.forget_checkpointed(directory, &TopicPartition::new(topic.clone(), id.partition))?;
         disk::create_directory(&path)?;
         let made = (|| {
+            // The marker comes first: a start takes the folder for a log as soon as the folder names its topic.
+            if is_counted_on {
+                lost::mark(&path)?;
+            }
             PartitionMetadata { topic_id: id.topic_id, topic_record }.write(&path)?;
             let state = OpenState {
                 clean_shutdown: true,

@@ -28,6 +28,7 @@ mod lazy_file;
 // The folder is about logs on disk; this file is one log.
 #[allow(clippy::module_inception)]
 mod log;
+mod lost;
 mod maintenance;
 mod manager;
 mod marks;

@@ -11,6 +11,7 @@ use super::disk;
 use super::error::LogError;
 use super::future::{COMPLETE, MoveError};
 use super::log::Log;
+use super::lost;
 use super::manager::LogManager;
 use super::producer_snapshot;
 use super::shared_log::SharedLog;
@@ -57,6 +58,9 @@ impl Log {
         self.producers = old.producers.clone();
         self.note_compacted(old.compacted_end)?;
         self.cleaned_to = old.cleaned_to;
+        if old.replaces_lost_log() {
+            lost::mark(&self.directory)?;
+        }
         let end = Offset(self.log_end);
         if self.snapshots.last() == Some(&end) {
             self.snapshots.pop();

@@ -172,6 +172,9 @@ impl ReplicaManager {
             topic_record: replica.topic.created_at,
             directory: directory.filter(|directory| !directory.is_zero()),
             config: settings.log.clone(),
+            // A broker that has lost a log registers as after an unclean stop. If its replica was the last leader or
+            // eligible, the controller lists the replica here.
+            is_counted_on: registration.last_known_elr.contains(&self.broker_id()),
         };
         let now_ms = self.context.clock.now_ms();
         // What others count on is with the leader: a follower that nobody counts on may begin anew.
@@ -181,7 +184,6 @@ impl ReplicaManager {
         if may_begin_anew {
             self.log_manager.set_aside_incomplete(replica.id)?;
         }
-        let replaces_lost_log = placement.directory.is_some() && self.log_manager.log(replica.id).is_none();
         let log = match self.log_manager.create(placement.clone(), now_ms) {
             Err(LogError::Corrupt { .. })
                 if may_begin_anew && self.log_manager.set_aside_refused(replica.id)? =>
@@ -197,7 +199,6 @@ impl ReplicaManager {
             self.replica_settings(settings),
             self.context.clone(),
         );
-        partition.lock().replaces_lost_log = replaces_lost_log;
         self.set_throttled(&partition, settings);
         Ok(Arc::new(partition))
     }
@@ -321,6 +322,9 @@ impl ReplicaManager {
                 recovering: registration.leader_recovery_state == LeaderRecoveryState::Recovering,
             };
             let mut inner = partition.lock();
+            if registration.isr.contains(&self.broker_id()) {
+                partition.forget_lost_log(&mut inner);
+            }
             if inner.offline {
                 continue;
             }

@@ -91,8 +91,8 @@ pub(super) struct Inner {
     /// An unclean election that this replica has missed (the id of its LOSS): before it fetches it compares its log
     /// with the leader's.
     pub(super) compares_for: Option<CutId>,
-    /// Metadata knows where the log lies, and it was not there: an empty one was made.
-    pub(super) replaces_lost_log: bool,
+    /// Others counted on a log that was gone, so the broker made an empty log. The replica has not been in sync since.
+    replaces_lost_log: bool,
 }
 
 /// More leaderships than a replica is away for, as a rule.
@@ -106,9 +106,9 @@ impl Partition {
         settings: ReplicaSettings,
         context: Arc<Context>,
     ) -> Partition {
-        let (start, end) = {
+        let (start, end, replaces_lost_log) = {
             let log = log.read();
-            (log.log_start_offset(), log.log_end_offset())
+            (log.log_start_offset(), log.log_end_offset(), log.replaces_lost_log())
         };
         let state = ReplicaState::new(context.local, settings, start, end, log.high_watermark());
         let inner = Inner {
@@ -128,7 +128,7 @@ impl Partition {
             version: 0,
             tenure: LeaderEpoch::UNKNOWN,
             compares_for: None,
-            replaces_lost_log: false,
+            replaces_lost_log,
         };
         Partition { id, topic, context, inner: Mutex::new(inner), changed: Notify::new() }
     }
@@ -317,6 +317,17 @@ impl Partition {
             epochs: log.newest_epochs(EPOCHS_TOLD).to_vec(),
             is_new: inner.replaces_lost_log && batch_epoch == LeaderEpoch::UNKNOWN,
         })
+    }
+
+    /// The replica is in sync again. From now on, an empty log means an empty partition.
+    pub(super) fn forget_lost_log(&self, inner: &mut Inner) {
+        if inner.offline || !std::mem::take(&mut inner.replaces_lost_log) {
+            return;
+        }
+        let forgotten = inner.log.read().forget_lost_log();
+        if let Err(error) = forgotten {
+            self.fail_storage(inner, &error);
+        }
     }
 
     pub(super) fn notify_changed(&self) {

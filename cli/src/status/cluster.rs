@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use protocol::ErrorCode;
+
 use super::model::{Finding, Names, Next, Tone};
 use crate::words::{bytes, clock, count, number, some_of};
 
@@ -153,10 +155,15 @@ impl ClusterFacts {
     pub fn findings(&self, names: &Names, now_ms: i64) -> Vec<Finding> {
         let mut found = Vec::new();
         if let Some(why) = &self.quorum_error {
-            let text =
-                format!("The QUORUM could not be asked: {why}. A failover needs an active controller.");
-            let look = Next::new(format!("quorum describe {}", names.flags), "asks for longer");
-            found.push(Finding::new(Tone::Bad, text).then(look).then(Next::runbook("quorum-lost")));
+            let text = format!("The QUORUM could not be asked: {why}.");
+            // A missing right tells nothing of the quorum's health.
+            found.push(if why.contains(ErrorCode::ClusterAuthorizationFailed.name()) {
+                Finding::new(Tone::Bad, format!("{text} The user needs DESCRIBE on the cluster."))
+            } else {
+                let look = Next::new(format!("quorum describe {}", names.flags), "asks for longer");
+                let text = format!("{text} A failover needs an active controller.");
+                Finding::new(Tone::Bad, text).then(look).then(Next::runbook("quorum-lost"))
+            });
         }
         found.extend(self.nodes.iter().flat_map(|node| node.findings(now_ms)));
         let untold = self.answering().filter(|node| node.role == Role::Broker && node.disks.is_empty());

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::client::{ClientError, Connection, Dialer, find_current};
+use common::client::{ClientError, Connection, Dialer, Staggered, find_current};
 use common::config::HostPort;
 use common::metadata::features::METADATA_FEATURE;
 use common::process::clock::{Clock, SystemClock};
 use common::service::api_versions::{PROGRAM_VERSION_TAG, STATUS_SOFTWARE};
-use futures::future::{join_all, select_ok};
+use futures::future::join_all;
 use protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, DescribeQuorumResponse, MetadataRequest, MetadataResponse,
@@ -18,7 +18,7 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use protocol::{ApiKey, ApiRequest};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, Role};
 use super::mirror::{MirrorStatus, Told};
@@ -111,15 +111,14 @@ impl Observer {
     }
 
     async fn find_entry(&self) -> Asked<(String, DescribeClusterResponse)> {
-        let tries: Vec<_> = (0..)
-            .zip(self.addresses.clone())
-            .map(|(place, address)| Box::pin(self.try_entry(address, (LEAD * place).min(self.limit / 4))))
-            .collect();
-        select_ok(tries).await.map(|(found, _)| found)
+        let mut tries = Staggered::new(LEAD, self.limit / 4);
+        for address in &self.addresses {
+            tries.push(self.try_entry(address.clone()));
+        }
+        tries.first_success().await.unwrap_or_else(|| Err("no address is known".to_owned()))
     }
 
-    async fn try_entry(&self, address: String, delay: Duration) -> Asked<(String, DescribeClusterResponse)> {
-        sleep(delay).await;
+    async fn try_entry(&self, address: String) -> Asked<(String, DescribeClusterResponse)> {
         let first = self.connect(&address).await?;
         let search = Box::pin(find_current(&self.dialer, first, &self.addresses, self.limit / 4));
         // Without a quorum any broker will do, and the page tells of the quorum.

@@ -232,6 +232,16 @@ fn a_partition_that_each_broker_leaves_to_the_other_is_not_lost() {
 }
 
 #[test]
+fn a_missing_right_is_not_a_lost_quorum() {
+    use protocol::ErrorCode::{ClusterAuthorizationFailed, RequestTimedOut};
+    for (code, is_lost) in [(ClusterAuthorizationFailed, false), (RequestTimedOut, true)] {
+        let why = crate::failure::Failure::words("DescribeQuorum", code.code(), None);
+        let status = status(vec![copying()], |facts| facts.quorum_error = Some(why.clone()));
+        assert_eq!(page::text(&status).contains("quorum-lost"), is_lost, "{why}");
+    }
+}
+
+#[test]
 fn what_is_wrong_or_not_known_of_the_cluster_needs_a_person() {
     type Change = fn(&mut ClusterFacts);
     let rows: [(Change, &str, bool); 9] = [

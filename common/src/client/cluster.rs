@@ -15,10 +15,13 @@ use super::connection::Connection;
 use super::current::find_current;
 use super::dialer::{Dialer, Timeouts};
 use super::error::ClientError;
+use super::staggered::Staggered;
 use crate::config::HostPort;
 
 const RETRY: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// An address gets this lead before the client connects to the next address too.
+const LEAD: Duration = Duration::from_millis(500);
 /// For answers that a node gives from memory: a node that hangs must not use up all the time there is.
 pub const QUICK: Duration = Duration::from_secs(5);
 /// After this time a broker must prove again that its metadata is current.
@@ -225,6 +228,16 @@ impl Cluster {
     async fn call_any(&mut self, request: Request, lost: &mut bool) -> Result<Response, CallError> {
         let mut reasons = Reasons::default();
         while Instant::now() < self.deadline {
+            if !self.connection.as_ref().is_some_and(Connection::is_usable) {
+                let found = Box::pin(self.connect_any(&mut reasons)).await?;
+                self.move_on();
+                let Some(connection) = found else {
+                    sleep(RETRY).await;
+                    continue;
+                };
+                self.next_address = place_of(&mut self.addresses, connection.address());
+                self.connection = Some(connection);
+            }
             let address = self.address();
             let reason = match self.try_call(&address, request.clone()).await {
                 Ok(response) => match first_error(&response) {
@@ -245,14 +258,49 @@ impl Cluster {
                 }
                 Err(Attempt::Hopeless(error)) => return Err(error),
             };
-            reasons.0.insert(address, reason);
-            (self.on_trouble)(&reasons.to_string(), self.time_left());
+            self.note(&mut reasons, address, reason);
             // One dead node must not delay a failover, so the pause comes only before a node is asked again.
             if reasons.0.contains_key(&self.address()) {
                 sleep(RETRY).await;
             }
         }
         Err(CallError::NoAnswer(reasons))
+    }
+
+    fn note(&self, reasons: &mut Reasons, address: String, reason: String) {
+        reasons.0.insert(address, reason);
+        (self.on_trouble)(&reasons.to_string(), self.time_left());
+    }
+
+    /// Begins with the address whose turn it is. `None`: each address has failed, now or earlier.
+    async fn connect_any(&self, reasons: &mut Reasons) -> Result<Option<Connection>, CallError> {
+        let first = self.address();
+        let mut addresses = vec![first.clone()];
+        let (before, after) = self.addresses.split_at(self.next_address);
+        for address in after.iter().chain(before) {
+            // A node that has failed waits for its turn. Else a near node could always beat the active controller.
+            if !reasons.0.contains_key(address) && !addresses.contains(address) {
+                addresses.push(address.clone());
+            }
+        }
+        let mut tries = Staggered::new(LEAD, self.time_left() / 3);
+        for address in addresses {
+            tries.push(async move {
+                let connected = self.connect(&address).await;
+                (address, connected)
+            });
+        }
+        let mut refusal = None;
+        while let Some((address, connected)) = tries.next_ended().await {
+            match connected {
+                Ok(connection) => return Ok(Some(connection)),
+                Err(Attempt::Hopeless(error)) if address == first => return Err(error),
+                // An earlier node may only be slow.
+                Err(Attempt::Hopeless(error)) => refusal = refusal.or(Some(error)),
+                Err(Attempt::Failed(reason) | Attempt::Lost(reason)) => self.note(reasons, address, reason),
+            }
+        }
+        refusal.map_or(Ok(None), Err)
     }
 
     async fn try_call(&mut self, address: &str, request: Request) -> Result<Response, Attempt> {

@@ -4,16 +4,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, select_ok};
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::mirror::LastMirroredOffsetsRequest;
 use protocol::{ApiKey, ErrorCode};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::cluster::QUICK;
 use super::connection::Connection;
 use super::dialer::Dialer;
 use super::error::ClientError;
+use super::staggered::Staggered;
 use crate::config::HostPort;
 
 /// The first broker gets this lead, and two round trips, before the client asks the other brokers too.
@@ -41,20 +41,20 @@ pub async fn find_current(
     }
     others.remove(first.address());
     let (lead, cluster_id) = (LEAD + first.round_trip().min(patience) * 2, &cluster.cluster_id);
-    let mut tries: Vec<BoxFuture<'_, Result<Connection, ()>>> = vec![Box::pin(prove(first))];
+    let mut tries = Staggered::new(lead, lead);
+    tries.push(prove(first));
     for address in others {
-        tries.push(Box::pin(async move {
-            sleep(lead).await;
+        tries.push(async move {
             let mut other = dialer.connect(&address).await.map_err(drop)?;
             // An old list can name an address that belongs to another cluster by now.
             if ask_metadata(&mut other).await.map_err(drop)?.cluster_id != *cluster_id {
                 return Err(());
             }
             prove(other).await
-        }));
+        });
     }
-    let found = timeout(patience, select_ok(tries)).await;
-    Ok(found.ok().and_then(Result::ok).map(|(connection, _)| connection))
+    let found = timeout(patience, tries.first_success()).await;
+    Ok(found.ok().flatten().and_then(Result::ok))
 }
 
 async fn ask_metadata(connection: &mut Connection) -> Result<MetadataResponse, ClientError> {

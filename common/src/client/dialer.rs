@@ -14,8 +14,12 @@ use super::error::ClientError;
 use super::identity::NodeIdentity;
 use super::reach::{Reach, host_of, resolve};
 use super::security::Security;
+use super::staggered::Staggered;
 use crate::network::Stream;
 use crate::security::tls::HandshakeError;
+
+/// If a name has several addresses, each address gets this lead. RFC 8305 advises this value.
+const LEAD: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
@@ -120,19 +124,15 @@ async fn open(address: &str, reach: Option<&Reach>, timeout: Duration) -> Result
     let deadline = Instant::now() + timeout;
     let timed_out = || ClientError::ConnectTimeout { address: address.to_owned(), timeout };
     let candidates = timeout_at(deadline, resolve(address, reach)).await.map_err(|_| timed_out())??;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut tries = Staggered::new(LEAD, timeout / 2);
     for candidate in candidates {
-        match timeout_at(deadline, TcpStream::connect(candidate)).await {
-            Ok(Ok(stream)) => {
-                // Requests are small and waited for: Nagle's algorithm would add 40 ms to each.
-                stream
-                    .set_nodelay(true)
-                    .map_err(|source| ClientError::Connect { address: address.to_owned(), source })?;
-                return Ok(stream);
-            }
-            Ok(Err(error)) => last = error,
-            Err(_) => return Err(timed_out()),
-        }
+        tries.push(TcpStream::connect(candidate));
     }
-    Err(ClientError::Connect { address: address.to_owned(), source: last })
+    let opened = timeout_at(deadline, tries.first_success()).await.map_err(|_| timed_out())?;
+    let failed = |source: io::Error| ClientError::Connect { address: address.to_owned(), source };
+    let nowhere = || Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    let stream = opened.unwrap_or_else(nowhere).map_err(failed)?;
+    // Requests are small and waited for: Nagle's algorithm would add 40 ms to each.
+    stream.set_nodelay(true).map_err(failed)?;
+    Ok(stream)
 }

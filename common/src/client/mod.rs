@@ -11,6 +11,7 @@ mod login;
 mod negotiation;
 mod reach;
 mod security;
+mod staggered;
 
 pub use cluster::{CallError, Changed, Cluster, NodeKind, QUICK, Reasons};
 pub use connection::Connection;
@@ -21,6 +22,7 @@ pub use identity::NodeIdentity;
 pub use login::LoginFailure;
 pub use reach::Reach;
 pub use security::Security;
+pub use staggered::Staggered;
 
 #[cfg(test)]
 mod tests;

@@ -310,3 +310,38 @@ async fn a_node_of_the_other_kind_is_not_asked_and_nobody_there_is_a_time_out() 
     let refused = nobody.call(DeleteMirrorRequest::default()).await;
     assert!(matches!(refused, Err(CallError::NoAnswer(_))), "{refused:?}");
 }
+
+/// Nobody accepts at the first two addresses, so they take a connection and stay silent. The client has as much time
+/// as one address may take.
+#[tokio::test]
+async fn silent_nodes_at_the_front_do_not_hide_a_healthy_node() {
+    let ((_first, a), (_second, b), (healthy, c)) = (bind().await, bind().await, bind().await);
+    let script = async {
+        let mut peer = accept(&healthy).await;
+        peer.negotiate().await;
+        let request = peer.receive().await;
+        peer.answer(deleted(ErrorCode::None), 0, request.correlation_id).await;
+        std::future::pending::<()>().await;
+    };
+    let client = async {
+        let mut cluster = cluster(NodeKind::Broker, &[&a, &b, &c], Duration::from_secs(3));
+        let changed = cluster.change(DeleteMirrorRequest::default()).await.expect("answered");
+        assert!(!changed.after_lost_answer, "only one node has got the request");
+    };
+    tokio::select! { () = script => {}, () = client => {} }
+}
+
+#[tokio::test]
+async fn a_node_of_the_other_kind_behind_a_silent_node_is_told() {
+    let ((silent, a), (broker, b)) = (bind().await, bind().await);
+    let script = async {
+        accept(&broker).await.negotiate().await;
+        drop(silent);
+    };
+    let client = async {
+        let mut controllers = cluster(NodeKind::Controller, &[&a, &b], Duration::from_secs(30));
+        let refused = controllers.call(DeleteMirrorRequest::default()).await;
+        assert!(matches!(refused, Err(CallError::OtherKind { .. })), "{refused:?}");
+    };
+    tokio::join!(script, client);
+}

@@ -6,7 +6,7 @@ use protocol::{DecodeError, Request};
 use crate::names::MAX_TOPIC_NAME_LENGTH;
 
 /// A name that a topic can have costs nothing. A longer name with few items still gets Kafka's answer.
-const MOST_BYTES: usize = 32 << 20;
+const MOST_BYTES: usize = 2 << 20;
 
 pub(super) fn check(request: &Request) -> Result<(), DecodeError> {
     if repeated_bytes(request) <= MOST_BYTES {
@@ -106,8 +106,8 @@ mod tests {
         // The bytes of the name, the entries with that name, and the partitions of each entry.
         for (bytes, topics, partitions, passes) in [
             (249, 1, 200_000, true),
-            (32_767, 1, 1_000, true),
-            (32_767, 2, 1_000, false),
+            (32_767, 1, 60, true),
+            (32_767, 2, 60, false),
             (500_000, 1, 2_000, false),
         ] {
             let name = StrBytes::from_string("x".repeat(bytes));

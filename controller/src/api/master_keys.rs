@@ -74,11 +74,13 @@ async fn step(context: &ApiContext, first: KeyId, awaited: &mut Vec<i32>) -> boo
         Some(false) => return true,
         None => return false,
     }
-    let waits_for = secrets::not_known_to_have(&node_keys(context).await, first);
+    let controllers: Vec<i32> = context.members().iter().map(|(id, _)| *id).collect();
+    let waits_for = secrets::awaited_by_rotation(&node_keys(context).await, &controllers, first);
     if !waits_for.is_empty() {
         if waits_for != *awaited {
             tracing::info!(
-                "the rotation to master key {first} waits until the nodes {waits_for:?} have the key"
+                "the rotation to master key {first} waits until the nodes {waits_for:?} have the key. A \
+                 controller must have it as its first key"
             );
             *awaited = waits_for;
         }

@@ -4,7 +4,8 @@
 //! 1. Below `min.insync.replicas` a replica that leaves the ISR stays *eligible*: nothing was
 //!    acknowledged to acks=all after it left. At or above it nobody but the ISR is.
 //! 2. A broker that stopped uncleanly may have lost its tail: it leaves ISR and ELR (rules.md#durability).
-//! 3. A reassignment whose new replicas are all in sync is done: the leaving ones go.
+//! 3. A reassignment whose new replicas are all in sync is done: the leaving ones go. If it lowers the replication
+//!    factor, all replicas that stay must be in sync.
 //! 4. The leader comes from the ISR, else from the ELR, else uncleanly: the sole replica at once, of several the
 //!    replica that has most (`unclean.rs`), or the replica that an operator chooses. An unclean leader is RECOVERING,
 //!    which later elections keep; only its LOSS ends that state (rules.md#loss-is-compared).
@@ -195,6 +196,11 @@ impl<'a> PartitionChangeBuilder<'a> {
         let isr: Vec<BrokerId> = self.isr.iter().filter(stays).copied().collect();
         let may_somebody_lead = isr.iter().any(|member| self.may_lead(*member));
         if !may_somebody_lead || !self.adding.iter().all(|new| isr.contains(new)) {
+            return;
+        }
+        // With fewer replicas, the partition must not trade replicas that are in sync for replicas that are not.
+        let shrinks = self.adding.len() < self.removing.len();
+        if shrinks && !self.replicas.iter().filter(stays).all(|replica| isr.contains(replica)) {
             return;
         }
         let removing = std::mem::take(&mut self.removing);

@@ -1,7 +1,7 @@
 //! Partitions move to other brokers: AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 //!
 //! While a reassignment goes on the partition's replicas are the target's, then those that leave. It is
-//! done by the ISR change that brings the last new replica in sync (`partition_change`): the leaving ones go
+//! done by the ISR change that brings the last awaited replica in sync (`partition_change`): the leaving ones go
 //! with their directories. Cuts and associations stay with the partition, on whichever brokers it lies
 //! (rules.md#cut-is-a-record).
 
@@ -174,7 +174,6 @@ fn cancel(
     let keep = |list: &[BrokerId]| list.iter().copied().filter(stays).collect::<Vec<BrokerId>>();
     let (replicas, isr) = (keep(&registration.replicas), keep(&registration.isr));
     let may_lead = |candidate: BrokerId| is_active_replica(image, registration, candidate);
-    let can_lead = |member: &BrokerId| stays(member) && may_lead(*member);
     let allow_unclean = settings.unclean_leader_election(image, &topic.name);
     if replicas.is_empty() {
         return refuse(
@@ -182,11 +181,12 @@ fn cancel(
             "Invalid replica assignment: addingReplicas contains all replicas.",
         );
     }
-    if isr.is_empty()
-        && !registration.isr.is_empty()
-        && !registration.elr.iter().any(can_lead)
-        && !allow_unclean
-    {
+    // The brokers delete the new replicas, so a replica that stays must have all records. If the partition has a
+    // leader, that replica must also be able to take over now.
+    let will_do = |member: &BrokerId| stays(member) && (registration.leader.is_none() || may_lead(*member));
+    let keeps_all_records =
+        registration.adding_replicas.is_empty() || !isr.is_empty() || registration.elr.iter().any(will_do);
+    if !keeps_all_records && !allow_unclean {
         return refuse(
             ErrorCode::InvalidReplicaAssignment,
             format!(

@@ -205,13 +205,47 @@ fn bad_targets_are_refused() {
 
 #[test]
 fn below_min_isr_a_replica_that_goes_is_not_eligible_any_more() {
-    let mut image = with_brokers(&[1, 2, 3]);
+    let mut image = with_brokers(&[1, 2, 3, 4]);
     let mut below = registration(&[1, 2, 3], &[1], Some(1));
     below.elr = ids(&[2, 3]);
     add_topic(&mut image, "t", topic_id(1), vec![below]);
-    set_config(&mut image, ConfigResourceType::Topic, "t", "min.insync.replicas", Some("2"));
+    set_config(&mut image, ConfigResourceType::Topic, "t", "min.insync.replicas", Some("3"));
     let mut cluster = Cluster(image);
-    cluster.alter(Some(&[1, 2]), true);
-    assert_eq!(cluster.replicas(), moving(&[1, 2], &[], &[]));
+    cluster.alter(Some(&[1, 2, 4]), true);
+    cluster.isr(&[1, 4]);
+    assert_eq!(cluster.replicas(), moving(&[1, 2, 4], &[], &[]));
     assert_eq!(cluster.now().elr, ids(&[2]));
+}
+
+#[test]
+fn a_lower_replication_factor_waits_until_all_replicas_that_stay_are_in_sync() {
+    let mut image = with_brokers(&[1, 2, 3]);
+    add_topic(&mut image, "t", topic_id(1), vec![registration(&[1, 2, 3], &[1, 2], Some(2))]);
+    let mut cluster = Cluster(image);
+    assert_eq!(cluster.alter(Some(&[2, 3]), true), ErrorCode::None);
+    assert_eq!(cluster.replicas(), moving(&[2, 3, 1], &[], &[1]));
+    assert_eq!(cluster.now().isr, ids(&[1, 2]));
+    cluster.isr(&[1, 2, 3]);
+    assert_eq!(cluster.replicas(), moving(&[2, 3], &[], &[]));
+}
+
+#[test]
+fn without_a_leader_cancelling_keeps_a_replica_that_has_all_records() {
+    let cancel_with = |adding: &[i32], elr: &[i32]| {
+        let leaderless = PartitionRegistration {
+            adding_replicas: ids(adding),
+            removing_replicas: ids(&[1]),
+            elr: ids(elr),
+            last_known_elr: ids(&[2]),
+            ..registration(&[2, 3, 1], &[], None)
+        };
+        // The brokers of all replicas are away.
+        let mut image = with_brokers(&[4]);
+        add_topic(&mut image, "t", topic_id(1), vec![leaderless]);
+        Cluster(image).alter(None, true)
+    };
+    assert_eq!(cancel_with(&[2, 3], &[2]), ErrorCode::InvalidReplicaAssignment, "only 2 has all records");
+    assert_eq!(cancel_with(&[2, 3], &[]), ErrorCode::InvalidReplicaAssignment, "2 may have most");
+    assert_eq!(cancel_with(&[2, 3], &[1, 2]), ErrorCode::None);
+    assert_eq!(cancel_with(&[], &[]), ErrorCode::None, "no replica goes");
 }

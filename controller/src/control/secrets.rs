@@ -119,9 +119,14 @@ pub fn lost_by_separation(image: &MetadataImage, keys: &MasterKeys) -> usize {
     stored(image).map(|(_, record)| opened(record, image, keys)).filter(Option::is_none).count()
 }
 
-/// A rotation to this key waits for these nodes.
-pub fn not_known_to_have(nodes: &NodeKeys, key: KeyId) -> Vec<i32> {
-    nodes_where(nodes, |keys| keys.is_none_or(|keys| !keys.contains(&key)))
+/// A rotation to this key waits for these nodes. If a controller with another first key became active, it would seal
+/// all values with that key again, perhaps after the operator has taken that key out of the files.
+pub fn awaited_by_rotation(nodes: &NodeKeys, controllers: &[i32], key: KeyId) -> Vec<i32> {
+    let is_ready = |id: &i32, keys: &[KeyId]| {
+        if controllers.contains(id) { keys.first() == Some(&key) } else { keys.contains(&key) }
+    };
+    let awaited = nodes.iter().filter(|(id, keys)| !keys.as_deref().is_some_and(|keys| is_ready(id, keys)));
+    awaited.map(|(id, _)| *id).collect()
 }
 
 fn nodes_where(nodes: &NodeKeys, is_chosen: impl Fn(Option<&[KeyId]>) -> bool) -> Vec<i32> {
@@ -228,7 +233,9 @@ mod tests {
     #[test]
     fn a_silent_node_holds_a_rotation_up_and_a_lost_key_is_listed() {
         let nodes = NodeKeys::from([(1, Some(vec![id("a")])), (2, None), (101, Some(vec![id("b")]))]);
-        assert_eq!(not_known_to_have(&nodes, id("b")), [1, 2]);
+        assert_eq!(awaited_by_rotation(&nodes, &[101], id("b")), [1, 2]);
+        let second = NodeKeys::from([1, 102].map(|node| (node, Some(vec![id("a"), id("b")]))));
+        assert_eq!(awaited_by_rotation(&second, &[102], id("b")), [102], "a controller needs the key first");
         let report =
             report(&Census::from([(Sealing::Under(id("a")), 3)]), &with_keys("b").master_keys, &nodes);
         let rows: Vec<_> =

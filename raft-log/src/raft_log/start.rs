@@ -150,6 +150,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         changer,
         lineage,
         appends,
+        last_read: tokio::sync::Mutex::default(),
         leadership,
         following: Mutex::new(Some(following)),
         tasks: Mutex::new(tasks),

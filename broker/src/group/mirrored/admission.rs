@@ -21,6 +21,12 @@ const USE_ENDS_MS: i64 = 300_000;
 #[derive(Default)]
 pub struct LastUses(HashMap<Arc<str>, Use>);
 
+impl LastUses {
+    pub fn was_used_after(&self, group: &str, steady_ms: i64) -> bool {
+        self.0.get(group).is_some_and(|last| last.steady_ms > steady_ms)
+    }
+}
+
 struct Use {
     steady_ms: i64,
     metadata_offset: i64,

@@ -8,6 +8,10 @@ use protocol::mirror::DescribeMirrorsResponse;
 use crate::coordinator::At;
 use crate::group::shard::{GroupShard, Timer};
 
+/// The start of a round is computed from the present wall clock. So after a jump of that clock, an old round of a lost
+/// source would look as if it had begun after the retention.
+const OLDEST_ROUND_MS: i64 = 600_000;
+
 /// When the newest full round of each mirror began, by the wall clock. A paused mirror has no entry.
 #[derive(Debug, Default)]
 pub struct FullRounds(HashMap<String, i64>);
@@ -16,7 +20,7 @@ impl FullRounds {
     pub fn note(&mut self, answer: &DescribeMirrorsResponse, asked_ms: i64) {
         for mirror in &answer.mirrors {
             let ago_ms = mirror.group_offsets.as_ref().map(|told| told.full_round_began_ms_ago);
-            if let Some(ago_ms) = ago_ms.filter(|ago_ms| *ago_ms >= 0) {
+            if let Some(ago_ms) = ago_ms.filter(|ago_ms| (0..=OLDEST_ROUND_MS).contains(ago_ms)) {
                 let began_ms = self.0.entry(mirror.mirror_name.to_string()).or_insert(i64::MIN);
                 *began_ms = asked_ms.saturating_sub(ago_ms).max(*began_ms);
             }
@@ -28,11 +32,12 @@ impl GroupShard {
     /// The time at which the age of a partition's offsets is measured. `None`: no offset of the partition expires now.
     ///
     /// A full round renews each old offset that the source has. So an offset that was too old when that round began
-    /// is gone at the source.
+    /// is gone at the source. But a round renews nothing for a group that is in use here.
     pub(in crate::group) fn retention_clock_ms(
         &self,
         at: &At<'_, Timer>,
         rounds: &FullRounds,
+        is_used_here: bool,
         topic: &str,
         partition: i32,
     ) -> Option<i64> {
@@ -44,7 +49,7 @@ impl GroupShard {
         } else if copy.source_gone.is_some() || copies_no_groups(at.image, &copy.mirror) {
             Some(at.now_ms)
         } else {
-            rounds.0.get(&*copy.mirror).copied()
+            rounds.0.get(&*copy.mirror).copied().filter(|_| !is_used_here)
         }
     }
 }

@@ -246,8 +246,22 @@ fn an_offset_of_a_copy_expires_only_after_a_full_round_or_if_the_mirror_copies_n
     let mut copying = Copying::new();
     copying.apply(MetadataRecord::Mirror { name: "m".into() });
     copying.copy(10, copying.mark());
-    copying.0.leader.wait_ms(2 * RETENTION_MS);
-    assert_eq!([-1, RETENTION_MS + 1, RETENTION_MS].map(|ago_ms| copying.expire(ago_ms)), [10, 10, -1]);
+    copying.0.leader.wait_ms(RETENTION_MS + 100);
+    assert_eq!([-1, 101].map(|ago_ms| copying.expire(ago_ms)), [10, 10]);
+    // The group commits here, and the rounds leave that group alone.
+    drop(
+        copying
+            .0
+            .leader
+            .run(|shard, soft, at, caller| answered(caller, shard.admit_offsets(soft, at, GROUP, []))),
+    );
+    assert_eq!(copying.expire(0), 10);
+    copying.0.leader.wait_ms(RETENTION_MS);
+    assert_eq!(
+        [600_001, 600_000].map(|ago_ms| copying.expire(ago_ms)),
+        [10, -1],
+        "an old round proves nothing"
+    );
 
     copying.commit(20, -1);
     copying.0.leader.wait_ms(RETENTION_MS);

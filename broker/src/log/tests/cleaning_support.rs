@@ -72,6 +72,7 @@ impl Compacted {
             topic_record: MetadataOffset(100),
             directory: None,
             config: config.clone(),
+            is_counted_on: false,
         };
         let log = manager.create(placement, NOW).unwrap();
         let settings = CleanerSettings { dedupe_buffer_bytes, ..CleanerSettings::default() };

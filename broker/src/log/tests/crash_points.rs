@@ -74,6 +74,7 @@ impl Script<'_> {
                 topic_record: MetadataOffset(number as i64),
                 directory: None,
                 config: Arc::new(config()),
+                is_counted_on: false,
             };
             let made = manager.create(placement, NOW).is_ok();
             if made {

@@ -41,6 +41,7 @@ impl Stopped {
             topic_record: MetadataOffset(7),
             directory: None,
             config: Arc::new(config()),
+            is_counted_on: false,
         };
         let log = manager.create(placement, NOW).unwrap();
         let append = |mut batch: Vec<u8>, number: i32| {

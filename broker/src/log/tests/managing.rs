@@ -45,6 +45,7 @@ pub(super) fn placement(number: u128, partition: i32) -> LogPlacement {
         topic_record: MetadataOffset(100 + number as i64),
         directory: None,
         config: Arc::new(config()),
+        is_counted_on: false,
     }
 }
 

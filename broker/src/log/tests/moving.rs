@@ -205,3 +205,21 @@ fn the_cleaner_leaves_a_log_alone_while_it_moves() {
     }
     assert!(given_up > 5, "{given_up} of {steps}");
 }
+
+#[test]
+fn a_log_in_the_place_of_a_lost_one_stays_marked_over_a_move_and_a_restart() {
+    let root = root();
+    let counted_on = || LogPlacement { is_counted_on: true, ..placement() };
+    let manager = open_directories(root.path(), None);
+    assert!(manager.create(counted_on(), NOW).unwrap().read().replaces_lost_log());
+    assert!(move_there(&manager));
+    manager.close(BrokerEpoch(2)).unwrap();
+    drop(manager);
+
+    let manager = open_directories(root.path(), None);
+    let log = manager.log(id()).unwrap();
+    assert!(log.read().replaces_lost_log());
+    log.read().forget_lost_log().unwrap();
+    let found = manager.create(counted_on(), NOW).unwrap();
+    assert!(!found.read().replaces_lost_log(), "a log that is here is not lost");
+}

@@ -65,6 +65,7 @@ pub fn placement() -> LogPlacement {
         topic_record: MetadataOffset(3),
         directory: Some(DirectoryId(Uuid::from_u128(HERE))),
         config: Arc::new(config()),
+        is_counted_on: false,
     }
 }
 

@@ -302,3 +302,31 @@ async fn a_replica_whose_directory_is_lost_is_not_proposed_for_the_isr() {
     cluster.broker(1).replicas.tick();
     until(&leader, "an ISR of two", |status| status.isr.len() == 2).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_last_leader_without_its_log_tells_of_the_loss_until_it_is_in_sync_again() {
+    let cluster = Cluster::start(2, 1).await;
+    let led_by = |leader: Option<BrokerId>| {
+        let change = PartitionChange {
+            leader: Some(leader),
+            isr: Some(leader.into_iter().collect()),
+            last_known_elr: Some(if leader.is_none() { vec![BrokerId(1)] } else { Vec::new() }),
+            ..PartitionChange::default()
+        };
+        vec![Cluster::change(0, change)]
+    };
+    let is_new = |broker: i32| cluster.partition(broker, 0).log_end_without_leader().expect("told").is_new;
+    // Both brokers start without a log, and the metadata knows no directory of theirs.
+    cluster.commit_silently(cluster.topic_records(1));
+    cluster.commit_silently(led_by(None));
+    cluster.load_snapshot(1);
+    cluster.load_snapshot(2);
+    assert!(is_new(1));
+    assert!(!is_new(2), "nobody counted on 2");
+
+    cluster.commit(led_by(Some(BrokerId(1))));
+    cluster.commit(led_by(None));
+    assert!(!is_new(1), "a partition that was never written does not wait for all replicas");
+    let log = cluster.broker(1).replicas.log_manager().log(id(0)).expect("log");
+    assert!(!log.read().replaces_lost_log());
+}

@@ -1,5 +1,7 @@
 //! `unfence`: the way back from a permanent fence if the copy is lost.
 
+use std::time::Duration;
+
 use clap::Args;
 use protocol::StrBytes;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence, TopicStanding};
@@ -70,6 +72,16 @@ impl Peer {
                  writes. First stop that command, and keep the clients away from {name}"
             )),
             Peer::NotKnown(_) | Peer::Copy(_) => None,
+        }
+    }
+
+    /// Where the command cancels the switchover, and for how long it tries.
+    fn place_to_cancel(&self, name: &str, force: bool, timeout: Duration) -> Option<(Site, Duration)> {
+        match self {
+            Peer::Copy(site) | Peer::Lacks(site, _) => Some((site.clone(), timeout)),
+            // That cluster may only be slow. But most often it is lost, and the producers wait.
+            Peer::NotKnown(_) if force => Some((site_of(name)?, timeout.min(PEER_PATIENCE * 2))),
+            Peer::NotKnown(_) | Peer::TakenOver => None,
         }
     }
 }
@@ -164,14 +176,19 @@ fn require_no_risk(here: &Site, ListedFence { fence, .. }: &ListedFence, peer: &
 /// If a topic outside `lacking` has ceased to be a copy meanwhile, the other cluster refuses.
 async fn withdraw(
     (here, here_id): (&str, &StrBytes),
-    peer: &mut Session,
+    (peer, patience): (&Site, Duration),
     listed: &ListedFence,
     lacking: &[String],
 ) -> Result<(), Failure> {
     let mut withdrawal = request(FenceAction::Withdraw, listed);
     withdrawal.topics.retain(|topic| !lacking.iter().any(|name| name == topic.name.as_str()));
     let (peer_name, peer_cluster_id) = (text(here), here_id.clone());
-    send(peer, AlterFenceRequest { peer_cluster_id, peer_name, ..withdrawal }).await.map(drop)
+    let mut there = peer.session(patience)?;
+    let told = send(&mut there, AlterFenceRequest { peer_cluster_id, peer_name, ..withdrawal }).await?;
+    if told.cluster_id != listed.fence.peer_cluster_id {
+        return Err(Failure::refused(format!("another cluster answers at the address of {}", peer.name())));
+    }
+    Ok(())
 }
 
 fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
@@ -250,10 +267,10 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     for (listed, peer) in &peers {
         session.renew();
         let lacking = if let Peer::Lacks(_, topics) = peer { topics.as_slice() } else { &[] };
-        if let Peer::Copy(site) | Peer::Lacks(site, _) = peer {
-            let mut there = site.session(target.common.timeout())?;
+        let name = listed.fence.peer_name.as_str();
+        if let Some((site, patience)) = peer.place_to_cancel(name, force, target.common.timeout()) {
             let outlook = format!("The fence at {here} stays. Run this command again, or give --force");
-            match Box::pin(withdraw((&here, &here_id), &mut there, listed, lacking)).await {
+            match Box::pin(withdraw((&here, &here_id), (&site, patience), listed, lacking)).await {
                 Ok(()) if lacking.is_empty() => println!("{} stays the copy.", site.name()),
                 Ok(()) => {}
                 Err(failure) if force => eprintln!(
@@ -301,6 +318,16 @@ mod tests {
             let risk = peer.risk("berlin", FenceStage::Permanent);
             assert_eq!(risk.map(|risk| risk.contains(words.unwrap_or_default())), words.map(|_| true));
         }
+    }
+
+    #[test]
+    fn with_force_the_command_tries_for_a_short_time_to_cancel_at_a_silent_cluster() {
+        let patience = |peer: Peer, force| {
+            peer.place_to_cancel("berlin:9092", force, Duration::from_secs(60)).map(|(_, patience)| patience)
+        };
+        let silent = || Peer::NotKnown("No answer".to_owned());
+        assert_eq!(patience(silent(), true), Some(PEER_PATIENCE * 2));
+        assert_eq!((patience(silent(), false), patience(Peer::TakenOver, true)), (None, None));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::client::Staggered;
 use futures::future::{try_join, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use protocol::{Request, Response};
@@ -14,6 +15,8 @@ use super::{QUESTION_TIMEOUT, SourceClient};
 use crate::mirror::source::metadata::{self, SourceMetadata};
 use crate::mirror::state::{FailureKind, SourceFailure};
 
+/// While the mirror believes no broker, a configured address gets this lead before the next address is asked too.
+const LEAD: Duration = Duration::from_secs(1);
 /// A question waits so long for a witness, plus the time that new connections to this source need.
 const LEAST_PATIENCE: Duration = Duration::from_millis(750);
 /// Less than the time after which a question counts as trouble.
@@ -28,7 +31,9 @@ impl SourceClient {
     pub(super) async fn ask_believed(&self, request: Request) -> Result<(Response, i16), SourceFailure> {
         let mut moves = 0;
         loop {
-            let (address, answer) = self.ask_any(&request).await?;
+            // After a move, the fenced broker must not win again only because the witness is slow.
+            let patience = if moves == 0 { MOST_PATIENCE } else { QUESTION_TIMEOUT };
+            let (address, answer) = self.ask_any(&request, patience).await?;
             let settings = self.settings();
             let own = self.note_listing(&address, &answer.0);
             let needs_check = self.belief.lock().needs_check(self.now_ms());
@@ -48,21 +53,35 @@ impl SourceClient {
         self.belief.lock().address().map(str::to_owned)
     }
 
-    async fn ask_any(&self, request: &Request) -> Result<(String, (Response, i16)), SourceFailure> {
+    /// After `patience` the client asks all addresses. The believed broker has all that time for itself, because a
+    /// quicker broker may have old metadata.
+    async fn ask_any(
+        &self,
+        request: &Request,
+        patience: Duration,
+    ) -> Result<(String, (Response, i16)), SourceFailure> {
         let settings = self.settings();
         settings.check()?;
         let mut addresses: Vec<String> = self.believed().into_iter().collect();
+        let lead = if addresses.is_empty() { LEAD } else { patience };
         for address in &settings.bootstrap_servers {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
             }
         }
-        let mut last = SourceFailure::CouldNotAsk("bootstrap.servers names nobody".to_owned());
+        let mut questions = Staggered::new(lead, patience);
         for address in addresses {
-            let (asking, is_named) =
-                (self.call_at(&address, request.clone()), settings.bootstrap_servers.contains(&address));
-            // A configured address may be a load balancer, which finds a living broker sooner than a second attempt.
-            let answer = if is_named { Ok(asking.await) } else { timeout(QUESTION_TIMEOUT, asking).await };
+            let is_named = settings.bootstrap_servers.contains(&address);
+            questions.push(async move {
+                let asking = self.call_at(&address, request.clone());
+                // A configured address may be a load balancer, which finds a living broker sooner than a second try.
+                let answer =
+                    if is_named { Ok(asking.await) } else { timeout(QUESTION_TIMEOUT, asking).await };
+                (address, is_named, answer)
+            });
+        }
+        let mut last = SourceFailure::CouldNotAsk("bootstrap.servers names nobody".to_owned());
+        while let Some((address, is_named, answer)) = questions.next_ended().await {
             let Ok(answer) = answer else { continue };
             match answer {
                 Ok(answer) => {
@@ -97,7 +116,8 @@ impl SourceClient {
         Some(told)
     }
 
-    /// Asks the witnesses one after the other for their brokers, until an answer decides.
+    /// Asks the witnesses one after the other for their brokers, until an answer decides. A witness that hangs gets
+    /// only half of the time.
     async fn check(&self, address: &str, own: Option<SourceMetadata>) -> Option<()> {
         let own = match own {
             Some(own) => own,
@@ -107,9 +127,14 @@ impl SourceClient {
             }
         };
         let witnesses = self.belief.lock().witnesses();
+        let lead = self.patience() / 2;
+        let mut questions = Staggered::new(lead, lead);
         for witness in witnesses.iter().take(MOST_WITNESSES) {
+            questions.push(async move { (witness, self.metadata_at(witness, &[]).await) });
+        }
+        while let Some((witness, told)) = questions.next_ended().await {
             // Before the first contact, nothing else proves that the witness belongs to the same cluster.
-            let told = self.metadata_at(witness, &[]).await.filter(|told| told.cluster_id == own.cluster_id);
+            let told = told.filter(|told| told.cluster_id == own.cluster_id);
             if told.is_some_and(|told| self.hear(witness, &told, false)) {
                 return Some(());
             }
@@ -202,5 +227,63 @@ impl SourceClient {
 
     fn now_ms(&self) -> i64 {
         self.created.elapsed().as_millis().try_into().unwrap_or(i64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::BrokerId;
+    use common::metadata::image::ConfigMap;
+    use futures::future::BoxFuture;
+
+    use super::*;
+    use crate::mirror::deps::{ConnectFailure, ConnectSettings, SourceConnection, SourceConnector};
+    use crate::mirror::source::SourceSettings;
+    use crate::mirror::testing::FakeSource;
+
+    struct Network {
+        source: FakeSource,
+        other: FakeSource,
+    }
+
+    impl SourceConnector for Network {
+        fn connect<'a>(
+            &'a self,
+            address: &'a str,
+            client_id: &'a str,
+            options: ConnectSettings,
+        ) -> BoxFuture<'a, Result<Box<dyn SourceConnection>, ConnectFailure>> {
+            match address {
+                "source:9092" => self.source.connect(address, client_id, options),
+                "other:9092" => self.other.connect(address, client_id, options),
+                _ => Box::pin(std::future::pending()),
+            }
+        }
+    }
+
+    /// The broker that the client believes after its first question.
+    async fn believed_of(bootstrap: &str) -> Result<Option<String>, SourceFailure> {
+        let network = Network { source: FakeSource::new(Vec::new()), other: FakeSource::new(Vec::new()) };
+        network.other.state.lock().cluster_id = "other-cluster".to_owned();
+        let identity = (*network.source.client().identity()).clone();
+        let values: ConfigMap =
+            [("bootstrap.servers".to_owned(), bootstrap.to_owned())].into_iter().collect();
+        let settings = SourceSettings::of(&values);
+        let client = SourceClient::new("m".into(), BrokerId(7), Arc::new(network), settings, identity);
+        timeout(QUESTION_TIMEOUT, client.metadata(Some(&[]))).await.expect("an answer in time")?;
+        Ok(client.believed())
+    }
+
+    #[tokio::test]
+    async fn a_silent_address_hides_neither_the_source_nor_another_cluster() {
+        let (healthy, wrong) = tokio::join!(
+            believed_of("silent:1,silent:2,source:9092"),
+            believed_of("silent:1,other:9092,source:9092"),
+        );
+        assert_eq!(healthy, Ok(Some("source:9092".to_owned())));
+        assert!(
+            matches!(&wrong, Err(SourceFailure::Failed(why)) if why.kind == FailureKind::OtherSourceCluster),
+            "{wrong:?}"
+        );
     }
 }

@@ -49,7 +49,7 @@ pub fn believe(
     if newest.iter().any(|(index, partition)| leader(before, *index) != partition.leader) {
         round.listing_failure.get_or_insert("some groups of the source have a new coordinator".to_owned());
     }
-    let mut tellers: BTreeMap<Group, Option<(Positions, Option<Arc<str>>)>> = BTreeMap::new();
+    let mut tellers: BTreeMap<Group, Option<(Positions, _)>> = BTreeMap::new();
     for Told { node_id, address, read, view } in answers {
         let is_mistaken = |view: &SourceMetadata| {
             let me = Some(node_id);
