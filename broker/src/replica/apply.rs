@@ -330,7 +330,6 @@ impl ReplicaManager {
             }
             let effects = partition.apply(&mut inner, ReplicaEvent::Assigned { assignment, now_ms });
             partition.abort_copied_transactions(&mut inner);
-            let is_copy = !inner.writable;
             drop(inner);
             for effect in effects {
                 match effect {
@@ -341,8 +340,7 @@ impl ReplicaManager {
                     }
                     ReplicaEffect::Follow { leader, leader_epoch } => {
                         leaderless.extend(partition.log_end_without_leader());
-                        let partition = partition.clone();
-                        to_fetch.push(FetchAssignment { partition, leader, leader_epoch, is_copy })
+                        to_fetch.push(FetchAssignment { partition: partition.clone(), leader, leader_epoch })
                     }
                     _ => {}
                 }

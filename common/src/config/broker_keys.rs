@@ -434,7 +434,7 @@ const KEYS: &[ConfigDef] = &[
         "num.replica.fetchers",
         types::POSITIVE_INT,
         Some("1"),
-        "Connections to each other broker that replication uses. Copies of mirrors get as many again.",
+        "Connections to each other broker that replication uses.",
     ),
     ConfigDef::new(
         "offset.metadata.max.bytes",

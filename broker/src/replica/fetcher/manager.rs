@@ -1,5 +1,4 @@
-//! Desired and running fetchers: one task for each (leader, fetcher id) that has partitions. The copies of mirrors
-//! have fetchers of their own (rules.md#mirror-runtime).
+//! Desired and running fetchers: one task for each (leader, fetcher id) that has partitions.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -66,7 +65,6 @@ impl FetcherContext {
 struct FetcherKey {
     leader: BrokerId,
     fetcher_id: usize,
-    for_copies: bool,
 }
 
 struct Running {
@@ -85,8 +83,6 @@ pub struct FetchAssignment {
     pub partition: Arc<Partition>,
     pub leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
-    /// The partition belongs to a mirror, and takes no writes of clients.
-    pub is_copy: bool,
 }
 
 pub struct FetcherManager {
@@ -117,12 +113,10 @@ impl FetcherManager {
 
     pub fn assign(&self, assignments: Vec<FetchAssignment>) {
         let mut state = self.state.lock();
-        for FetchAssignment { partition, leader, leader_epoch, is_copy } in assignments {
+        for FetchAssignment { partition, leader, leader_epoch } in assignments {
             let id = partition.id();
+            let key = leader.map(|leader| self.key(leader, id));
             let before = state.assigned.get(&id).copied();
-            // A failover moves nothing: the first writes would wait for the long poll of the other fetcher.
-            let stays = before.is_some_and(|key| key.for_copies && Some(key.leader) == leader);
-            let key = leader.map(|leader| self.key(leader, id, is_copy || stays));
             if before != key {
                 self.unassign(&mut state, id);
             }
@@ -155,24 +149,22 @@ impl FetcherManager {
         }
     }
 
-    fn key(&self, leader: BrokerId, id: TopicIdPartition, for_copies: bool) -> FetcherKey {
+    fn key(&self, leader: BrokerId, id: TopicIdPartition) -> FetcherKey {
         let mut hasher = DefaultHasher::new();
         id.hash(&mut hasher);
         let fetchers = self.context.config.num_fetchers.max(1) as u64;
-        FetcherKey { leader, fetcher_id: (hasher.finish() % fetchers) as usize, for_copies }
+        FetcherKey { leader, fetcher_id: (hasher.finish() % fetchers) as usize }
     }
 
     fn start(&self, key: FetcherKey) -> Running {
         let inbox = Arc::new(Inbox::new(self.tasks.shutdown_token().child_token()));
         let fetcher = Fetcher::new(key.leader, self.context.clone(), inbox.clone());
-        let kind = if key.for_copies { "copy" } else { "replica" };
-        let name = format!("{kind}-fetcher-{}-{}", key.leader, key.fetcher_id);
+        let name = format!("replica-fetcher-{}-{}", key.leader, key.fetcher_id);
         self.tasks.spawn(name, fetcher.run());
         Running { inbox, partitions: 0 }
     }
 
-    #[cfg(test)]
-    pub fn fetches_as_copy(&self, id: TopicIdPartition) -> Option<bool> {
-        self.state.lock().assigned.get(&id).map(|key| key.for_copies)
+    pub fn running(&self) -> usize {
+        self.state.lock().running.len()
     }
 }

@@ -79,17 +79,3 @@ async fn a_transaction_that_began_after_the_failover_is_left_to_its_coordinator(
         );
     }
 }
-
-/// rules.md#mirror-runtime.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_has_its_own_fetcher_until_the_first_election_after_its_release() {
-    let cluster = Cluster::start(3, 2).await;
-    let as_copy = || cluster.broker(3).replicas.fetchers.fetches_as_copy(id(0));
-    stop_with_open_transaction(&cluster);
-    assert_eq!(as_copy(), Some(true));
-    until(&cluster.partition(2, 0), "the copy", |status| status.log_end_offset == Offset(3)).await;
-    cluster.commit(vec![release(&cluster), cluster.cut(CutKind::Stopping, 1, 3, 2)]);
-    assert_eq!(as_copy(), Some(true));
-    cluster.commit(vec![Cluster::elect(2)]);
-    assert_eq!(as_copy(), Some(false));
-}
