@@ -4,7 +4,7 @@
 # Tells whether a change has made Kagami slower. OLD_BIN and NEW_BIN are folders with the three programs. Each part
 # measures both builds RUNS times (default 6). The builds take turns at going first, because the first one of a pair
 # often pays for the other. The part `pairs` runs only if named: PAIRS (default 60) short turns of produce and consume
-# show a difference of a few percent on a noisy machine. Needs python3, a C compiler and librdkafka's headers.
+# give the ratio of the CPU times with its interval. Needs python3, a C compiler and librdkafka's headers.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 [ $# -ge 4 ] || { sed -n '2,7s/^# \{0,1\}//p' "$0" >&2; exit 2; }

@@ -39,7 +39,7 @@ for (name, what), by in rows.items():
     ratio = f"{statistics.median(g) / statistics.median(k):.2f}" if k and g and statistics.median(k) else "-"
     print(f"| {name} | {what} | {m(k)} | {m(g)} | {ratio} | {len(k or [])}, {len(g or [])} |")
 
-# Two runs that follow each other meet nearly the same machine. So many such pairs show a difference of a percent.
+# Two runs that follow each other meet nearly the same machine. The interval tells how small a difference the pairs can show.
 paired = [(name, by[base], by[other]) for (name, what), by in rows.items() if what == "CPU s/GB" and len(by.get(base, [])) == len(by.get(other, [])) >= 30]
 if paired: print(f"\n| CPU s/GB, pair by pair | pairs | {other.title()} / {base.title()} | 95 % interval |\n| --- | --- | --- | --- |")
 for name, k, g in paired:

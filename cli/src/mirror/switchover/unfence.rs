@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use protocol::StrBytes;
+use protocol::messages::MetadataRequest;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence, TopicStanding};
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, ListMirrorsRequest};
 use serde_json::json;
@@ -184,11 +185,12 @@ async fn withdraw(
     withdrawal.topics.retain(|topic| !lacking.iter().any(|name| name == topic.name.as_str()));
     let (peer_name, peer_cluster_id) = (text(here), here_id.clone());
     let mut there = peer.session(patience)?;
-    let told = send(&mut there, AlterFenceRequest { peer_cluster_id, peer_name, ..withdrawal }).await?;
-    if told.cluster_id != listed.fence.peer_cluster_id {
+    // Another copy of these topics must keep its own switchover, so the check comes before the change.
+    let told = there.call(MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
+    if told.cluster_id.as_ref() != Some(&listed.fence.peer_cluster_id) {
         return Err(Failure::refused(format!("another cluster answers at the address of {}", peer.name())));
     }
-    Ok(())
+    send(&mut there, AlterFenceRequest { peer_cluster_id, peer_name, ..withdrawal }).await.map(drop)
 }
 
 fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
