@@ -27,6 +27,7 @@ use common::ids::{BrokerEpoch, BrokerId, IncarnationId};
 use common::network::Entrances;
 use common::network::grpc::{Transport, TransportError};
 use common::process::clock::SystemClock;
+use common::process::runtime::SideRuntime;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
 use common::process::telemetry::{Metrics, Status};
@@ -43,7 +44,6 @@ use uuid::Uuid;
 
 use self::cleaning::Cleaning;
 use self::directory_watch::DirectoryWatch;
-use self::mirroring::MirrorRuntime;
 use self::opening::{Bound, Storage, open_logs};
 use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
@@ -64,6 +64,7 @@ use crate::own_rights::OwnRights;
 use crate::replica::controller_link::ControllerLink;
 use crate::replica::fetcher::FetcherConfig;
 use crate::replica::fetcher::leader_endpoint::BrokerConnector;
+use crate::replica::salvage::FollowerSalvage;
 use crate::replica::{ReplicaManager, ReplicaManagerConfig};
 use crate::share::delivery::{ShareDelivery, Surroundings};
 use crate::share::state::ShareCoordinator;
@@ -119,7 +120,7 @@ pub struct BrokerServer {
     groups: Arc<GroupCoordinator>,
     transactions: Arc<TransactionCoordinator>,
     share_coordinator: Arc<ShareCoordinator>,
-    _mirror_runtime: MirrorRuntime,
+    _mirror_runtime: SideRuntime,
     listeners: TaskGroup,
     control: TaskGroup,
     http: TaskGroup,
@@ -163,7 +164,7 @@ impl BrokerServer {
         );
         let replicas = start_replicas(&config, &logs.manager, &channel, &between_brokers, &control);
         let own_rights = OwnRights::of(&config, entrances.tls(&config.inter_broker_listener_name));
-        let mirror_runtime = MirrorRuntime::new().map_err(StartError::Threads)?;
+        let mirror_runtime = mirroring::runtime().map_err(StartError::Threads)?;
         let mirroring = mirroring::start(
             &mirror_runtime,
             &config,
@@ -456,6 +457,7 @@ fn start_replicas(
         topic_settings: topic_settings::resolver(config.clone()),
         replication_rates: topic_settings::replication_rates(config.clone()),
         rack_aware_reads: config.replica_selector_is_rack_aware,
+        salvage: FollowerSalvage::new(mirroring::salvage_directory(config)),
     };
     let deps = ControllerLink::new(channel.clone(), control.clone());
     let replicas = ReplicaManager::new(

@@ -170,6 +170,7 @@ fn mode(mut matches: &ArgMatches, is_json: bool) -> output::Mode {
 
 /// A program that asks for JSON gets JSON also for a command line that cannot be parsed.
 fn wrong_usage(error: clap::Error) -> Failure {
+    let error = common::process::arguments::without_secrets(error);
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     let is_json = words.windows(2).any(|pair| {
         matches!(

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use common::client::Security;
 use common::config::mirror::has_login_secret;
-use common::process::properties_file;
 
 use crate::command_config::{self, BOOTSTRAP_SERVERS};
 use crate::failure::Failure;
@@ -38,10 +37,9 @@ impl Site {
         let mut paths =
             directories().into_iter().map(|directory| directory.join(format!("{name}.properties")));
         let path = paths.find(|path| path.exists()).ok_or_else(|| unknown(name))?;
-        let properties = properties_file::load(&path)
-            .map_err(|error| Failure::usage(format!("cluster {name}: {error}")))?;
-        let key = format!("{BOOTSTRAP_SERVERS} of {}", path.display());
-        let addresses = target::parse(properties.get(BOOTSTRAP_SERVERS).unwrap_or_default(), &key, false)?;
+        let addresses = command_config::addresses(&path, &format!("cluster {name}"))?.ok_or_else(|| {
+            Failure::usage(format!("{BOOTSTRAP_SERVERS} of {} names no address", path.display()))
+        })?;
         Ok(Site { named: Some((name.to_owned(), path)), addresses, are_given: false, client_file: None })
     }
 
@@ -104,9 +102,14 @@ impl Site {
         flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
+    /// The text from which `parse` finds this cluster again: its name, or else all its addresses.
+    pub fn reference(&self) -> String {
+        self.named.as_ref().map_or_else(|| self.bootstrap(), |(name, _)| name.clone())
+    }
+
     /// The flags that name this cluster as the other cluster of a command.
     pub fn as_from(&self) -> String {
-        let from = quoted(&self.named.as_ref().map_or_else(|| self.bootstrap(), |(name, _)| name.clone()));
+        let from = quoted(&self.reference());
         match &self.client_file {
             Some(path) => format!("--from {from} --from-config {}", quoted(&path.to_string_lossy())),
             None => format!("--from {from}"),

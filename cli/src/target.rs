@@ -157,6 +157,11 @@ pub struct Addresses {
 }
 
 pub fn parse(list: &str, flag: &str, are_controllers: bool) -> Result<Addresses, Failure> {
+    // This comes before the split, because a password may hold a comma. With a port, later messages would show it too.
+    if let Some((_, rest)) = list.rsplit_once('@') {
+        let shown = format!("[hidden]@{rest}");
+        return Err(Failure::usage(format!("{flag}: {shown:?} is not HOST:PORT")));
+    }
     let addresses: Vec<String> =
         list.split(',').map(str::trim).filter(|address| !address.is_empty()).map(str::to_owned).collect();
     if addresses.is_empty() {
@@ -176,6 +181,14 @@ pub fn parse(list: &str, flag: &str, are_controllers: bool) -> Result<Addresses,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn threat_a_login_in_an_address_is_refused_and_not_shown() {
+        for list in ["u:canary@host", "u:canary@host:1", "a:1,u:canary,x@canary@host:1"] {
+            let told = parse(list, "-", false).unwrap_err().to_string();
+            assert!(told.contains("[hidden]@host") && !told.contains("canary"), "{told}");
+        }
+    }
 
     #[test]
     fn addresses_need_a_host_and_a_port() {

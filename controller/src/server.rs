@@ -29,6 +29,7 @@ use thiserror::Error;
 use tokio::net::TcpListener;
 
 use crate::api::ApiContext;
+use crate::api::clients::{ClientThreads, Forwarded};
 use crate::api::connection::incoming;
 use crate::api::door::Door;
 use crate::api::mirror_reports::MirrorReports;
@@ -58,6 +59,8 @@ pub enum StartError {
     NodeId { formatted: i32, configured: i32 },
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: std::io::Error },
+    #[error("cannot start threads: {0}")]
+    Threads(std::io::Error),
 }
 
 /// Where a running controller is reached; ports that were given as 0 are filled in.
@@ -76,6 +79,7 @@ pub struct ControllerServer {
     context: Arc<ApiContext>,
     tasks: TaskGroup,
     // Held until the end.
+    _client_threads: ClientThreads,
     _lock: DirectoryLock,
 }
 
@@ -136,6 +140,7 @@ impl ControllerServer {
             None => None,
         };
 
+        let client_threads = ClientThreads::new().map_err(StartError::Threads)?;
         let listener = MetadataListener::new();
         let raft = RaftLog::open(raft_config(&config, &meta, &transport), listener.clone()).await?;
         let tasks = TaskGroup::new();
@@ -172,6 +177,7 @@ impl ControllerServer {
             raft: raft.clone(),
             reports: MirrorReports::default(),
             rivals: Rivals::default(),
+            forwarded: Forwarded::new(&client_threads),
             acls_known_at: Default::default(),
             endpoints: kafka.iter().map(|(endpoint, _, address)| reached_at(endpoint, *address)).collect(),
             shutdown: shutdown.clone(),
@@ -197,6 +203,8 @@ impl ControllerServer {
             let limits = limits(&context.config, in_flight.clone(), all_metrics.network(&endpoint.name));
             let handler = Arc::new(Dispatcher(context.clone()));
             let serving = network::serve(bound, entrance, handler, limits, shutdown.clone());
+            // The task starts on that runtime, and so do its connections.
+            let _entered = client_threads.listeners.handle().enter();
             tasks.spawn_critical(format!("listener {}", endpoint.name), async move {
                 serving.await;
                 Ok::<(), String>(())
@@ -213,7 +221,7 @@ impl ControllerServer {
             listeners = ?addresses.listeners,
             "controller started"
         );
-        Ok(ControllerServer { addresses, context, tasks, _lock: lock })
+        Ok(ControllerServer { addresses, context, tasks, _client_threads: client_threads, _lock: lock })
     }
 
     pub fn addresses(&self) -> &Addresses {
@@ -420,3 +428,6 @@ fn limits(config: &ControllerConfig, in_flight_bytes: InFlightBytes, metrics: Ne
         ..Limits::default()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -24,6 +24,16 @@ in_turn() {
     if ((run % 2)); then "$1" new; "$1" old; else "$1" old; "$1" new; fi
   done
 }
+# The cost of a fresh page changes threefold from second to second on a virtual machine. So both builds meet the same second.
+at_once() {
+  local run builds=(old new) first
+  for ((run = 0; run < ${PAIRS:-60}; run++)); do
+    "$1" "${builds[run % 2]}" &
+    first=$!
+    "$1" "${builds[1 - run % 2]}"
+    wait $first
+  done
+}
 trap 'down old new source' EXIT
 
 produce() {
@@ -75,7 +85,7 @@ for part; do
     start) up old; up new; fill old; fill new ;;
     *) echo "builds.sh: there is no part $part" >&2; exit 2 ;;
   esac
-  if [ "$part" = pairs ]; then RUNS=${PAIRS:-60} in_turn pairs; else in_turn "$part"; fi
+  if [ "$part" = pairs ]; then at_once pairs; else in_turn "$part"; fi
   down old new source
 done
 python3 "$here/ratios.py" "$out" old new

@@ -56,8 +56,8 @@ run() { # NUMBER SECONDS [-Q]: rows "NAME STATUS SECONDS" of the runner's table,
 }
 one() {
   case ",$TESTS_SKIP," in *",$1,"*) return 0;; esac
-  # On a busy machine the tests of share groups may take more than 0.2 s to do nothing.
-  case ${RDK_FULL:+$1} in 017? | 018?) run "$1" $((${RDK_TEST_S:-400} * 4)); return 0;; esac
+  # In quick mode 0082 skips itself. On a busy machine the tests of share groups may take more than 0.2 s to do nothing.
+  case ${RDK_FULL:+$1} in 0082 | 017? | 018?) run "$1" $((${RDK_TEST_S:-400} * 4)); return 0;; esac
   run "$1" "${RDK_TEST_S:-400}" -Q
   awk '$2 == "PASSED" && $3 < 0.2 {found = 1} END {exit !found}' "$O/$1.rows" || return 0
   if [ -n "${RDK_FULL:-}" ]; then run "$1" $((${RDK_TEST_S:-400} * 4))

@@ -32,12 +32,14 @@ pub struct ClusterSpec {
     pub brokers: i32,
     /// Log directories of each broker: `data`, `data-2`...
     pub broker_directories: usize,
-    /// Lines for every node's properties file; they win over the defaults below.
+    /// Lines for every node's properties file; they win over the defaults below. `{id}` stands for the node's id.
     pub properties: BTreeMap<String, String>,
     /// Log directories elsewhere than in the cluster's own directory.
     pub data: BTreeMap<i32, PathBuf>,
     /// Everybody is reached through the front of a link that the test provides (`Cluster::links`).
     pub linked: bool,
+    /// The same for the quorum's listeners alone.
+    pub linked_quorum: bool,
     /// An address of its own unless given.
     pub host: Option<String>,
     /// Of all nodes, beside what they inherit.
@@ -78,6 +80,7 @@ impl ClusterSpec {
             properties: BTreeMap::new(),
             data: BTreeMap::new(),
             linked: false,
+            linked_quorum: false,
             host: None,
             environment: BTreeMap::new(),
             format_arguments: Vec::new(),
@@ -97,6 +100,12 @@ impl ClusterSpec {
     pub fn with(mut self, key: &str, value: &str) -> ClusterSpec {
         self.properties.insert(key.to_owned(), value.to_owned());
         self
+    }
+
+    /// Each broker is in the rack `rack-ID`, and sends a consumer to the replica in the consumer's rack.
+    pub fn with_racks(self) -> ClusterSpec {
+        self.with("broker.rack", "rack-{id}")
+            .with("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector")
     }
 
     pub fn with_environment(mut self, name: &str, value: &str) -> ClusterSpec {
@@ -270,7 +279,8 @@ impl Cluster {
                 set("metrics.listener", format!("{host}:{}", METRICS_PORT + id as u16));
             }
         }
-        lines.extend(self.spec.properties.clone());
+        let own = |value: &String| value.replace("{id}", &id.to_string());
+        lines.extend(self.spec.properties.iter().map(|(key, value)| (key.clone(), own(value))));
         let text: String = lines.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let properties = path.join("node.properties");
         fs::write(&properties, text)?;
@@ -309,7 +319,7 @@ impl Cluster {
     }
 
     fn voters(&self) -> String {
-        let port = QUORUM_PORT + if self.spec.linked { FRONT } else { 0 };
+        let port = QUORUM_PORT + if self.spec.linked || self.spec.linked_quorum { FRONT } else { 0 };
         let voter =
             |index: i32| format!("{}@{}:{}", FIRST_CONTROLLER + index, self.host, port + index as u16);
         (0..self.spec.controllers).map(voter).collect::<Vec<_>>().join(",")

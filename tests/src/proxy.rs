@@ -1,6 +1,9 @@
 //! A TCP link that can be broken: in front of one listener, it forwards, slows down, falls silent, resets,
 //! or refuses. What `tc netem` would do, without its rights.
 
+use std::fs;
+use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -25,6 +28,10 @@ pub enum Link {
     Refused,
     /// A router that is gone: connections are taken, nothing goes through, nothing is said.
     Silent,
+    /// Silent for the connections of one process, and open for all other connections.
+    SilentFor {
+        pid: u32,
+    },
     /// What is asked arrives, no answer comes back.
     NoAnswers,
     /// What is asked does not arrive; what was answered before comes back.
@@ -43,7 +50,7 @@ pub enum Link {
 impl Link {
     fn forwards(self, direction: Direction) -> bool {
         match self {
-            Link::Open | Link::Slow { .. } | Link::Distant { .. } => true,
+            Link::Open | Link::SilentFor { .. } | Link::Slow { .. } | Link::Distant { .. } => true,
             Link::Refused | Link::Silent => false,
             Link::NoAnswers => direction == Direction::Request,
             Link::NoRequests => direction == Direction::Answer,
@@ -115,7 +122,7 @@ async fn serve(listener: TcpListener, address: String, target: String, mut link:
         tokio::select! {
             changed = link.changed() => if changed.is_err() { return },
             accepted = accept(listener.as_ref()) => if let Some(client) = accepted {
-                connections.spawn(connect(client, target.clone(), link.clone()));
+                connections.spawn(connect_unless_silenced(client, target.clone(), link.clone()));
             }
         }
     }
@@ -126,6 +133,48 @@ async fn accept(listener: Option<&TcpListener>) -> Option<TcpStream> {
         Some(listener) => listener.accept().await.ok().map(|(stream, _)| stream),
         None => std::future::pending().await,
     }
+}
+
+/// While the link is silent for the client's process, nothing drives the connection. So its bytes are late, not lost.
+async fn connect_unless_silenced(client: TcpStream, target: String, mut link: watch::Receiver<Link>) {
+    let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) else { return };
+    let mut connection = pin!(connect(client, target, link.clone()));
+    let mut is_silent = is_silenced(&mut link, from, to).await;
+    loop {
+        let changed = async {
+            link.changed().await.ok()?;
+            Some(is_silenced(&mut link, from, to).await)
+        };
+        tokio::select! {
+            biased;
+            verdict = changed => match verdict {
+                Some(verdict) => is_silent = verdict,
+                None => return,
+            },
+            () = &mut connection, if !is_silent => return,
+        }
+    }
+}
+
+async fn is_silenced(link: &mut watch::Receiver<Link>, from: SocketAddr, to: SocketAddr) -> bool {
+    let now = *link.borrow_and_update();
+    let Link::SilentFor { pid } = now else { return false };
+    matches!(spawn_blocking(move || has_socket(pid, from, to)).await, Ok(Some(true)))
+}
+
+/// All processes connect from the same address, so only the kernel knows whose socket this is. `None`: the kernel does
+/// not tell, for example because the socket or the process has gone.
+fn has_socket(pid: u32, from: SocketAddr, to: SocketAddr) -> Option<bool> {
+    let listed = |address| match address {
+        SocketAddr::V4(it) => Some(format!("{:08X}:{:04X}", u32::from_ne_bytes(it.ip().octets()), it.port())),
+        SocketAddr::V6(_) => None,
+    };
+    let ends = format!("{} {}", listed(from)?, listed(to)?);
+    let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
+    let inode = sockets.lines().find(|line| line.contains(&ends))?.split_whitespace().nth(9)?;
+    let name = format!("socket:[{inode}]");
+    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
+    Some(files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it.to_str() == Some(name.as_str()))))
 }
 
 async fn connect(client: TcpStream, target: String, link: watch::Receiver<Link>) {
@@ -265,6 +314,20 @@ mod tests {
     async fn ask(stream: &mut TcpStream, byte: u8) -> std::io::Result<u8> {
         stream.write_all(&[byte]).await?;
         stream.read_u8().await
+    }
+
+    #[tokio::test]
+    async fn a_link_falls_silent_for_one_process() -> Result<()> {
+        let host = cluster_host();
+        let (front, back) = (format!("{host}:7001"), format!("{host}:7002"));
+        echo(&back).await?;
+        let proxy = Proxy::start(&front, &back).await?;
+        proxy.set(Link::SilentFor { pid: std::process::id() });
+        let mut stream = TcpStream::connect(&front).await?;
+        assert!(timeout(SHORT, ask(&mut stream, 1)).await.is_err());
+        proxy.set(Link::SilentFor { pid: std::os::unix::process::parent_id() });
+        assert_eq!(timeout(LONG, stream.read_u8()).await??, 1);
+        Ok(())
     }
 
     #[tokio::test]

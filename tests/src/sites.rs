@@ -17,7 +17,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::Client;
-use crate::cluster::{Cluster, ClusterSpec, binary, signal};
+use crate::cluster::{Cluster, ClusterSpec, LinkKind, binary, signal};
 use crate::fault::Faults;
 use crate::process::{Group, Outcome};
 use crate::proxy::{Link, Proxy};
@@ -34,6 +34,8 @@ pub struct Sites {
     directory: TempDir,
     /// Each with the site and the id of the broker that it leads to.
     links: Vec<(&'static str, i32, Proxy)>,
+    /// In front of each controller, if the site has `ClusterSpec::linked_quorum`.
+    quorum_links: Vec<(&'static str, Proxy)>,
 }
 
 /// A broker's `mirror.salvage.dir`.
@@ -44,7 +46,8 @@ pub fn salvage_directory(cluster: &Cluster, broker: i32) -> PathBuf {
 impl Sites {
     /// Returns the clusters of paris and of berlin too. All their brokers serve.
     pub async fn start(paris: ClusterSpec, berlin: ClusterSpec) -> Result<(Sites, Cluster, Cluster)> {
-        let mut sites = Sites { directory: TempDir::with_prefix("kagami-sites-")?, links: Vec::new() };
+        let directory = TempDir::with_prefix("kagami-sites-")?;
+        let mut sites = Sites { directory, links: Vec::new(), quorum_links: Vec::new() };
         let paris = sites.launch(PARIS, BERLIN, paris).await?;
         let berlin = sites.launch(BERLIN, PARIS, berlin).await?;
         for cluster in [&paris, &berlin] {
@@ -63,7 +66,13 @@ impl Sites {
         let session_ms = if spec.brokers == 1 { "9000" } else { "4000" };
         spec.properties.entry("broker.session.timeout.ms".to_owned()).or_insert(session_ms.to_owned());
         let own_salvage = spec.properties.get("mirror.salvage.dir").cloned();
+        let linked_quorum = spec.linked_quorum;
         let mut cluster = Cluster::format(spec)?;
+        for link in cluster.links() {
+            if linked_quorum && link.kind == LinkKind::Quorum {
+                self.quorum_links.push((site, Proxy::start(&link.front, &link.back).await?));
+            }
+        }
         for id in cluster.brokers() {
             let near = cluster.broker_address(id);
             let [back, front] =
@@ -126,6 +135,11 @@ impl Sites {
     pub fn set_link_to(&self, site: &str, broker: i32, link: Link) {
         let links = self.links.iter().filter(|(to, id, _)| (*to, *id) == (site, broker));
         links.for_each(|(.., proxy)| proxy.set(link));
+    }
+
+    /// Changes the way to all controllers of a site. Brokers and controllers share that way.
+    pub fn set_quorum_link(&self, site: &str, link: Link) {
+        self.quorum_links.iter().filter(|(of, _)| *of == site).for_each(|(_, proxy)| proxy.set(link));
     }
 
     /// Runs `kagami LINE` without a terminal. A shell reads the line, so quotes work.

@@ -319,7 +319,8 @@ async fn full_rounds(image: &MetadataImage, peers: &Peers, now_ms: i64) -> FullR
     if image.mirrors.is_empty() {
         return rounds;
     }
-    let ask = |broker: &BrokerId| peers.call(*broker, DescribeMirrorsRequest::default().into(), PEER_TIMEOUT);
+    let request = DescribeMirrorsRequest { summary_only: true, ..Default::default() };
+    let ask = |broker: &BrokerId| peers.call(*broker, request.clone().into(), PEER_TIMEOUT);
     let asked: Vec<_> = image.brokers.keys().map(ask).collect();
     for answer in join_all(asked).await {
         if let Ok(Response::DescribeMirrors(answer)) = answer {

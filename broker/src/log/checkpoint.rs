@@ -40,7 +40,7 @@ fn write_beside(
 ) -> Result<(), LogError> {
     let file = disk::open(temporary)?;
     disk::set_length(&file, temporary, 0)?;
-    disk::write_at(&file, temporary, content, 0)?;
+    disk::write_at(&file, || temporary, content, 0)?;
     if durability == Durability::Power {
         disk::sync(&file, temporary)?;
     }

@@ -45,6 +45,12 @@ impl Checkpoints {
         all.iter().any(|offsets| offsets.contains_key(name))
     }
 
+    /// How far a log went at an orderly stop, at least. If one checkpoint is lost, the other still tells.
+    pub fn closed_at(&self, name: &TopicPartition) -> Offset {
+        let noted = self.recovery_points.get(name).max(self.high_watermarks.get(name));
+        noted.copied().unwrap_or(Offset::ZERO)
+    }
+
     pub fn of(&self, name: &TopicPartition) -> Noted {
         let offset = |offsets: &ByName| offsets.get(name).copied().unwrap_or(Offset::ZERO);
         Noted {

@@ -70,8 +70,15 @@ pub(crate) fn open_existing(path: &Path) -> Result<File, LogError> {
     opened.map_err(|error| LogError::io("open", path, error))
 }
 
-pub(crate) fn write_at(file: &File, path: &Path, bytes: &[u8], position: u64) -> Result<(), LogError> {
-    let written = match before(Step::Write, path) {
+/// Each append comes here, so only a failure builds the `path`.
+pub(crate) fn write_at<P: AsRef<Path>>(
+    file: &File,
+    path: impl Fn() -> P,
+    bytes: &[u8],
+    position: u64,
+) -> Result<(), LogError> {
+    let allowed = if cfg!(test) { before(Step::Write, path().as_ref()) } else { Ok(()) };
+    let written = match allowed {
         Ok(()) => file.write_all_at(bytes, position),
         Err(error) => {
             #[cfg(test)]
@@ -79,13 +86,13 @@ pub(crate) fn write_at(file: &File, path: &Path, bytes: &[u8], position: u64) ->
             Err(error)
         }
     };
-    written.map_err(|error| LogError::io("write", path, error))
+    written.map_err(|error| LogError::io("write", path().as_ref(), error))
 }
 
 /// Writes at `end`, where the file ends. If space runs out half way, the file ends there again: a start would take the
 /// rest for entries, or for damage.
 pub(crate) fn append_at(file: &File, path: &Path, bytes: &[u8], end: u64) -> Result<(), LogError> {
-    let written = write_at(file, path, bytes, end);
+    let written = write_at(file, || path, bytes, end);
     if written.as_ref().is_err_and(LogError::is_exhausted) {
         set_length(file, path, end)?;
     }

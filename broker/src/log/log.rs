@@ -68,6 +68,8 @@ pub struct Log {
     pub(super) recovery: Option<Box<RecoveryReport>>,
     /// As the partition last told; for pruning only.
     pub(super) high_watermark: AtomicI64,
+    /// The offset of a mirror's newest cut, as the partition last told; 0 without one.
+    pub(super) mirror_cut: AtomicI64,
 }
 
 impl Log {
@@ -121,7 +123,10 @@ impl Log {
 
     /// Below it every transaction is decided, and seen to be so below `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        let undecided = self.producers.first_undecided_offset(high_watermark);
+        // The other cluster may never have seen a transaction that lies below both offsets. Then no marker comes, and
+        // no reader needs one (rules.md#copied-transactions-end).
+        let from = Offset(self.log_start.min(self.mirror_cut.load(Ordering::Relaxed)));
+        let undecided = self.producers.first_undecided_reaching(from, high_watermark);
         // What lies below the log start is out of sight; a transaction that began there holds the start.
         undecided.map_or(high_watermark, |first| first.max(Offset(self.log_start)).min(high_watermark))
     }
@@ -184,6 +189,11 @@ impl Log {
     /// Called as the high watermark moves; what only waited for it is forgotten with the next marker.
     pub fn note_high_watermark(&self, high_watermark: Offset) {
         self.high_watermark.store(high_watermark.0, Ordering::Relaxed);
+    }
+
+    /// The image keeps the cuts, so the partition tells this again after each start.
+    pub fn note_mirror_cut(&self, offset: Offset) {
+        self.mirror_cut.store(offset.0, Ordering::Relaxed);
     }
 
     pub fn is_offline(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The marker of a log that the broker made in place of a lost log. Such a log is empty, but the partition may not be.
+//! The marker of a log that has lost records, or that replaces a lost log. The partition may have more than this log.
 //! The marker is a file, so that the broker still knows that after its next restart.
 
 use std::path::Path;

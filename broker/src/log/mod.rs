@@ -47,6 +47,7 @@ mod recovery;
 mod reopened;
 mod replaced_files;
 mod retention;
+mod room;
 mod salvage;
 mod scanner;
 mod segment;

@@ -122,6 +122,7 @@ impl Log {
             retired: false,
             recovery: None,
             high_watermark: AtomicI64::new(0),
+            mirror_cut: AtomicI64::new(0),
         };
         if epochs_damaged {
             log.epochs_from_batches()?;

@@ -102,6 +102,10 @@ impl ProducerEntry {
         self.batches[REMEMBERED_BATCHES - 1].as_ref()
     }
 
+    fn last_data_offset(&self) -> Option<Offset> {
+        self.last_batch().map(|batch| batch.last_offset)
+    }
+
     pub fn last_sequence(&self) -> i32 {
         self.last_batch().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
@@ -149,6 +153,7 @@ pub(crate) struct LastRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct CompletedTransaction {
     first_offset: Offset,
+    last_data_offset: Option<Offset>,
     last_offset: Offset,
 }
 
@@ -245,6 +250,7 @@ impl ProducerState {
             .producers
             .entry(batch.producer_id)
             .or_insert_with(|| ProducerEntry::new(batch.producer_epoch));
+        let last_data_offset = entry.last_data_offset();
         // An older epoch here comes from a leader that knew better, or a source that lies: data stays
         // data, but the state never goes back.
         if batch.producer_epoch > entry.producer_epoch {
@@ -256,7 +262,11 @@ impl ProducerState {
                 entry.last_timestamp_ms = batch.timestamp_ms;
                 let first_offset = entry.transaction_first_offset.take()?;
                 self.open.remove(&first_offset);
-                self.unreplicated.push(CompletedTransaction { first_offset, last_offset: batch.last_offset });
+                self.unreplicated.push(CompletedTransaction {
+                    first_offset,
+                    last_data_offset,
+                    last_offset: batch.last_offset,
+                });
                 let last_stable_offset =
                     self.open.keys().next().copied().unwrap_or(Offset(batch.last_offset.0 + 1));
                 (!commit).then_some(AbortedTransaction {
@@ -318,13 +328,25 @@ impl ProducerState {
 
     /// First offset of a transaction that readers below `high_watermark` cannot see decided.
     pub fn first_undecided_offset(&self, high_watermark: Offset) -> Option<Offset> {
+        self.first_undecided_reaching(Offset::ZERO, high_watermark)
+    }
+
+    /// The same without the transactions whose records all lie below `from`.
+    pub(super) fn first_undecided_reaching(&self, from: Offset, high_watermark: Offset) -> Option<Offset> {
+        let reaches =
+            |first: Offset, last: Option<Offset>| first >= from || last.is_none_or(|last| last >= from);
+        let open = self
+            .open_transactions()
+            .find(|(first, id)| reaches(*first, self.get(*id).and_then(ProducerEntry::last_data_offset)))
+            .map(|(first, _)| first);
         let waiting = self
             .unreplicated
             .iter()
             .filter(|completed| completed.last_offset >= high_watermark)
+            .filter(|completed| reaches(completed.first_offset, completed.last_data_offset))
             .map(|completed| completed.first_offset)
             .min();
-        match (self.first_open_offset(), waiting) {
+        match (open, waiting) {
             (Some(open), Some(waiting)) => Some(open.min(waiting)),
             (open, waiting) => open.or(waiting),
         }
@@ -358,7 +380,7 @@ impl ProducerState {
     pub(crate) fn last_records(&self) -> HashMap<ProducerId, LastRecord> {
         self.entries()
             .map(|(producer_id, entry)| {
-                let data_offset = entry.last_batch().map(|batch| batch.last_offset);
+                let data_offset = entry.last_data_offset();
                 (producer_id, LastRecord { data_offset, producer_epoch: entry.producer_epoch })
             })
             .collect()

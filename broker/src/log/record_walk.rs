@@ -83,6 +83,8 @@ fn walk<S: ByteSource>(
     if source.at_end()? { Ok(()) } else { Err(WalkError::TooMany { count }) }
 }
 
+// Inlined, the position and the results stay in registers.
+#[inline(always)]
 fn walk_record<S: ByteSource>(source: &mut S, index: i32) -> Result<RecordPlace, WalkError> {
     let malformed = |reason| WalkError::Malformed { index, reason };
     let start = source.position();
@@ -161,7 +163,7 @@ trait ByteSource {
     fn at_end(&mut self) -> Result<bool, WalkError>;
 
     /// Zigzag, at most five bytes.
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self, index: i32) -> Result<i32, WalkError> {
         let first = self.byte(index)?;
         if first < 0x80 {
@@ -182,7 +184,7 @@ trait ByteSource {
     }
 
     /// Zigzag, at most ten bytes.
-    #[inline]
+    #[inline(always)]
     fn varlong(&mut self, index: i32) -> Result<i64, WalkError> {
         let mut value = 0_u64;
         for shift in (0..70).step_by(7) {

@@ -19,12 +19,13 @@ use super::disk;
 use super::error::LogError;
 use super::read::LogSlice;
 use super::reopened::Reopened;
+use super::room::{Promise, Reserve};
 use super::tail::{Tail, TailError, Tally};
 
 const PARTIAL: &str = "partial";
 const COPY_BYTES: usize = 1 << 20;
-/// The logs may lie on the same disk. A file leaves them as much room as the file takes, but no more than this.
-const RESERVE_BYTES: u64 = 1 << 30;
+/// Stands in the name of a follower's file. No mirror has made that cut.
+const NO_ASSOCIATION: Association = Association(0);
 
 impl Tail {
     /// Blocks until the batches are durable in a file below `root`. The file begins with the batches of the committed
@@ -35,15 +36,30 @@ impl Tail {
         association: Association,
         stop: &CancellationToken,
     ) -> Result<CutDetail, TailError> {
+        self.save_leaving(Reserve::Usual, root, association, stop)
+    }
+
+    /// The same before a follower truncates. Nobody has asked for this file, so it leaves the logs more room.
+    pub fn save_unasked(&self, root: &Path, stop: &CancellationToken) -> Result<CutDetail, TailError> {
+        self.save_leaving(Reserve::Large, root, NO_ASSOCIATION, stop)
+    }
+
+    fn save_leaving(
+        &self,
+        reserve: Reserve,
+        root: &Path,
+        association: Association,
+        stop: &CancellationToken,
+    ) -> Result<CutDetail, TailError> {
         let directory = root.join(format!("{}-{}", self.log.topic(), self.log.id().partition));
         // `root` may lie outside the log directories, where nothing else keeps other users from the records.
         let made = fs::DirBuilder::new().recursive(true).mode(0o750).create(&directory);
         made.map_err(|error| LogError::io("create", &directory, error))?;
         remove_partial_files(&directory)?;
         let reopened = self.reopened(&|| stop.is_cancelled())?;
-        check_room(&directory, reopened.bytes + self.bytes()?)?;
+        let promise = Promise::ask(&directory, reopened.bytes + self.bytes()?, reserve)?;
         let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
-        let named = self.copy_to(&partial, &reopened, stop).and_then(|(detail, digest)| {
+        let named = self.copy_to(&partial, &reopened, promise, stop).and_then(|(detail, digest)| {
             let first = reopened.first_offset.unwrap_or(self.from);
             let path = directory.join(format!("{:020}.{}.{digest:016x}.log", first.0, association.0));
             if !path.exists() {
@@ -67,6 +83,7 @@ impl Tail {
         &self,
         path: &Path,
         reopened: &Reopened,
+        mut promise: Promise<'_>,
         stop: &CancellationToken,
     ) -> Result<(CutDetail, u64), TailError> {
         let file = disk::open(path)?;
@@ -81,8 +98,9 @@ impl Tail {
         };
         let mut write = |bytes: &[u8]| -> Result<(), TailError> {
             digest.update(bytes);
-            disk::write_at(&file, path, bytes, position)?;
+            disk::write_at(&file, || path, bytes, position)?;
             position += bytes.len() as u64;
+            promise.release(bytes.len() as u64);
             Ok(())
         };
         if let Some(first) = reopened.first_offset {
@@ -108,17 +126,4 @@ fn remove_partial_files(directory: &Path) -> Result<(), LogError> {
     let entries = fs::read_dir(directory).map_err(|error| LogError::io("list", directory, error))?;
     let is_partial = |path: &PathBuf| path.extension().is_some_and(|extension| extension == PARTIAL);
     entries.flatten().map(|entry| entry.path()).filter(is_partial).try_for_each(|path| disk::remove(&path))
-}
-
-fn check_room(directory: &Path, bytes: u64) -> Result<(), TailError> {
-    // If the file system does not tell its size, the write finds out.
-    let Some(disk) = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0) else {
-        return Ok(());
-    };
-    let (free, needed) = (disk.f_bavail.saturating_mul(disk.f_frsize), bytes + bytes.min(RESERVE_BYTES));
-    if free < needed {
-        Err(TailError::NoRoom { directory: directory.to_owned(), free, needed })
-    } else {
-        Ok(())
-    }
 }

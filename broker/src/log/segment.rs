@@ -165,7 +165,7 @@ impl Segment {
         index_interval_bytes: u32,
     ) -> Result<(), LogError> {
         let file = self.file()?;
-        disk::write_at(&file, &self.path(LOG), bytes, self.size_bytes)?;
+        disk::write_at(&file, || self.path(LOG), bytes, self.size_bytes)?;
         for header in batches {
             self.note_batch(header, index_interval_bytes)?;
         }

@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering;
 use common::ids::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition};
 use parking_lot::Mutex;
 
-use super::checkpoint::{Durability, RECOVERY_POINT_CHECKPOINT, replace_file, write_offsets};
+use super::checkpoint::{
+    Durability, HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, replace_file, write_offsets,
+};
 use super::checkpoints::{Checkpoints, Noted};
 use super::config::LogConfig;
 use super::directory::LogDirectory;
@@ -17,6 +19,7 @@ use super::disk;
 use super::error::LogError;
 use super::future::{COMPLETE, FUTURE, FoundFuture, found_future, parse_aside, settle_moves};
 use super::log::{Log, OpenState};
+use super::lost;
 use super::manager::{LogManagerConfig, RefusedLog};
 use super::partition_metadata::PartitionMetadata;
 use super::recovery::RecoveryReport;
@@ -196,31 +199,30 @@ fn open_directory(
     }
     // After an orderly stop the checkpoints name every log that held something.
     let found: HashSet<&TopicPartition> = candidates.iter().map(|candidate| &candidate.name).collect();
-    let noted = checkpoints.recovery_points.keys().filter(|name| clean && !found.contains(name));
-    let missing = noted.map(|name| (path.to_path_buf(), name.clone())).collect();
+    let noted: HashSet<&TopicPartition> =
+        checkpoints.recovery_points.keys().chain(checkpoints.high_watermarks.keys()).collect();
+    let is_missing =
+        |name: &TopicPartition| clean && !found.contains(name) && checkpoints.closed_at(name).0 > 0;
+    let missing = noted
+        .into_iter()
+        .filter(|name| is_missing(name))
+        .map(|name| (path.to_path_buf(), name.clone()))
+        .collect();
+    // Each orderly stop writes this file. Without the file, the broker cannot tell whether a log is gone.
+    opened.clean_shutdown &= path.join(HIGH_WATERMARK_CHECKPOINT).exists();
     let candidates = without_copies(directory, candidates, &checkpoints, opened)?;
     let results = open_all(&candidates, directory, config, &checkpoints, clean, now_ms);
     let opened_logs = candidates.iter().zip(&results).filter_map(|(candidate, result)| match result {
         Some(Ok(log)) => Some((&candidate.name, log.read().recovery_point())),
         _ => None,
     });
-    let has_lost = |(candidate, log): (&Candidate, &SharedLog)| {
-        let (log, noted) = (log.read(), checkpoints.recovery_points.get(&candidate.name));
-        let lost = log.recovery_report().is_some_and(RecoveryReport::has_lost_batches)
-            || noted.is_some_and(|noted| log.log_end_offset() < *noted);
-        if lost {
-            tracing::warn!(log = %candidate.path.display(), log_end = %log.log_end_offset(), recovery_point = ?noted,
-                "after an orderly stop the log lacks what was on disk");
+    for (candidate, result) in candidates.iter().zip(&results) {
+        if let Some(Ok(log)) = result
+            && mark_if_shortened(candidate, &log.read(), &checkpoints, clean)?
+        {
+            // It is no replica any more that others may count on (KIP-966).
+            opened.clean_shutdown = false;
         }
-        lost
-    };
-    let logs = candidates.iter().zip(&results).filter_map(|(candidate, result)| match result {
-        Some(Ok(log)) => Some((candidate, log)),
-        _ => None,
-    });
-    // It is no replica any more that others may count on (KIP-966).
-    if clean && logs.filter(|found| has_lost(*found)).count() > 0 {
-        opened.clean_shutdown = false;
     }
     lower_recovery_points(path, checkpoints.recovery_points.clone(), opened_logs)?;
     for (candidate, result) in candidates.iter().zip(results) {
@@ -255,6 +257,32 @@ fn open_directory(
     disk::remove(&path.join(CLEAN_SHUTDOWN))?;
     disk::sync_directory(path)?;
     Ok(missing)
+}
+
+/// Whether the log lacks what was on disk. The marker must come before the checkpoints forget the former end.
+fn mark_if_shortened(
+    candidate: &Candidate,
+    log: &Log,
+    checkpoints: &Checkpoints,
+    clean: bool,
+) -> Result<bool, LogError> {
+    // After a crash a torn end is normal, and only what lies below the recovery point was on disk.
+    let is_torn = clean && log.recovery_report().is_some_and(RecoveryReport::has_lost_batches);
+    let name = &candidate.name;
+    let on_disk = if clean { checkpoints.closed_at(name) } else { checkpoints.of(name).recovery_point };
+    if !is_torn && log.log_end_offset() >= on_disk {
+        return Ok(false);
+    }
+    tracing::warn!(log = %candidate.path.display(), log_end = %log.log_end_offset(), %on_disk,
+        "the log lacks what was on disk");
+    match lost::mark(&candidate.path) {
+        // A broker must start on a full disk too.
+        Err(error) if error.is_exhausted() => {
+            tracing::warn!(%error, "cannot mark the log that has lost records")
+        }
+        other => other?,
+    }
+    Ok(true)
 }
 
 /// Folders that somebody has copied name the partition of their original. The checkpoints of the directory tell the

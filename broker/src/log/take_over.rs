@@ -56,6 +56,7 @@ impl Log {
         self.config = old.config.clone();
         self.epochs.take_over(&old.epochs);
         self.producers = old.producers.clone();
+        self.note_mirror_cut(Offset(old.mirror_cut.load(Ordering::Relaxed)));
         self.note_compacted(old.compacted_end)?;
         self.cleaned_to = old.cleaned_to;
         if old.replaces_lost_log() {

@@ -328,6 +328,7 @@ impl ReplicaManager {
             if inner.offline {
                 continue;
             }
+            inner.log.read().note_mirror_cut(cut::newest_offset(&replica.partition.mirror.cuts));
             let effects = partition.apply(&mut inner, ReplicaEvent::Assigned { assignment, now_ms });
             partition.abort_copied_transactions(&mut inner);
             drop(inner);

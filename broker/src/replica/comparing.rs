@@ -65,6 +65,8 @@ impl Partition {
         };
         match compared {
             Ok(None) => Compared::Ask,
+            // After a restart the high watermark is old, so records above it may have been acknowledged too.
+            Ok(Some(end)) if !self.has_tried_to_save(&mut inner, end) => Compared::Pause,
             Ok(Some(end)) => match self.cut_to_agreement(&mut inner, end) {
                 Ok(()) => Compared::Agrees { log: inner.log.clone(), cut },
                 Err(error) => self.comparison_failed(&mut inner, &error),

@@ -53,6 +53,11 @@ pub fn plan(cuts: &[Cut], last_applied: Option<CutId>, replica: CutReplica) -> O
     Some(CutPlan { truncate_to, loss, note })
 }
 
+/// Where the log last went over from one cluster's writes to another's. 0 if no mirror has made a cut.
+pub fn newest_offset(cuts: &[Cut]) -> Offset {
+    cuts.iter().rfind(|cut| cut.kind != CutKind::Loss).map_or(Offset::ZERO, |cut| cut.offset)
+}
+
 /// The markers that the leader of a writable partition owes: an ABORT for each open transaction that was copied.
 /// `epoch_at` gives the leader epoch of the batch at an offset, if the log still knows that epoch.
 pub fn owed_markers(
@@ -153,6 +158,12 @@ mod tests {
         let expected =
             CutPlan { truncate_to: Some(Offset(50)), loss: Some(LossPart::Follows), note: CutId(30) };
         assert_eq!(missed, Some(expected));
+    }
+
+    #[test]
+    fn a_loss_is_no_cut_of_a_mirror() {
+        assert_eq!(newest_offset(&[cut(10, 50), cut(20, 70), loss(30, 80)]), Offset(70));
+        assert_eq!(newest_offset(&[loss(30, 80)]), Offset::ZERO);
     }
 
     #[test]

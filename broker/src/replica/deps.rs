@@ -38,7 +38,7 @@ pub struct ReplicaLogEnd {
     pub log_end: Offset,
     /// Where the newest epochs begin, in ascending order.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The log that was here is gone, and nothing has come in its place yet.
+    /// The log has lost records or replaces a lost log, and the replica has not been in sync since.
     pub is_new: bool,
 }
 

@@ -168,6 +168,9 @@ impl Partition {
             let forgotten = inner.log.write().forget_empty_epochs()?;
             return Ok(if forgotten { Progress::Continue } else { Progress::Pause });
         }
+        if target < local.high_watermark && !self.has_tried_to_save(inner, target) {
+            return Ok(Progress::Pause);
+        }
         info!(partition = %self, ?diverging, log_end_offset = %local.log_end_offset, %target,
             high_watermark = %local.high_watermark, "log diverges from the leader's: truncates");
         let cut = inner.log.cut(|log| log.truncate_to(target));

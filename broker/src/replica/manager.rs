@@ -21,6 +21,7 @@ use super::fetch_session::FetchSession;
 use super::partition::Partition;
 use super::permits::TransactionStep;
 use super::purgatory::{FetchWatch, ProduceWait};
+use super::salvage::FollowerSalvage;
 use super::session_cache::{SessionCache, SessionLimits};
 use super::state::{IsrOutcome, ReplicaEvent};
 use super::throttle::{Throttle, ThrottledReplicas, UNLIMITED};
@@ -80,6 +81,8 @@ pub struct ReplicaManagerConfig {
     pub replication_rates: ResolveReplicationRates,
     /// `replica.selector.class` sends consumers to replicas in their rack (KIP-392).
     pub rack_aware_reads: bool,
+    /// `mirror.salvage.dir`
+    pub salvage: FollowerSalvage,
 }
 
 /// Partitions over all fetch sessions: bounds their memory at some tens of MiB.

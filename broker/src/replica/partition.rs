@@ -18,6 +18,7 @@ use super::error::{PartitionError, WaitFailure};
 use super::manager::Context;
 use super::permits::Permits;
 use super::purgatory::{FetchWatch, Interest, ProduceWaiters, Watchers};
+use super::salvage::Saving;
 use super::state::*;
 use super::{IsrProposalItem, LossCut, ReplicaLogEnd};
 use crate::log::{AppendError, LogError, SharedLog};
@@ -91,7 +92,9 @@ pub(super) struct Inner {
     /// An unclean election that this replica has missed (the id of its LOSS): before it fetches it compares its log
     /// with the leader's.
     pub(super) compares_for: Option<CutId>,
-    /// Others counted on a log that was gone, so the broker made an empty log. The replica has not been in sync since.
+    /// The salvage file that a follower's next truncation waits for.
+    pub(super) saving: Option<Saving>,
+    /// The log has lost records, or replaces a log that others counted on. The replica has not been in sync since.
     replaces_lost_log: bool,
 }
 
@@ -128,6 +131,7 @@ impl Partition {
             version: 0,
             tenure: LeaderEpoch::UNKNOWN,
             compares_for: None,
+            saving: None,
             replaces_lost_log,
         };
         Partition { id, topic, context, inner: Mutex::new(inner), changed: Notify::new() }
@@ -315,7 +319,7 @@ impl Partition {
             log_start: log.log_start_offset(),
             log_end,
             epochs: log.newest_epochs(EPOCHS_TOLD).to_vec(),
-            is_new: inner.replaces_lost_log && batch_epoch == LeaderEpoch::UNKNOWN,
+            is_new: inner.replaces_lost_log,
         })
     }
 

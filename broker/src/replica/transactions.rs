@@ -8,7 +8,7 @@ use super::append::Append;
 use super::cut::owed_markers;
 use super::error::{AppendFailure, PartitionError};
 use super::partition::{Inner, Partition};
-use super::permits::{Intent, Marker, Permit, TransactionStep};
+use super::permits::{Intent, Marker, Permit, Producer, TransactionStep};
 use crate::log::AppendOrigin;
 
 impl Partition {
@@ -45,7 +45,10 @@ impl Partition {
             return Ok(None);
         }
         // Before the cut a needless marker would be a record that exists only here, and would hold up the mirror.
-        if inner.writable || has_open_transaction(inner, marker.producer.id) {
+        // Between transactions any client can raise a producer's epoch here. The log would then refuse a needless
+        // marker for ever, and the transaction would never end.
+        let takes_needless = inner.writable && !has_newer_epoch(inner, marker.producer);
+        if takes_needless || has_open_transaction(inner, marker.producer.id) {
             self.append_marker(inner, marker)?;
         }
         Ok(Some((leader_epoch, inner.state.log_end_offset())))
@@ -96,6 +99,10 @@ impl Partition {
 
 fn has_open_transaction(inner: &Inner, producer: ProducerId) -> bool {
     inner.log.read().producer(producer).is_some_and(|known| known.transaction_first_offset.is_some())
+}
+
+fn has_newer_epoch(inner: &Inner, producer: Producer) -> bool {
+    inner.log.read().producer(producer.id).is_some_and(|known| known.producer_epoch > producer.epoch)
 }
 
 /// Whether the partition's present mirror has cut the log. A cut raises the leader epoch, so only an image with the

@@ -9,7 +9,7 @@ use std::time::Duration;
 use common::client::Security;
 use common::config::BrokerConfig;
 use common::process::clock::SystemClock;
-use tokio::runtime::{Builder, Handle, Runtime};
+use common::process::runtime::SideRuntime;
 
 use crate::metadata::{ControllerChannel, MetadataCache};
 use crate::mirror::manager::MirrorManagerConfig;
@@ -22,31 +22,12 @@ use crate::replica::ReplicaManager;
 /// Fetching from a source is I/O and a checksum; two threads take more than one network brings.
 const THREADS: usize = 2;
 
-/// Ends in the background: a runtime must not be dropped where its drop would block.
-pub struct MirrorRuntime(Option<Runtime>);
-
-impl MirrorRuntime {
-    pub fn new() -> io::Result<MirrorRuntime> {
-        let runtime =
-            Builder::new_multi_thread().worker_threads(THREADS).thread_name("mirror").enable_all().build()?;
-        Ok(MirrorRuntime(Some(runtime)))
-    }
-
-    fn handle(&self) -> Handle {
-        self.0.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
-    }
-}
-
-impl Drop for MirrorRuntime {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
+pub fn runtime() -> io::Result<SideRuntime> {
+    SideRuntime::new("mirror", THREADS)
 }
 
 /// Directly in a log directory, the files would lie among the segments, and the next start would refuse that log.
-fn salvage_directory(config: &BrokerConfig) -> PathBuf {
+pub(super) fn salvage_directory(config: &BrokerConfig) -> PathBuf {
     let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
     let given = &config.mirror_salvage_dir;
     let holds_logs = config.log_dirs.iter().any(|directory| real(directory) == real(given));
@@ -54,7 +35,7 @@ fn salvage_directory(config: &BrokerConfig) -> PathBuf {
 }
 
 pub fn start(
-    runtime: &MirrorRuntime,
+    runtime: &SideRuntime,
     config: &BrokerConfig,
     cluster_id: &str,
     cache: &Arc<MetadataCache>,
@@ -88,7 +69,7 @@ pub fn start(
     };
     let clock = Arc::new(SystemClock::new());
     Mirroring::start(
-        &runtime.handle(),
+        runtime.handle(),
         manager_config,
         cache.clone(),
         channel.clone(),

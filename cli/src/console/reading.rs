@@ -84,7 +84,7 @@ async fn preview(watched: &Watched, wish: &Wish, token: Option<&str>) -> Page {
         failover::preview(&mut watched.session(PREVIEW_LIMIT)?, &wish.mirror, &Selection::all()).await
     };
     let outlook = asked.await.map_err(|why| why.to_string()).map(|preview| Outlook {
-        alive_source: preview.missing.source_answers().then(|| source.clone()),
+        switchover_hint: preview.missing.switchover_hint(&source),
         headline: preview.headline(&source),
         rows: preview.rows(&source),
     });

@@ -14,7 +14,7 @@ use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
 use super::check::require_same_source;
-use super::choice::MirrorChoice;
+use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{ConfigConsent, EXCLUDE, NewlyCopied};
 use super::pause::check_delete;
 use super::wish::Stored;
@@ -78,6 +78,14 @@ pub(super) fn wire_configs(configs: &BTreeMap<String, String>) -> Vec<MirrorConf
     configs.iter().map(|(name, value)| MirrorConfig { name: text(name), value: Some(text(value)) }).collect()
 }
 
+/// As `Failure::check`, but an unknown mirror is no failure.
+pub(super) fn was_found(what: &str, code: i16, message: Option<&str>) -> Result<bool, Failure> {
+    if code == ErrorCode::UnknownMirror.code() {
+        return Ok(false);
+    }
+    Failure::check(what, code, message).map(|()| true)
+}
+
 /// `None`: there is no such mirror.
 pub async fn configs_of(session: &mut Session, mirror: &str) -> Result<Option<Stored>, Failure> {
     let resource = DescribeConfigsResource::default()
@@ -87,10 +95,9 @@ pub async fn configs_of(session: &mut Session, mirror: &str) -> Result<Option<St
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let what = format!("mirror {mirror}");
     let result = session.call(request).await?.results.pop().ok_or_else(|| Failure::not_told(&what))?;
-    if result.error_code == ErrorCode::UnknownMirror.code() {
+    if !was_found(&what, result.error_code, result.error_message.as_deref())? {
         return Ok(None);
     }
-    Failure::check(&what, result.error_code, result.error_message.as_deref())?;
     let set = result.configs.iter().filter(|config| config.config_source != DEFAULT_CONFIG);
     Ok(Some(
         set.map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned))).collect(),
@@ -166,20 +173,40 @@ pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
     if arguments.dry_run {
-        check_delete(&mut session, &mirror).await?;
+        if !check_delete(&mut session, &mirror).await? {
+            return nothing_to_delete(&mut session, &mirror).await;
+        }
         let line = format!("Mirror {mirror} would be deleted. Its topics would stay.");
         return dry_run::done(&line, json!({ "deleted": false }));
     }
     let what = format!("mirror {mirror}");
     let answer = session.change(&what, DeleteMirrorRequest { mirror_name: text(&mirror) }).await?;
     let response = answer.response;
+    let existed = was_found(&what, response.error_code, response.error_message.as_deref())?;
     // An earlier try may have deleted it, and its answer was lost.
-    let is_gone = answer.after_lost_answer && response.error_code == ErrorCode::UnknownMirror.code();
-    if !is_gone {
-        Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+    if !existed && !answer.after_lost_answer {
+        return nothing_to_delete(&mut session, &mirror).await;
     }
     let line = format!("Deleted mirror {mirror}. Its topics stay, and take writes.");
     output::done(&line, json!({ "mirror": mirror, "deleted": true }))
+}
+
+/// A repeated command has nothing left to do. The names of the other mirrors show a typing error.
+async fn nothing_to_delete(session: &mut Session, mirror: &str) -> Result<(), Failure> {
+    let others = match list_mirrors(session).await {
+        Ok(mut listed) => {
+            // The broker may not have heard of the deletion yet.
+            listed.retain(|other| &*other.mirror_name != mirror);
+            let names = words::some_of(listed.iter().map(|other| &*other.mirror_name));
+            format!(
+                "Mirrors that this user may see: {}",
+                if listed.is_empty() { "none" } else { names.as_str() }
+            )
+        }
+        Err(why) => format!("The other mirrors are not known: {why}"),
+    };
+    let line = format!("There is no mirror {mirror}, so nothing was deleted. {others}.");
+    output::done(&line, json!({ "deleted": false }))
 }
 
 pub(super) fn plural(count: usize) -> &'static str {

@@ -190,8 +190,9 @@ impl Cuts {
             rows.push(("not saved", format!("{} of {names}: {why}. {fate}", failed.amount())));
         }
         let kept = self.only(|detail| detail.stays);
-        if !kept.cuts.is_empty() {
-            let open = kept.unfinished(now_ms).unwrap_or_else(|| kept.amount());
+        // The log that stays also holds ordinary records, so only the records of transactions count.
+        if kept.open_transactions() != Some(0) {
+            let open = kept.unfinished(now_ms).unwrap_or_else(|| "an unknown number of records".to_owned());
             rows.push((
                 "aborted here",
                 format!("{open}; they stay in the log, and read_committed skips them"),
@@ -273,6 +274,17 @@ mod tests {
         );
         let told = "7 records (200 bytes), among them 4 records of 1 transaction without an end (oldest 4 s)";
         assert_eq!(cuts.rows(5_000)[0].1, told);
+    }
+
+    #[test]
+    fn ordinary_records_that_stay_are_never_counted_as_aborted() {
+        for (records, words) in [(1_000, None), (-1, Some("an unknown number of records"))] {
+            let mut one = cut(records, true);
+            one.detail.open_transactions.clear();
+            let rows = [Some(one)].into_iter().collect::<Cuts>().rows(0);
+            let row = rows.iter().find(|(label, _)| *label == "aborted here");
+            assert_eq!(row.and_then(|(_, text)| text.split(';').next()), words);
+        }
     }
 
     #[test]

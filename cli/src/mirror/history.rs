@@ -7,7 +7,7 @@ use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{
     CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
 };
-use protocol::{ApiKey, ErrorCode};
+use protocol::{ApiKey, ErrorCode, StrBytes};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -127,7 +127,11 @@ pub struct Entry {
 }
 
 impl From<HistoryEntry> for Entry {
-    fn from(told: HistoryEntry) -> Entry {
+    fn from(mut told: HistoryEntry) -> Entry {
+        // `has_released` searches this list once for each topic.
+        if let Some(released) = &mut told.released {
+            released.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+        }
         Entry { number: told.number, report: given(&told.report).map(str::to_owned), told }
     }
 }
@@ -199,14 +203,31 @@ fn entries(response: DescribeMirrorHistoryResponse) -> Result<Vec<Entry>, Failur
     Ok(response.entries.into_iter().map(Entry::from).collect())
 }
 
-/// Whether the topic may be among the topics of the command.
-pub(super) fn may_name(told: &HistoryEntry, topic: &str) -> bool {
-    told.topics.len() >= NAMED_TOPICS || told.topics.iter().any(|name| name.as_str() == topic)
+/// The topics that a release has surely made writable.
+pub(super) fn surely_released(told: &HistoryEntry) -> &[StrBytes] {
+    told.released.as_ref().unwrap_or(&told.topics)
 }
 
-/// Whether the command has made topics writable.
+/// Whether a release has made the topic writable. `None`: the entry has only its first topics, and cannot tell.
+pub(super) fn has_released(told: &HistoryEntry, topic: &str) -> Option<bool> {
+    if let Some(released) = &told.released {
+        return Some(released.binary_search_by(|name| name.as_str().cmp(topic)).is_ok());
+    }
+    let is_named = told.topics.iter().any(|name| name.as_str() == topic);
+    (is_named || told.topics.len() < NAMED_TOPICS).then_some(is_named)
+}
+
+/// Whether the command has made topics writable. Step 5 of a switchover has the same verb, but releases nothing.
 pub(super) fn is_release(entry: &Entry) -> bool {
     matches!(&*entry.told.verb, "failover" | "remove" | "switchover" | "drill")
+        && entry.told.released.as_ref().is_none_or(|released| !released.is_empty())
+}
+
+/// The command that has made the topic writable last. `None` also if the history cannot tell.
+pub(super) fn last_release<'a>(entries: &'a [Entry], topic: &str) -> Option<&'a HistoryEntry> {
+    let last =
+        entries.iter().rfind(|entry| is_release(entry) && has_released(&entry.told, topic) != Some(false));
+    last.map(|entry| &entry.told).filter(|told| has_released(told, topic).is_some())
 }
 
 /// When a command last made topics of the mirror writable.

@@ -60,8 +60,13 @@ impl Missing {
         self.partitions.iter().map(|behind| Some(self.at_ms - behind.age_ms?)).min()?
     }
 
-    pub fn source_answers(&self) -> bool {
-        !self.partitions.is_empty() && self.partitions.iter().all(|behind| behind.source_answers)
+    /// `None`: some partition has no fresh answer. A source that has answered may have died since.
+    pub fn switchover_hint(&self, source: &str) -> Option<String> {
+        let age = words::duration_ms(self.at_ms - self.unknown_since_ms()?);
+        self.partitions.iter().all(|behind| behind.source_answers).then(|| {
+            let advice = "If it still answers and runs Kagami, a switchover loses nothing";
+            format!("{source} answered {age} ago. {advice}.")
+        })
     }
 
     fn told_of(&self, source: &str) -> String {
@@ -185,6 +190,15 @@ mod tests {
         assert_eq!(told, "Missing here, of what the source had told: 7 records.\n  t-1  7  0.3 s ago");
         let writable = DescribedPartition { writable: true, ..partition(0, 3, None) };
         assert_eq!(lines(&[writable]), "");
+    }
+
+    #[test]
+    fn the_hint_tells_the_age_of_the_oldest_answer() {
+        let hint = |age_ms| {
+            Missing::of(&[partition(0, 0, Some(100)), partition(1, 0, age_ms)], 0).switchover_hint("paris")
+        };
+        assert!(hint(Some(1_500)).is_some_and(|text| text.starts_with("paris answered 1.5 s ago.")));
+        assert_eq!((hint(Some(3_000)), hint(None)), (None, None));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use protocol::mirror::mirror_commands::{Drill, action};
 use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 use serde_json::json;
 
-use super::change::text;
+use super::change::{text, was_found};
 use super::choice::MirrorChoice;
 use super::history::{Command, milliseconds};
 use super::resumption::Resumption;
@@ -146,8 +146,11 @@ pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> R
 }
 
 /// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
-pub async fn check_delete(session: &mut Session, mirror: &str) -> Result<(), Failure> {
-    send(session, request(mirror, action::CHECK_DELETE, None)).await.map(drop)
+/// `false`: there is no such mirror.
+pub async fn check_delete(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
+    let what = format!("mirror {mirror}");
+    let response = session.change(&what, request(mirror, action::CHECK_DELETE, None)).await?.response;
+    was_found(&what, response.error_code, response.error_message.as_deref())
 }
 
 /// The drill that runs, as the active controller knows it. An error: no drill can begin.

@@ -33,6 +33,12 @@ pub fn print(sealed: &SealedValues) {
     if !sealed.nodes_not_heard.is_empty() {
         println!("Nodes that have not told their master keys: {}.", list(&sealed.nodes_not_heard));
     }
+    if sealed.keys.iter().any(|key| key.seals) && sealed.keys.iter().any(|key| !key.seals && key.values > 0) {
+        println!(
+            "Some secrets are sealed with an old key. The rotation waits until all nodes have the key that seals, and \
+             each controller has it as its first key. The log of the active controller names the nodes."
+        );
+    }
     if sealed.clear > 0 {
         println!("Secrets in clear: {}. They are sealed when all nodes have a master key.", sealed.clear);
     }

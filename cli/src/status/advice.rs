@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use common::config::mirror::topics::INCLUDE;
+use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
@@ -38,6 +38,7 @@ pub fn headline(mirror: &MirrorStatus) -> String {
             format!("NOT COPIED: {source} has deleted a topic. Its copy here stays read-only")
         }
         Condition::PatternsStopped => format!("NEW TOPICS of {source} are not copied"),
+        Condition::TopicsSkipped => format!("SKIPPED: a pattern fits topics of {source} that are not copied"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::FailedOver => format!("Failed over: nothing is copied from {source}"),
@@ -52,7 +53,7 @@ pub fn figure(mirror: &MirrorStatus) -> Option<String> {
             Some(format!("for {}", duration_ms(mirror.at_ms - mirror.silent_since_ms()?)))
         }
         Condition::FirstCopy => Some(format!("{} to go", count(mirror.missing_records()?, "record"))),
-        Condition::NotCopied | Condition::PatternsStopped => None,
+        Condition::NotCopied | Condition::PatternsStopped | Condition::TopicsSkipped => None,
         _ => Some(format!("{} behind", duration_ms(mirror.behind_ms()?))),
     }
 }
@@ -78,6 +79,7 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
         lines.push(format!("The pause began at {} and {end}.", at(pause.since_ms)));
     }
     lines.extend(mirror.stopped_patterns().map(|_| PATTERNS_STOPPED.to_owned()));
+    lines.extend(skipped_topics(mirror));
     lines.extend(completeness(mirror));
     if mirror.condition() == Condition::SourceSilent {
         lines.push(format!("What {source} took later is not known. Clients may still reach {source}."));
@@ -87,6 +89,20 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
         lines.push(format!("You lack the right DESCRIBE on {} of this mirror.", count(hidden, "topic")));
     }
     lines.extend(described.warning.as_deref().map(|warning| format!("Warning: {warning}.")));
+    lines
+}
+
+fn skipped_topics(mirror: &MirrorStatus) -> Vec<String> {
+    let all = mirror.skipped_topics();
+    let mut lines = Vec::from_iter(all.iter().take(SHOWN_GROUPS).map(|topic| {
+        format!("{} fits a pattern, but is not copied: {}.", topic.name.as_str(), topic.reason.as_str())
+    }));
+    if all.len() > SHOWN_GROUPS {
+        lines.push("The mirror skips more topics. The log of a broker names them.".to_owned());
+    }
+    if !all.is_empty() {
+        lines.push(format!("If you want no copy of such a topic, add its name to {EXCLUDE}."));
+    }
     lines
 }
 
@@ -211,7 +227,8 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
             next.push(verb("add", &topic, "after that deletion: copies the new topic"));
         }
     }
-    let is_explained = !next.is_empty() || mirror.condition() == Condition::PatternsStopped;
+    let is_explained = !next.is_empty()
+        || matches!(mirror.condition(), Condition::PatternsStopped | Condition::TopicsSkipped);
     if mirror.condition().tone().needs_person() && (!is_explained || !mirror.remarkable().is_empty()) {
         next.push(verb("describe", "", "each partition with its reason"));
     }

@@ -111,11 +111,24 @@ pub struct Partitions {
 }
 
 #[derive(Clone, Debug)]
+pub struct QuorumError {
+    pub why: String,
+    /// `None`: no answer came, or the answer has no known error code.
+    pub code: Option<ErrorCode>,
+}
+
+impl From<String> for QuorumError {
+    fn from(why: String) -> QuorumError {
+        QuorumError { why, code: None }
+    }
+}
+
+#[derive(Clone, Debug)]
 pub struct ClusterFacts {
     pub id: String,
     pub nodes: Vec<Node>,
     /// Why the controllers are not among the nodes.
-    pub quorum_error: Option<String>,
+    pub quorum_error: Option<QuorumError>,
     pub partitions: Option<Partitions>,
 }
 
@@ -154,10 +167,10 @@ impl ClusterFacts {
 
     pub fn findings(&self, names: &Names, now_ms: i64) -> Vec<Finding> {
         let mut found = Vec::new();
-        if let Some(why) = &self.quorum_error {
+        if let Some(QuorumError { why, code }) = &self.quorum_error {
             let text = format!("The QUORUM could not be asked: {why}.");
             // A missing right tells nothing of the quorum's health.
-            found.push(if why.contains(ErrorCode::ClusterAuthorizationFailed.name()) {
+            found.push(if *code == Some(ErrorCode::ClusterAuthorizationFailed) {
                 Finding::new(Tone::Bad, format!("{text} The user needs DESCRIBE on the cluster."))
             } else {
                 let look = Next::new(format!("quorum describe {}", names.flags), "asks for longer");

@@ -4,7 +4,7 @@ use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED, tells_of_wrong_cluster};
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{self, NAMED};
-use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup};
+use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 
 use super::model::{Names, Tone};
 use crate::mirror::gather::not_negative;
@@ -147,6 +147,7 @@ pub enum Condition {
     Behind,
     NotCopied,
     PatternsStopped,
+    TopicsSkipped,
     FirstCopy,
     Copying,
     FailedOver,
@@ -174,6 +175,7 @@ impl Condition {
             Condition::Behind => ("behind", Tone::Warning),
             Condition::NotCopied => ("not_copied", Tone::Bad),
             Condition::PatternsStopped => ("patterns_stopped", Tone::Warning),
+            Condition::TopicsSkipped => ("topics_skipped", Tone::Warning),
             Condition::FirstCopy => ("first_copy", Tone::Note),
             Condition::Copying => ("copying", Tone::Good),
             Condition::FailedOver => ("failed_over", Tone::Note),
@@ -231,6 +233,7 @@ impl MirrorStatus {
         let group_offsets = all.iter().find_map(|told| told.mirror.group_offsets.clone());
         let described = DescribedMirror {
             group_offsets,
+            skipped_topics: all.iter().flat_map(|told| told.mirror.skipped_topics.clone()).collect(),
             topics: Vec::new(),
             summary: Vec::new(),
             ..first.mirror.clone()
@@ -311,6 +314,11 @@ impl MirrorStatus {
         self.described.stopped_patterns.as_deref().filter(|_| is_empty || copies)
     }
 
+    /// After a failover the broker may still tell of its last listing, because the source is lost.
+    pub fn skipped_topics(&self) -> &[SkippedTopic] {
+        if self.described.patterns_active { &self.described.skipped_topics } else { &[] }
+    }
+
     pub fn condition(&self) -> Condition {
         let has = |kind| self.count(kind) > 0;
         let is_behind = self.read_only().any(|group| group.behind_ms > Some(BEHIND_MS));
@@ -325,6 +333,7 @@ impl MirrorStatus {
             (has(Kind::Preparing), Condition::Preparing),
             (is_behind, Condition::Behind),
             (self.stopped_patterns().is_some(), Condition::PatternsStopped),
+            (!self.skipped_topics().is_empty(), Condition::TopicsSkipped),
             (has(Kind::FirstCopy), Condition::FirstCopy),
             (has(Kind::Copying), Condition::Copying),
             (has(Kind::Writable), Condition::FailedOver),

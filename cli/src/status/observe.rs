@@ -16,11 +16,11 @@ use protocol::messages::{
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
-use protocol::{ApiKey, ApiRequest};
+use protocol::{ApiKey, ApiRequest, ErrorCode};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, Role};
+use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, QuorumError, Role};
 use super::mirror::{MirrorStatus, Told};
 use super::model::{Finding, Names, Next, Status, Tone};
 use crate::failure::Failure;
@@ -217,7 +217,7 @@ impl Observer {
         Ok(mirrors.into_iter().map(|mirror| Told { broker, at_ms, mirror }).collect())
     }
 
-    async fn voters(&self, entry: &str) -> Asked<Vec<Node>> {
+    async fn voters(&self, entry: &str) -> Result<Vec<Node>, QuorumError> {
         let Some(answer) = self.ask(entry, crate::quorum::describe::request()).await? else {
             return Ok(Vec::new());
         };
@@ -262,15 +262,20 @@ fn check(what: &str, code: i16, message: Option<&str>) -> Asked<()> {
     if code == 0 { Ok(()) } else { Err(Failure::words(what, code, message)) }
 }
 
+fn check_quorum(code: i16, message: Option<&str>) -> Result<(), QuorumError> {
+    check("DescribeQuorum", code, message)
+        .map_err(|why| QuorumError { why, code: ErrorCode::from_code(code) })
+}
+
 fn address(host: &str, port: i32) -> String {
     HostPort { host: host.to_owned(), port: u16::try_from(port).unwrap_or(0) }.to_string()
 }
 
-fn voters(answer: &DescribeQuorumResponse) -> Asked<Vec<Node>> {
-    check("DescribeQuorum", answer.error_code, answer.error_message.as_deref())?;
-    let quorum =
-        answer.topics.iter().flat_map(|topic| &topic.partitions).next().ok_or("the answer is empty")?;
-    check("DescribeQuorum", quorum.error_code, quorum.error_message.as_deref())?;
+fn voters(answer: &DescribeQuorumResponse) -> Result<Vec<Node>, QuorumError> {
+    check_quorum(answer.error_code, answer.error_message.as_deref())?;
+    let quorum = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
+    let quorum = quorum.ok_or_else(|| "the answer is empty".to_owned())?;
+    check_quorum(quorum.error_code, quorum.error_message.as_deref())?;
     // All these times are of the active controller's clock.
     let heard = quorum.current_voters.iter().chain(&quorum.observers).map(|node| node.last_fetch_timestamp);
     let newest_ms = heard.max().unwrap_or(-1);

@@ -1,15 +1,22 @@
 use common::mirror_state::SourceGone;
 use std::time::Duration;
 
+use clap::Parser;
 use common::config::mirror::COPIES_NO_GROUPS;
+use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED};
 use common::mirror_summary;
 use protocol::messages::{BrokerId, TopicName};
-use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail, TopicPartitions};
+use protocol::mirror::alter_fence::{DescribedFence, FenceStage, ListedFence};
+use protocol::mirror::describe_mirrors::{
+    DescribedMirror, GroupOffsets, PartitionDetail, SkippedTopic, TopicPartitions,
+};
 
-use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, Role};
+use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, QuorumError, Role};
 use super::mirror::{Condition, Kind, MirrorStatus, Told};
 use super::model::{Names, Status};
 use super::page;
+use crate::Cli;
+use crate::mirror::switchover;
 
 /// 08:44:15 UTC.
 const NOW_MS: i64 = 1_797_497_055_000;
@@ -223,6 +230,18 @@ fn stopped_patterns_need_a_person_unless_the_whole_mirror_is_failed_over() {
 }
 
 #[test]
+fn a_skipped_topic_needs_a_person_while_the_patterns_are_active() {
+    for is_active in [true, false] {
+        let mut all = [told(1, vec![copying()]), told(2, vec![elsewhere(1)])];
+        all[0].mirror.patterns_active = is_active;
+        all[1].mirror.skipped_topics = vec![SkippedTopic { name: "audit".into(), reason: "why".into() }];
+        let status = Status { mirrors: vec![mirror(&all)], ..status(vec![copying()], |_| {}) };
+        let is_named = page::text(&status).contains("audit fits a pattern, but is not copied: why.");
+        assert_eq!((is_named, status.is_healthy()), (is_active, !is_active));
+    }
+}
+
+#[test]
 fn a_partition_that_each_broker_leaves_to_the_other_is_not_lost() {
     let mirror = mirror(&[told(1, vec![copying(), elsewhere(2)]), told(2, vec![elsewhere(1), elsewhere(1)])]);
     assert_eq!(
@@ -235,9 +254,10 @@ fn a_partition_that_each_broker_leaves_to_the_other_is_not_lost() {
 fn a_missing_right_is_not_a_lost_quorum() {
     use protocol::ErrorCode::{ClusterAuthorizationFailed, RequestTimedOut};
     for (code, is_lost) in [(ClusterAuthorizationFailed, false), (RequestTimedOut, true)] {
-        let why = crate::failure::Failure::words("DescribeQuorum", code.code(), None);
-        let status = status(vec![copying()], |facts| facts.quorum_error = Some(why.clone()));
-        assert_eq!(page::text(&status).contains("quorum-lost"), is_lost, "{why}");
+        // The text must not decide.
+        let error = QuorumError { why: ClusterAuthorizationFailed.name().to_owned(), code: Some(code) };
+        let status = status(vec![copying()], |facts| facts.quorum_error = Some(error.clone()));
+        assert_eq!(page::text(&status).contains("quorum-lost"), is_lost, "{error:?}");
     }
 }
 
@@ -245,7 +265,7 @@ fn a_missing_right_is_not_a_lost_quorum() {
 fn what_is_wrong_or_not_known_of_the_cluster_needs_a_person() {
     type Change = fn(&mut ClusterFacts);
     let rows: [(Change, &str, bool); 9] = [
-        (|facts| facts.quorum_error = Some("denied".into()), "QUORUM", false),
+        (|facts| facts.quorum_error = Some("denied".to_owned().into()), "QUORUM", false),
         (|facts| facts.partitions = None, "partitions not known", false),
         (|facts| facts.partitions.as_mut().unwrap().small_isr.push("t-0".into()), "SMALL ISR: t-0", false),
         (|facts| facts.nodes[0].disks.clear(), "disks not known", false),
@@ -261,5 +281,41 @@ fn what_is_wrong_or_not_known_of_the_cluster_needs_a_person() {
             page::text(&status).contains(words) && status.is_healthy() == is_healthy,
             "{words}: {status:?}"
         );
+    }
+}
+
+#[test]
+fn case_06_each_command_under_next_has_no_error_of_usage() {
+    let made_anew = failed(format!("{SOURCE_DELETED}: {MADE_ANEW}"));
+    let mut troubled = status(vec![silent(), failed("too short".to_owned()), made_anew], |facts| {
+        let node = &mut facts.nodes[0];
+        (node.trouble, node.disks[0].free_bytes) = (Some("refused".to_owned()), Some(1));
+        (node.program.certificate_ends_ms, node.program.level) = (Some(NOW_MS), Some(1));
+    });
+    troubled.mirrors[0].described.stopped_patterns = Some("o.*,p".into());
+    let no_quorum = status(vec![copying()], |facts| facts.quorum_error = Some("timed out".to_owned().into()));
+    let mut commands =
+        Vec::from_iter([troubled, no_quorum].iter().flat_map(Status::next).map(|next| next.command));
+    for stage in [FenceStage::Permanent, FenceStage::Expected] {
+        for (here, peer) in [("paris", "berlin"), ("paris-1:9092", "berlin-1:9092")] {
+            let fence = DescribedFence {
+                stage,
+                mirror_name: "dr".into(),
+                peer_name: peer.into(),
+                ..Default::default()
+            };
+            let notice = switchover::notice(&ListedFence { fence, ..Default::default() }, here);
+            commands.extend(notice.next.into_iter().map(|(command, _)| command));
+        }
+    }
+    let wanted = "partition-failed, disk-full, certificate-expired, node-down, quorum-lost, quorum upgrade, \
+        topic delete, mirror alter, mirror switchover, mirror unfence";
+    for words in wanted.split(", ") {
+        assert!(commands.iter().any(|command| command.contains(words)), "{words}: {commands:#?}");
+    }
+    for command in commands {
+        if let Err(error) = Cli::try_parse_from(command.split(' ').map(|word| word.trim_matches('\''))) {
+            panic!("{command}: {error}");
+        }
     }
 }

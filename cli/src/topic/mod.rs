@@ -113,12 +113,9 @@ fn topic_name(name: &str) -> TopicName {
 /// `KEY=VALUE` arguments.
 pub fn key_values(arguments: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let pair = |argument: &String| {
-        let (key, value) = argument
-            .split_once('=')
-            .ok_or_else(|| Failure::usage(format!("--config {argument:?} is not KEY=VALUE")))?;
-        common::config::properties::check_argument(key.trim(), value)
+        let (key, value) = common::config::properties::split_argument(argument)
             .map_err(|error| Failure::usage(error.to_string()))?;
-        Ok((key.trim().to_owned(), value.to_owned()))
+        Ok((key.to_owned(), value.to_owned()))
     };
     arguments.iter().map(pair).collect()
 }

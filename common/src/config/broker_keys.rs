@@ -616,7 +616,7 @@ const KEYS: &[ConfigDef] = &[
         "mirror.salvage.dir",
         ValueType::String,
         None,
-        "Where a leader saves the records that a mirror cuts. By default `salvage` in the first log directory.",
+        "Where a broker saves records before it cuts them. By default `salvage` in the first log directory.",
     ),
     ConfigDef::new(
         "mirror.salvage.timeout.ms",

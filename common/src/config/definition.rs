@@ -1,7 +1,7 @@
 //! What is known of a key, and the check of a value against it.
 
 use super::error::ConfigError;
-use crate::security::is_secret_key;
+use super::misplaced::is_misplaced;
 
 /// The type of a value and the range that Kafka allows.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -193,8 +193,8 @@ impl ConfigDef {
 
 /// For a value that enters the metadata log. The controller seals only the values of secret keys, and no certificates.
 pub(super) fn check_no_unsealed_key(key: &str, value: &str) -> Result<(), ConfigError> {
-    if !is_secret_key(key) && value.contains("PRIVATE KEY") {
-        let allowed = "this value is stored without a seal; a private key belongs in ssl.keystore.key";
+    if is_misplaced(key, value) {
+        let allowed = "this value is stored without a seal; give the secret its own key";
         return Err(ConfigError::invalid(key, "[hidden]", allowed));
     }
     Ok(())

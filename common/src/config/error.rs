@@ -5,6 +5,8 @@ use std::fmt;
 use rapidfuzz::distance::levenshtein::{self, BatchComparator};
 use thiserror::Error;
 
+use super::misplaced::shown_key;
+
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConfigError {
     /// Not of the type, or out of range. `value` is hidden for sensitive keys.
@@ -15,7 +17,7 @@ pub enum ConfigError {
     NotSupported { key: String, value: String, supported: String },
     #[error("Missing required configuration {key}: {allowed}")]
     Missing { key: String, allowed: String },
-    #[error("Unknown configuration {}{}", shown_key(key), nearest_hint(.nearest.as_deref()))]
+    #[error("Unknown configuration {}{}", shown_key(key, None), nearest_hint(.nearest.as_deref()))]
     Unknown { key: String, nearest: Option<String> },
     /// Known, but not to be changed at this level or at run time.
     #[error("Cannot change configuration {key}: {reason}")]
@@ -67,35 +69,22 @@ pub enum Warning {
     UnknownKey {
         key: String,
         nearest: Option<String>,
+        /// If the key may be a secret, messages name this line of the file instead.
+        line: Option<usize>,
     },
     /// The key has no effect, or its effect may surprise the operator.
-    About {
-        key: String,
-        text: String,
-    },
+    About { key: String, text: String },
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Warning::About { key, text } => write!(f, "configuration {key}: {text}"),
-            Warning::UnknownKey { key, nearest } => {
-                let (key, hint) = (shown_key(key), nearest_hint(nearest.as_deref()));
+            Warning::UnknownKey { key, nearest, line } => {
+                let (key, hint) = (shown_key(key, *line), nearest_hint(nearest.as_deref()));
                 write!(f, "unknown configuration {key} is ignored{hint}")
             }
         }
-    }
-}
-
-/// What a message may show of an unknown key. If the backslashes are missing in an inline private key, each line of the
-/// private key reads as a key. The last line can be as short as a word, but base64 has no dots, and mixes the cases.
-pub(super) fn shown_key(key: &str) -> &str {
-    let is_word =
-        key.len() < 32 && key.bytes().all(|byte| byte.is_ascii_lowercase() || b"_-".contains(&byte));
-    if key.contains('.') || is_word {
-        key
-    } else {
-        "[hidden: it may be part of a secret, if the line before it lacks a backslash]"
     }
 }
 
@@ -142,15 +131,15 @@ mod tests {
         let file = Properties::parse(&format!("{}\n{}\n{}==\n", lines[0], lines[1], lines[2])).unwrap();
         for line in lines {
             for text in [
-                Warning::UnknownKey { key: line.clone(), nearest: None }.to_string(),
+                Warning::UnknownKey { key: line.clone(), nearest: None, line: None }.to_string(),
                 ConfigError::Unknown { key: line.clone(), nearest: None }.to_string(),
                 in_force(&[], &file),
                 format!("{file:?}"),
             ] {
-                assert!(text.contains("lacks a backslash") && !text.contains(&line), "{text}");
+                assert!(text.contains("part of a secret") && !text.contains(&line), "{text}");
             }
         }
-        assert_eq!(["retention", "Log.Dirs"].map(shown_key), ["retention", "Log.Dirs"]);
+        assert_eq!(["retention", "Log.Dirs"].map(|key| shown_key(key, None)), ["retention", "Log.Dirs"]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod in_force;
 mod known_keys;
 pub mod listener;
 pub mod mirror;
+mod misplaced;
 pub mod properties;
 mod reader;
 mod resolve;
@@ -38,6 +39,7 @@ pub use groups::{
 pub use in_force::in_force;
 pub use listener::{HostPort, ListenerEndpoint, QuorumVoter, SecurityProtocol};
 pub use mirror::MirrorConfig;
+pub use misplaced::names_a_secret;
 pub use properties::{Properties, PropertiesError};
 pub use resolve::{ConfigSource, Resolved, Synonym};
 pub use security::SecurityConfig;

@@ -1,15 +1,15 @@
 //! Java's properties format, as far as Kafka's files use it: comments, three separators, escapes,
 //! lines continued with a backslash. The last of equal keys wins.
 //!
-//! Unlike Java, the parser refuses a backslash that joins the next key to a value. Errors and logs quote such a value,
-//! and the next key's value may be a password.
+//! Unlike Java, the parser refuses a value that holds another key's secret, because a line break is missing or a
+//! backslash joins two lines. Errors, logs and answers to clients quote such a value.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use thiserror::Error;
 
-use super::error::shown_key;
+use super::misplaced::{is_misplaced, shown_key};
 use crate::security::is_secret_key;
 
 #[derive(Debug, Error)]
@@ -18,8 +18,10 @@ pub enum PropertiesError {
     Unicode { line: usize },
     #[error("line {line} ends with a backslash, but the next line sets another key. Remove the backslash")]
     StrayBackslash { line: usize },
-    #[error("{0:?} is not of the form KEY=VALUE")]
-    Override(String),
+    #[error("line {line} holds a secret in the value of another key. Give the secret its own key and line")]
+    MisplacedSecret { line: usize },
+    #[error("an argument is not of the form KEY=VALUE. The argument is hidden, because it may be secret")]
+    NoKeyValue,
     #[error(
         "{0} is secret, and all users of a machine can read arguments. Put the key into a properties file"
     )]
@@ -30,23 +32,38 @@ pub enum PropertiesError {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Properties {
     values: BTreeMap<String, String>,
+    doubtful_lines: BTreeMap<String, usize>,
 }
 
 impl fmt::Debug for Properties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self
-            .iter()
-            .map(|(key, value)| (shown_key(key), if is_secret_key(key) { "[hidden]" } else { value }));
+        let shown = self.iter().map(|(key, value)| {
+            let line = self.doubtful_line(key);
+            let is_hidden = line.is_some() || is_secret_key(key) || is_misplaced(key, value);
+            (shown_key(key, line), if is_hidden { "[hidden]" } else { value })
+        });
         f.debug_map().entries(shown).finish()
     }
 }
 
-/// Refuses a secret that was given on the command line. An empty value is no secret.
-pub fn check_argument(key: &str, value: &str) -> Result<(), PropertiesError> {
-    if is_secret_key(key) && !value.is_empty() {
-        return Err(PropertiesError::SecretArgument(key.to_owned()));
+/// Splits a `KEY=VALUE` of the command line, and refuses a secret. An empty value is no secret.
+pub fn split_argument(argument: &str) -> Result<(&str, &str), PropertiesError> {
+    let (key, value) = argument.split_once('=').ok_or(PropertiesError::NoKeyValue)?;
+    let key = key.trim();
+    // With a separator of files in the key, the `=` is a part of the value.
+    if key.is_empty() || split_key(key).0 != key {
+        return Err(PropertiesError::NoKeyValue);
     }
-    Ok(())
+    if is_secret_key(key) && !value.is_empty() {
+        return Err(PropertiesError::SecretArgument(shown_key(key, None)));
+    }
+    if is_misplaced(key, value) {
+        return Err(PropertiesError::SecretArgument(format!(
+            "a part of the value of {}",
+            shown_key(key, None)
+        )));
+    }
+    Ok((key, value))
 }
 
 impl Properties {
@@ -57,6 +74,7 @@ impl Properties {
     pub fn parse(text: &str) -> Result<Properties, PropertiesError> {
         let mut properties = Properties::new();
         let mut lines = text.lines().enumerate();
+        let mut lacks_secret = false;
         while let Some((number, line)) = lines.next() {
             let line = line.trim_start();
             if line.is_empty() || line.starts_with(['#', '!']) {
@@ -73,21 +91,30 @@ impl Properties {
             }
             let (key, value) = split_key(&logical);
             let unescape = |part| unescape(part).ok_or(PropertiesError::Unicode { line: number + 1 });
-            properties.values.insert(unescape(key)?, unescape(value)?);
+            let (key, value) = (unescape(key)?, unescape(value)?);
+            // As in Kafka, one PEM text can serve as the key and as the chain. Nothing shows the chain of a file.
+            if is_misplaced(&key, &value) && !key.ends_with("ssl.keystore.certificate.chain") {
+                return Err(PropertiesError::MisplacedSecret { line: number + 1 });
+            }
+            if lacks_secret || value.is_empty() {
+                properties.doubtful_lines.insert(key.clone(), number + 1);
+            }
+            lacks_secret = is_secret_key(&key) && value.is_empty();
+            properties.values.insert(key, value);
         }
         Ok(properties)
     }
 
     /// Takes a `KEY=VALUE` of the command line.
     pub fn set_override(&mut self, key_value: &str) -> Result<(), PropertiesError> {
-        match key_value.split_once('=') {
-            Some((key, value)) if !key.trim().is_empty() => {
-                check_argument(key.trim(), value)?;
-                self.set(key.trim(), value);
-                Ok(())
-            }
-            _ => Err(PropertiesError::Override(key_value.to_owned())),
-        }
+        let (key, value) = split_argument(key_value)?;
+        self.set(key, value);
+        Ok(())
+    }
+
+    /// The line of a key that has no value, or that follows a secret without a value. Such a key may be a password.
+    pub(super) fn doubtful_line(&self, key: &str) -> Option<usize> {
+        self.doubtful_lines.get(key).copied()
     }
 
     pub fn set(&mut self, key: impl Into<String>, value: impl Into<String>) {
@@ -113,7 +140,8 @@ impl Properties {
 
 impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Properties {
-        Properties { values: pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect() }
+        let values = pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        Properties { values, doubtful_lines: BTreeMap::new() }
     }
 }
 

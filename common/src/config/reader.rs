@@ -27,7 +27,8 @@ impl<'a> Reader<'a> {
                 def.validate(value)?;
             } else if !without_prefixes(key).any(is_known) {
                 let known = defs.iter().map(|def| def.name).chain(KNOWN_UNUSED.iter().copied());
-                warnings.push(Warning::UnknownKey { key: key.to_owned(), nearest: nearest_key(key, known) });
+                let (nearest, line) = (nearest_key(key, known), properties.doubtful_line(key));
+                warnings.push(Warning::UnknownKey { key: key.to_owned(), nearest, line });
             }
         }
         Ok((Reader { defs, properties }, warnings))

@@ -1,11 +1,13 @@
 //! PURE: the newest commands that changed a mirror (ADR 38).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
 use super::fields::{codes, fields};
 use super::record::MetadataRecord;
+use crate::ids::TopicId;
 
 pub const KEPT_COMMANDS: usize = 1_000;
 
@@ -53,6 +55,9 @@ pub struct MirrorCommand {
     pub took_ms: Option<i64>,
     pub missing: String,
     pub report: String,
+    /// All topics that the command has made writable, unless a later command of the mirror has done so again.
+    /// `None`: the entry does not tell.
+    pub released: Option<Vec<TopicId>>,
 }
 
 fields!(MirrorCommand {
@@ -69,7 +74,8 @@ fields!(MirrorCommand {
     result,
     took_ms,
     missing,
-    report
+    report,
+    @2 released
 });
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -93,13 +99,47 @@ impl Commands {
 
     /// Cannot fail, so the history never refuses the batch of a failover.
     pub(super) fn set(&mut self, command: &MirrorCommand) {
+        self.forget_releases_before(command);
         self.0.insert(command.number, Arc::new(command.clone()));
         if self.0.len() > KEPT_COMMANDS {
             self.0 = self.0.without_min().1;
         }
     }
 
+    /// Only the last release of a topic counts. So daily drills of many topics do not fill the image.
+    fn forget_releases_before(&mut self, newer: &MirrorCommand) {
+        let again: HashSet<TopicId> = newer.released.iter().flatten().copied().collect();
+        if again.is_empty() {
+            return;
+        }
+        let older = self.iter().filter(|older| older.number < newer.number && older.mirror == newer.mirror);
+        let outdated = older.filter(|older| older.released.iter().flatten().any(|id| again.contains(id)));
+        let outdated: Vec<MirrorCommand> = outdated.cloned().collect();
+        for mut older in outdated {
+            let kept = |ids: Vec<TopicId>| ids.iter().copied().filter(|id| !again.contains(id)).collect();
+            older.released = older.released.map(kept);
+            self.0.insert(older.number, Arc::new(older));
+        }
+    }
+
     pub(super) fn restate(&self, out: &mut Vec<MetadataRecord>) {
         out.extend(self.iter().map(|command| MetadataRecord::MirrorCommand { command: command.clone() }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_stands_only_in_its_last_release_by_each_mirror() {
+        let ids = |ids: &[u128]| Some(Vec::from_iter(ids.iter().map(|id| TopicId(Uuid::from_u128(*id)))));
+        let mut commands = Commands::default();
+        for (mirror, released) in [("dr", ids(&[1, 2])), ("other", ids(&[2])), ("dr", ids(&[2, 3]))] {
+            let (number, mirror) = (commands.next_number(), mirror.to_owned());
+            commands.set(&MirrorCommand { number, mirror, released, ..Default::default() });
+        }
+        let kept = Vec::from_iter(commands.iter().map(|command| command.released.clone()));
+        assert_eq!(kept, [ids(&[1]), ids(&[2]), ids(&[2, 3])]);
     }
 }

@@ -201,6 +201,7 @@ fn samples() -> Vec<MetadataRecord> {
                 took_ms: Some(310),
                 missing: "missing".into(),
                 report: "report".into(),
+                released: Some(vec![TopicId(Uuid::from_bytes([0x66; 16]))]),
             },
         },
         R::MirrorMode {

@@ -16,6 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::config::{ConfigDef, ConfigError, Properties, PropertiesError, Warning, in_force};
+use crate::process::arguments::without_secrets;
 use crate::process::properties_file::PropertiesFileError;
 use crate::process::telemetry::{LogFormat, init_logging, reason};
 use crate::process::{descriptors, properties_file};
@@ -65,10 +66,10 @@ struct Arguments {
 
 /// The whole of a daemon's `main`.
 pub fn main<D: Daemon>() -> ExitCode {
-    let matches = Arguments::command().name(D::NAME).about(D::ABOUT).get_matches();
-    let arguments = match Arguments::from_arg_matches(&matches) {
+    let matches = Arguments::command().name(D::NAME).about(D::ABOUT).try_get_matches();
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
-        Err(error) => error.exit(),
+        Err(error) => without_secrets(error).exit(),
     };
     init_logging(match arguments.log_format.as_str() {
         "json" => LogFormat::Json,

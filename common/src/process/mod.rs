@@ -1,11 +1,13 @@
 //! What both daemons need of the process and of the machine under it: time, tasks, directories, logs and metrics.
 //! Everything else in this crate, except `network`, `client` and `service`, is synchronous and deterministic.
 
+pub mod arguments;
 pub mod clock;
 pub mod daemon;
 pub mod descriptors;
 pub mod fault;
 pub mod properties_file;
+pub mod runtime;
 pub mod storage;
 pub mod task;
 pub mod telemetry;

@@ -11,5 +11,5 @@ mod settings;
 pub mod tls;
 
 pub use sealing::MasterKeys;
-pub use secret::{Secret, is_secret_key};
+pub use secret::{SECRET_ENDINGS, Secret, is_secret_key};
 pub use settings::{LISTENER_PREFIX, Settings};

@@ -47,9 +47,11 @@ impl fmt::Debug for Secret {
     }
 }
 
+/// How the keys of secret values end.
+pub const SECRET_ENDINGS: &[&str] =
+    &[".password", ".passphrase", ".secret", ".secret.key", "sasl.jaas.config", "ssl.keystore.key"];
+
 /// Whether the value of a config is secret. The key may have any prefix. Certificates are public.
 pub fn is_secret_key(key: &str) -> bool {
-    [".password", ".passphrase", ".secret", "sasl.jaas.config", "ssl.keystore.key"]
-        .iter()
-        .any(|end| key.ends_with(end))
+    SECRET_ENDINGS.iter().any(|end| key.ends_with(end))
 }

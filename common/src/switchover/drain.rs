@@ -26,6 +26,8 @@ pub enum Hindrance {
     NotCopied(String),
     #[error("the copy of {0} lacks {1} records")]
     Behind(String, i64),
+    #[error("the copy of {0} lacks no record, but a transaction is open there")]
+    OpenAtCopy(String),
     #[error("the copy of {0} ends with other records than the source")]
     Differs(String),
     #[error("no leader of {0} at the copy has confirmed the ticket, or too few replicas follow that leader")]
@@ -96,8 +98,11 @@ impl Ends {
             let there = source.partitions.get(&key).ok_or_else(|| Hindrance::Unconfirmed(name()))?;
             let here = self.partitions.get(&key).filter(|end| end.is_prepared);
             let here = here.ok_or_else(|| Hindrance::NotCopied(name()))?;
-            if let lacking @ 1.. = there.log_end_offset.saturating_sub(here.last_stable_offset) {
-                return Err(Hindrance::Behind(name(), lacking));
+            if here.last_stable_offset < there.log_end_offset {
+                return Err(match there.log_end_offset.saturating_sub(here.high_watermark) {
+                    lacking @ 1.. => Hindrance::Behind(name(), lacking),
+                    _ => Hindrance::OpenAtCopy(name()),
+                });
             }
             let epochs = [here.last_batch_epoch, there.last_batch_epoch];
             let is_same = here.log_end_offset == there.log_end_offset

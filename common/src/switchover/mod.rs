@@ -140,6 +140,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_copy_with_an_open_transaction_is_not_said_to_lack_records() {
+        let ends = |high_watermark, last_stable_offset| {
+            let end = PartitionEnd {
+                is_prepared: true,
+                log_end_offset: 100,
+                high_watermark,
+                last_stable_offset,
+                ..Default::default()
+            };
+            let mut ends = Ends::default();
+            ends.add(DescribeDrainResponse { partitions: vec![end], ..Default::default() });
+            ends
+        };
+        let topics = [TopicStanding { partitions: 1, ..Default::default() }];
+        assert!(matches!(ends(100, 10).equal(&ends(100, 100), &topics), Err(Hindrance::OpenAtCopy(_))));
+        assert!(matches!(ends(97, 10).equal(&ends(100, 100), &topics), Err(Hindrance::Behind(_, 3))));
+    }
+
+    #[test]
     fn the_fence_is_sealed_only_if_the_copy_under_the_ticket_is_the_copy_that_was_compared() {
         let (fence, ticket) = (7, 20);
         let topics = |stage, version| {

@@ -4,6 +4,7 @@
 pub mod admin;
 pub mod alter_partition;
 mod assign_directories;
+pub mod clients;
 pub mod connection;
 pub mod door;
 pub mod lifecycle;
@@ -35,6 +36,7 @@ use uuid::Uuid;
 use crate::control::ControlSettings;
 use crate::control::broker::Sender;
 use crate::quorum::{MetadataListener, QuorumController, WriteError};
+use clients::Forwarded;
 use mirror_reports::MirrorReports;
 use peers::Peers;
 use rivals::Rivals;
@@ -57,6 +59,7 @@ pub struct ApiContext {
     pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,
+    pub forwarded: Forwarded,
     /// The offset of the first image that was current since the start. No older image may decide on rights.
     pub acls_known_at: OnceLock<MetadataOffset>,
     /// Where this controller listens for Kafka's protocol.

@@ -2,7 +2,7 @@ use super::*;
 use crate::control::testing::*;
 use common::metadata::record::{ConfigResourceType, LeaderRecoveryState};
 
-const NOT_YET: Waiting = Waiting { may_lose: false, has_waited: false, eligible_may_return: false };
+const NOT_YET: Waiting = Waiting { may_lose: false, has_waited: false };
 const WAITED: Waiting = Waiting { has_waited: true, ..NOT_YET };
 const MAY_LOSE: Waiting = Waiting { may_lose: true, ..WAITED };
 
@@ -19,9 +19,16 @@ fn log(epochs: &[(i32, i64)], end: i64) -> ToldLog {
     ToldLog { end, log_start: Offset(0), epochs, is_new: false }
 }
 
-fn chosen_of(known: &[i32], replicas: &[(i32, ToldLog)], waiting: Waiting) -> Option<i32> {
-    let replicas: Vec<_> = replicas.iter().map(|(broker, log)| (BrokerId(*broker), Some(log))).collect();
+/// The replicas that are not named are away.
+fn chosen_among(known: &[i32], named: &[(i32, Standing<'_>)], waiting: Waiting) -> Option<i32> {
+    let standing = |broker: i32| named.iter().find(|one| one.0 == broker).map_or(Standing::Away, |one| one.1);
+    let replicas = [1, 2, 3].map(|broker| (BrokerId(broker), standing(broker)));
     choose(&leaderless(known), &replicas, waiting).map(|broker| broker.0)
+}
+
+fn chosen_of(known: &[i32], replicas: &[(i32, ToldLog)], waiting: Waiting) -> Option<i32> {
+    let told: Vec<_> = replicas.iter().map(|(broker, log)| (*broker, Standing::Told(log))).collect();
+    chosen_among(known, &told, waiting)
 }
 
 /// Broker, epoch of all its batches, log end; an epoch of -9: it has not told.
@@ -30,9 +37,13 @@ fn chosen(known: &[i32], replicas: &[(i32, i32, i64)], waiting: Waiting) -> Opti
         .iter()
         .map(|(broker, epoch, end)| (*broker, *epoch != -9, log(&[(*epoch, 0)], *end)))
         .collect();
-    let told: Vec<_> =
-        logs.iter().map(|(broker, has_told, log)| (BrokerId(*broker), has_told.then_some(log))).collect();
-    choose(&leaderless(known), &told, waiting).map(|broker| broker.0)
+    let named: Vec<_> = logs
+        .iter()
+        .map(|(broker, has_told, log)| {
+            (*broker, if *has_told { Standing::Told(log) } else { Standing::Silent })
+        })
+        .collect();
+    chosen_among(known, &named, waiting)
 }
 
 #[test]
@@ -47,10 +58,10 @@ fn the_replica_with_most_leads_once_all_that_count_have_told() {
 }
 
 #[test]
-fn the_last_leader_is_waited_for_and_where_losses_are_allowed_for_a_moment_only() {
+fn the_witnesses_are_waited_for_and_where_losses_are_allowed_for_a_moment_only() {
     for (replicas, not_yet, waited, may_lose) in [
         (&[(1, 4, 90), (2, 4, 100)][..], None, None, Some(2)),
-        (&[(3, 4, 100)][..], None, Some(3), Some(3)),
+        (&[(3, 4, 100)][..], None, None, Some(3)),
         (&[][..], None, None, None),
     ] {
         assert_eq!(chosen(&[3, 2], replicas, NOT_YET), not_yet, "{replicas:?}");
@@ -162,4 +173,137 @@ fn what_an_earlier_process_has_told_does_not_count() {
     replay(&mut again, vec![fence(3, epoch.0, false)]);
     assert_eq!(log_ends.elect(&again, &settings(), 99_000), vec![]);
     assert_eq!(log_ends.elect(&image, &settings(), 0).len(), 1);
+}
+
+/// 1 led last, has lost its tail, and is back for long. 2 has everything. Its registration takes it out of the ELR.
+#[test]
+fn a_witness_that_has_registered_anew_is_waited_for_until_it_tells() {
+    let mut image = with_brokers(&[1, 2]);
+    add_topic(&mut image, "t", topic_id(1), vec![leaderless(&[1, 2])]);
+    let mut log_ends = LogEnds::default();
+    told(&image, &mut log_ends, 1, (4, 10), 0);
+    replay(&mut image, vec![register(2, None)]);
+    assert_eq!(log_ends.elect(&image, &settings(), 99_000), vec![], "2 is still fenced");
+    let epoch = image.brokers[&BrokerId(2)].broker_epoch;
+    replay(&mut image, vec![fence(2, epoch.0, false)]);
+    assert_eq!(log_ends.elect(&image, &settings(), 99_000), vec![], "2 has not told");
+    told(&image, &mut log_ends, 2, (4, 110), 99_000);
+    let records = log_ends.elect(&image, &settings(), 99_000);
+    replay(&mut image, records);
+    let partition = image.partition(TopicIdPartition::new(topic_id(1), 0)).unwrap();
+    assert_eq!(partition.registration.leader, Some(BrokerId(2)));
+}
+
+/// 2 runs, but has refused its damaged log.
+#[test]
+fn a_running_witness_that_never_tells_is_given_up_a_minute_after_its_return() {
+    let mut image = with_brokers(&[1, 2]);
+    add_topic(&mut image, "t", topic_id(1), vec![leaderless(&[1, 2])]);
+    let epoch = image.brokers[&BrokerId(2)].broker_epoch;
+    let mut log_ends = LogEnds::default();
+    told(&image, &mut log_ends, 1, (4, 10), 0);
+    assert_eq!(log_ends.elect(&image, &settings(), 0), vec![]);
+    replay(&mut image, vec![fence(2, epoch.0, true)]);
+    assert_eq!(log_ends.elect(&image, &settings(), 99_000), vec![], "2 is away");
+    replay(&mut image, vec![fence(2, epoch.0, false)]);
+    assert_eq!(log_ends.elect(&image, &settings(), 100_000), vec![]);
+    assert_eq!(log_ends.elect(&image, &settings(), 99_999 + SILENCE_MS), vec![]);
+    assert_eq!(log_ends.elect(&image, &settings(), 100_000 + SILENCE_MS).len(), 1);
+}
+
+#[test]
+fn silence_is_not_given_up_in_the_last_leader_or_after_a_known_loss() {
+    let whole = log(&[(4, 0)], 100);
+    let marked = ToldLog { is_new: true, ..whole.clone() };
+    assert_eq!(chosen_among(&[1, 2], &[(1, Standing::Mute), (2, Standing::Told(&whole))], WAITED), None);
+    let named = [(1, Standing::Told(&marked)), (2, Standing::Mute), (3, Standing::Told(&whole))];
+    assert_eq!(chosen_among(&[1, 2], &named, WAITED), None);
+}
+
+#[test]
+fn a_marked_log_that_equals_an_unmarked_witness_does_not_need_all_replicas() {
+    let whole = log(&[(4, 0)], 100);
+    let marked = ToldLog { is_new: true, ..whole.clone() };
+    assert_eq!(chosen_of(&[1, 2], &[(1, whole), (2, marked.clone())], WAITED), Some(1));
+    assert_eq!(chosen_of(&[1, 2], &[(1, marked.clone()), (2, marked)], WAITED), None);
+}
+
+/// What has become of a replica of a partition with 110 acknowledged records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Intact,
+    /// In a power failure. The broker does not know it.
+    TailLost,
+    SegmentLost,
+    FolderLost,
+    /// By DeleteRecords.
+    Emptied,
+    Stale,
+    /// Stale, with many records that were never committed.
+    Parted,
+}
+
+impl Fate {
+    /// The log, and how far it has the acknowledged records or knows them to be deleted.
+    fn log(self) -> (ToldLog, i64) {
+        let up_to = |end| log(&[(2, 0), (4, 10)], end);
+        match self {
+            Fate::Intact => (up_to(110), 110),
+            Fate::TailLost => (up_to(50), 50),
+            Fate::SegmentLost => (ToldLog { is_new: true, ..up_to(30) }, 30),
+            Fate::FolderLost => (ToldLog { is_new: true, ..log(&[], 0) }, 0),
+            Fate::Emptied => (ToldLog { log_start: Offset(110), ..log(&[], 110) }, 110),
+            Fate::Stale => (log(&[(2, 0)], 10), 10),
+            Fate::Parted => (log(&[(2, 0), (3, 10)], 200), 10),
+        }
+    }
+}
+
+fn triples<T: Copy>(of: &[T]) -> Vec<[T; 3]> {
+    let count = of.len();
+    (0..count.pow(3)).map(|n| [of[n % count], of[n / count % count], of[n / count / count]]).collect()
+}
+
+/// `choose` has no memory. So these moments are all that any order and timing of the returns can bring about.
+fn check_every_moment(known: &[i32], fates: [Fate; 3]) {
+    let logs = fates.map(Fate::log);
+    let of = |broker: i32| &logs[broker as usize - 1];
+    // If all witnesses know of their loss, the others count too. But then nothing tells which of them has parted.
+    let all_count = known.iter().all(|witness| of(*witness).0.is_new) && !fates.contains(&Fate::Parted);
+    let counted: &[i32] = if all_count { &[1, 2, 3] } else { known };
+    for steps in triples(&[0, 1, 2, 3]) {
+        let step = |broker: i32| steps[broker as usize - 1];
+        // The controller gives a mute log up, unless it is the last leader's or all replicas count.
+        let is_given_up = |broker: i32| step(broker) == 3 && broker != known[0] && !all_count;
+        let usable = counted.iter().filter(|broker| !is_given_up(**broker));
+        let kept = usable.map(|broker| of(*broker).1).max().unwrap();
+        let has_told_no_loss = |witness: &i32| step(*witness) == 2 && !of(*witness).0.is_new;
+        let is_due = steps == [2; 3]
+            || (steps.iter().all(|step| *step >= 2)
+                && known.iter().all(|witness| is_given_up(*witness) || has_told_no_loss(witness)));
+        let named = [1, 2, 3].map(|broker: i32| {
+            let way_back = [Standing::Away, Standing::Silent, Standing::Told(&of(broker).0), Standing::Mute];
+            (broker, way_back[step(broker)])
+        });
+        for waiting in [NOT_YET, WAITED] {
+            match chosen_among(known, &named, waiting) {
+                Some(leader) => assert!(of(leader).1 >= kept, "{leader}: {known:?} {fates:?} {steps:?}"),
+                None => assert!(!is_due, "all are back: {known:?} {fates:?} {steps:?}"),
+            }
+        }
+        assert_eq!(chosen_among(known, &named, MAY_LOSE).is_some(), steps.contains(&2));
+    }
+}
+
+#[test]
+fn no_election_loses_what_a_witness_still_holds_and_one_comes_when_all_are_back() {
+    use Fate::*;
+    for known in [&[3][..], &[1], &[3, 2], &[1, 3], &[2, 3, 1]] {
+        for fates in triples(&[Intact, TailLost, SegmentLost, FolderLost, Emptied, Stale, Parted]) {
+            // A witness had all committed records, so it has not parted below them.
+            if known.iter().all(|witness| fates[*witness as usize - 1] != Parted) {
+                check_every_moment(known, fates);
+            }
+        }
+    }
 }

@@ -27,6 +27,8 @@ structure! {
         /// Records below the source's log start may go, although retention here would keep them
         /// (`--delete-older-records`). Only the broker that takes the request reads this field.
         6 => delete_older_records: bool,
+        /// If the request only prepares: the mirror that will get the topics. The client needs ALTER on that mirror.
+        7 => prepares_for: StrBytes,
     }
 
     pub struct TopicState {
@@ -52,5 +54,12 @@ structure! {
         topic_name: TopicName,
         error_code: i16,
         error_message: Option<StrBytes>,
+    }
+}
+
+impl AddTopicsToMirrorRequest {
+    /// A switchover has `__mirror_state` created before its fence, so that its last step needs no new topic.
+    pub fn only_prepares(&self) -> bool {
+        self.topics.is_empty() && !self.command.id.is_nil()
     }
 }

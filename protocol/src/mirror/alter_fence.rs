@@ -8,6 +8,9 @@ use super::CommandNote;
 use crate::error::{DecodeError, EncodeError};
 use crate::wire::{Field, Reader, Writer, structure};
 
+/// The most bytes in the name or the id of the other cluster.
+pub const LONGEST_NAME: usize = 1_000;
+
 /// An enum that is one byte on the wire.
 macro_rules! coded {
     ($($(#[$meta:meta])* $name:ident { $($(#[$about:meta])* $value:ident = $code:literal,)* })*) => {$(

@@ -57,6 +57,14 @@ structure! {
         /// The value of `mirror.topics.include`, if a failover has stopped these patterns. Empty: the client may not
         /// read the mirror's configs.
         12 => stopped_patterns: Option<StrBytes>,
+        /// Only the broker that lists the source's topics tells this. The list has a limit.
+        13 => skipped_topics: Vec<SkippedTopic>,
+    }
+
+    /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.
+    pub struct SkippedTopic {
+        name: StrBytes,
+        reason: StrBytes,
     }
 
     /// Partitions with the same leader, state and reason, of which the same things are known.

@@ -99,4 +99,9 @@ structure! {
         missing: StrBytes,
         report: StrBytes,
     }
+    tagged {
+        /// All topics that this command was the last of its mirror to make writable, as far as they exist and the
+        /// client may see them. Null: the entry does not tell.
+        0 => released: Option<Vec<StrBytes>>,
+    }
 }

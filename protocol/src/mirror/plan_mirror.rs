@@ -81,6 +81,8 @@ structure! {
         5 => tombstones_stay_ms: i64 = -1,
         /// Empty also if the log here is empty.
         6 => stricter_configs: Vec<StricterConfig>,
+        /// If the cut empties the log: what the source has below the cut, counted by offsets. No broker copies it.
+        7 => uncopied_records: i64,
     }
 
     /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are

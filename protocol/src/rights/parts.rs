@@ -33,6 +33,9 @@ pub fn all_named(request: &Request, kind: Kind, may: May<'_>) -> bool {
         (Kind::Topic, R::DescribeDrain(request)) => request.topics.iter().all(|name| may(name)),
         (Kind::Topic, R::PlanMirror(request)) => request.topics.iter().all(|topic| may(&topic.name)),
         (Kind::Topic, R::VerifyMirror(request)) => request.topics.iter().all(|topic| may(&topic.name)),
+        (Kind::Mirror, R::AddTopicsToMirror(request)) if request.only_prepares() => {
+            may(&request.prepares_for)
+        }
         (Kind::Mirror, R::AddTopicsToMirror(request)) => {
             request.topics.iter().all(|topic| may(topic.mirror_name.as_deref().unwrap_or_default()))
         }

@@ -76,17 +76,21 @@ async fn counterexample_07_a_stale_coordinators_answer_cuts_nothing() -> Result<
             std::fs::remove_dir_all(path)?;
             Ok(std::fs::rename(kept(path), path)?)
         })?;
-        forget_states(&data.join("recovery-point-offset-checkpoint"))
+        forget_states(data)
     })
     .await
 }
 
 /// A broker whose logs are shorter than it noted no longer counts as in sync, and all of its partitions would be
 /// led anew with losses.
-fn forget_states(checkpoint: &Path) -> Result<()> {
-    let text = std::fs::read_to_string(checkpoint)?;
-    let others: Vec<_> = text.lines().skip(2).filter(|line| !line.starts_with("__mirror_state ")).collect();
-    Ok(std::fs::write(checkpoint, format!("0\n{}\n{}\n", others.len(), others.join("\n")))?)
+fn forget_states(data: &Path) -> Result<()> {
+    for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
+        let text = std::fs::read_to_string(data.join(name))?;
+        let others: Vec<_> =
+            text.lines().skip(2).filter(|line| !line.starts_with("__mirror_state ")).collect();
+        std::fs::write(data.join(name), format!("0\n{}\n{}\n", others.len(), others.join("\n")))?;
+    }
+    Ok(())
 }
 
 /// Every broker stops and comes back with other states: the copy goes on, and nothing is cut again.
@@ -129,7 +133,7 @@ fn flip_last_byte(data: &Path) -> Result<()> {
 
 fn lose_states(data: &Path) -> Result<()> {
     each_state(data, |path| Ok(std::fs::remove_dir_all(path)?))?;
-    forget_states(&data.join("recovery-point-offset-checkpoint"))
+    forget_states(data)
 }
 
 fn each_state(data: &Path, mut change: impl FnMut(&Path) -> Result<()>) -> Result<()> {

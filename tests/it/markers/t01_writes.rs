@@ -1,6 +1,6 @@
 //! No write opens a transaction that its coordinator does not know.
 
-use common::names::{OFFSETS_TOPIC, TRANSACTION_TOPIC};
+use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use kagami_tests::raw::{Answer, RawConnection};
 use protocol::{ApiKey, decode_response, encode_request};
 
@@ -11,6 +11,8 @@ use crate::support::{batch, values};
 async fn case_48_writes_outside_of_a_transaction_and_other_bad_input_are_refused() -> Result<()> {
     use ErrorCode as E;
     let (mut side, fenced) = start(1).await?;
+    side.client.create_topic(SHARE_STATE_TOPIC, 1, 1, &[]).await?;
+    side.client.await_leaders(SHARE_STATE_TOPIC, 1).await?;
     let sender = Sender::start(&mut side, fenced.name).await?;
     let stranger = Sender { name: "nobody", ..sender };
     let (produce, commit) = (sender.produce(TOPIC, 0), sender.commit_offset(0, 1));
@@ -33,6 +35,7 @@ async fn case_48_writes_outside_of_a_transaction_and_other_bad_input_are_refused
         (mixed.into(), ADDING, E::InvalidProducerIdMapping),
         (sender.produce(OFFSETS_TOPIC, 0).into(), ADDING, E::InvalidTopicException),
         (sender.produce(TRANSACTION_TOPIC, 0).into(), ADDING, E::InvalidTopicException),
+        (sender.produce(SHARE_STATE_TOPIC, 0).into(), ADDING, E::InvalidTopicException),
         (commit.clone().into(), 3, E::InvalidTxnState),
         (commit.clone().into(), 4, E::TransactionAbortable),
         (commit.into(), 6, E::UnknownTopicId),
@@ -44,6 +47,7 @@ async fn case_48_writes_outside_of_a_transaction_and_other_bad_input_are_refused
         (long.into(), 5, E::OffsetMetadataTooLarge),
         (sender.abort_marker("nowhere", 0).into(), 2, E::UnknownTopicOrPartition),
         (sender.abort_marker(TRANSACTION_TOPIC, 0).into(), 2, E::InvalidTopicException),
+        (sender.abort_marker(SHARE_STATE_TOPIC, 0).into(), 2, E::InvalidTopicException),
         (nobody.abort_marker(TOPIC, 0).into(), 2, E::InvalidRecord),
         (nobody.abort_marker(OFFSETS_TOPIC, 0).into(), 2, E::InvalidRecord),
     ];
@@ -120,5 +124,20 @@ async fn an_operator_aborts_a_transaction_and_a_former_coordinator_is_fenced() -
         assert_eq!(error_in(&former), ErrorCode::TransactionCoordinatorFenced, "{topic}");
     }
     assert_eq!(side.client.end_offset(TOPIC, 0, true).await?, 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_forged_epoch_in_a_partition_does_not_keep_a_transaction_from_ending() -> Result<()> {
+    let (mut side, sender) = start(1).await?;
+    let forged = BatchBuilder::new().producer(sender.id, 32_000, 0).record(now_ms(), Some(b"k"), Some(b"v"));
+    let mut plain = sender.produce(TOPIC, 0).with_transactional_id(None);
+    plain.topic_data[0].partition_data[0].records = Some(forged.build());
+    done(&mut side, plain, 11).await?;
+    done(&mut side, sender.add_partition(), 3).await?;
+    done(&mut side, sender.end(false), 3).await?;
+    // The coordinator starts the next producer only after all markers are confirmed.
+    Sender::start(&mut side, sender.name).await?;
+    assert_eq!(side.end(TOPIC, 0).await?, 1, "only the forged batch");
     Ok(())
 }

@@ -76,6 +76,47 @@ async fn case_37_the_throttle_holds_only_the_listed_partitions_and_changes_at_ru
 }
 
 #[tokio::test]
+async fn case_37_a_star_holds_all_partitions_and_local_replication_has_other_throttles() -> Result<()> {
+    // A fenced broker would move the leaders.
+    let here = ClusterSpec::new(1, 2).with("broker.session.timeout.ms", "9000");
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), here).await?;
+    pair.source.client.create_topic("orders", 2, 1, &[]).await?;
+    pair.mirror("orders", 2).await?;
+    pair.here.client.create_topic("own", 1, 1, &[]).await?;
+    pair.here.write("own", 0, batch(&["local"])).await?;
+    set(&mut pair.here, BROKER_RESOURCE, "", RATE, "0").await?;
+    // All lists name both topics, so only the rates keep the two kinds of copying apart.
+    for topic in ["orders", "own"] {
+        for kind in ["leader", "follower", "mirror"] {
+            let key = format!("{kind}.replication.throttled.replicas");
+            set(&mut pair.here, TOPIC_RESOURCE, topic, &key, "*").await?;
+        }
+    }
+    let is_held =
+        |all: &[Partition], lag| all.iter().filter(|one| says(one, RATE) && one.lag == lag).count() == 2;
+    pair.here.await_described(MIRROR, "the throttle", |all| is_held(all, 0)).await?;
+    for partition in 0..2 {
+        pair.source.write("orders", partition, batch(&["held"])).await?;
+    }
+
+    // A new replica is outside the ISR, and only such a replica waits for a throttle.
+    let brokers = pair.here.cluster.brokers();
+    pair.here.reassign("own", &brokers).await?;
+    pair.here.await_replicas("own", &brokers).await?;
+    pair.here.await_described(MIRROR, "the lag behind a closed throttle", |all| is_held(all, 1)).await?;
+
+    // Each broker learns of the closed local throttles before it opens the mirror's throttle.
+    for kind in ["leader", "follower"] {
+        set(&mut pair.here, BROKER_RESOURCE, "", &format!("{kind}.replication.throttled.rate"), "0").await?;
+    }
+    set(&mut pair.here, BROKER_RESOURCE, "", RATE, "1000000").await?;
+    for partition in 0..2 {
+        pair.caught_up("orders", partition).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn case_25_configs_follow_the_source_except_the_excluded_keys() -> Result<()> {
     let here = ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "100");
     let mut pair = Pair::start(ClusterSpec::new(1, 1), here).await?;

@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{ClusterSpec, binary};
+use kagami_tests::eventually::eventually;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -79,8 +80,16 @@ async fn a_mirror_is_deleted_once_its_topics_are_released_and_their_history_stay
     ensure!(commands.mirror("remove", &["--all", "--wait"]).await?.0 == 0);
     let (code, said) = commands.mirror("delete", &[]).await?;
     ensure!(code == 0 && said.contains("Deleted mirror m1"), "{code}: {said}");
-    let (code, said) = commands.mirror("delete", &[]).await?;
-    ensure!(code == 1 && said.contains("UNKNOWN_MIRROR"), "no mirror has this name: {code}: {said}");
+    let source = commands.pair.source.bootstrap();
+    commands.pair.here.create_mirror("other", &source).await?;
+    for flags in [&[][..], &["--dry-run"]] {
+        let repeated = || async {
+            let (code, said) = commands.mirror("delete", flags).await?;
+            ensure!(code == 0 && said.contains("There is no mirror m1"), "{code}: {said}");
+            Ok(said.contains("may see: other.").then_some(()))
+        };
+        eventually("a repeated delete names the other mirror", LIMIT, repeated).await?;
+    }
     let Pair { source, here } = &mut commands.pair;
     assert_eq!(here.write("orders", 0, batch(&["own"])).await?, 10, "the topic takes writes");
 

@@ -105,6 +105,21 @@ async fn a_failover_takes_the_topic_that_a_pattern_brings_at_the_last_moment() -
 }
 
 #[tokio::test]
+async fn status_names_a_topic_that_a_pattern_skips_until_it_is_excluded() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    for side in [&mut stage.paris, &mut stage.berlin] {
+        side.client.create_topic("orders", 1, 1, &[]).await?;
+    }
+    let (sites, status) = (&stage.sites, "status --cluster berlin");
+    sites.kagami("mirror create --cluster berlin --mirror dr --source paris --force").await?;
+    sites.kagami("mirror alter --cluster berlin --mirror dr --config 'mirror.topics.include=o.*'").await?;
+    let why = "orders fits a pattern, but is not copied: another topic has its name here";
+    sites.run_until(status, |told| told.code == 1 && told.output.contains(why)).await?;
+    sites.kagami("mirror alter --cluster berlin --mirror dr --config mirror.topics.exclude=orders").await?;
+    sites.run_until(status, |told| told.code == 0).await.map(drop)
+}
+
+#[tokio::test]
 async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> Result<()> {
     let mut stage = Stage::small().await?;
     let create = "mirror create --cluster berlin --mirror dr --source paris --topic 'o.*' --force";

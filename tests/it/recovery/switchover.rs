@@ -207,13 +207,14 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
     Ok(())
 }
 
-/// The fence names berlin only by its address.
+/// The first fence names berlin only by addresses. The first address hangs.
 #[tokio::test]
 async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sides() -> Result<()> {
     let mut stage = stage(1).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
-    let line =
-        TO_BERLIN.replace("--cluster berlin", &format!("--bootstrap-server {}", stage.berlin.bootstrap()));
+    let hanging = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let addresses = format!("--bootstrap-server {},{}", hanging.local_addr()?, stage.berlin.bootstrap());
+    let line = TO_BERLIN.replace("--cluster berlin", &addresses);
     let (faults, unfence) = (stage.sites.faults(), "mirror unfence --cluster paris");
 
     let running = held_at(&stage, SEALED, &line).await?;
@@ -239,16 +240,52 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
     assert_ends(&running.finish().await?, 3, "has cancelled");
     assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
 
-    let running = held_at(&stage, TAKEN_OVER, &line).await?;
+    let running = held_at(&stage, TAKEN_OVER, TO_BERLIN).await?;
     stage
         .sites
         .run_until(&format!("{unfence} --dry-run"), |told| told.errors.contains("has taken over, so"))
         .await?;
+    stage.sites.set_link_to(BERLIN, 1, Link::Refused);
     stage.sites.kagami(&format!("{unfence} --force --yes")).await?;
+    stage.sites.set_link_to(BERLIN, 1, Link::Open);
     stage.paris.write(ORDERS, 0, batch(&["forced"])).await?;
     faults.release(TAKEN_OVER)?;
     assert_ends(&running.finish().await?, 1, "BOTH clusters take writes");
     Ok(())
+}
+
+#[tokio::test]
+async fn unfence_does_not_take_another_cluster_for_the_copy() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    killed_at(&stage, SEALED, TO_BERLIN).await?;
+    let (sites, unfence) = (&stage.sites, "mirror unfence --cluster paris --yes");
+    sites.run_until("status --cluster paris", |status| status.output.contains("mirror unfence")).await?;
+    sites.write_cluster_file(PARIS, BERLIN, &stage.paris.bootstrap())?;
+    // On a busy machine the answer can come too late for one try. Each try must refuse.
+    let why = "Another cluster answers";
+    let told = sites.run_until(unfence, |told| told.code == 0 || told.errors.contains(why)).await?;
+    assert_ends(&told, 1, why);
+    assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
+    assert_ends(&sites.run(&format!("{unfence} --force")).await?, 0, "has not cancelled the switchover");
+    stage.paris.write(ORDERS, 0, batch(&["forced"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn step_1_refuses_a_source_with_too_few_brokers_for_the_state_topic() -> Result<()> {
+    let paris = ClusterSpec::new(1, 1).with("mirror.state.topic.replication.factor", "2");
+    let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    assert_ends(&stage.sites.run(TO_BERLIN).await?, 1, "which every mirror needs");
+    stage.paris.write(ORDERS, 0, batch(&["not fenced"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_source_has_its_state_topic_before_the_fence() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    killed_at(&stage, "switchover.step@1", TO_BERLIN).await?;
+    stage.paris.client.await_leaders("__mirror_state", 3).await.map(drop)
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
 use common::metadata::{MetadataImage, snapshot};
+use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::security::sasl::{Credentials, ScramHash, Stretch};
 use kagami_tests::client::text;
 use kagami_tests::cluster::binary;
@@ -102,7 +103,7 @@ async fn case_55_and_threat_a_reader_of_logs_and_a_thief_of_a_backup_find_no_sec
     canary.log_in_with_tokens().await?;
     canary.set_broker_secrets().await?;
     canary.describe().await?;
-    canary.search()
+    canary.search().await
 }
 
 #[tokio::test]
@@ -322,8 +323,21 @@ impl Canary {
         Ok(())
     }
 
-    fn search(mut self) -> Result<()> {
-        let (mut logs, mut data, mut salts) = (Vec::new(), Vec::new(), Needles::default());
+    /// The broker must have stopped, so that no segment ends in a part of a batch.
+    async fn dump_topics(&mut self) -> Result<()> {
+        let mut command = tokio::process::Command::new(binary("kagami")?);
+        command.env("RUST_LOG", "trace").args(["topic", "dump"]).arg(self.here.cluster.data_directory(1));
+        let outcome = process::run("topic dump", command, LIMIT).await?;
+        ensure!(outcome.code == 0, "topic dump: {}", outcome.errors);
+        ensure!(outcome.output.contains(MIRROR_STATE_TOPIC), "the dump lacks the states of the mirrors");
+        self.said.extend([outcome.output, outcome.errors]);
+        Ok(())
+    }
+
+    async fn search(mut self) -> Result<()> {
+        let backup = self.here.path("backup.snapshot");
+        self.kagami(&format!("quorum backup --to {}", backup.display()), None, 0).await?;
+        let (mut logs, mut data, mut salts) = (Vec::new(), vec![backup], Needles::default());
         for side in [&mut self.here, &mut self.source] {
             for node in NODES {
                 side.cluster.stop(node)?;
@@ -335,14 +349,15 @@ impl Canary {
             add_scram_users(&image, &mut self.secrets, &mut salts);
             self.said += &format!("{image:?}");
         }
+        self.dump_topics().await?;
         logs.push(self.here.write("said", &self.said)?);
         assert_eq!(self.secrets.found_in(&logs)?, "");
         assert_eq!(self.secrets.found_in(&data)?, "");
         assert_eq!(salts.found_in(&logs)?, "");
 
-        // The same search finds what is there: salts in the stores of all nodes, secrets in the operator's files.
-        for directory in data {
-            assert_ne!(salts.found_in(&[directory])?, "");
+        // The same search finds what is there: salts in each store and in the backup, secrets in the operator's files.
+        for place in data {
+            assert_ne!(salts.found_in(&[place])?, "");
         }
         for file in ["by-password", "by-key", "wrong", "master.keys", "server.pem"] {
             assert_ne!(self.secrets.found_in(&[self.here.path(file)])?, "", "{file}");

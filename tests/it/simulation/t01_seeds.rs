@@ -29,3 +29,17 @@ fn a_rule_that_is_taken_out_is_missed() {
         assert!(found, "{}", mutation.name());
     }
 }
+
+#[test]
+fn a_broken_pause_and_a_broken_drill_are_found() {
+    for (mutation, rule) in
+        [(Mutation::PauseIsIgnored, "#pauses-and-drills"), (Mutation::DrillIsNotMarked, "#one-writable-side")]
+    {
+        assert!(mutation.needs_verbs(), "{}", mutation.name());
+        let found = (verbs::FIRST_SEED..verbs::FIRST_SEED + 300).any(|seed| {
+            let run = Run { mutation: Some(mutation), ..Run::of(seed, 3_000) };
+            run.go().violation.is_some_and(|violation| violation.rule.contains(rule))
+        });
+        assert!(found, "{}", mutation.name());
+    }
+}

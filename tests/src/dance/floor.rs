@@ -39,7 +39,7 @@ pub struct Floor {
 impl Floor {
     /// Berlin copies from paris. Both sites call their mirror `dr`.
     pub async fn start() -> Result<Floor> {
-        let spec = ClusterSpec::new(3, REPLICAS)
+        let spec = ClusterSpec { linked_quorum: true, ..ClusterSpec::new(3, REPLICAS) }
             .with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200")
             // A frozen broker must lose its session.
             .with("broker.session.timeout.ms", "1500")
@@ -173,6 +173,15 @@ impl Floor {
                 // Sometimes longer than the broker's session.
                 sleep(3 * round.lasts).await;
                 cluster.resume(node)?;
+            }
+            Trouble::CutOffBroker => {
+                self.sites.set_quorum_link(NAMES[site], Link::SilentFor { pid: cluster.pid(node)? });
+                // The fence proves the cut. From then on the broker answers with old metadata.
+                let mut witness = Client::new(&cluster.broker_address(node % REPLICAS + 1));
+                let fenced = witness.await_brokers(REPLICAS as usize - 1, LIMIT).await;
+                fenced.with_context(|| format!("the controller does not fence broker {node}"))?;
+                sleep(round.lasts).await;
+                self.sites.set_quorum_link(NAMES[site], Link::Open);
             }
             Trouble::CutLink(link) => {
                 self.sites.set_link(link);

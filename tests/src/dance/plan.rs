@@ -38,6 +38,8 @@ pub enum Trouble {
     KillController,
     KillCommand,
     FreezeBroker,
+    /// A broker reaches no controller. Clients, the command and other brokers still reach that broker.
+    CutOffBroker,
     CutLink(Link),
 }
 
@@ -54,7 +56,7 @@ pub struct Round {
     pub lasts: Duration,
 }
 
-const TROUBLES: [Trouble; 9] = [
+const TROUBLES: [Trouble; 10] = [
     Trouble::Nothing,
     Trouble::KillBroker,
     Trouble::KillBroker,
@@ -62,6 +64,7 @@ const TROUBLES: [Trouble; 9] = [
     Trouble::KillCommand,
     Trouble::KillCommand,
     Trouble::FreezeBroker,
+    Trouble::CutOffBroker,
     Trouble::CutLink(Link::Refused),
     Trouble::CutLink(Link::Silent),
 ];
@@ -120,6 +123,7 @@ mod tests {
             {
                 assert!(text.contains(word), "seed {seed} has no {word}");
             }
+            assert!(ten.iter().any(|round| round.trouble == Trouble::CutOffBroker), "seed {seed}");
         }
     }
 }

@@ -1,15 +1,13 @@
 //! Stock consumers with a rack read from the follower there (KIP-392).
 
-use std::fs::File;
-use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use regex::Regex;
 use tokio::process::Command;
 
+use super::mirroring::start;
 use super::note;
-use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::foreign::{self, kafka_tool};
 use crate::http;
@@ -17,22 +15,11 @@ use crate::process::run;
 
 const TOPIC: &str = "near";
 const RECORDS: u32 = 5_000;
-const SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub async fn run_all() -> Result<()> {
-    let spec = ClusterSpec::new(1, 2).with("replica.selector.class", SELECTOR);
-    let mut cluster = Cluster::format(spec)?;
-    for id in cluster.brokers() {
-        let mut file = File::options().append(true).open(cluster.properties(id))?;
-        writeln!(file, "broker.rack=rack-{id}")?;
-    }
-    for id in [cluster.controllers(), cluster.brokers()].concat() {
-        cluster.start_node(id)?;
-    }
+    let (cluster, mut client) = start(ClusterSpec::new(1, 2).with_racks()).await?;
     let bootstrap = cluster.bootstrap();
-    let mut client = Client::new(&bootstrap);
-    client.await_brokers(2, LIMIT).await?;
     client.create_topic(TOPIC, 1, 2, &[]).await?;
     foreign::produce_many(&bootstrap, TOPIC, RECORDS, "none").await?;
     client.await_isr(TOPIC, 2, LIMIT).await?;

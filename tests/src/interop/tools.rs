@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(7200);
 #[derive(Default)]
 struct Suite {
     script: &'static str,
-    /// Else one broker.
+    /// In three racks. Else one broker.
     three_brokers: bool,
     /// Some tests expect that two new members get into the first generation together, as with Kafka's default.
     delays_first_rebalance: bool,
@@ -64,7 +64,9 @@ pub async fn librdkafka() -> Result<()> {
 
 impl Suite {
     async fn run(self) -> Result<()> {
-        let spec = ClusterSpec::new(1, if self.three_brokers { 3 } else { 1 })
+        let nodes =
+            if self.three_brokers { ClusterSpec::new(1, 3).with_racks() } else { ClusterSpec::new(1, 1) };
+        let spec = nodes
             .with("auto.create.topics.enable", "true")
             .with("num.partitions", "4")
             .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

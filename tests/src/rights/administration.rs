@@ -165,6 +165,11 @@ fn mirrors() -> Vec<Row> {
         row(&[(Describe, Mirror(BACKUP))], |_| DescribeMirrorHistoryRequest::default())
             .or_else(Hides(BACKUP)),
         row(&change, move |_| add()),
+        row(&[(Alter, mirror)], |_| AddTopicsToMirrorRequest {
+            command: CommandNote { id: uuid::Uuid::from_u128(1), ..Default::default() },
+            prepares_for: name(SPARE),
+            ..Default::default()
+        }),
         row(&deleting, move |_| AddTopicsToMirrorRequest { recopy: true, ..add() }),
         row(&deleting, move |_| AddTopicsToMirrorRequest { delete_local_records: true, ..add() }),
         row(&deleting, move |_| AddTopicsToMirrorRequest { undo: true, ..add() }),

@@ -179,6 +179,9 @@ impl World {
         {
             facts.delete_local = true;
         }
+        if self.is(Mutation::PauseIsIgnored) {
+            facts.paused = false;
+        }
         if self.is(Mutation::PreparingTwice) {
             facts.preparing_cut = facts.preparing_cut.filter(|_| facts.removed);
         }

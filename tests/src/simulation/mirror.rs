@@ -307,6 +307,7 @@ impl World {
                         format!("{node}")
                     });
                 }
+                self.check_not_paused(node, &mirror);
                 self.check_recorded(node, partition, source, MirrorState::Mirroring, leader_epoch);
                 self.set_quiesced(node, partition, false);
                 self.start_slot(node, partition, token, source, &leader, leader_epoch);

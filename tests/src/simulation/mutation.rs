@@ -171,6 +171,10 @@ mutations! {
     DrainIgnoresCopy,
     /// rules.md#switchover-loses-nothing: only the fence of the drain becomes permanent
     SealsAnotherFence,
+    /// rules.md#pauses-and-drills: a leader that knows of a pause starts no fetcher
+    PauseIsIgnored,
+    /// rules.md#pauses-and-drills: the batch that fails a drill's topics over also marks the drill
+    DrillIsNotMarked,
 }
 
 #[cfg(test)]

@@ -32,7 +32,8 @@ pub fn profile(any: Profile) -> Profile {
 
 impl Mutation {
     pub fn needs_verbs(self) -> bool {
-        ["#one-writable-side", "#switchover-loses-nothing"].iter().any(|rule| self.rule().contains(rule))
+        let rules = ["#one-writable-side", "#switchover-loses-nothing", "#pauses-and-drills"];
+        rules.iter().any(|rule| self.rule().contains(rule))
     }
 }
 
@@ -129,8 +130,12 @@ impl World {
             CommandNote { id: Uuid::from_u128(self.number().into()), drill_ms: 1_000, ..Default::default() };
         let (asker, name, topics) =
             (Asker { note, ..Asker::default() }, mirror_name(1 - copy), topics_of(copy));
+        let is_unmarked = self.is(Mutation::DrillIsNotMarked);
         self.decide(copy, |image, now_ms| {
             let removed = remove_topics(image, &name, &topics).ok()?;
+            if is_unmarked {
+                return Some(removed.records);
+            }
             Some(mode::after_removal(image, &asker, now_ms, (&name, &topics, false), removed).ok()?.records)
         });
     }
@@ -144,6 +149,15 @@ impl World {
             let added = add_topics(image, &topics, undo);
             Some(mode::after_addition(image, &asker, now_ms, (&topics, true), added).ok()?.records)
         });
+    }
+
+    /// When a leader starts a fetcher.
+    pub fn check_not_paused(&mut self, node: Node, mirror: &str) {
+        let image = self.broker(node).mirror_image.as_ref();
+        if image.is_some_and(|image| image.is_paused(mirror) && is_copied(image)) {
+            let rule = "rules.md#pauses-and-drills: a leader that knows of a pause starts no fetcher";
+            self.violate(rule, || node.to_string());
+        }
     }
 
     /// After each batch of metadata, and at each tick. A drill makes the copy writable on purpose.

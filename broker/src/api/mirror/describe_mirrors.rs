@@ -67,6 +67,7 @@ async fn describe(
     described.group_offsets = mirroring.manager.mirrors().group_offsets(name);
     described.source_error = mirroring.manager.mirrors().trouble(name).map(|trouble| text(trouble.why));
     described.acls = mirroring.manager.mirrors().acls(name);
+    described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
     let recorded: HashMap<TopicIdPartition, StateRecord> = if leaderless(image, name) {
         mirroring
             .states

@@ -327,8 +327,10 @@ fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> Planne
         CutDecision::Cut(offset) => {
             let deleted = deleted_by(local, offset);
             let records_to_copy = (position.log_end.0 - (local.log_end.0 - deleted).min(offset.0)).max(0);
+            let below_cut = (offset.0 - position.log_start.0).max(0);
             PlannedPartition {
                 records_to_copy,
+                uncopied_records: if offset <= local.log_start { below_cut } else { 0 },
                 older_records: older(local.log_end.0 - deleted),
                 ..keeps(index, local.log_end, offset.min(local.log_end), deleted)
             }
@@ -374,6 +376,11 @@ mod tests {
         assert_eq!(numbers(&planned(0, &position(None), &anew)), (150, 0, 150));
         let older = |shared_end| planned(0, &position(shared_end), &anew).older_records;
         assert_eq!([Some(150), Some(100), None].map(older), [120, 100, 0], "no record counts twice");
+        let uncopied = |start| {
+            let local = LogRange { log_start: Offset(start), ..local };
+            planned(0, &SourcePosition { local, ..position(Some(130)) }, &anew).uncopied_records
+        };
+        assert_eq!([0, 140].map(uncopied), [0, 10], "an emptied log begins at the cut");
         let failure = SourceFailure::CouldNotAsk("down".to_owned());
         let unknown = unknown(3, source_code(&failure), failure.to_string());
         assert_eq!((unknown.error_code != 0, numbers(&unknown)), (true, (-1, -1, -1)));

@@ -66,7 +66,7 @@ impl CleanedSegment {
         if bytes.is_empty() {
             return Ok(());
         }
-        disk::write_at(&self.file, &self.path(LOG), bytes, self.size_bytes)?;
+        disk::write_at(&self.file, || self.path(LOG), bytes, self.size_bytes)?;
         for batch in protocol::record_batch::batches(bytes) {
             let batch = batch.map_err(|error| LogError::corrupt(&self.path(LOG), error.to_string()))?;
             self.note_batch(&batch.header)?;

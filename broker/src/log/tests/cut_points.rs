@@ -77,6 +77,32 @@ fn the_cut_is_never_below_the_log_start() {
 }
 
 #[test]
+fn a_transaction_below_the_log_start_and_a_mirrors_cut_holds_no_reader() {
+    // The log start, the mirror's cut, and the last stable offset at a high watermark of 5.
+    for (script, start, cut, stable) in [
+        ("aa...", 2, 3, 5),
+        ("aa...", 1, 3, 1),
+        ("aa...", 2, 0, 2),
+        ("aa..b", 2, 3, 4),
+        // The source knows the transaction, and goes on with it.
+        ("aa.a.", 2, 3, 2),
+        ("aa.aA!", 2, 3, 5),
+        // After a failover the leader writes the marker, which is not replicated yet.
+        ("aa...A!", 2, 3, 5),
+    ] {
+        let mut test = TestLog::new(config());
+        write(&mut test, script);
+        test.log.increase_log_start_offset(Offset(start));
+        let reopenings: [fn(&mut TestLog); 3] = [|_| {}, TestLog::crash, TestLog::restart];
+        for reopen in reopenings {
+            reopen(&mut test);
+            test.log.note_mirror_cut(Offset(cut));
+            assert_eq!(test.log.last_stable_offset(Offset(5)), Offset(stable), "{script} {start} {cut}");
+        }
+    }
+}
+
+#[test]
 fn undecided_until_the_high_watermark_has_passed_the_marker() {
     let mut test = TestLog::new(config());
     write(&mut test, "a.A.");

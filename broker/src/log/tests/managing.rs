@@ -94,6 +94,34 @@ fn a_log_that_is_gone_after_an_orderly_stop_makes_it_an_unclean_one() {
 }
 
 #[test]
+fn a_loss_after_an_orderly_stop_is_seen_without_the_recovery_points_and_marks_the_log() {
+    const SEGMENT: &str = "topic-1-0/00000000000000000000.log";
+    const POINTS: &str = "recovery-point-offset-checkpoint";
+    const WATERMARKS: &str = "replication-offset-checkpoint";
+    for (is_folder_gone, removed) in
+        [(false, vec![]), (false, vec![POINTS]), (true, vec![POINTS]), (true, vec![POINTS, WATERMARKS])]
+    {
+        let directory = directory();
+        let path = directory.path();
+        let manager = open(&[path]);
+        fill(&manager.create(placement(1, 0), NOW).unwrap(), 2);
+        manager.close(BrokerEpoch(7)).unwrap();
+        drop(manager);
+        if is_folder_gone {
+            std::fs::remove_dir_all(path.join("topic-1-0")).unwrap();
+        } else {
+            std::fs::write(path.join(SEGMENT), b"").unwrap();
+        }
+        for name in &removed {
+            std::fs::remove_file(path.join(name)).unwrap();
+        }
+        let manager = open(&[path]);
+        assert_eq!(manager.previous_broker_epoch(), None, "{is_folder_gone} {removed:?}");
+        assert!(is_folder_gone || manager.log(id(1, 0)).unwrap().read().replaces_lost_log(), "{removed:?}");
+    }
+}
+
+#[test]
 fn logs_come_back_after_an_orderly_stop_and_after_a_crash() {
     let (one, two) = (directory(), directory());
     let paths = [one.path(), two.path()];

@@ -13,7 +13,7 @@ use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
-use protocol::mirror::describe_mirrors::{AclReport, GroupOffsets};
+use protocol::mirror::describe_mirrors::{AclReport, GroupOffsets, SkippedTopic};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -339,6 +339,13 @@ impl Mirrors {
         let sync = mirror.sync.as_ref()?;
         let trouble = mirror.client.trouble().map(|trouble| trouble.why);
         Some(trouble.or_else(|| sync.waiting.reason(topic)).unwrap_or_default())
+    }
+
+    /// Empty if another broker coordinates the mirror.
+    pub fn skipped_topics(&self, mirror: &str) -> Vec<SkippedTopic> {
+        let running = self.running.lock();
+        let sync = running.get(mirror).and_then(|mirror| mirror.sync.as_ref());
+        sync.map(|sync| sync.waiting.skipped()).unwrap_or_default()
     }
 
     /// Every client that has been needed here, for the watch over source leaders.

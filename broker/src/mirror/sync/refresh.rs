@@ -94,6 +94,7 @@ impl SyncJob for Refresh {
             self.report_gone(gone, remarks).await;
         }
         let has_configs = self.create_and_grow(&plan, remarks).await;
+        self.waiting.tried(&plan, |name| image.pending_mirror_topics.contains_key(name));
         self.sync_configs(&plan, *next_chunk, remarks).await;
         *next_chunk += CHUNKS_IN_A_CYCLE;
         if *next_chunk * CHUNK >= plan.present.len() {

@@ -27,6 +27,8 @@ pub struct TopicPlan {
     pub present: Vec<Arc<str>>,
     /// Pending topics that cannot be created yet, with the reason.
     pub waits: Vec<(Arc<str>, String)>,
+    /// Topics of the source that fit a pattern, and that no pattern may take, with the reason.
+    pub skips: Vec<(Arc<str>, &'static str)>,
     /// What an operator should know.
     pub complaints: Vec<String>,
 }
@@ -104,16 +106,25 @@ pub fn plan(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> To
 fn add_by_patterns(image: &MetadataImage, mirror: &str, listing: &SourceMetadata, plan: &mut TopicPlan) {
     let Some(patterns) = StandingPatterns::in_force(image, mirror) else { return };
     for topic in listing.topics.values().filter(|topic| topic.error.is_none() && !topic.internal) {
-        let (Some(id), Ok(partitions @ 1..)) = (topic.id, i32::try_from(topic.partitions.len())) else {
-            continue;
-        };
+        let Ok(partitions @ 1..) = i32::try_from(topic.partitions.len()) else { continue };
         let name = &topic.name;
-        if patterns.takes(image, name, id) {
+        if let Some(id) = topic.id.filter(|id| patterns.takes(image, name, *id)) {
             plan.creates.push((name.clone(), id, partitions));
-        } else if image.topic(name).is_some_and(|here| here.id != id) && patterns.fits(name) {
-            plan.complaints
-                .push(format!("{name} fits a pattern, but is not copied: another topic has its name here"));
+        } else if let Some(why) = why_skipped(image, topic).filter(|_| patterns.fits(name)) {
+            plan.complaints.push(format!("{name} fits a pattern, but is not copied: {why}"));
+            plan.skips.push((name.clone(), why));
         }
+    }
+}
+
+/// For a topic that no pattern takes. `None`: this cluster has that very topic, or waits to create it.
+fn why_skipped(image: &MetadataImage, topic: &SourceTopic) -> Option<&'static str> {
+    match (image.topic(&topic.name), topic.id) {
+        (Some(here), id) => id.filter(|id| *id != here.id).map(|_| "another topic has its name here"),
+        _ if image.pending_mirror_topics.contains_key(&*topic.name) => None,
+        (None, None) => Some("the source is too old to tell topic ids"),
+        (None, Some(id)) if image.topic_by_id(id).is_some() => Some("another topic has its id here"),
+        (None, Some(_)) => Some("it was deleted here, and only `kagami mirror add` brings it back"),
     }
 }
 
@@ -290,6 +301,22 @@ mod tests {
         assert_eq!(plan.present, ["t".into()]);
         assert!(plan.creates.is_empty());
         assert_eq!(plan.complaints.len(), 1);
+    }
+
+    #[test]
+    fn a_topic_is_skipped_unless_this_cluster_has_it_or_waits_for_it() {
+        let image = image(3, true);
+        for (there, words) in [
+            (topic("t", Some(id(1)), 3), None),
+            (topic("new", Some(id(2)), 3), None),
+            (topic("t", Some(id(9)), 3), Some("its name")),
+            (topic("u", Some(id(1)), 3), Some("its id")),
+            (topic("u", Some(id(5)), 3), Some("deleted here")),
+            (topic("u", None, 3), Some("too old")),
+        ] {
+            let why = why_skipped(&image, &there);
+            assert_eq!(why.map(|why| why.contains(words.unwrap_or_default())), words.map(|_| true));
+        }
     }
 
     #[test]

@@ -1,31 +1,75 @@
-//! Why topics that were added to a mirror are not created yet: written by the refresh, read by Describe.
+//! Why topics that a mirror should copy are not created: written by the refresh, read by Describe.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use protocol::mirror::describe_mirrors::SkippedTopic;
+
+use super::topics::TopicPlan;
+
+/// The source chooses the number of its topics.
+const MOST_SKIPPED: usize = 100;
 
 #[derive(Debug, Default)]
-pub struct WaitingTopics(Mutex<HashMap<Arc<str>, String>>);
+pub struct WaitingTopics {
+    reasons: Mutex<HashMap<Arc<str>, String>>,
+    skipped: Mutex<Vec<SkippedTopic>>,
+}
 
 impl WaitingTopics {
     /// What the newest listing of the source says.
     pub fn listed(&self, waits: &[(Arc<str>, String)]) {
-        *self.0.lock() = waits.iter().cloned().collect();
+        *self.reasons.lock() = waits.iter().cloned().collect();
     }
 
     /// The controller does not create it.
     pub fn refused(&self, topic: &str, why: &str) {
-        self.0.lock().insert(topic.into(), format!("the controller refuses it: {why}"));
+        self.reasons.lock().insert(topic.into(), format!("the controller refuses it: {why}"));
     }
 
     pub fn lacks_configs(&self, topic: &str) {
         let why =
             "the source does not tell its configs; the mirror's user needs the right DESCRIBE_CONFIGS there";
-        self.0.lock().insert(topic.into(), why.to_owned());
+        self.reasons.lock().insert(topic.into(), why.to_owned());
     }
 
     pub fn reason(&self, topic: &str) -> Option<String> {
-        self.0.lock().get(topic).cloned()
+        self.reasons.lock().get(topic).cloned()
+    }
+
+    /// Call this after the creations of the plan. A pending topic is not skipped: Describe has a line for that topic.
+    pub fn tried(&self, plan: &TopicPlan, is_pending: impl Fn(&str) -> bool) {
+        let by_pattern = plan.creates.iter().filter(|(name, ..)| !is_pending(name));
+        let failed = by_pattern.filter_map(|(name, ..)| Some((name, self.reason(name)?)));
+        let all = plan.skips.iter().map(|(name, why)| (name, (*why).to_owned())).chain(failed);
+        let told = all.map(|(name, why)| SkippedTopic { name: name.to_string().into(), reason: why.into() });
+        let told: Vec<SkippedTopic> = told.take(MOST_SKIPPED).collect();
+        *self.skipped.lock() = told;
+    }
+
+    pub fn skipped(&self) -> Vec<SkippedTopic> {
+        self.skipped.lock().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::ids::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn a_topic_that_a_pattern_could_not_create_is_skipped_too() {
+        let creates = Vec::from(["made", "refused", "added"].map(|name| (Arc::from(name), TopicId::ZERO, 1)));
+        let plan = TopicPlan { creates, skips: vec![("taken".into(), "why")], ..TopicPlan::default() };
+        let waiting = WaitingTopics::default();
+        waiting.refused("refused", "too few brokers");
+        waiting.lacks_configs("added");
+        waiting.tried(&plan, |name| name == "added");
+        let names = Vec::from_iter(waiting.skipped().iter().map(|topic| topic.name.to_string()));
+        assert_eq!(names, ["taken", "refused"]);
+        waiting.tried(&TopicPlan::default(), |_| false);
+        assert!(waiting.skipped().is_empty());
     }
 }

@@ -25,6 +25,7 @@ use crate::log::{AppendOrigin, LogConfig, LogManager, LogManagerConfig};
 use crate::replica::fetcher::FetcherConfig;
 use crate::replica::fetcher::leader_endpoint::BrokerConnector;
 use crate::replica::manager::{IsrAnswer, ReplicationRates, TopicSettings};
+use crate::replica::salvage::FollowerSalvage;
 use crate::replica::throttle::{ThrottledReplicas, UNLIMITED};
 use crate::replica::*;
 use common::client::{Connection, Dialer};
@@ -49,10 +50,23 @@ pub struct Broker {
     pub context: Arc<BrokerContext>,
     applied: Mutex<Arc<MetadataImage>>,
     server: CancellationToken,
-    _disk: TempDir,
+    disk: TempDir,
 }
 
 impl Broker {
+    pub fn salvage_directory(&self) -> std::path::PathBuf {
+        self.disk.path().join("salvage")
+    }
+
+    /// The bytes of its salvage files.
+    pub fn saved(&self) -> Vec<u8> {
+        let entries = |path: std::path::PathBuf| {
+            std::fs::read_dir(path).into_iter().flatten().map(|entry| entry.expect("entry").path())
+        };
+        let files = entries(self.salvage_directory()).flat_map(entries);
+        files.flat_map(|file| std::fs::read(file).expect("file")).collect()
+    }
+
     fn apply(&self, before: &MetadataImage, delta: &MetadataDelta, after: &Arc<MetadataImage>) {
         self.replicas.apply_metadata(before, delta, after);
         self.context.metadata.publish(after.clone());
@@ -462,6 +476,7 @@ async fn start_broker(
             backoff_ms: 1_000,
         },
         max_fetch_sessions: 100,
+        salvage: FollowerSalvage::new(disk.path().join("salvage")),
         fetch_session_eviction_ms: 120_000,
         checkpoint_interval: Duration::from_secs(3600),
         retention_check_interval: Duration::from_secs(3600),
@@ -515,5 +530,5 @@ async fn start_broker(
         Limits::default(),
         server.clone(),
     ));
-    Broker { id, directory, address, replicas, context, applied: Mutex::default(), server, _disk: disk }
+    Broker { id, directory, address, replicas, context, applied: Mutex::default(), server, disk }
 }

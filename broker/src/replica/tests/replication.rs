@@ -1,6 +1,7 @@
 //! Leaders and followers.
 
 use super::cluster::*;
+use crate::replica::fetcher::fetch_state::{DivergingEpoch, LeaderAnswer};
 use crate::replica::*;
 use common::ids::*;
 use common::metadata::record::{LeaderRecoveryState, PartitionChange};
@@ -223,6 +224,36 @@ async fn counterexample_30_a_replica_cuts_where_its_records_differ_and_not_at_th
     }
     assert_eq!(truncations(&cluster.partition(1, 0)), 1);
     assert_eq!(truncations(&cluster.partition(2, 0)), 0);
+    assert_eq!(cluster.broker(1).saved().len(), batch(5).len());
+    assert!(cluster.broker(2).saved().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_saves_committed_records_before_it_truncates_and_goes_on_if_it_cannot() {
+    let cluster = Cluster::start(3, 1).await;
+    cluster.create_topic(1);
+    cluster.produce_all(1, 10).await;
+    let committed = bytes_of(&cluster.partition(1, 0));
+    std::fs::write(cluster.broker(3).salvage_directory(), b"no directory").expect("file");
+    let answer = LeaderAnswer {
+        error: ErrorCode::None,
+        high_watermark: Offset(0),
+        log_start_offset: Offset(0),
+        diverging: Some(DivergingEpoch { epoch: LeaderEpoch(0), end_offset: Offset(0) }),
+        has_records: false,
+    };
+    for (broker, expected) in [(2, committed), (3, Vec::new())] {
+        let follower = cluster.partition(broker, 0);
+        until(&follower, "all", |status| status.high_watermark == Offset(10)).await;
+        cluster.broker(broker).replicas.fetchers.remove([id(0)]);
+        let started = Instant::now();
+        while truncations(&follower) == 0 {
+            assert!(started.elapsed().as_secs() < 30, "broker {broker} does not truncate");
+            follower.apply_fetched(LeaderEpoch(0), Offset(10), &answer, &[]);
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+        assert_eq!(cluster.broker(broker).saved(), expected, "broker {broker}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,8 +10,8 @@ use crate::words::{count, duration, number};
 
 /// The preview, in the words of the command.
 pub struct Outlook {
-    /// The source's name, if the source answers.
-    pub alive_source: Option<String>,
+    /// Only if the source has just answered.
+    pub switchover_hint: Option<String>,
     pub headline: String,
     pub rows: Vec<(&'static str, String)>,
 }
@@ -48,9 +48,8 @@ pub fn question(wish: &Wish, outlook: &Result<Outlook, String>, token: Option<&s
             div.padded {
                 @match outlook {
                     Ok(outlook) => {
-                        @if let Some(source) = &outlook.alive_source {
-                            @let text = format!("{source} is alive. If it runs Kagami, a switchover loses nothing.");
-                            p.notice { (marked(Tone::Warning, &text)) }
+                        @if let Some(hint) = &outlook.switchover_hint {
+                            p.notice { (marked(Tone::Warning, hint)) }
                         }
                         h2 { (outlook.headline) }
                         (facts(&outlook.rows))

@@ -8,7 +8,7 @@ use super::{FailedOver, Preview, finish, preview, submit};
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
 use crate::mirror::cuts::lines;
-use crate::mirror::history::{self, Command};
+use crate::mirror::history::{self, Command, Entry};
 use crate::mirror::older::OlderConsent;
 use crate::mirror::rejoin;
 use crate::mirror::selection::Selection;
@@ -108,11 +108,8 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
 
 fn page(preview: &Preview, rows: &[(&str, String)]) -> String {
     let source = preview.source();
-    let alive = preview
-        .missing
-        .source_answers()
-        .then(|| format!("{source} is alive. If it runs Kagami, `switchover` loses nothing.\n"));
-    format!("{}{}\n{}", alive.unwrap_or_default(), preview.headline(&source), lines(rows))
+    let hint = preview.missing.switchover_hint(&source).map(|hint| hint + "\n");
+    format!("{}{}\n{}", hint.unwrap_or_default(), preview.headline(&source), lines(rows))
 }
 
 fn note(preview: &Preview, writable: usize) {
@@ -137,9 +134,8 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
         return println!("{} writable. The failover goes on. Look: {status}", standing.share());
     }
     if before.is_done() {
-        let when =
-            last_failover_ms(session, mirror).await.map(|at_ms| words::clock(at_ms, before.look.at_ms));
-        println!("The failover was done {}.", when.map_or("earlier".to_owned(), |when| format!("at {when}")));
+        let entries = history::read(session, Some(mirror)).await.unwrap_or_default();
+        println!("{}", done_before(&entries, &before.topics, before.look.at_ms));
     } else {
         output::fields(json!({ "took_ms": took.as_millis() as u64 }));
         println!("{} writable after {}.", standing.share(), words::duration(*took));
@@ -150,6 +146,36 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
     println!("Look back: {}", output::next(format!("kagami mirror history {flags}")));
 }
 
-async fn last_failover_ms(session: &mut Session, mirror: &str) -> Option<i64> {
-    history::last_release_ms(session, mirror).await.ok()?
+/// Names the verb, because an old switchover must not look like the failover of this incident.
+fn done_before(entries: &[Entry], topics: &[String], now_ms: i64) -> String {
+    let releases = topics.iter().filter_map(|topic| history::last_release(entries, topic));
+    let Some(last) = releases.max_by_key(|told| told.at_ms) else {
+        return "An earlier command has made the topics writable.".to_owned();
+    };
+    let when = words::clock(last.at_ms, now_ms);
+    match last.verb.as_str() {
+        "failover" => format!("The failover was done at {when}."),
+        verb => format!("The command `{verb}` made the topics writable at {when}."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::mirror_commands::HistoryEntry;
+
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_is_named_by_its_own_verb() {
+        let entry = |verb: &'static str, topic: &'static str| {
+            Entry::from(HistoryEntry {
+                verb: verb.into(),
+                released: Some(vec![topic.into()]),
+                ..Default::default()
+            })
+        };
+        let entries = [entry("switchover", "a"), entry("failover", "b")];
+        assert!(done_before(&entries, &["a".to_owned()], 0).contains("`switchover`"));
+        assert!(done_before(&entries, &["b".to_owned()], 0).contains("The failover was done at"));
+    }
 }

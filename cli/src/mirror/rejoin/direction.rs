@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::HistoryEntry;
 
@@ -48,14 +49,29 @@ fn writable(look: &MirrorLook) -> BTreeSet<&str> {
 }
 
 impl Past {
-    /// With `force`, the command goes on without a history that it cannot read.
-    pub async fn read(session: &mut Session, other_cluster_id: &str, force: bool) -> Result<Past, Failure> {
+    async fn without_history(session: &mut Session, other_cluster_id: &str) -> Result<Past, Failure> {
         let mut past = Past::default();
         for mirror in list_mirrors(session).await? {
             if mirror.source_cluster_id.as_deref() == Some(other_cluster_id) {
                 past.mirrors.push(look_at(session, &mirror.mirror_name, NO_CUTS).await?);
             }
         }
+        Ok(past)
+    }
+
+    /// For a command that has no `--force`. Apache Kafka has copied nothing.
+    pub async fn read_if_kept(session: &mut Session, other_cluster_id: &str) -> Result<Past, Failure> {
+        let mut past = match Past::without_history(session, other_cluster_id).await {
+            Err(_) if session.lacks(ApiKey::ListMirrors) => return Ok(Past::default()),
+            past => past?,
+        };
+        past.take_history(history::read_if_kept(session, None).await?);
+        Ok(past)
+    }
+
+    /// With `force`, the command goes on without a history that it cannot read.
+    pub async fn read(session: &mut Session, other_cluster_id: &str, force: bool) -> Result<Past, Failure> {
+        let mut past = Past::without_history(session, other_cluster_id).await?;
         let entries = history::read_if_kept(session, None).await;
         let name = session.site().name();
         match entries {
@@ -92,12 +108,25 @@ impl Past {
     }
 }
 
-fn released_ms<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &str) -> Option<i64> {
-    releases.into_iter().filter(|told| history::may_name(told, topic)).map(|told| told.at_ms).max()
+/// When a topic was released last. The times differ if a later entry cannot tell whether it had the topic.
+#[derive(Default)]
+struct Released {
+    surely_ms: Option<i64>,
+    perhaps_ms: Option<i64>,
+}
+
+fn released<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &str) -> Released {
+    let mut last = Released::default();
+    for told in releases {
+        let has = history::has_released(told, topic);
+        last.surely_ms = last.surely_ms.max((has == Some(true)).then_some(told.at_ms));
+        last.perhaps_ms = last.perhaps_ms.max((has != Some(false)).then_some(told.at_ms));
+    }
+    last
 }
 
 fn times_of(releases: &[HistoryEntry], topics: &[String]) -> BTreeMap<String, i64> {
-    topics.iter().filter_map(|topic| Some((topic.clone(), released_ms(releases, topic)?))).collect()
+    topics.iter().filter_map(|topic| Some((topic.clone(), released(releases, topic).surely_ms?))).collect()
 }
 
 /// A topic without a time gets the warning of tombstones, so a history that cannot be read hides nothing.
@@ -107,42 +136,79 @@ pub async fn failed_over_ms(session: &mut Session, mirror: &str, topics: &[Strin
     times_of(&releases, topics)
 }
 
-/// The topics that this cluster has taken over last, and the topics for which no history tells that.
-fn taken_over_here<'a>(
+/// The topics that speak against a failback at this cluster.
+#[derive(Default)]
+pub struct Objections<'a> {
+    /// This cluster has taken over last.
+    pub later_here: Vec<&'a str>,
+    /// The answer depends on an entry that cannot tell whether it had the topic.
+    pub doubtful: Vec<&'a str>,
+    /// A history lacks the release.
+    pub unknown: Vec<&'a str>,
+}
+
+#[derive(PartialEq)]
+enum Last {
+    Here,
+    There,
+    Unknown,
+}
+
+pub fn taken_over_here<'a>(
     ours: &'a Past,
     theirs: &Past,
     topics: &'a BTreeSet<String>,
     is_here: impl Fn(&str) -> bool,
-) -> (Vec<&'a str>, Vec<&'a str>) {
-    let mut released: BTreeSet<&str> = ours.mirrors.iter().flat_map(writable).collect();
-    released.retain(|topic| topics.is_empty() || topics.contains(*topic));
+) -> Objections<'a> {
+    let mut candidates: BTreeSet<&str> = ours.mirrors.iter().flat_map(writable).collect();
+    candidates.retain(|topic| topics.is_empty() || topics.contains(*topic));
     let in_mirrors = ours.topics();
-    let without_mirror = topics.iter().map(String::as_str).filter(|topic| !in_mirrors.contains(topic));
-    released.extend(
-        without_mirror.filter(|topic| is_here(topic) && released_ms(&ours.of_deleted, topic).is_some()),
+    candidates.extend(
+        topics.iter().map(String::as_str).filter(|topic| !in_mirrors.contains(topic) && is_here(topic)),
     );
     // A deleted mirror there speaks for the failback only if its entry shows that it had topics of the failback.
-    let is_related = |told: &&HistoryEntry| told.topics.iter().any(|name| topics.contains(name.as_str()));
+    let is_related = |told: &&HistoryEntry| {
+        history::surely_released(told).iter().any(|name| topics.contains(name.as_str()))
+    };
     let related: Vec<&HistoryEntry> = theirs.of_deleted.iter().filter(is_related).collect();
     let copied = theirs.topics();
-    let (mut later_here, mut unknown) = (Vec::new(), Vec::new());
-    for topic in released {
-        let here_ms = match in_mirrors.contains(topic) {
-            true => released_ms(&ours.releases, topic),
-            false => released_ms(&ours.of_deleted, topic),
+    let mut objections = Objections::default();
+    for topic in candidates {
+        let here = match in_mirrors.contains(topic) {
+            true => released(&ours.releases, topic),
+            false => released(&ours.of_deleted, topic),
         };
-        let there_ms = match copied.contains(topic) {
-            true => released_ms(&theirs.releases, topic),
-            false => released_ms(related.iter().copied(), topic),
+        let there = match copied.contains(topic) {
+            true => released(&theirs.releases, topic),
+            false => released(related.iter().copied(), topic),
         };
-        match here_ms.zip(there_ms) {
-            Some((here_ms, there_ms)) if here_ms > there_ms => later_here.push(topic),
-            Some(_) => {}
-            None if copied.contains(topic) => unknown.push(topic),
-            None => later_here.push(topic),
+        let last = |here_ms: Option<i64>, there_ms: Option<i64>| match (here_ms, there_ms) {
+            (None, _) if !in_mirrors.contains(topic) => Last::There,
+            (Some(here_ms), Some(there_ms)) if here_ms <= there_ms => Last::There,
+            (None, _) | (_, None) if copied.contains(topic) => Last::Unknown,
+            _ => Last::Here,
+        };
+        let at_best = last(here.surely_ms, there.perhaps_ms);
+        let is_sure = at_best == last(here.perhaps_ms, there.surely_ms)
+            && at_best == last(here.perhaps_ms, there.perhaps_ms);
+        match at_best {
+            _ if !is_sure => objections.doubtful.push(topic),
+            Last::Here => objections.later_here.push(topic),
+            Last::Unknown => objections.unknown.push(topic),
+            Last::There => {}
         }
     }
-    (later_here, unknown)
+    objections
+}
+
+/// The command goes on as if the cluster `production` took over last.
+pub fn warn_of_unknown(unknown: Vec<&str>, production: &str) {
+    if !unknown.is_empty() {
+        let unknown = words::some_of(unknown);
+        eprintln!(
+            "warning: no history tells which cluster took over last: {unknown}. Production must run at {production}"
+        );
+    }
 }
 
 /// `topics` is empty if the other cluster has copied nothing from here.
@@ -167,13 +233,16 @@ pub fn check_failback(
             )));
         }
     }
-    let (later_here, unknown) = taken_over_here(ours, theirs, topics, is_here);
-    if !unknown.is_empty() {
-        let unknown = words::some_of(unknown);
-        eprintln!(
-            "warning: no history tells which cluster took over last: {unknown}. Production must run at {other}"
-        );
+    let Objections { later_here, doubtful, unknown } = taken_over_here(ours, theirs, topics, is_here);
+    if !doubtful.is_empty() {
+        return Err(Failure::refused(format!(
+            "the histories name only the first topics of a command, so the command cannot tell which cluster took \
+             over last: {}. Nothing was changed. If you are sure that production runs at {other}, give --force and \
+             --topic",
+            words::some_of(doubtful)
+        )));
     }
+    warn_of_unknown(unknown, other);
     if later_here.is_empty() {
         return Ok(());
     }
@@ -222,36 +291,55 @@ mod tests {
     use super::*;
     use crate::mirror::change::text;
 
-    /// Each line is `at_ms verb topics...`, of a mirror that does not exist now.
-    fn past(lines: &[&str]) -> Past {
+    /// Each line is `at_ms verb topics...`, of a mirror that does not exist now. With `is_exact`, an entry has the
+    /// list of its releases.
+    fn past(lines: &[&str], is_exact: bool) -> Past {
         let entry = |line: &&str| {
             let words: Vec<&str> = line.split(' ').collect();
-            let (at_ms, topics) =
-                (words[0].parse().unwrap(), words[2..].iter().map(|name| text(name)).collect());
+            let (at_ms, mut topics) =
+                (words[0].parse().unwrap(), Vec::from_iter(words[2..].iter().map(|name| text(name))));
+            let released = is_exact.then(|| topics.clone());
+            topics.truncate(10);
             let (verb, mirror_name) = (text(words[1]), text("dr"));
-            Entry::from(HistoryEntry { at_ms, verb, topics, mirror_name, ..Default::default() })
+            Entry::from(HistoryEntry { at_ms, verb, topics, released, mirror_name, ..Default::default() })
         };
         let mut past = Past::default();
         past.take_history(lines.iter().map(entry).collect());
         past
     }
 
+    /// Whether topic `t` was taken over here last, and whether that is in doubt.
+    fn judged(here: &[&str], there: &[&str], is_exact: bool) -> (bool, bool) {
+        let topics = BTreeSet::from(["new".to_owned(), "t".to_owned()]);
+        let (ours, theirs) = (past(here, is_exact), past(there, is_exact));
+        let objections = taken_over_here(&ours, &theirs, &topics, |topic| topic == "t");
+        (objections.later_here == ["t"], objections.doubtful == ["t"])
+    }
+
     #[test]
     fn the_failover_of_a_deleted_mirror_still_tells_who_took_over_last() {
-        let topics = BTreeSet::from(["new".to_owned(), "t".to_owned()]);
-        let cases: [(&[&str], &[&str], &[&str]); 7] = [
-            (&["5 failover t", "6 delete"], &[], &["t"]),
-            (&["5 failover a b c d e f g h i j", "6 delete"], &[], &["t"]),
-            (&["5 failover other", "6 delete"], &[], &[]),
-            (&["5 add t", "6 delete"], &[], &[]),
-            (&["5 failover t", "6 delete"], &["3 failover t", "9 delete"], &["t"]),
-            (&["5 failover t", "6 delete"], &["7 failover t", "9 delete"], &[]),
-            (&["5 failover t", "6 delete"], &["7 failover a b c d e f g h i j", "9 delete"], &["t"]),
+        let cases: [(&[&str], &[&str], bool); 7] = [
+            (&["5 failover t", "6 delete"], &[], true),
+            (&["5 failover z y x w v u a b c d t", "6 delete"], &[], true),
+            (&["5 failover other", "6 delete"], &[], false),
+            (&["5 add t", "6 delete"], &[], false),
+            (&["5 failover t", "6 delete"], &["3 failover t", "9 delete"], true),
+            (&["5 failover t", "6 delete"], &["7 failover a b c d e f g h i j t", "9 delete"], false),
+            (&["5 failover t", "6 delete"], &["7 failover a b c d e f g h i j", "9 delete"], true),
         ];
         for (here, there, expected) in cases {
-            let (ours, theirs) = (past(here), past(there));
-            let (later_here, _) = taken_over_here(&ours, &theirs, &topics, |topic| topic == "t");
-            assert_eq!(later_here, expected, "{here:?} {there:?}");
+            assert_eq!(judged(here, there, true), (expected, false), "{here:?} {there:?}");
         }
+    }
+
+    #[test]
+    fn a_later_command_for_many_other_topics_does_not_turn_the_direction() {
+        let old = ["3 switchover t", "8 switchover a b c d e f g h i j", "9 delete"];
+        let production = ["5 failover t", "9 delete"];
+        assert_eq!(judged(&old, &production, true), (false, false));
+        assert_eq!(judged(&production, &old, true), (true, false));
+        assert_eq!(judged(&old, &production, false), (false, true));
+        // The doubtful entry of a deleted mirror there counts for nothing, so this failback is refused too.
+        assert_eq!(judged(&production, &old, false), (true, false));
     }
 }

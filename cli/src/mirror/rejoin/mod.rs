@@ -1,7 +1,7 @@
 //! Topics that take writes here become copies again: `failover --undo` and `failback`. The leaders save and cut the
 //! records that only this cluster has.
 
-mod direction;
+pub(super) mod direction;
 pub mod failback;
 mod obstacles;
 mod plan;

@@ -87,6 +87,19 @@ impl Plan {
         Older::of(&self.0)
     }
 
+    /// `None`: no emptied log begins above the source's log start.
+    pub fn uncopied_warning(&self) -> Option<String> {
+        let lacks = |topic: &&PlannedTopic| topic.partitions.iter().any(|one| one.uncopied_records > 0);
+        let topics: Vec<&str> = self.0.iter().filter(lacks).map(|topic| topic.name.as_str()).collect();
+        (!topics.is_empty()).then(|| {
+            format!(
+                "warning: the copy will lack the oldest records of these topics: {}. This cluster has deleted those \
+                 records, and copies only from the cut on. The source keeps them, so `verify` can show a difference",
+                words::some_of(&topics)
+            )
+        })
+    }
+
     pub fn partitions(&self) -> usize {
         self.0.iter().map(|topic| topic.partitions.len()).sum()
     }
@@ -110,5 +123,21 @@ impl Plan {
             &["topic", "partitions", "cut here", "written here", "to copy"],
             self.0.iter().map(row).collect(),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::plan_mirror::PlannedPartition;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_that_will_lack_the_oldest_records_gets_a_warning() {
+        for (uncopied_records, warns) in [(0, false), (10, true)] {
+            let partitions = vec![PlannedPartition { uncopied_records, ..Default::default() }];
+            let plan = Plan(vec![PlannedTopic { partitions, ..Default::default() }]);
+            assert_eq!(plan.uncopied_warning().is_some(), warns);
+        }
     }
 }

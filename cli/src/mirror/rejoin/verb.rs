@@ -75,6 +75,9 @@ impl Rejoin {
         if let Some(warning) = tombstones::warning(&self, &plan.0, &session.site().flags(), now_ms) {
             eprintln!("{warning}");
         }
+        if let Some(warning) = plan.uncopied_warning() {
+            eprintln!("{warning}");
+        }
         if consent.dry_run {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());

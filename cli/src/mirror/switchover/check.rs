@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::mirror_state::MirrorState;
 use common::switchover::Side;
 use protocol::mirror::alter_fence::TopicStanding;
-use protocol::mirror::{AddTopicsToMirrorRequest, DescribeMirrorsRequest};
+use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote, DescribeMirrorsRequest};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -57,11 +57,9 @@ pub async fn check(
         require_normal_mode(&mut pair.source, &way_back.mirror).await?;
     }
     let checks = Box::pin(check_source(&mut pair.source, &way_back.mirror, configs.as_ref(), &[])).await?;
-    // An Add without topics changes nothing, but is refused where no state of a mirror can be recorded.
-    let added = pair.source.change(&source, AddTopicsToMirrorRequest::default()).await?.response;
-    let verdict =
-        checks.verdict().and(Failure::check(&source, added.error_code, added.error_message.as_deref()));
-    verdict.map_err(|failure| and(failure, &format!("So {source} could not copy back")))?;
+    let no_way_back = |failure| and(failure, &format!("So {source} could not copy back"));
+    checks.verdict().map_err(no_way_back)?;
+    require_state_topic(pair, &way_back, false).await.map_err(no_way_back)?;
     pair.renew();
     let way = if checks.topics.is_some() {
         " and can copy back"
@@ -80,8 +78,23 @@ pub async fn check(
             _ => return Err(failure),
         },
     };
+    // A broker that the source loses from now on, or has lost unnoticed, would make the creation fail in step 5.
+    if !pair.arguments.dry_run {
+        pair.renew();
+        require_state_topic(pair, &way_back, true).await.map_err(no_way_back)?;
+    }
     step_done(1, &detail).await;
     Ok(way_back)
+}
+
+/// The source refuses an Add without topics if it cannot have `__mirror_state`. With a command, that Add creates it.
+async fn require_state_topic(pair: &mut Pair, way_back: &WayBack, creates: bool) -> Result<(), Failure> {
+    let (source, _) = pair.names();
+    let command = if creates { pair.command.note() } else { CommandNote::default() };
+    let request =
+        AddTopicsToMirrorRequest { command, prepares_for: text(&way_back.mirror), ..Default::default() };
+    let added = Box::pin(pair.source.change(&source, request)).await?.response;
+    Failure::check(&source, added.error_code, added.error_message.as_deref())
 }
 
 pub async fn require_normal_mode(session: &mut Session, mirror: &str) -> Result<(), Failure> {

@@ -62,8 +62,16 @@ pub async fn hand_over(
             Err(_) => Failure::refused(why),
         },
     };
-    let outlook = Box::pin(run.give_up(progress, has_begun_step_4)).await;
+    let has_no_fence = was_refused_a_fence(progress, run.machine.step, &failure);
+    let outlook = Box::pin(run.give_up(progress, has_begun_step_4, has_no_fence)).await;
     Err(and(failure, &format!("{outlook}. Run the switchover again: {}", run.pair.again())))
+}
+
+/// A request without an answer may have set the fence all the same.
+fn was_refused_a_fence(progress: Progress, step: Step, failure: &Failure) -> bool {
+    progress == Progress::NotBegun
+        && step == Step::Ask(Side::Source, FenceAction::Set)
+        && matches!(failure, Failure::Refused(_))
 }
 
 /// From step 4 on, an end in the middle would leave both clusters read-only.
@@ -191,7 +199,7 @@ impl Run<'_> {
     }
 
     /// Says who takes writes now. A permanent fence stays.
-    async fn give_up(&mut self, progress: Progress, has_begun_step_4: bool) -> String {
+    async fn give_up(&mut self, progress: Progress, has_begun_step_4: bool, has_no_fence: bool) -> String {
         let (source, copy) = self.pair.names();
         let topics = named(&self.machine.topics);
         let request = |action| AlterFenceRequest { action, topics: topics.clone(), ..Default::default() };
@@ -205,11 +213,26 @@ impl Run<'_> {
                 }
                 format!("{source} takes writes again")
             }
+            Err(_) if has_no_fence => "This command has set no fence".to_owned(),
             Err(Stop::Outdated(_)) => format!("{source} stays read-only, and {copy} may be read-only too"),
             Err(_) if has_begun_step_4 || was_sealed => format!("{source} and {copy} may both be read-only"),
             Err(_) => format!(
                 "{source} did not confirm the end of the fence, but lifts the fence by itself after --max-pause"
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_of_the_first_request_proves_that_no_fence_was_set() {
+        let (set, refused) = (Step::Ask(Side::Source, FenceAction::Set), Failure::refused("held"));
+        assert!(was_refused_a_fence(Progress::NotBegun, set, &refused));
+        assert!(!was_refused_a_fence(Progress::NotBegun, set, &Failure::timed_out("silent")));
+        assert!(!was_refused_a_fence(Progress::NotBegun, Step::Drain, &refused));
+        assert!(!was_refused_a_fence(Progress::Fenced, set, &refused));
     }
 }

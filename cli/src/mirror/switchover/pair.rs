@@ -8,7 +8,7 @@ use common::switchover::{Ends, Side, named};
 use futures::future::join_all;
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse};
-use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
+use protocol::mirror::alter_fence::{FenceStage, LONGEST_NAME, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
 use protocol::mirror::{AlterFenceRequest, DescribeDrainRequest, DescribeDrainResponse};
 use protocol::{ErrorCode, StrBytes};
@@ -158,7 +158,7 @@ impl Pair {
         let request = AlterFenceRequest {
             mirror_name: text(&self.mirror),
             peer_cluster_id: peer_id.clone(),
-            peer_name: text(peer.site().name()),
+            peer_name: text(peer_name(&peer.site().reference())),
             command: self.command.note(),
             ..request
         };
@@ -234,6 +234,16 @@ impl Pair {
     }
 }
 
+/// `unfence` finds the other cluster only by this text. So the text has as many whole addresses as a fence can hold.
+fn peer_name(mut reference: &str) -> &str {
+    while reference.len() > LONGEST_NAME
+        && let Some((shorter, _)) = reference.rsplit_once(',')
+    {
+        reference = shorter;
+    }
+    reference
+}
+
 async fn chosen_mirror(arguments: &SwitchoverArguments, copy: &mut Session) -> Result<ListedMirror, Failure> {
     let mirror = arguments.choice.name(copy).await?;
     let listed = list_mirrors(copy).await?.into_iter().find(|listed| *listed.mirror_name == *mirror);
@@ -296,4 +306,15 @@ pub fn partition_count(topics: &[TopicStanding]) -> i64 {
 
 pub fn topic_names(topics: &[TopicStanding]) -> Vec<String> {
     topics.iter().map(|topic| topic.name.to_string()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fence_gets_as_many_whole_addresses_as_it_can_hold() {
+        assert_eq!(peer_name("a:1,b:2"), "a:1,b:2");
+        assert_eq!(peer_name(&["berlin:9092"; 200].join(",")), ["berlin:9092"; 83].join(","));
+    }
 }

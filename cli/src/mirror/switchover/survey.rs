@@ -1,14 +1,14 @@
 //! How far a switchover has come, as the controllers of both clusters show it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::switchover::{Side, fence_for, named};
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::{FenceStage, TopicStanding, TopicToFence};
 
-use super::pair::{Pair, and};
-use super::stranded;
+use super::pair::{Pair, and, topic_names};
+use super::{earlier, stranded};
 use crate::failure::Failure;
 use crate::mirror::change::text;
 use crate::mirror::describe_all;
@@ -45,12 +45,15 @@ pub async fn survey(pair: &mut Pair) -> Result<(Progress, Vec<TopicStanding>), F
         // Another command may have gone on between the questions.
         let before = std::mem::replace(&mut here, pair.look(Side::Copy, topics.clone()).await?);
         if before.iter().zip(&here).all(|(before, now)| before.copied_from == now.copied_from) {
-            let judged = judge(&there, &here, &pair.copy_id);
-            if matches!(judged, Err(Obstacle::NothingIsCopied)) {
+            let obstacle = match judge(&there, &here, &pair.copy_id) {
+                Ok(found) => return Ok(found),
+                Err(obstacle) => obstacle,
+            };
+            if obstacle == Obstacle::NothingIsCopied {
                 let stranded = Box::pin(stranded::find(pair)).await?;
                 stranded::require_none(pair, &stranded)?;
             }
-            return judged.map_err(|obstacle| obstacle.refusal(pair));
+            return Err(Box::pin(obstacle.refusal(pair, &here)).await);
         }
     }
 }
@@ -63,9 +66,10 @@ pub async fn require_open_source(pair: &mut Pair, here: &[TopicStanding]) -> Res
         Err(Failure::Refused(_)) => return Ok(()),
         there => there?,
     };
-    let (progress, _) = judge(&there, here, &pair.copy_id).map_err(|obstacle| obstacle.refusal(pair))?;
-    if progress == Progress::NotBegun {
-        return Ok(());
+    match judge(&there, here, &pair.copy_id) {
+        Ok((Progress::NotBegun, _)) => return Ok(()),
+        Ok(_) => {}
+        Err(obstacle) => return Err(Box::pin(obstacle.refusal(pair, here)).await),
     }
     pair.arguments.writers_stopped = false;
     Err(Failure::refused(format!(
@@ -80,16 +84,41 @@ enum Obstacle {
     NothingIsCopied,
     PartlyFailedOver,
     AtSource(String, &'static str),
-    DrillAtSource { topic: String, mirror: String },
+    DrillAtSource {
+        topic: String,
+        mirror: String,
+    },
+    /// The cluster that the operator has named as the copy is the source of a switchover that has not ended.
+    FenceAtCopy {
+        mirror: String,
+        peer_id: StrBytes,
+    },
 }
 
 impl Obstacle {
-    fn refusal(self, pair: &Pair) -> Failure {
-        let ((source, copy), mirror) = (pair.names(), &pair.mirror);
+    async fn refusal(self, pair: &mut Pair, here: &[TopicStanding]) -> Failure {
+        let (source, copy) = pair.names();
         Failure::refused(match self {
-            Obstacle::NothingIsCopied => format!(
-                "mirror {mirror} copies no topic. After a failover, make {source} a copy of {copy}: {}",
-                pair.failback()
+            Obstacle::NothingIsCopied => {
+                let advice = earlier::advice(pair, &BTreeSet::from_iter(topic_names(here))).await;
+                format!("mirror {} copies no topic. {advice}", pair.mirror)
+            }
+            Obstacle::FenceAtCopy { mirror, peer_id } if peer_id == pair.source_id => {
+                let (flags, from) = (pair.source.site().flags(), pair.copy.site().as_from());
+                let (mirror, cancel) =
+                    (words::quoted(&mirror), if pair.arguments.cancel { " --cancel" } else { "" });
+                format!(
+                    "{copy} refuses writes, because a switchover from {copy} to {source} has not ended. Nothing was \
+                     changed. You have probably swapped the names: {}",
+                    output::next(format!(
+                        "kagami mirror switchover {flags} {from} --mirror {mirror}{cancel}"
+                    ))
+                )
+            }
+            Obstacle::FenceAtCopy { .. } => format!(
+                "{copy} refuses writes, because a switchover to a third cluster has not ended. Nothing was changed. \
+                 Look: {}",
+                output::next(format!("kagami status {}", pair.copy.site().flags()))
             ),
             Obstacle::PartlyFailedOver => format!(
                 "a failover has taken a part of the fenced topics. Fail over the other topics too, then: {}",
@@ -154,13 +183,40 @@ fn judge(
     if !topics.is_empty() {
         return Ok((Progress::NotBegun, topics));
     }
+    let mut fences = here.iter().filter(|topic| topic.released).filter_map(|topic| topic.fence.as_ref());
+    if let Some(fence) = fences.find(|fence| !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected))
+    {
+        let (mirror, peer_id) = (fence.mirror_name.to_string(), fence.peer_cluster_id.clone());
+        return Err(Obstacle::FenceAtCopy { mirror, peer_id });
+    }
     topics.extend(there.iter().filter(|topic| topic.copied_from.as_ref() == Some(copy_id)).cloned());
     if topics.is_empty() { Err(Obstacle::NothingIsCopied) } else { Ok((Progress::Reversed, topics)) }
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::mirror::alter_fence::DescribedFence;
+
     use super::*;
+
+    #[test]
+    fn with_swapped_names_a_switchover_that_has_not_ended_is_not_done() {
+        let open =
+            TopicStanding { name: TopicName(text("a")), partitions: 1, released: true, ..Default::default() };
+        let copying = TopicStanding { released: false, copied_from: Some(text("copy")), ..open.clone() };
+        let fence = DescribedFence {
+            stage: FenceStage::Permanent,
+            mirror_name: text("back"),
+            peer_cluster_id: text("source"),
+            ..Default::default()
+        };
+        let fenced = [TopicStanding { fence: Some(fence), ..open.clone() }];
+        for there in [copying.clone(), open.clone()] {
+            let expected = Obstacle::FenceAtCopy { mirror: "back".to_owned(), peer_id: text("source") };
+            assert_eq!(judge(&[there], &fenced, &text("copy")), Err(expected));
+        }
+        assert_eq!(judge(&[copying], &[open], &text("copy")).map(|found| found.0), Ok(Progress::Reversed));
+    }
 
     #[test]
     fn a_switchover_begins_only_where_production_runs() {

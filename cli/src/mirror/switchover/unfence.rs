@@ -1,8 +1,10 @@
 //! `unfence`: the way back from a permanent fence if the copy is lost.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use futures::future::join_all;
 use protocol::StrBytes;
 use protocol::messages::MetadataRequest;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence, TopicStanding};
@@ -30,7 +32,7 @@ pub struct UnfenceArguments {
     /// Only the fence of this mirror, as the other cluster calls the mirror.
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
-    /// Go on although the other cluster does not answer, or is no longer the copy. Both clusters may then take writes.
+    /// Go on although the other cluster does not answer, or lacks a fenced topic. Both clusters may then take writes.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -59,13 +61,15 @@ impl Peer {
         if names.is_empty() { Peer::Copy(site) } else { Peer::Lacks(site, names) }
     }
 
-    /// Why only `--force` may lift the fence. Behind a permanent fence the copy alone decides on the take-over, so no
-    /// record here can stop a switchover that still runs. Nobody can seal any other fence after it is lifted.
-    fn risk(&self, name: &str, stage: FenceStage) -> Option<String> {
+    /// Why the fence must stay. Behind a permanent fence the copy alone decides on the take-over, so no record here
+    /// can stop a switchover that still runs. Nobody can seal any other fence after it is lifted.
+    /// `force` accepts that two sides may take writes, but not that they surely do.
+    fn risk(&self, name: &str, stage: FenceStage, force: bool) -> Option<String> {
         match self {
             Peer::TakenOver => {
                 Some(format!("{name} answers and has taken over, so both clusters would take writes"))
             }
+            _ if force => None,
             Peer::Lacks(_, topics) => Some(lack(name, topics)),
             Peer::NotKnown(why) if stage == FenceStage::Permanent => Some(format!(
                 "{name} has not confirmed that it is still the copy. {why}. {name} may have taken over, and a \
@@ -90,20 +94,14 @@ impl Peer {
 /// Each fence with the other cluster that the fence names.
 struct Peers(Vec<(ListedFence, Peer)>);
 
-/// `--force` accepts a cluster that does not answer. But a person must have read that a cluster has taken over.
+/// `--force` accepts a cluster that does not answer. But a person must have read that a cluster lacks a topic.
 impl AtStake for Peers {
     fn stakes(&self) -> Stakes {
         let mut stakes = Stakes::default();
         for (ListedFence { fence, .. }, peer) in &self.0 {
-            let (name, mirror) = (fence.peer_name.as_str(), fence.mirror_name.as_str());
-            match peer {
-                Peer::TakenOver => {
-                    stakes.fact(format!("{name} has taken over the topics of mirror {mirror}"))
-                }
-                Peer::Lacks(_, topics) => {
-                    topics.iter().for_each(|topic| stakes.fact(format!("{name} no longer copies {topic}")));
-                }
-                Peer::Copy(_) | Peer::NotKnown(_) => {}
+            let name = fence.peer_name.as_str();
+            if let Peer::Lacks(_, topics) = peer {
+                topics.iter().for_each(|topic| stakes.fact(format!("{name} no longer copies {topic}")));
             }
         }
         stakes
@@ -139,12 +137,26 @@ fn site_of(peer: &str) -> Option<Site> {
     Site::known_at(peer).or_else(|| Site::parse(peer, "the fence").ok())
 }
 
-async fn ask_peer(listed: &ListedFence, here_id: &StrBytes) -> Peer {
+/// Asks each address of the fence by itself. So an address that hangs, or leads to another cluster, hides no answer.
+async fn ask_peer(listed: &ListedFence, here_id: &StrBytes, patience: Duration) -> Peer {
     let name = listed.fence.peer_name.as_str();
-    let Some(peer) = site_of(name) else {
-        return Peer::NotKnown(format!("This command did not ask: it has no usable file {name}.properties"));
-    };
-    let look = async { send(&mut peer.session(PEER_PATIENCE)?, request(FenceAction::Look, listed)).await };
+    let mut sites: Vec<Site> = name.split(',').filter_map(site_of).collect();
+    sites.dedup_by_key(|site| site.reference());
+    let answers = join_all(sites.into_iter().map(|site| ask_site(site, listed, here_id, patience))).await;
+    // The answers are of different moments, so the most dangerous answer counts.
+    let told = answers.into_iter().min_by_key(|peer| match peer {
+        Peer::TakenOver => 0,
+        Peer::Lacks(..) => 1,
+        Peer::Copy(_) => 2,
+        Peer::NotKnown(_) => 3,
+    });
+    told.unwrap_or_else(|| {
+        Peer::NotKnown(format!("This command did not ask: it has no usable file {name}.properties"))
+    })
+}
+
+async fn ask_site(peer: Site, listed: &ListedFence, here_id: &StrBytes, patience: Duration) -> Peer {
+    let look = async { send(&mut peer.session(patience)?, request(FenceAction::Look, listed)).await };
     let told = look.await;
     match told {
         Ok(told) if told.cluster_id != listed.fence.peer_cluster_id => {
@@ -156,18 +168,32 @@ async fn ask_peer(listed: &ListedFence, here_id: &StrBytes) -> Peer {
     }
 }
 
-fn require_no_risk(here: &Site, ListedFence { fence, .. }: &ListedFence, peer: &Peer) -> Result<(), Failure> {
+fn require_no_risk(
+    here: &Site,
+    ListedFence { fence, .. }: &ListedFence,
+    peer: &Peer,
+    force: bool,
+) -> Result<(), Failure> {
     let name = fence.peer_name.as_str();
-    let Some(risk) = peer.risk(name, fence.stage) else { return Ok(()) };
+    let Some(risk) = peer.risk(name, fence.stage, force) else { return Ok(()) };
     let mirror = words::quoted(&fence.mirror_name);
-    let force = format!("kagami mirror unfence {} --mirror {mirror} --force", here.flags());
+    let forced = format!("kagami mirror unfence {} --mirror {mirror} --force", here.flags());
+    let again = |site: &Site| {
+        output::next(format!(
+            "kagami mirror switchover {} {} --mirror {mirror}",
+            site.flags(),
+            here.as_from()
+        ))
+    };
     let next = match (peer, site_of(name)) {
-        (Peer::TakenOver | Peer::Lacks(..), Some(site)) => {
-            let again =
-                format!("kagami mirror switchover {} {} --mirror {mirror}", site.flags(), here.as_from());
-            format!("To go on anyway: --force. To end the switchover: {}", output::next(again))
+        (Peer::TakenOver, Some(site)) => format!(
+            "A switchover or a failover can bring the writes back later. First end this switchover: {}",
+            again(&site)
+        ),
+        (Peer::Lacks(..), Some(site)) => {
+            format!("To go on anyway: --force. To end the switchover: {}", again(&site))
         }
-        _ => format!("If {name} is lost: {}", output::next(force)),
+        _ => format!("If {name} is lost: {}", output::next(forced)),
     };
     Err(Failure::refused(format!("{risk}. Nothing was changed. {next}")))
 }
@@ -202,7 +228,8 @@ fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
                 "  {name} answers and is still the copy. This command cancels the switchover there first"
             );
         }
-        Peer::TakenOver => println!("  {name} answers and has taken over. Both clusters will take writes"),
+        // The command has refused before.
+        Peer::TakenOver => {}
         Peer::Lacks(_, topics) => println!("  {}", lack(name, topics)),
         Peer::NotKnown(why) => {
             println!("  not known    whether {name} has taken over, and what clients wrote there. {why}");
@@ -211,6 +238,28 @@ fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
             );
         }
     }
+}
+
+/// The fences that hold writes back. With a wrong name, the command must not end as if `here` took writes.
+fn chosen(
+    mut fences: Vec<ListedFence>,
+    mirror: Option<&str>,
+    here: &str,
+) -> Result<Vec<ListedFence>, Failure> {
+    fences.retain(|ListedFence { fence, topics }| {
+        !topics.is_empty() && !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected)
+    });
+    let Some(mirror) = mirror else { return Ok(fences) };
+    let all = BTreeSet::from_iter(fences.iter().map(|listed| listed.fence.mirror_name.to_string()));
+    fences.retain(|listed| *listed.fence.mirror_name == *mirror);
+    if fences.is_empty() && !all.is_empty() {
+        return Err(Failure::refused(format!(
+            "{here} has no fence of mirror {mirror}, but refuses writes for the fences of these mirrors: {}. Nothing \
+             was changed. Check --mirror",
+            words::some_of(all)
+        )));
+    }
+    Ok(fences)
 }
 
 pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
@@ -222,11 +271,7 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     let here = session.site().name().to_owned();
     let response = session.call(ListMirrorsRequest::default()).await?;
     Failure::check(&here, response.error_code, response.error_message.as_deref())?;
-    let mut fences = response.fences;
-    fences.retain(|ListedFence { fence, topics }| {
-        let is_chosen = mirror.as_deref().is_none_or(|name| *fence.mirror_name == *name);
-        is_chosen && !topics.is_empty() && !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected)
-    });
+    let fences = chosen(response.fences, mirror.as_deref(), &here)?;
     let names: Vec<String> =
         fences.iter().flat_map(|it| &it.topics).map(|topic| topic.name.to_string()).collect();
     output::fields(json!({ "topics": names }));
@@ -240,10 +285,8 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     let mut peers = Vec::new();
     for listed in &fences {
         // Also with --force: if the other cluster answers, the command can still stop a switchover that runs.
-        let peer = Box::pin(ask_peer(listed, &here_id)).await;
-        if !force {
-            require_no_risk(session.site(), listed, &peer)?;
-        }
+        let peer = Box::pin(ask_peer(listed, &here_id, PEER_PATIENCE)).await;
+        require_no_risk(session.site(), listed, &peer, force)?;
         show(listed, &peer);
         peers.push((listed.clone(), peer));
     }
@@ -253,14 +296,12 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     }
     let look_again = async |session: &mut Session, mut peers: Peers| {
         for (listed, peer) in &mut peers.0 {
-            match Box::pin(ask_peer(listed, &here_id)).await {
+            match Box::pin(ask_peer(listed, &here_id, PEER_PATIENCE)).await {
                 // If the other cluster has answered before, the withdrawal asks again, and with more patience.
                 Peer::NotKnown(_) => {}
                 told => *peer = told,
             }
-            if !force {
-                require_no_risk(session.site(), listed, peer)?;
-            }
+            require_no_risk(session.site(), listed, peer, force)?;
         }
         Ok(peers)
     };
@@ -275,10 +316,17 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
             match Box::pin(withdraw((&here, &here_id), (&site, patience), listed, lacking)).await {
                 Ok(()) if lacking.is_empty() => println!("{} stays the copy.", site.name()),
                 Ok(()) => {}
-                Err(failure) if force => eprintln!(
-                    "warning: {} has not cancelled the switchover ({failure}). Both clusters may take writes",
-                    site.name()
-                ),
+                Err(failure) if force => {
+                    // A cluster that refuses does answer now, and its reason may be a take-over.
+                    if matches!(failure, Failure::Refused(_)) {
+                        let told = Box::pin(ask_peer(listed, &here_id, patience)).await;
+                        require_no_risk(session.site(), listed, &told, force)?;
+                    }
+                    eprintln!(
+                        "warning: {} has not cancelled the switchover ({failure}). Both clusters may take writes",
+                        site.name()
+                    );
+                }
                 Err(failure) => return Err(and(failure, &outlook)),
             }
         }
@@ -317,7 +365,7 @@ mod tests {
         ] {
             let site = Site::parse("berlin:9092", "a test").unwrap();
             let peer = Peer::judge(site, &[topic(1, Some("paris")), second], &text("paris"));
-            let risk = peer.risk("berlin", FenceStage::Permanent);
+            let risk = peer.risk("berlin", FenceStage::Permanent, false);
             assert_eq!(risk.map(|risk| risk.contains(words.unwrap_or_default())), words.map(|_| true));
         }
     }
@@ -333,11 +381,35 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_does_not_cover_a_take_over_that_came_later() {
+    fn force_accepts_a_doubt_but_not_a_take_over() {
+        let refuses = |peer: Peer| peer.risk("berlin", FenceStage::Permanent, true).is_some();
+        assert!(refuses(Peer::TakenOver));
+        assert!(!refuses(lacking()) && !refuses(Peer::NotKnown("No answer".to_owned())));
+    }
+
+    #[test]
+    fn a_wrong_name_is_refused_while_another_mirror_has_a_fence() {
+        let mut listed = ListedFence::default();
+        listed.fence.mirror_name = text("dr");
+        listed.topics.push(protocol::mirror::alter_fence::TopicToFence::default());
+        let count = |fences, mirror| chosen(fences, Some(mirror), "paris").map(|fences| fences.len());
+        assert!(
+            matches!(count(vec![listed.clone()], "rd"), Err(Failure::Refused(why)) if why.contains(": dr."))
+        );
+        assert!(matches!(count(vec![listed], "dr"), Ok(1)));
+        assert!(matches!(count(Vec::new(), "rd"), Ok(0)));
+    }
+
+    fn lacking() -> Peer {
+        Peer::Lacks(Site::parse("berlin:9092", "a test").unwrap(), vec!["orders".to_owned()])
+    }
+
+    #[test]
+    fn an_answer_does_not_cover_a_deletion_that_came_later() {
         let stakes = |peer| Peers(vec![(ListedFence::default(), peer)]).stakes();
         let silent = || Peer::NotKnown("No answer".to_owned());
-        assert!(stakes(Peer::TakenOver).require_within(&stakes(silent())).is_err());
-        assert!(stakes(Peer::TakenOver).require_within(&stakes(Peer::TakenOver)).is_ok());
+        assert!(stakes(lacking()).require_within(&stakes(silent())).is_err());
+        assert!(stakes(lacking()).require_within(&stakes(lacking())).is_ok());
     }
 
     #[test]
@@ -349,7 +421,7 @@ mod tests {
             (Peer::TakenOver, FenceStage::Closed, Some("has taken over")),
             (Peer::Copy(Site::parse("berlin:9092", "a test").unwrap()), FenceStage::Permanent, None),
         ] {
-            let risk = peer.risk("berlin", stage);
+            let risk = peer.risk("berlin", stage, false);
             assert_eq!(risk.map(|risk| risk.contains(words.unwrap_or_default())), words.map(|_| true));
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{KEYS, NodeFile, acl, quorum, secrets};
 use crate::config::error::nearest_key;
+use crate::config::misplaced::without_secret;
 use crate::config::reader::find;
 use crate::config::{ConfigError, SecurityProtocol, Warning};
 use crate::security::{LISTENER_PREFIX, Settings, is_secret_key};
@@ -24,8 +25,8 @@ const OF_OTHERS: &[&str] = &[
 /// `warnings` already holds the unknown keys of the file.
 pub(super) fn check(node: &NodeFile<'_>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
     for warning in warnings.iter() {
-        if let Warning::UnknownKey { key, nearest } = warning {
-            check_unknown(key, nearest.as_deref())?;
+        if let Warning::UnknownKey { key, nearest, line } = warning {
+            check_unknown(key, nearest.as_deref(), *line)?;
         }
     }
     node.properties.iter().try_for_each(|(key, value)| {
@@ -53,7 +54,7 @@ fn unread(key: &str, cure: &str) -> ConfigError {
     ConfigError::invalid(key, "[hidden]", format!("nothing reads this security key; {cure}"))
 }
 
-fn check_unknown(key: &str, nearest: Option<&str>) -> Result<(), ConfigError> {
+fn check_unknown(key: &str, nearest: Option<&str>, line: Option<usize>) -> Result<(), ConfigError> {
     let lower = key.to_ascii_lowercase();
     let words: Vec<&str> = lower.split(['.', '_', '-']).collect();
     // Keys of other programs, such as `zookeeper.ssl.protocol`, guard nothing here.
@@ -64,13 +65,14 @@ fn check_unknown(key: &str, nearest: Option<&str>) -> Result<(), ConfigError> {
     if OF_OTHERS.contains(&key) || !(is_of_a_family || is_near) {
         return Ok(());
     }
+    let shown = without_secret(key, line);
     Err(match nearest {
-        Some(nearest) => unread(key, &format!("write {nearest}, or remove the line")),
+        Some(nearest) => unread(&shown, &format!("write {nearest}, or remove the line")),
         None if key.starts_with(LISTENER_PREFIX) => unread(
-            key,
+            &shown,
             "write listener.name.NAME.KEY, with the listener's name in lower case and a whole key",
         ),
-        None => unread(key, "correct the spelling, or remove the line"),
+        None => unread(&shown, "correct the spelling, or remove the line"),
     })
 }
 

@@ -42,6 +42,9 @@ pub fn load(properties: &Properties) -> Result<MasterKeys, ConfigError> {
 
 pub(super) fn load_from(properties: &Properties, variable: Option<&str>) -> Result<MasterKeys, ConfigError> {
     let file = properties.get(KEYS_FILE).map(str::trim).filter(|file| !file.is_empty());
+    let refused = |file: &str, reason: String| {
+        ConfigError::invalid(KEYS_FILE, if MasterKeys::may_be_in(file) { "[hidden]" } else { file }, reason)
+    };
     match (file, variable.filter(|text| !text.trim().is_empty())) {
         (None, None) => Ok(MasterKeys::default()),
         (None, Some(text)) => MasterKeys::parse(text)
@@ -51,19 +54,16 @@ pub(super) fn load_from(properties: &Properties, variable: Option<&str>) -> Resu
             "[hidden]",
             "allowed is the path of a file, not the key itself",
         )),
-        (Some(file), Some(_)) => Err(ConfigError::invalid(
-            KEYS_FILE,
-            file,
-            format!("{KEYS_VARIABLE} is set too. Use only one of the two"),
-        )),
+        (Some(file), Some(_)) => {
+            Err(refused(file, format!("{KEYS_VARIABLE} is set too. Use only one of the two")))
+        }
         (Some(file), None) => match data_directory_around(Path::new(file), properties) {
             Some(key) => {
                 let reason =
                     format!("the file lies in {key}, so each backup would hold the key. Move the file");
-                Err(ConfigError::invalid(KEYS_FILE, file, reason))
+                Err(refused(file, reason))
             }
-            None => read_file(Path::new(file))
-                .map_err(|error| ConfigError::invalid(KEYS_FILE, file, error.to_string())),
+            None => read_file(Path::new(file)).map_err(|error| refused(file, error.to_string())),
         },
     }
 }

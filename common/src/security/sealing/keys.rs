@@ -200,6 +200,12 @@ impl MasterKeys {
         if keys.is_empty() { Err(KeysError::Empty) } else { Ok(MasterKeys(Arc::new(keys))) }
     }
 
+    /// Whether the text may hold a key, also a key that has lost its end. A few paths look like that too.
+    pub fn may_be_in(text: &str) -> bool {
+        let mut runs = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !"+/".contains(letter));
+        runs.any(|run| run.len() >= 36 && run.contains(char::is_uppercase))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -119,6 +119,8 @@ fn bad_sources_of_keys_are_refused_and_no_key_is_shown() {
         (file("data/keys", &key, 0o600), None, "lies in log.dirs"),
         (file("good", &key, 0o400), Some(&key[..]), "only one"),
         (key.clone(), None, "not the key itself"),
+        (key[..43].to_owned(), None, "[hidden]"),
+        (key[..43].to_owned(), Some(&key[..]), "[hidden]"),
         (String::new(), Some(&key[4..]), KEYS_VARIABLE),
     ] {
         let properties: Properties = [(KEYS_FILE, file), ("log.dirs", path("data"))].into_iter().collect();

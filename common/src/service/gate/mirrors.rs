@@ -122,6 +122,9 @@ fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {
     let hidden = of_mirror.filter(|(topic, _)| !call.sees(Resource::Topic(topic))).count();
     mirror.hidden_topics = i32::try_from(hidden).unwrap_or(i32::MAX);
     mirror.topics.retain(|topic| call.sees(Resource::Topic(&topic.topic_name)));
+    for topic in mirror.skipped_topics.iter_mut().filter(|topic| !call.sees(Resource::Topic(&topic.name))) {
+        (topic.name, topic.reason) = ("A topic".into(), "the reason needs DESCRIBE on that topic".into());
+    }
     let Some(offsets) = &mut mirror.group_offsets else { return };
     // The texts about groups can name any topic of the mirror.
     let groups =

@@ -1,5 +1,7 @@
 //! ControlMirror and DescribeMirrorHistory.
 
+use common::ids::TopicId;
+use common::metadata::MetadataImage;
 use common::metadata::commands::MirrorCommand;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
@@ -116,7 +118,7 @@ fn entries(call: &Call, context: &ApiContext, mirror: Option<&str>) -> Result<Ve
     history::require_level(&image, "the history")?;
     let chosen = image.commands.iter().filter(|command| mirror.is_none_or(|name| command.mirror == name));
     let seen = chosen.filter(|command| call.sees(Resource::Mirror(&command.mirror)));
-    let entries: Vec<HistoryEntry> = seen.map(|command| entry(call, command)).collect();
+    let entries: Vec<HistoryEntry> = seen.map(|command| entry(call, &image, command)).collect();
     if entries.is_empty() && mirror.is_some_and(|name| !image.mirrors.contains_key(name)) {
         let why = "no mirror has this name, and no entry of the history has it";
         return Err(ControlError::new(ErrorCode::UnknownMirror, why).into());
@@ -124,7 +126,11 @@ fn entries(call: &Call, context: &ApiContext, mirror: Option<&str>) -> Result<Ve
     Ok(entries)
 }
 
-fn entry(call: &Call, command: &MirrorCommand) -> HistoryEntry {
+fn entry(call: &Call, image: &MetadataImage, command: &MirrorCommand) -> HistoryEntry {
+    let seen_name = |id: &TopicId| {
+        let name: &str = &image.topics.by_id.get(id)?.name;
+        call.sees(Resource::Topic(name)).then(|| text(name))
+    };
     HistoryEntry {
         number: command.number,
         command_id: command.id,
@@ -140,5 +146,6 @@ fn entry(call: &Call, command: &MirrorCommand) -> HistoryEntry {
         took_ms: command.took_ms.unwrap_or(-1),
         missing: text(&command.missing),
         report: text(&command.report),
+        released: command.released.as_ref().map(|ids| ids.iter().filter_map(seen_name).collect()),
     }
 }

@@ -1,4 +1,7 @@
 //! IncrementalAlterConfigs, and AlterConfigs, which replaces all configs of a resource.
+//!
+//! A request that is empty, or of which the gate has left nothing, stays out of the writer's queue: heartbeats wait
+//! there. A broker that asks so for the offset still learns of each change that the controller has confirmed.
 
 use common::service::Call;
 use protocol::messages::{
@@ -39,6 +42,9 @@ pub async fn incremental(
     context: &ApiContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    if request.resources.is_empty() {
+        return IncrementalAlterConfigsResponse::default();
+    }
     let complete = completion(call, request.validate_only);
     let resources: Vec<AlterResource<Change>> = request
         .resources
@@ -81,6 +87,9 @@ pub async fn incremental(
 }
 
 pub async fn legacy(call: &Call, context: &ApiContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    if request.resources.is_empty() {
+        return AlterConfigsResponse::default();
+    }
     let complete = completion(call, request.validate_only);
     let resources: Vec<AlterResource<(String, Option<String>)>> = request
         .resources

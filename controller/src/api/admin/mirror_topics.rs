@@ -21,6 +21,7 @@ use crate::control::mirror::before_add::{needed_state_topic, not_compared};
 use crate::control::mirror::mode::{after_addition, after_removal, copied_or_pending, not_listed};
 use crate::control::mirror::repeated::add_again;
 use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
+use crate::control::result::ControllerResult;
 use crate::quorum::{Committed, WriteError};
 
 pub async fn add(
@@ -34,6 +35,7 @@ pub async fn add(
     // A broker compares the topics with their source before it sends the request on.
     let is_compared = call.session.sent_on_by.is_some();
     let skip_mirrored = request.skip_mirrored;
+    let only_prepares = request.only_prepares();
     let asker = commands::noted_asker(call, &request.command);
     let allowed = AddPermissions {
         recopy: request.recopy,
@@ -59,6 +61,9 @@ pub async fn add(
                 return Ok(refused);
             }
             let mut state_topic = needed_state_topic(op.image, op.settings, op.random)?;
+            if only_prepares {
+                return Ok(ControllerResult::new(state_topic, Vec::new()));
+            }
             let add = |topics: &[TopicState]| add_topics(op.image, topics, allowed);
             let mut added = if skip_mirrored { add_again(op.image, &topics, add) } else { add(&topics) };
             if !added.records.is_empty() {

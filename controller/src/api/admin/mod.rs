@@ -125,9 +125,21 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
 
 /// A request that a broker sends on, as its client sent it.
 pub async fn forwarded(
+    context: &Arc<ApiContext>,
+    request: wire::ForwardRequest,
+) -> Result<wire::ForwardResponse, Status> {
+    context.check_active()?;
+    let (principal, bytes, shared) = (request.principal.clone(), request.body.len(), context.clone());
+    let work = Box::pin(async move { answer_forwarded(&shared, request).await });
+    let ended = context.forwarded.run(principal, bytes, work).await;
+    ended.map_err(|error| Status::unavailable(error.to_string()))?
+}
+
+async fn answer_forwarded(
     context: &ApiContext,
     request: wire::ForwardRequest,
 ) -> Result<wire::ForwardResponse, Status> {
+    // The request may have waited for its turn.
     context.check_active()?;
     if request.policy.is_some() && context.node.authorizer.is_none() {
         static WARNED: std::sync::Once = std::sync::Once::new();

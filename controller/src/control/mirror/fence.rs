@@ -10,7 +10,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_drill;
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord};
-use protocol::mirror::alter_fence::{FenceAction, TopicStanding, TopicToFence};
+use protocol::mirror::alter_fence::{FenceAction, LONGEST_NAME, TopicStanding, TopicToFence};
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use protocol::{ErrorCode, StrBytes};
 
@@ -21,7 +21,6 @@ use super::{every_partition_writable, validate_mirror_name};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
 const LONGEST_MS: i64 = 3_600_000;
-const LONGEST_NAME: usize = 1_000;
 const LARGEST_EPOCH_JUMP: i64 = 1_000_000;
 
 pub fn alter_fence(

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use common::ids::TopicId;
 use common::metadata::commands::{CommandResult, MirrorCommand};
 use common::metadata::mirror_mode::OPERATIONS_LEVEL;
 use common::metadata::record::ConfigResourceType;
@@ -84,6 +85,8 @@ pub struct Accepted<'a> {
     pub mirror: &'a str,
     pub verb: &'a str,
     pub topics: Vec<&'a str>,
+    /// The topics that the change makes writable. The direction of a failback rests on this list.
+    pub released: Vec<TopicId>,
     pub remark: &'a str,
 }
 
@@ -97,6 +100,7 @@ pub fn accepted(
     let command = MirrorCommand {
         detail: format!("{count} topic{}{}", if count == 1 { "" } else { "s" }, change.remark),
         topics: change.topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
+        released: Some(change.released.clone()),
         ..entry(image, asker, at_ms, change.mirror, change.verb)?
     };
     Some(MetadataRecord::MirrorCommand { command })

@@ -186,8 +186,12 @@ pub fn after_removal(
     }
     decided.records.extend(changed(mirror, mode));
     if !decided.records.is_empty() {
+        // A topic that had a real failover before must keep the time of that failover.
+        let released =
+            existing().filter(|topic| is_copied(topic, name) || image.drilled_by(topic) == Some(name));
+        let released = released.map(|topic| topic.id).collect();
         let topics = topics.iter().map(|topic| topic.name.as_str()).collect();
-        let change = Accepted { mirror: name, verb: word, topics, remark };
+        let change = Accepted { mirror: name, verb: word, topics, released, remark };
         decided.records.extend(history::accepted(image, asker, now_ms, &change));
     }
     Ok(decided)
@@ -237,7 +241,7 @@ pub fn after_addition(
         if let Some(topics) = by_mirror.remove(&*mirror.name) {
             require_no_pause(mirror)?;
             mode.patterns_stopped &= topics.iter().all(|name| returns(name).is_none());
-            let change = Accepted { mirror: &mirror.name, verb, topics, remark };
+            let change = Accepted { mirror: &mirror.name, verb, topics, released: Vec::new(), remark };
             decided.records.extend(history::accepted(image, asker, now_ms, &change));
         }
         decided.records.extend(changed(mirror, mode));

@@ -144,7 +144,8 @@ async fn unfence_asks_the_other_cluster_and_the_mirror_back_inherits_the_filters
     // On a busy machine berlin can answer too late for one try.
     let unfence = "mirror unfence --cluster paris --dry-run";
     stage.sites.run_until(unfence, |told| told.code == 1 && told.errors.contains("has taken over")).await?;
-    stage.sites.kagami(&format!("{unfence} --force")).await?;
+    let forced = format!("{unfence} --force");
+    stage.sites.run_until(&forced, |told| told.code == 1 && told.errors.contains("has taken over")).await?;
     faults.release(taken_over)?;
     let outcome = running.finish().await?;
     ensure!(outcome.code == 0 && outcome.output.contains("inherits mirror.acl.include=NONE"), "{outcome:?}");

@@ -209,12 +209,18 @@ async fn kafka_answers_the_same() -> Result<()> {
     tls::case_10_and_case_11_a_certificate_changes(&kafka).await.context("Kafka, cases 10 and 11")
 }
 
-/// Needs a release build, a quiet machine, and `ulimit -n` above 13,000.
+/// Needs a release build, a quiet machine, and `ulimit -Hn` above 13,000.
 pub async fn case_60_ten_thousand_clients_reconnect() -> Result<()> {
+    common::process::descriptors::raise_limit();
     let figures = storm(&mut Secured::start(SecuredSpec::new(1, 1)).await?, 10_000, 2_000).await?;
     note(&format!("{figures:?}"));
     ensure!(figures.all_back < Duration::from_secs(30), "the clients came back too slowly");
     ensure!(figures.produce_p99 < Duration::from_millis(50), "the storm slowed a connected producer");
     ensure!(figures.broker_grew_kib < 10_000 * 48, "a connection costs more than 48 KiB");
+
+    // The threat of 10,000 silent connections. New clients wait behind them, so their time has no target.
+    let figures = storm(&mut Secured::start(SecuredSpec::new(1, 1)).await?, 100, 10_000).await?;
+    note(&format!("beside 10,000 silent connections: {figures:?}"));
+    ensure!(figures.produce_p99 < Duration::from_millis(50), "silent connections slowed a producer");
     Ok(())
 }

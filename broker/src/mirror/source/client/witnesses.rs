@@ -62,7 +62,8 @@ impl SourceClient {
     ) -> Result<(String, (Response, i16)), SourceFailure> {
         let settings = self.settings();
         settings.check()?;
-        let mut addresses: Vec<String> = self.believed().into_iter().collect();
+        let mut awaited = self.believed();
+        let mut addresses: Vec<String> = awaited.iter().cloned().collect();
         let lead = if addresses.is_empty() { LEAD } else { patience };
         for address in &settings.bootstrap_servers {
             if !addresses.contains(address) {
@@ -81,9 +82,11 @@ impl SourceClient {
             });
         }
         let mut last = SourceFailure::CouldNotAsk("bootstrap.servers names nobody".to_owned());
+        let mut wrong_cluster = None;
         while let Some((address, is_named, answer)) = questions.next_ended().await {
-            let Ok(answer) = answer else { continue };
-            match answer {
+            awaited = awaited.filter(|believed| *believed != address);
+            let late = |_| Err(SourceFailure::CouldNotAsk(format!("{address} does not answer")));
+            match answer.unwrap_or_else(late) {
                 Ok(answer) => {
                     self.belief.lock().adopt(Some(&address));
                     return Ok((address, answer));
@@ -97,9 +100,15 @@ impl SourceClient {
                     last = SourceFailure::Failed(reason);
                 }
                 // Another cluster, or our own, is told; the other addresses would hide it.
-                Err(failed @ SourceFailure::Failed(_)) => return Err(failed),
+                Err(failed @ SourceFailure::Failed(_)) => wrong_cluster = Some(failed),
                 Err(_) if matches!(last, SourceFailure::Failed(_)) => {}
                 Err(could_not_ask) => last = could_not_ask,
+            }
+            // That failure stops partitions, so it counts only after the believed broker has failed too.
+            if awaited.is_none()
+                && let Some(failed) = wrong_cluster.take()
+            {
+                return Err(failed);
             }
         }
         self.belief.lock().adopt(None);
@@ -256,20 +265,32 @@ mod tests {
             match address {
                 "source:9092" => self.source.connect(address, client_id, options),
                 "other:9092" => self.other.connect(address, client_id, options),
+                // This broker of the source is slower than the other cluster.
+                "slow:9092" => Box::pin(async move {
+                    while self.other.state.lock().clients.is_empty() {
+                        tokio::task::yield_now().await;
+                    }
+                    self.source.connect(address, client_id, options).await
+                }),
+                "closed:9092" => Box::pin(async { Err(ConnectFailure::Failed("refused".to_owned())) }),
                 _ => Box::pin(std::future::pending()),
             }
         }
     }
 
-    /// The broker that the client believes after its first question.
-    async fn believed_of(bootstrap: &str) -> Result<Option<String>, SourceFailure> {
+    fn client_of(bootstrap: &str) -> SourceClient {
         let network = Network { source: FakeSource::new(Vec::new()), other: FakeSource::new(Vec::new()) };
         network.other.state.lock().cluster_id = "other-cluster".to_owned();
         let identity = (*network.source.client().identity()).clone();
         let values: ConfigMap =
             [("bootstrap.servers".to_owned(), bootstrap.to_owned())].into_iter().collect();
         let settings = SourceSettings::of(&values);
-        let client = SourceClient::new("m".into(), BrokerId(7), Arc::new(network), settings, identity);
+        SourceClient::new("m".into(), BrokerId(7), Arc::new(network), settings, identity)
+    }
+
+    /// The broker that the client believes after its first question.
+    async fn believed_of(bootstrap: &str) -> Result<Option<String>, SourceFailure> {
+        let client = client_of(bootstrap);
         timeout(QUESTION_TIMEOUT, client.metadata(Some(&[]))).await.expect("an answer in time")?;
         Ok(client.believed())
     }
@@ -285,5 +306,22 @@ mod tests {
             matches!(&wrong, Err(SourceFailure::Failed(why)) if why.kind == FailureKind::OtherSourceCluster),
             "{wrong:?}"
         );
+    }
+
+    #[tokio::test]
+    async fn another_cluster_counts_only_after_the_believed_broker_has_failed() {
+        for (believed, expected) in
+            [("slow:9092", Ok("slow:9092".to_owned())), ("closed:9092", Err(FailureKind::OtherSourceCluster))]
+        {
+            let client = client_of("other:9092");
+            client.belief.lock().adopt(Some(believed));
+            let request = Request::Metadata(metadata::request(Some(&[])));
+            let found = match client.ask_any(&request, Duration::ZERO).await {
+                Ok((address, _)) => Ok(address),
+                Err(SourceFailure::Failed(why)) => Err(why.kind),
+                Err(other) => panic!("{other:?}"),
+            };
+            assert_eq!(found, expected);
+        }
     }
 }

@@ -18,16 +18,12 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::barrier::{Copies, CopyBounds};
 use super::node::{Node, Read, group_id};
-use super::plan::{Group, Position, Topic, Topics};
+use super::plan::{Group, Topic, Topics, Writes, requests};
 use super::report::Cause;
 use crate::coordinator::Peers;
 use crate::coordinator::locator::Locator;
 
-/// So many offsets fit into one batch of the coordinator's log, even with 4 KiB of metadata each.
-const OFFSETS_IN_A_REQUEST: usize = 200;
 const NO_COORDINATOR: &str = "the group has no coordinator";
-
-type Writes = [(TopicIdPartition, Position)];
 
 /// This cluster, as one metadata image shows it.
 #[derive(Clone, Copy)]
@@ -111,7 +107,7 @@ impl Here<'_> {
     pub async fn write(self, group: &Group, writes: &Writes) -> Result<(), Cause> {
         let broker = self.coordinator(group).ok_or_else(|| Cause::NotStored(NO_COORDINATOR.to_owned()))?;
         let node = Node::Here(self.peers, broker);
-        for writes in writes.chunks(OFFSETS_IN_A_REQUEST) {
+        for writes in requests(group, writes) {
             if group.is_share {
                 let answer = node.ask(self.alter(group, writes)).await.map_err(Cause::NotStored)?;
                 stored(answer.error_code)?;

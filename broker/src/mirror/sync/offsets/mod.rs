@@ -6,10 +6,11 @@ mod coordinators;
 mod here;
 mod node;
 mod plan;
+mod renewals;
 mod report;
 mod source;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use tracing::{info, warn};
 use self::barrier::{Barrier, Verdict};
 use self::here::Here;
 use self::plan::{Difference, Group, Plan, Positions, Topics, left_by_undo};
+use self::renewals::Renewals;
 pub use self::report::Report;
 use self::report::{Cause, Round};
 use super::runner::SyncJob;
@@ -56,8 +58,7 @@ pub struct OffsetSync {
 pub struct Memory {
     barrier: Barrier,
     sight: source::Sight,
-    /// When this job last wrote all offsets of a group.
-    renewed_ms: HashMap<Group, i64>,
+    renewals: Renewals,
     /// The log has told that rounds fail.
     is_failing: bool,
 }
@@ -126,7 +127,7 @@ impl OffsetSync {
         Here { peers: &self.peers, broker: self.broker, image, topics, idle_ms: self.config.idle_ms }
     }
 
-    /// The job reads the offsets here and does not remember its writes: clients, cuts and expiry change offsets too.
+    /// The job reads the offsets here and does not remember their values: clients, cuts and expiry change offsets too.
     async fn compare(
         &self,
         mut at_source: BTreeMap<Group, Positions>,
@@ -135,7 +136,7 @@ impl OffsetSync {
         round: &mut Round,
     ) -> Result<Vec<(Group, Difference)>, String> {
         let due_ms = self.clock.steady_ms() - self.retention_ms / 4;
-        memory.renewed_ms.retain(|group, renewed_ms| *renewed_ms > due_ms && at_source.contains_key(group));
+        memory.renewals.forget(due_ms, &at_source);
         let mut differences = Vec::new();
         if at_source.is_empty() {
             return Ok(differences);
@@ -147,9 +148,7 @@ impl OffsetSync {
             if let Some(id) = here.as_ref().ok().and_then(|here| left_by_undo(&image, &source, here)) {
                 round.left_alone.insert((Cause::OnlyHere(topics.shown(id)), group.id.clone()));
             }
-            // The start offsets of a share group do not expire.
-            let renews = !group.is_share && !memory.renewed_ms.contains_key(&group);
-            match here.map(|here| Difference::of(source, here, renews)) {
+            match here.map(|here| Difference::of(source, memory.renewals.fresh(&group, here))) {
                 Ok(Some(difference)) => differences.push((group, difference)),
                 Ok(None) => round.groups_copied += 1,
                 Err(why) => round.left_alone.extend([(Cause::NotStored(why), group.id)]),
@@ -212,26 +211,24 @@ impl OffsetSync {
     ) {
         let mut writes = Vec::with_capacity(differences.len());
         for (group, difference) in differences {
-            let renews = difference.renews;
-            let Plan { writes: offsets, raised_to_log_start, not_mirroring } =
-                difference.plan(memory.barrier.copies());
+            let plan = difference.plan(memory.barrier.copies());
             writes.push(async move {
-                let written = here.write(&group, &offsets).await.and_then(|()| match not_mirroring {
-                    Some(id) => Err(Cause::NotMirroring(here.topics.shown(id))),
-                    None => Ok(raised_to_log_start),
-                });
-                (group, renews, written)
+                let written = here.write(&group, &plan.writes).await;
+                (group, written.map(|()| plan))
             });
         }
         let mut writes = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
-        while let Some((group, renews, written)) = writes.next().await {
-            if renews && matches!(written, Ok(_) | Err(Cause::NotMirroring(_))) {
-                memory.renewed_ms.insert(group.clone(), self.clock.steady_ms());
+        while let Some((group, written)) = writes.next().await {
+            if let Ok(plan) = &written {
+                memory.renewals.note(&group, &plan.writes, self.clock.steady_ms());
             }
             match written {
-                Ok(raised_to_log_start) => {
+                Ok(Plan { not_mirroring: Some(id), .. }) => {
+                    round.left_alone.insert((Cause::NotMirroring(here.topics.shown(id)), group.id));
+                }
+                Ok(plan) => {
                     round.groups_copied += 1;
-                    round.raised_to_log_start += raised_to_log_start;
+                    round.raised_to_log_start += plan.raised_to_log_start;
                 }
                 Err(cause) => round.left_alone.extend([(cause, group.id)]),
             }

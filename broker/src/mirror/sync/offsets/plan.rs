@@ -11,6 +11,11 @@ use uuid::Uuid;
 
 use super::barrier::Copies;
 
+/// The coordinator stores a request as one batch. This size is far below the default of `message.max.bytes`.
+const REQUEST_BYTES: usize = 64 * 1024;
+/// The longest name of a topic, and the fixed fields of an offset's record.
+const RECORD_BYTES: usize = 320;
+
 /// The topics that a mirror copies now.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topics {
@@ -93,6 +98,7 @@ pub struct Position {
 }
 
 pub type Positions = BTreeMap<TopicIdPartition, Position>;
+pub type Writes = [(TopicIdPartition, Position)];
 
 /// A partition whose offset may come from the test before an undo, and has no replacement at the source.
 pub fn left_by_undo(image: &MetadataImage, source: &Positions, here: &Positions) -> Option<TopicIdPartition> {
@@ -107,8 +113,6 @@ pub fn left_by_undo(image: &MetadataImage, source: &Positions, here: &Positions)
 pub struct Difference {
     source: Positions,
     here: Positions,
-    /// Equal offsets are written too, so that they do not expire here (group-offsets.md#no-deletions).
-    pub renews: bool,
 }
 
 /// What is to be written for one group.
@@ -121,9 +125,10 @@ pub struct Plan {
 }
 
 impl Difference {
-    pub fn of(mut source: Positions, here: Positions, renews: bool) -> Option<Difference> {
-        source.retain(|id, position| renews || here.get(id) != Some(&*position));
-        (!source.is_empty()).then_some(Difference { source, here, renews })
+    /// `here` leaves out the offsets that need a renewal, so the round writes them again.
+    pub fn of(mut source: Positions, here: Positions) -> Option<Difference> {
+        source.retain(|id, position| here.get(id) != Some(&*position));
+        (!source.is_empty()).then_some(Difference { source, here })
     }
 
     pub fn plan(self, copies: &Copies) -> Plan {
@@ -136,10 +141,27 @@ impl Difference {
             plan.raised_to_log_start += usize::from(position.offset < copy.log_start);
             let position =
                 Position { offset: position.offset.min(copy.last_stable).max(copy.log_start), ..position };
-            if self.renews || self.here.get(&id) != Some(&position) {
+            if self.here.get(&id) != Some(&position) {
                 plan.writes.push((id, position));
             }
         }
         plan
     }
+}
+
+/// Cuts the writes of a group into requests. The key of each offset's record repeats the group id.
+pub fn requests<'a>(group: &Group, writes: &'a Writes) -> Vec<&'a Writes> {
+    let (mut requests, mut first, mut bytes) = (Vec::new(), 0, 0);
+    for (index, (_, position)) in writes.iter().enumerate() {
+        let record_bytes = RECORD_BYTES + group.id.len() + position.metadata.len();
+        if index > first && bytes + record_bytes > REQUEST_BYTES {
+            requests.push(&writes[first..index]);
+            (first, bytes) = (index, 0);
+        }
+        bytes += record_bytes;
+    }
+    if first < writes.len() {
+        requests.push(&writes[first..]);
+    }
+    requests
 }

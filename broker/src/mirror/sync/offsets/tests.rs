@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use common::ids::*;
 use common::names::OFFSETS_TOPIC;
 use protocol::StrBytes;
@@ -5,7 +7,8 @@ use uuid::Uuid;
 
 use super::barrier::{Barrier, Copies, CopyBounds, Ends, Verdict};
 use super::coordinators::{Told, believe};
-use super::plan::{Difference, Group, Plan, Position, Positions};
+use super::plan::{Difference, Group, Plan, Position, Positions, requests};
+use super::renewals::Renewals;
 use super::report::{Cause, Report, Round};
 use crate::mirror::source::{SourceMetadata, SourcePartition, SourceTopic};
 
@@ -23,7 +26,7 @@ fn at(offset: i64) -> Positions {
 
 fn plan(source: i64, here: i64, copy: CopyBounds) -> Plan {
     let copies = Copies::from([(INPUT, copy)]);
-    Difference::of(at(source), at(here), false).map(|found| found.plan(&copies)).unwrap_or_default()
+    Difference::of(at(source), at(here)).map(|found| found.plan(&copies)).unwrap_or_default()
 }
 
 fn written(plan: &Plan) -> Option<i64> {
@@ -64,12 +67,48 @@ fn a_written_offset_lies_in_the_log_and_above_the_sources_only_at_the_log_start(
 }
 
 #[test]
-fn equal_offsets_are_written_only_to_renew_them_and_only_for_a_partition_that_is_copied() {
-    assert!(Difference::of(at(7), at(7), false).is_none());
-    assert!(Difference::of(Positions::new(), at(7), true).is_none(), "nothing is deleted");
-    let renewed = |copies: Copies| Difference::of(at(7), at(7), true).unwrap().plan(&copies);
-    assert_eq!(written(&renewed(Copies::from([(INPUT, bounds(0, 9))]))), Some(7));
-    assert_eq!(renewed(Copies::new()), Plan { not_mirroring: Some(INPUT), ..Plan::default() });
+fn equal_offsets_are_written_only_to_renew_them() {
+    assert!(Difference::of(at(7), at(7)).is_none());
+    assert!(Difference::of(Positions::new(), at(7)).is_none(), "nothing is deleted");
+    let [group, share] = [false, true].map(|is_share| Group { id: "g".into(), is_share });
+    let (at_source, mut renewals) = (BTreeMap::from([(group.clone(), at(7))]), Renewals::default());
+    assert_eq!(renewals.fresh(&share, at(7)), at(7), "a start offset does not expire");
+    renewals.note(&group, &at(7).into_iter().collect::<Vec<_>>(), 100);
+    renewals.forget(99, &at_source);
+    assert_eq!(renewals.fresh(&group, at(7)), at(7));
+    renewals.forget(100, &at_source);
+    assert!(renewals.fresh(&group, at(7)).is_empty());
+}
+
+#[test]
+fn an_offset_that_a_round_could_not_renew_stays_due_in_each_later_round() {
+    let (group, mut renewals) = (Group { id: "g".into(), is_share: false }, Renewals::default());
+    let mut both = at(7);
+    both.insert(OUTPUT, at(7)[&INPUT].clone());
+    let mut round = |mirroring: TopicIdPartition| {
+        let difference = Difference::of(both.clone(), renewals.fresh(&group, both.clone()))?;
+        let plan = difference.plan(&Copies::from([(mirroring, bounds(0, 9))]));
+        renewals.note(&group, &plan.writes, 0);
+        Some((plan.writes.first().map(|(id, _)| *id), plan.not_mirroring))
+    };
+    assert_eq!(round(OUTPUT), Some((Some(OUTPUT), Some(INPUT))));
+    assert_eq!(round(OUTPUT), Some((None, Some(INPUT))), "the round is not full, so nothing expires");
+    assert_eq!(round(INPUT), Some((Some(INPUT), None)));
+    assert_eq!(round(INPUT), None);
+}
+
+#[test]
+fn a_request_fits_into_a_batch_whatever_the_length_of_group_id_and_metadata() {
+    for (id_bytes, metadata_bytes, sizes) in
+        [(1, 0, vec![5]), (32_000, 0, vec![2, 2, 1]), (1, 20_000, vec![3, 2]), (32_767, 32_767, vec![1; 5])]
+    {
+        let group = Group { id: "g".repeat(id_bytes).into(), is_share: false };
+        let metadata = StrBytes::from_string("m".repeat(metadata_bytes));
+        let writes = vec![(INPUT, Position { offset: Offset::ZERO, metadata }); 5];
+        let found: Vec<usize> = requests(&group, &writes).into_iter().map(<[_]>::len).collect();
+        assert_eq!(found, sizes, "{id_bytes} and {metadata_bytes} bytes");
+        assert!(requests(&group, &[]).is_empty());
+    }
 }
 
 #[test]

@@ -43,6 +43,10 @@ pub fn sessions() -> Vec<Case> {
         fetch("no partition", "t", |request| request.topics.clear()),
         fetch("an unknown topic", "nowhere", |_| {}),
         fetch("an unknown partition", "t", |request| request.topics[0].partitions[0].partition_index = 99),
+        // A fetch of a real partition would wait for the share coordinator, so its answer would depend on time.
+        fetch("negative max_records", "nowhere", |request| request.max_records = -1),
+        fetch("negative batch_size", "nowhere", |request| request.batch_size = -1),
+        fetch("negative max_bytes", "nowhere", |request| request.max_bytes = -1),
         fetch("a renewal that fetches", "nowhere", |request| request.is_renew_ack = true),
         fetch("an early acknowledgement", "t", |request| {
             request.topics[0].partitions[0].acknowledgement_batches.push(AcknowledgementBatch::default());

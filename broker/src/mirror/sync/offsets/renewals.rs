@@ -1,0 +1,37 @@
+//! PURE: which offsets the rounds have written lately (group-offsets.md#no-deletions).
+//!
+//! The coordinator takes a full round as proof that the source has dropped each old offset. So an equal offset counts
+//! as copied only if this job has written that very offset lately.
+
+use std::collections::{BTreeMap, HashMap};
+
+use common::ids::TopicIdPartition;
+
+use super::plan::{Group, Positions, Writes};
+
+/// When this job last wrote each offset, by the steady clock.
+#[derive(Default)]
+pub struct Renewals(HashMap<Group, HashMap<TopicIdPartition, i64>>);
+
+impl Renewals {
+    pub fn note(&mut self, group: &Group, writes: &Writes, now_ms: i64) {
+        if !group.is_share {
+            self.0.entry(group.clone()).or_default().extend(writes.iter().map(|(id, _)| (*id, now_ms)));
+        }
+    }
+
+    /// Forgets the writes up to `due_ms`, and the groups that the source has not told.
+    pub fn forget(&mut self, due_ms: i64, at_source: &BTreeMap<Group, Positions>) {
+        self.0.retain(|group, written| {
+            written.retain(|_, written_ms| *written_ms > due_ms);
+            at_source.contains_key(group)
+        });
+    }
+
+    /// The offsets of `here` that need no renewal. The start offsets of a share group do not expire.
+    pub fn fresh(&self, group: &Group, mut here: Positions) -> Positions {
+        let written = self.0.get(group);
+        here.retain(|id, _| group.is_share || written.is_some_and(|written| written.contains_key(id)));
+        here
+    }
+}
