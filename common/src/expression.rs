@@ -101,23 +101,115 @@ fn names_flag(text: &str, flag: char) -> bool {
 fn from_re2(pattern: &str) -> String {
     let mut translated = String::new();
     let mut rest = pattern;
-    while let Some((before, escaped)) = rest.split_once('\\') {
-        translated.push_str(before);
-        let mut characters = escaped.chars();
-        let first = characters.next();
-        rest = characters.as_str();
-        match first {
-            Some('Q') => {
+    while !rest.is_empty() {
+        match take_token(&mut rest) {
+            r"\Q" => {
                 let (literal, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
                 translated.push_str(&regex::escape(literal));
                 rest = after;
             }
-            Some('w') => translated.push_str("[[:word:]]"),
-            Some('d') => translated.push_str("[[:digit:]]"),
-            Some('W') => translated.push_str("[[:^word:]]"),
-            Some('D') => translated.push_str("[[:^digit:]]"),
-            other => translated.extend(['\\'].into_iter().chain(other)),
+            "[" => translate_class(&mut rest, &mut translated),
+            token => translated.push_str(ascii_class(token).unwrap_or(without_boundary(token))),
         }
     }
-    translated + rest
+    translated
+}
+
+/// Takes one character or one escape.
+fn take_token<'a>(rest: &mut &'a str) -> &'a str {
+    let text = *rest;
+    let end_of = |characters: usize| text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at);
+    let end = match text.as_bytes() {
+        [b'\\', b'p' | b'P' | b'x', b'{', ..] => text.find('}').map_or(text.len(), |at| at + 1),
+        [b'\\', b'x', ..] => end_of(4),
+        [b'\\', b'p' | b'P', ..] => end_of(3),
+        [b'\\', ..] => end_of(2),
+        _ => end_of(1),
+    };
+    let (token, after) = text.split_at(end);
+    *rest = after;
+    token
+}
+
+fn ascii_class(token: &str) -> Option<&'static str> {
+    match token {
+        r"\w" => Some("[[:word:]]"),
+        r"\d" => Some("[[:digit:]]"),
+        r"\W" => Some("[[:^word:]]"),
+        r"\D" => Some("[[:^digit:]]"),
+        _ => None,
+    }
+}
+
+/// The crate reads these two escapes as word boundaries.
+fn without_boundary(token: &str) -> &str {
+    match token {
+        r"\<" => "<",
+        r"\>" => ">",
+        _ => token,
+    }
+}
+
+/// `rest` begins after the opening bracket. In a class the crate reads `--`, `&&`, `~~` and `[` as operators on sets.
+/// RE2 has no such operators, so each plain character gets an escape.
+fn translate_class(rest: &mut &str, translated: &mut String) {
+    let literal = |token: &str| {
+        if token.starts_with('\\') { without_boundary(token).to_owned() } else { regex::escape(token) }
+    };
+    translated.push('[');
+    if rest.starts_with('^') {
+        translated.push_str(take_token(rest));
+    }
+    while !rest.is_empty() {
+        let text = *rest;
+        let is_name = |letter: char| letter == '^' || letter.is_ascii_lowercase();
+        let named =
+            text.strip_prefix("[:").and_then(|name| name.trim_start_matches(is_name).strip_prefix(":]"));
+        if let Some(after) = named {
+            translated.push_str(&text[..text.len() - after.len()]);
+            *rest = after;
+        } else {
+            let token = take_token(rest);
+            translated.push_str(&ascii_class(token).map_or_else(|| literal(token), str::to_owned));
+            let is_set = matches!(token.as_bytes(), [b'\\', letter, ..] if b"dDwWsSpP".contains(letter));
+            if !is_set && rest.starts_with('-') && !rest.starts_with("-]") {
+                translated.push_str(take_token(rest));
+                translated.push_str(&literal(take_token(rest)));
+            }
+        }
+        // Only now: as the first character, `]` does not end the class.
+        if rest.starts_with(']') {
+            translated.push_str(take_token(rest));
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classes_and_escapes_mean_what_they_mean_in_re2() {
+        for (pattern, matching, other) in [
+            ("r[+--]b", "r-b", "r.b"),
+            (r"r[\w--_].", "r.a", "r+a"),
+            ("[l[]tx", "[tx", "tx"),
+            ("[a&&b]", "&", "c"),
+            ("[a~~a]", "a", "b"),
+            ("[^]a]", "b", "]"),
+            (r"[\w-.]+", "a-.", "+"),
+            ("[a-c-e_-]+", "b-e_", "d"),
+            (r"[\x41-\x{43}[:digit:]\p{Ll}]+", "B1z", "D"),
+            (r"\<a[\>]", "<a>", "a"),
+            (r"\[a--]", "[a--]", "a"),
+        ] {
+            let only = Alternative::new(pattern).expect(pattern);
+            let compiled = Expression::any_of(&[only], PROGRAM_BYTES).expect(pattern);
+            assert!(compiled.is_match(matching) && !compiled.is_match(other), "{pattern}");
+        }
+        for pattern in ["[]", "[a-", "[_--.]", r"[+-\w]"] {
+            assert!(Alternative::new(pattern).is_err(), "{pattern}");
+        }
+    }
 }

@@ -3,7 +3,9 @@
 use std::io;
 
 use common::ids::*;
-use protocol::record_batch::{Batch, BatchError, Records, TimestampType, batches, read_end_txn_marker};
+use protocol::record_batch::{
+    Batch, BatchError, Records, TimestampType, batches, check_crc, read_end_txn_marker,
+};
 
 use super::log::{CoordinatorLog, CoordinatorLogError};
 use super::shard::{ReplayError, Replayed, Shard, StoredRecord};
@@ -30,6 +32,11 @@ pub enum LoadError {
     Log(#[from] CoordinatorLogError),
     #[error(transparent)]
     Batch(#[from] BatchError),
+    #[error(
+        "the batch at offset {at} is damaged: {error}. Stop this broker, so that another replica leads. Then move the \
+         partition's folder out of the log directory, and start the broker again"
+    )]
+    Damaged { at: Offset, error: BatchError },
     #[error("the batch at offset {at}: {error}")]
     Compression { at: Offset, error: io::Error },
     #[error(transparent)]
@@ -46,6 +53,8 @@ pub(super) async fn load<S: Shard>(log: &dyn CoordinatorLog, end: Offset) -> Res
         let before = next;
         for batch in batches(&bytes) {
             let batch = batch?;
+            // No client reads these bytes, so no client would notice a wrong offset or outcome.
+            check_crc(batch.bytes).map_err(|error| LoadError::Damaged { at: next, error })?;
             loaded.replay(&batch)?;
             next = Offset(batch.header.next_offset());
         }

@@ -113,7 +113,11 @@ impl<S: Shard> ShardTask<S> {
             let (topic, partition) = (self.surroundings.topic, self.partition.partition);
             let why = match catch_panic(self.serve()).await {
                 Ok(Ok(never)) => match never {},
-                Ok(Err(stopped @ Stopped::Log(CoordinatorLogError::NotLeader))) => stopped.to_string(),
+                Ok(Err(Stopped::Log(error) | Stopped::Load(LoadError::Log(error))))
+                    if matches!(error, CoordinatorLogError::NotLeader) =>
+                {
+                    error.to_string()
+                }
                 Ok(Err(stopped)) => {
                     warn!(topic, partition, why = %stopped, "coordinator shard cannot be served, and is loaded again");
                     stopped.to_string()

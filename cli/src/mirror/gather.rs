@@ -20,6 +20,7 @@ use protocol::mirror::describe_mirrors::{
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
+use super::group_offsets::printable;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::topic::brokers;
@@ -125,6 +126,13 @@ pub async fn look_at_visible(
 pub struct Reports {
     pub group_offsets: BTreeMap<String, GroupOffsets>,
     pub acls: BTreeMap<String, AclReport>,
+    pub listing_errors: BTreeMap<String, String>,
+}
+
+/// Why the mirror's patterns find no new topic. A mirror without topics has no partition that could tell this.
+pub fn listing_error(told: &DescribedMirror) -> Option<String> {
+    let matters = told.listing_fails && told.patterns_active && told.pause.is_none();
+    matters.then(|| printable(told.source_error.as_deref().unwrap_or("no reason was told")))
 }
 
 /// As `describe_all`, with the reports.
@@ -134,6 +142,9 @@ pub async fn describe_with_reports(
 ) -> Result<(Vec<DescribedPartition>, Reports), Failure> {
     let mut gathered = gather_answers(session, mirror, NO_CUTS).await?;
     gathered.hidden.values().for_each(|why| eprintln!("warning: {why}"));
+    for (mirror, why) in &gathered.reports.listing_errors {
+        eprintln!("warning: the patterns of mirror {mirror} find no new topic: {why}");
+    }
     let reports = std::mem::take(&mut gathered.reports);
     Ok((gathered.partitions()?, reports))
 }
@@ -248,6 +259,7 @@ impl Gathered {
                 );
                 self.hidden.insert(name.clone(), why);
             }
+            self.reports.listing_errors.extend(listing_error(&mirror).map(|why| (name.clone(), why)));
             self.reports.acls.extend(mirror.acls.map(|told| (name.clone(), told)));
             self.reports.group_offsets.extend(mirror.group_offsets.map(|told| (name.clone(), told)));
             for topic in topics {

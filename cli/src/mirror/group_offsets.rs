@@ -79,7 +79,10 @@ pub fn failover_rows(told: Option<&GroupOffsets>, at_ms: i64) -> Vec<(&'static s
         Copied::InPart(groups) => {
             format!("copied ONLY IN PART, for {}. {risk}", words::count(groups, "group"))
         }
-        Copied::Never => format!("NEVER COPIED, as far as the brokers remember. {risk}"),
+        Copied::Never => format!(
+            "NOT KNOWN: no running broker remembers a full round. {risk}. To see the offsets here, run \
+             `kafka-consumer-groups.sh --describe --all-groups` against this cluster"
+        ),
         Copied::NotKnown => "not known, because no broker has told of them".to_owned(),
     };
     let obstacle = told.and_then(|told| told.obstacle.as_deref()).map(printable);
@@ -143,8 +146,8 @@ mod tests {
         };
         let rows = [
             (None, "not known", None, Value::Null),
-            (round(-1, -1, None), "NEVER COPIED", None, json!("never")),
-            (round(-1, 0, Some("a\u{1b}")), "NEVER COPIED", Some("a?"), json!("never")),
+            (round(-1, -1, None), "NOT KNOWN: no running", None, json!("never")),
+            (round(-1, 0, Some("a\u{1b}")), "NOT KNOWN: no running", Some("a?"), json!("never")),
             (round(-1, 2, Some("b")), "copied ONLY IN PART, for 2 groups", Some("b"), json!("in_part")),
             (round(3_000, 0, Some("c")), "copied up to 00:00:07 UTC", Some("c"), json!("in_full")),
         ];

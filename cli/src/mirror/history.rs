@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use common::metadata::commands::UNFENCE;
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{
     CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
@@ -217,7 +218,13 @@ pub(super) fn has_released(told: &HistoryEntry, topic: &str) -> Option<bool> {
     (is_named || told.topics.len() < NAMED_TOPICS).then_some(is_named)
 }
 
-/// Whether the command has made topics writable. Step 5 of a switchover has the same verb, but releases nothing.
+/// Whether `unfence` has taken the writes back from a copy that may have taken over. No mirror here has a part in that.
+pub(super) fn is_reopening(entry: &Entry) -> bool {
+    &*entry.told.verb == UNFENCE && !surely_released(&entry.told).is_empty()
+}
+
+/// Whether the command has made topics of its mirror writable. Step 5 of a switchover has the same verb, but releases
+/// nothing.
 pub(super) fn is_release(entry: &Entry) -> bool {
     matches!(&*entry.told.verb, "failover" | "remove" | "switchover" | "drill")
         && entry.told.released.as_ref().is_none_or(|released| !released.is_empty())

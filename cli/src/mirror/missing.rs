@@ -27,6 +27,7 @@ struct Behind {
 pub struct Missing {
     partitions: Vec<Behind>,
     at_ms: i64,
+    drilled_since_ms: Option<i64>,
 }
 
 impl Missing {
@@ -46,7 +47,17 @@ impl Missing {
             source_answers: partition.lag >= 0
                 && partition.source_answered_ms_ago.is_some_and(|age| age <= FRESH_MS),
         });
-        Missing { partitions: behind.collect(), at_ms }
+        Missing { partitions: behind.collect(), at_ms, drilled_since_ms: None }
+    }
+
+    /// The failover also takes topics of a drill that began at `since_ms`. They have got nothing since then.
+    pub fn with_drill(self, since_ms: Option<i64>) -> Missing {
+        Missing { drilled_since_ms: since_ms, ..self }
+    }
+
+    fn untold_in_drill(&self, source: &str) -> Option<String> {
+        let began = words::clock(self.drilled_since_ms?, self.at_ms);
+        Some(format!("what {source} took since the drill began at {began}"))
     }
 
     /// Of the records that the source has told of. `None`: not known for some partition.
@@ -91,11 +102,22 @@ impl Missing {
 
     /// For the history.
     pub fn sentence(&self, source: &str) -> String {
-        format!("{}; not known: {}", self.told_of(source), self.untold(source))
+        let copied = format!("{}; not known: {}", self.told_of(source), self.untold(source));
+        match self.untold_in_drill(source) {
+            Some(drilled) if self.partitions.is_empty() => format!("not known: {drilled}"),
+            Some(drilled) => format!("not known: {drilled}; in the other topics: {copied}"),
+            None => copied,
+        }
     }
 
     /// Rows of a page: a label and its text.
     pub fn rows(&self, source: &str) -> Vec<(&'static str, String)> {
+        let mut rows = self.rows_of_copies(source);
+        rows.extend(self.untold_in_drill(source).map(|text| ("not known", text)));
+        rows
+    }
+
+    fn rows_of_copies(&self, source: &str) -> Vec<(&'static str, String)> {
         if self.partitions.is_empty() {
             return Vec::new();
         }
@@ -103,9 +125,11 @@ impl Missing {
         let span =
             lacking.map(|behind| behind.behind_ms).max_by_key(|span| span.unwrap_or(i64::MAX)).flatten();
         let span = span.map(|span| format!(" ({} of data)", words::duration_ms(span))).unwrap_or_default();
+        let which =
+            if self.drilled_since_ms.is_some() { "the topics outside the drill" } else { "these topics" };
         let remedy = format!("If {source} runs Kagami, a later `failback` saves what is missing");
         vec![
-            ("missing here", format!("in these topics, {}{span}", self.told_of(source))),
+            ("missing here", format!("in {which}, {}{span}", self.told_of(source))),
             ("not known", format!("{}. {remedy}", self.untold(source))),
         ]
     }
@@ -222,5 +246,13 @@ mod tests {
         assert!(!nothing.contains(" 0 records"), "{nothing}");
         let value = Missing::of(&[partition(1, -1, None)], 0).as_value();
         assert_eq!(value, json!([{ "topic": "t", "partition": 1, "records": null, "known_ms_ago": null }]));
+    }
+
+    #[test]
+    fn the_topics_of_a_drill_lack_what_the_source_took_since_it_began() {
+        let missing = Missing::of(&[], 9_000).with_drill(Some(5_000));
+        let text = "what paris took since the drill began at 00:00:05 UTC";
+        assert_eq!(missing.rows("paris"), [("not known", text.to_owned())]);
+        assert_eq!(missing.sentence("paris"), format!("not known: {text}"));
     }
 }

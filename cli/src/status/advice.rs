@@ -37,6 +37,7 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::NotCopied => {
             format!("NOT COPIED: {source} has deleted a topic. Its copy here stays read-only")
         }
+        Condition::ListingFails => format!("CANNOT LIST the topics of {source}"),
         Condition::PatternsStopped => format!("NEW TOPICS of {source} are not copied"),
         Condition::TopicsSkipped => format!("SKIPPED: a pattern fits topics of {source} that are not copied"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
@@ -79,6 +80,7 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
         lines.push(format!("The pause began at {} and {end}.", at(pause.since_ms)));
     }
     lines.extend(mirror.stopped_patterns().map(|_| PATTERNS_STOPPED.to_owned()));
+    lines.extend(mirror.listing_error.as_ref().map(|why| format!("The patterns find no new topic: {why}.")));
     lines.extend(skipped_topics(mirror));
     lines.extend(completeness(mirror));
     if mirror.condition() == Condition::SourceSilent {

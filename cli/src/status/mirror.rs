@@ -7,7 +7,7 @@ use common::mirror_summary::{self, NAMED};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 
 use super::model::{Names, Tone};
-use crate::mirror::gather::not_negative;
+use crate::mirror::gather::{listing_error, not_negative};
 
 /// The alert rules have the same limit.
 const BEHIND_MS: i64 = 60_000;
@@ -146,6 +146,7 @@ pub enum Condition {
     Preparing,
     Behind,
     NotCopied,
+    ListingFails,
     PatternsStopped,
     TopicsSkipped,
     FirstCopy,
@@ -174,6 +175,7 @@ impl Condition {
             Condition::Preparing => ("preparing", Tone::Warning),
             Condition::Behind => ("behind", Tone::Warning),
             Condition::NotCopied => ("not_copied", Tone::Bad),
+            Condition::ListingFails => ("listing_fails", Tone::Warning),
             Condition::PatternsStopped => ("patterns_stopped", Tone::Warning),
             Condition::TopicsSkipped => ("topics_skipped", Tone::Warning),
             Condition::FirstCopy => ("first_copy", Tone::Note),
@@ -195,6 +197,8 @@ pub struct MirrorStatus {
     pub groups: Vec<Group>,
     /// The brokers that do not hear the source, each with its error if the broker has an error yet.
     pub deaf_brokers: Vec<(i32, Option<String>)>,
+    /// Why the patterns find no new topic.
+    pub listing_error: Option<String>,
 }
 
 impl MirrorStatus {
@@ -242,7 +246,8 @@ impl MirrorStatus {
         let errors = all.iter().filter_map(|told| told.mirror.source_error.as_deref());
         let mut reasons = errors.chain(groups.iter().filter_map(|group| group.reason.as_deref()));
         let source = if reasons.any(tells_of_wrong_cluster) { None } else { source };
-        Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers })
+        let listing_error = all.iter().find_map(|told| listing_error(&told.mirror));
+        Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers, listing_error })
     }
 
     pub fn source_name(&self) -> &str {
@@ -332,6 +337,7 @@ impl MirrorStatus {
             (has(Kind::Stopping), Condition::FailingOver),
             (has(Kind::Preparing), Condition::Preparing),
             (is_behind, Condition::Behind),
+            (self.listing_error.is_some(), Condition::ListingFails),
             (self.stopped_patterns().is_some(), Condition::PatternsStopped),
             (!self.skipped_topics().is_empty(), Condition::TopicsSkipped),
             (has(Kind::FirstCopy), Condition::FirstCopy),

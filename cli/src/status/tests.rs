@@ -230,6 +230,17 @@ fn stopped_patterns_need_a_person_unless_the_whole_mirror_is_failed_over() {
 }
 
 #[test]
+fn patterns_need_a_person_if_the_source_fails_for_some_time() {
+    for (is_active, fails, is_told) in [(true, true, true), (true, false, false), (false, true, false)] {
+        let mut all = [told(1, vec![]), told(2, vec![])];
+        (all[1].mirror.patterns_active, all[1].mirror.listing_fails) = (is_active, fails);
+        let status = Status { mirrors: vec![mirror(&all)], ..status(vec![copying()], |_| {}) };
+        let is_named = page::text(&status).contains("The patterns find no new topic: timed out.");
+        assert_eq!((is_named, status.is_healthy()), (is_told, !is_told));
+    }
+}
+
+#[test]
 fn a_skipped_topic_needs_a_person_while_the_patterns_are_active() {
     for is_active in [true, false] {
         let mut all = [told(1, vec![copying()]), told(2, vec![elsewhere(1)])];

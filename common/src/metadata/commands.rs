@@ -11,6 +11,9 @@ use crate::ids::TopicId;
 
 pub const KEPT_COMMANDS: usize = 1_000;
 
+/// The verb of a lifted fence. Its entry names the mirror at the other cluster, and no mirror here.
+pub const UNFENCE: &str = "unfence";
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandResult {
     /// The change is committed, and the brokers do the rest. The client has not told the end.
@@ -113,6 +116,7 @@ impl Commands {
             return;
         }
         let older = self.iter().filter(|older| older.number < newer.number && older.mirror == newer.mirror);
+        let older = older.filter(|older| (older.verb == UNFENCE) == (newer.verb == UNFENCE));
         let outdated = older.filter(|older| older.released.iter().flatten().any(|id| again.contains(id)));
         let outdated: Vec<MirrorCommand> = outdated.cloned().collect();
         for mut older in outdated {

@@ -150,6 +150,7 @@ fn create_topic(
     {
         return refuse(ErrorCode::TopicAlreadyExists, format!("Topic id {id} is used by another topic."));
     }
+    source_id.map_or(Ok(()), check_source_id)?;
     let configs =
         config::validate_new_topic_configs(image, settings, &topic.name, &topic.configs, &mut draft.work)?;
     let only_active = source_id.is_some();
@@ -288,6 +289,14 @@ pub(super) fn validate_assignment(
                 format!("A mirror topic needs active replicas; partition {partition} names others."),
             );
         }
+    }
+    Ok(())
+}
+
+/// Kafka reserves the id 1 for its metadata log, and never gives that id to a topic.
+pub fn check_source_id(id: TopicId) -> Result<(), ControlError> {
+    if id.0.as_u128() == 1 {
+        return refuse(ErrorCode::InvalidRequest, format!("Kafka reserves the topic id {id}"));
     }
     Ok(())
 }

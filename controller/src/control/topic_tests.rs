@@ -119,10 +119,10 @@ fn validate_only_gives_the_answer_and_no_record() {
 #[test]
 fn counterexample_18_a_topic_id_that_comes_back_starts_above_the_old_epochs() {
     let mut image = with_brokers(&[1]);
-    add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
+    add_topic(&mut image, "t", topic_id(7), vec![registration(&[1], &[1], Some(1))]);
     let deleted = delete_topics(&image, &[TopicRef::Name("t".to_owned())]);
     replay(&mut image, deleted.records);
-    let topic = NewTopic { mirror_topic_id: Some(topic_id(1)), ..new_topic("t") };
+    let topic = NewTopic { mirror_topic_id: Some(topic_id(7)), ..new_topic("t") };
     let again = create_topics(&image, &settings(), &[topic], false, &mut Numbers::default());
     replay(&mut image, again.records);
     let partition = &image.topic("t").unwrap().partitions[0].registration;

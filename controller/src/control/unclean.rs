@@ -71,8 +71,9 @@ impl ToldLog {
         }
         // What is deleted from the beginning of a log was committed.
         let is_deleted_here = log_end <= self.log_start;
-        batch_epoch <= self.end.batch_epoch
-            && (is_deleted_here || self.epoch_at(log_end.plus(-1)) == Some(batch_epoch))
+        // A broker tells only its newest epochs. A log that has lost records must not win by that either.
+        let agrees = self.epoch_at(log_end.plus(-1)).map_or(other.is_new, |epoch| epoch == batch_epoch);
+        batch_epoch <= self.end.batch_epoch && (is_deleted_here || agrees)
     }
 }
 

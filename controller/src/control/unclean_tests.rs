@@ -104,6 +104,13 @@ fn an_empty_log_in_the_place_of_a_lost_one_leads_only_when_all_have_told() {
     assert_eq!(chosen_of(&[3], &[(3, log(&[], 0))], NOT_YET), Some(3), "it was empty before");
 }
 
+#[test]
+fn a_log_that_has_lost_records_does_not_win_because_its_epoch_is_too_old_to_be_told() {
+    let shortened = ToldLog { is_new: true, ..log(&[(0, 0)], 10) };
+    let intact = || log(&[(5, 14), (68, 77)], 78);
+    assert_eq!(chosen_of(&[3], &[(1, intact()), (2, intact()), (3, shortened)], WAITED), Some(1));
+}
+
 /// 2 has everything, and is away for longer than a moment; 1 led last, and has lost its tail with its power.
 #[test]
 fn an_eligible_replica_that_is_away_is_not_passed_over() {

@@ -59,6 +59,8 @@ structure! {
         12 => stopped_patterns: Option<StrBytes>,
         /// Only the broker that lists the source's topics tells this. The list has a limit.
         13 => skipped_topics: Vec<SkippedTopic>,
+        /// This broker lists the source's topics, and its questions have failed for some time. See `source_error`.
+        14 => listing_fails: bool,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.

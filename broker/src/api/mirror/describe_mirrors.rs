@@ -66,6 +66,7 @@ async fn describe(
     described.source_cluster_id = mirror.source_cluster_id.clone().map(text);
     described.group_offsets = mirroring.manager.mirrors().group_offsets(name);
     described.source_error = mirroring.manager.mirrors().trouble(name).map(|trouble| text(trouble.why));
+    described.listing_fails = mirroring.manager.mirrors().listing_fails(name);
     described.acls = mirroring.manager.mirrors().acls(name);
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
     let recorded: HashMap<TopicIdPartition, StateRecord> = if leaderless(image, name) {

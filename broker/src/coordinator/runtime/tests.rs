@@ -225,6 +225,21 @@ async fn a_log_that_cannot_be_replayed_is_not_served() {
     assert_eq!(cluster.get("k").await, Err(CoordinatorError::LoadFailed("bad key".to_owned())));
 }
 
+#[tokio::test]
+async fn d03_a_value_with_a_flipped_bit_is_not_served() {
+    let mut batch = BatchBuilder::new().record(0, Some(b"k"), Some(b"1")).build().to_vec();
+    let value = batch.len() - 2;
+    batch[value] ^= 2;
+    let log = FakeLog::following();
+    log.store(batch);
+    let (cluster, _) = Cluster::with(log);
+    let answer = cluster.get("k").await;
+    assert!(
+        matches!(&answer, Err(CoordinatorError::LoadFailed(why)) if why.contains("is damaged")),
+        "{answer:?}"
+    );
+}
+
 /// An operator may set `compression.type` on the topic: the log then packs what the coordinator writes.
 #[tokio::test]
 async fn a_compressed_log_is_loaded() {

@@ -195,7 +195,7 @@ fn not_negative(value: i64) -> Option<i64> {
     (value >= 0).then_some(value)
 }
 
-fn shortened(text: &str) -> &str {
+pub fn shortened(text: &str) -> &str {
     let mut end = text.len().min(REASON_BYTES);
     while !text.is_char_boundary(end) {
         end -= 1;

@@ -332,6 +332,16 @@ impl Mirrors {
         self.running.lock().get(mirror)?.client.trouble()
     }
 
+    /// False if another broker coordinates the mirror: a broker that asks nothing more keeps its last error.
+    pub fn listing_fails(&self, mirror: &str) -> bool {
+        /// One refused question must not raise an alarm.
+        const PATIENCE_SECONDS: u64 = 15;
+        let running = self.running.lock();
+        let listing = running.get(mirror).filter(|mirror| mirror.sync.is_some());
+        let trouble = listing.and_then(|mirror| mirror.client.trouble());
+        trouble.is_some_and(|trouble| trouble.lasted.as_secs() >= PATIENCE_SECONDS)
+    }
+
     /// Why a topic is not created yet. `None`: another broker coordinates the mirror, and knows.
     pub fn waits_for(&self, mirror: &str, topic: &str) -> Option<String> {
         let running = self.running.lock();

@@ -85,6 +85,8 @@ pub struct SourceClient {
 /// No node of the source has answered a question since then.
 #[derive(Clone, Debug)]
 pub struct Trouble {
+    /// From the first failed question to the newest failure.
+    pub lasted: Duration,
     pub since: Instant,
     pub why: String,
 }
@@ -289,7 +291,7 @@ impl SourceClient {
     fn note_trouble(&self, since: Instant, why: String) {
         let mut trouble = self.trouble.lock();
         let since = trouble.as_ref().map_or(since, |earlier| earlier.since);
-        *trouble = Some(Trouble { since, why });
+        *trouble = Some(Trouble { lasted: since.elapsed(), since, why });
     }
 
     pub fn trouble(&self) -> Option<Trouble> {

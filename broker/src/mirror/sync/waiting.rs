@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::SkippedTopic;
 
 use super::topics::TopicPlan;
+use crate::mirror::coordinator::record::shortened;
 
 /// The source chooses the number of its topics.
 const MOST_SKIPPED: usize = 100;
@@ -43,7 +44,11 @@ impl WaitingTopics {
         let by_pattern = plan.creates.iter().filter(|(name, ..)| !is_pending(name));
         let failed = by_pattern.filter_map(|(name, ..)| Some((name, self.reason(name)?)));
         let all = plan.skips.iter().map(|(name, why)| (name, (*why).to_owned())).chain(failed);
-        let told = all.map(|(name, why)| SkippedTopic { name: name.to_string().into(), reason: why.into() });
+        // The source chooses the length of a name too, and a reason may quote the name.
+        let told = all.map(|(name, why)| SkippedTopic {
+            name: shortened(name).to_owned().into(),
+            reason: shortened(&why).to_owned().into(),
+        });
         let told: Vec<SkippedTopic> = told.take(MOST_SKIPPED).collect();
         *self.skipped.lock() = told;
     }
@@ -58,6 +63,18 @@ mod tests {
     use common::ids::TopicId;
 
     use super::*;
+    use crate::mirror::coordinator::record::REASON_BYTES;
+
+    #[test]
+    fn long_names_and_reasons_are_cut() {
+        let long = "ä".repeat(10_000);
+        let creates = vec![(Arc::from(long.as_str()), TopicId::ZERO, 1)];
+        let waiting = WaitingTopics::default();
+        waiting.refused(&long, &long);
+        waiting.tried(&TopicPlan { creates, ..TopicPlan::default() }, |_| false);
+        let told = waiting.skipped();
+        assert!(told[0].name.len().max(told[0].reason.len()) <= REASON_BYTES);
+    }
 
     #[test]
     fn a_topic_that_a_pattern_could_not_create_is_skipped_too() {

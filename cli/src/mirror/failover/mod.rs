@@ -107,10 +107,14 @@ impl Preview {
         look.partitions.retain(|partition| chosen.contains(&partition.topic));
         let copies: Vec<_> =
             look.partitions.iter().filter(|partition| !partition.writable).cloned().collect();
+        let drill = look.head.drill.as_ref();
+        let drill =
+            drill.filter(|drill| look.partitions.iter().any(|one| drill.topics.contains(&one.topic_id)));
+        let drilled_since_ms = drill.map(|drill| drill.since_ms);
         Ok(Preview {
             partitions: look.partitions.iter().filter(|partition| partition.partition >= 0).count(),
             writable: look.partitions.len() - copies.len(),
-            missing: Missing::of(&copies, look.at_ms),
+            missing: Missing::of(&copies, look.at_ms).with_drill(drilled_since_ms),
             cuts: Cuts::of(&copies),
             topics: chosen.into_iter().collect(),
             stops_patterns,

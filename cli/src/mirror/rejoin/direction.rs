@@ -21,6 +21,8 @@ pub struct Past {
     releases: Vec<HistoryEntry>,
     /// The releases of deleted mirrors. The history does not tell their sources.
     of_deleted: Vec<HistoryEntry>,
+    /// The permanent fences that were lifted by force. They count with and without a mirror.
+    reopenings: Vec<HistoryEntry>,
 }
 
 /// The commands that may have made topics writable, oldest first.
@@ -89,6 +91,8 @@ impl Past {
             let mirror = entry.told.mirror_name.to_string();
             if &*entry.told.verb == "delete" {
                 deleted.insert(mirror);
+            } else if history::is_reopening(&entry) {
+                self.reopenings.push(entry.told);
             } else if history::is_release(&entry) {
                 if deleted.contains(&mirror) {
                     self.of_deleted.push(entry.told);
@@ -101,6 +105,15 @@ impl Past {
 
     pub fn failed_over_ms(&self, topics: &[String]) -> BTreeMap<String, i64> {
         times_of(&self.releases, topics)
+    }
+
+    /// The topics that this cluster has opened by force, and that `copy` has taken over from this cluster.
+    pub fn reopened(&self, copy: &Past) -> BTreeSet<String> {
+        let taken_over = copy.mirrors.iter().flat_map(writable);
+        taken_over
+            .filter(|topic| released(&self.reopenings, topic).surely_ms.is_some())
+            .map(str::to_owned)
+            .collect()
     }
 
     fn topics(&self) -> BTreeSet<&str> {
@@ -174,13 +187,11 @@ pub fn taken_over_here<'a>(
     let copied = theirs.topics();
     let mut objections = Objections::default();
     for topic in candidates {
-        let here = match in_mirrors.contains(topic) {
-            true => released(&ours.releases, topic),
-            false => released(&ours.of_deleted, topic),
-        };
+        let own = if in_mirrors.contains(topic) { &ours.releases } else { &ours.of_deleted };
+        let here = released(own.iter().chain(&ours.reopenings), topic);
         let there = match copied.contains(topic) {
-            true => released(&theirs.releases, topic),
-            false => released(related.iter().copied(), topic),
+            true => released(theirs.releases.iter().chain(&theirs.reopenings), topic),
+            false => released(related.iter().copied().chain(&theirs.reopenings), topic),
         };
         let last = |here_ms: Option<i64>, there_ms: Option<i64>| match (here_ms, there_ms) {
             (None, _) if !in_mirrors.contains(topic) => Last::There,
@@ -329,6 +340,17 @@ mod tests {
         ];
         for (here, there, expected) in cases {
             assert_eq!(judged(here, there, true), (expected, false), "{here:?} {there:?}");
+        }
+    }
+
+    #[test]
+    fn a_fence_that_was_lifted_by_force_is_a_change_of_sides() {
+        let taken_over = ["5 switchover t", "9 delete"];
+        assert_eq!(judged(&["7 unfence t"], &taken_over, true), (true, false));
+        assert_eq!(judged(&taken_over, &["7 unfence t"], true), (false, false));
+        for harmless in ["3 unfence t", "7 unfence", "7 unfence other"] {
+            assert_eq!(judged(&[harmless], &taken_over, true), (false, false), "{harmless}");
+            assert_eq!(judged(&taken_over, &[harmless], true), (true, false), "{harmless}");
         }
     }
 

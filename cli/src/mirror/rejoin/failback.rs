@@ -96,7 +96,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         }
         past => past?,
     };
-    let topics = match &selection {
+    let mut topics = match &selection {
         Some(selection) => {
             let names = theirs.topics.keys().map(String::as_str);
             selection.require_matches(names.clone(), &format!("of {}", from.name()))?;
@@ -106,6 +106,9 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     };
     if !force {
         let our_past = Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?;
+        if topics.is_empty() && selection.is_none() {
+            topics = their_past.reopened(&our_past);
+        }
         check_failback((&here, &our_past), (&there, &their_past), &topics, |topic| {
             ours.topics.contains_key(topic)
         })?;

@@ -140,13 +140,17 @@ impl Obstacles {
     pub(super) fn require_none(&self, rejoin: &Rejoin, flags: &str) -> Result<(), Failure> {
         let Some(why) = self.why() else { return Ok(()) };
         let others = self.others(&rejoin.topics);
+        // Any other topic may hold production, or is a copy already.
+        let is_drilled =
+            |topic: &&String| rejoin.drill.as_ref().is_some_and(|drill| drill.topics.contains(*topic));
+        let drilled: Vec<&String> = others.iter().filter(is_drilled).collect();
         let choice = if others.is_empty() {
             String::new()
-        } else if rejoin.may_cut == MayCut::SinceTheFailover {
-            let undo = command(rejoin, "failover", flags, &format!("--undo {}", words::topic_flag(&others)));
-            format!(". The other topics can go back: {}", output::next(undo))
-        } else {
+        } else if drilled.is_empty() {
             ". With --topic you can choose other topics".to_owned()
+        } else {
+            let undo = command(rejoin, "failover", flags, &format!("--undo {}", words::topic_flag(&drilled)));
+            format!(". The other topics of the drill can go back: {}", output::next(undo))
         };
         Err(Failure::refused(format!("{why}. Nothing was changed{choice}{}", self.way_out(rejoin, flags))))
     }
@@ -196,13 +200,13 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_undo_names_the_topics_that_can_go_back_and_advises_a_deletion_only_in_a_drill() {
+    fn a_refused_undo_advises_another_undo_or_a_deletion_only_in_a_drill() {
         let (fine, anew, silent) =
             (ErrorCode::None, ErrorCode::InconsistentTopicId, ErrorCode::NetworkException);
         let topics = ["a", "b", "c"].map(str::to_owned);
         for (codes, in_drill, may_pass, back, deletes) in [
             ([fine, anew, fine], true, false, Some("a c"), true),
-            ([fine, anew, fine], false, false, Some("a c"), false),
+            ([fine, anew, fine], false, false, None, false),
             ([silent, anew, fine], true, true, Some("c"), true),
             ([silent, silent, silent], true, true, None, false),
         ] {

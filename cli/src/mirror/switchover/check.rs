@@ -147,21 +147,30 @@ pub async fn copies_groups(session: &mut Session, mirror: &str) -> Result<bool, 
 pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Result<i64, Failure> {
     let (names, began) = (BTreeSet::from_iter(topic_names(topics)), Instant::now());
     let mut has_offsets = !copies_groups(&mut pair.copy, &pair.mirror).await?;
+    let max_pause = pair.arguments.max_pause;
+    pair.go_on_for(max_pause + pair.arguments.target.common.timeout());
     let lag = loop {
         has_offsets = has_offsets || pair.has_copied_offsets(began).await?;
         let mut partitions = describe_all(&mut pair.copy, Some(&pair.mirror)).await?;
         partitions.retain(|partition| names.contains(&partition.topic));
         // A release needs enough replicas. Without this check the writes would stop in vain.
         let led = pair.ends(Side::Copy, topics).await?.partitions.len() as i64;
+        let mut patience = SETTLES_WITHIN;
         let why = match partitions.iter().find_map(trouble) {
             None if led < partition_count(topics) => {
                 "some partitions of the copy have too few replicas in sync".to_owned()
             }
             None if has_offsets => break words::total(partitions.iter().map(|partition| partition.lag)),
-            None => "no full round of group offsets ends".to_owned(),
+            None => {
+                // A round waits for open transactions, and `--max-pause` covers the longest transaction.
+                patience = patience.max(max_pause);
+                "no full round of group offsets ends. If a transaction at the source is still open, give a longer \
+                 --max-pause"
+                    .to_owned()
+            }
             Some(why) => why,
         };
-        if began.elapsed() > SETTLES_WITHIN || partitions.iter().any(|partition| partition.writable) {
+        if began.elapsed() > patience || partitions.iter().any(|partition| partition.writable) {
             let flags = pair.copy.site().flags();
             let next = output::next(format!("kagami mirror describe {flags} --mirror {}", pair.mirror));
             return Err(Failure::refused(format!("{why}. Nothing was changed. Look: {next}")));

@@ -98,8 +98,9 @@ async fn outlook(pair: &mut Pair, topics: &[TopicStanding]) -> String {
     let at_source = match pair.look(Side::Source, named(topics)).await {
         Ok(there) if there.iter().any(|topic| topic.released && topic.fence.is_none()) => {
             return format!(
-                "BOTH clusters take writes, because another command has lifted the fence at {source}. Stop the \
-                 writers at {source}, then: {}",
+                "BOTH clusters take writes, because another command has lifted the fence at {source}. To go on at \
+                 {source}, run `kagami mirror failover --undo` at {copy}. To go on at {copy}, stop the writers at \
+                 {source}, and add --force and --topic to: {}",
                 pair.failback()
             );
         }

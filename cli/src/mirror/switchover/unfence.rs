@@ -14,6 +14,7 @@ use serde_json::json;
 use super::pair::{PEER_PATIENCE, and};
 use crate::failure::Failure;
 use crate::mirror::change::text;
+use crate::mirror::history::Command;
 use crate::session::Session;
 use crate::site::Site;
 use crate::stakes::{AtStake, Stakes};
@@ -262,6 +263,31 @@ fn chosen(
     Ok(fences)
 }
 
+/// `is_cancelled`: the copy has confirmed that it stays the copy. Otherwise the history notes a change of sides.
+async fn lift(session: &mut Session, listed: &ListedFence, is_cancelled: bool) -> Result<(), Failure> {
+    let fence = &listed.fence;
+    let lifting = AlterFenceRequest {
+        peer_cluster_id: fence.peer_cluster_id.clone(),
+        peer_name: fence.peer_name.clone(),
+        version: fence.version,
+        ticket: fence.ticket,
+        command: Command::new(if is_cancelled { "cancel" } else { "unfence" }).note(),
+        ..request(FenceAction::Lift, listed)
+    };
+    send(session, lifting).await?;
+    if !is_cancelled && fence.stage == FenceStage::Permanent {
+        let name = fence.peer_name.as_str();
+        let flags =
+            site_of(name).map_or_else(|| format!("--cluster {}", words::quoted(name)), |site| site.flags());
+        let mirror = words::quoted(&fence.mirror_name);
+        let undo = output::next(format!("kagami mirror failover {flags} --mirror {mirror} --undo --dry-run"));
+        println!(
+            "Keep the clients away from {name}. If {name} comes back writable, make it the copy again: {undo}"
+        );
+    }
+    Ok(())
+}
+
 pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     let UnfenceArguments { target, mirror, force, consent } = arguments;
     consent
@@ -307,6 +333,7 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     };
     let Peers(peers) =
         consent.ask(&mut session, ("this cluster's name", &here), Peers(peers), look_again).await?;
+    let mut cancelled = Vec::new();
     for (listed, peer) in &peers {
         session.renew();
         let lacking = if let Peer::Lacks(_, topics) = peer { topics.as_slice() } else { &[] };
@@ -314,7 +341,10 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         if let Some((site, patience)) = peer.place_to_cancel(name, force, target.common.timeout()) {
             let outlook = format!("The fence at {here} stays. Run this command again, or give --force");
             match Box::pin(withdraw((&here, &here_id), (&site, patience), listed, lacking)).await {
-                Ok(()) if lacking.is_empty() => println!("{} stays the copy.", site.name()),
+                Ok(()) if lacking.is_empty() => {
+                    println!("{} stays the copy.", site.name());
+                    cancelled.push(listed.fence.version);
+                }
                 Ok(()) => {}
                 Err(failure) if force => {
                     // A cluster that refuses does answer now, and its reason may be a take-over.
@@ -333,14 +363,7 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     }
     session.renew();
     for listed in &fences {
-        let lift = AlterFenceRequest {
-            peer_cluster_id: listed.fence.peer_cluster_id.clone(),
-            peer_name: listed.fence.peer_name.clone(),
-            version: listed.fence.version,
-            ticket: listed.fence.ticket,
-            ..request(FenceAction::Lift, listed)
-        };
-        send(&mut session, lift).await?;
+        Box::pin(lift(&mut session, listed, cancelled.contains(&listed.fence.version))).await?;
     }
     println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
     Ok(())

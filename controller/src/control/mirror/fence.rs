@@ -67,10 +67,13 @@ pub fn with_history(
     mut records: Vec<MetadataRecord>,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     let mirror = request.mirror_name.as_str();
-    let verb = match request.action {
+    let detail = format!("switchover to {}", request.peer_name.as_str());
+    let entry = match request.action {
         _ if records.is_empty() => return Ok(records),
-        FenceAction::Set => "fence",
-        FenceAction::Lift => "unfence",
+        FenceAction::Set => history::done(image, asker, wall_ms, mirror, "fence", detail),
+        FenceAction::Lift => {
+            history::unfenced(image, asker, wall_ms, mirror, &detail, taken_back(image, asker, request))
+        }
         FenceAction::TakeOver => {
             let state = |asked: &TopicToFence| TopicState {
                 topic_id: TopicId(asked.topic_id),
@@ -83,9 +86,18 @@ pub fn with_history(
         }
         _ => return Ok(records),
     };
-    let detail = format!("switchover to {}", request.peer_name.as_str());
-    records.extend(history::done(image, asker, wall_ms, mirror, verb, detail));
+    records.extend(entry);
     Ok(records)
+}
+
+/// Behind a permanent fence the copy may have taken over, so the lifting is a change of sides. It is none if the copy
+/// has withdrawn its ticket. The client tells that with its verb.
+fn taken_back(image: &MetadataImage, asker: &Asker, request: &AlterFenceRequest) -> Vec<TopicId> {
+    if matches!(asker.note.verb.as_str(), "switchover" | "cancel") {
+        return Vec::new();
+    }
+    let ids = request.topics.iter().map(|asked| TopicId(asked.topic_id));
+    ids.filter(|id| image.fence_stage(*id) == Some(FenceStage::Permanent)).collect()
 }
 
 /// A wrong clock does no harm to safety. If a clock is set back, the fence lasts at most three times as long.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use common::ids::TopicId;
-use common::metadata::commands::{CommandResult, MirrorCommand};
+use common::metadata::commands::{CommandResult, MirrorCommand, UNFENCE};
 use common::metadata::mirror_mode::OPERATIONS_LEVEL;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -77,6 +77,27 @@ pub fn done(
 ) -> Option<MetadataRecord> {
     let entry = entry(image, asker, at_ms, mirror, verb)?;
     let command = MirrorCommand { detail: line(detail.as_ref()), result: CommandResult::Done, ..entry };
+    Some(MetadataRecord::MirrorCommand { command })
+}
+
+/// The entry of a lifted fence. `released` has the topics whose writes the lifting takes back from the copy.
+pub fn unfenced(
+    image: &MetadataImage,
+    asker: &Asker,
+    at_ms: i64,
+    mirror: &str,
+    detail: &str,
+    released: Vec<TopicId>,
+) -> Option<MetadataRecord> {
+    let topics = released.iter().filter_map(|id| image.topic_by_id(*id));
+    let topics = topics.take(NAMED_TOPICS).map(|topic| line(&topic.name)).collect();
+    let command = MirrorCommand {
+        detail: line(detail),
+        result: CommandResult::Done,
+        topics,
+        released: Some(released),
+        ..entry(image, asker, at_ms, mirror, UNFENCE)?
+    };
     Some(MetadataRecord::MirrorCommand { command })
 }
 

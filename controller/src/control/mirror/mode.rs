@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
+use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
@@ -68,11 +69,26 @@ fn require_no_pause(mirror: &MirrorImage) -> Result<(), ControlError> {
     refuse(ErrorCode::InvalidRequest, refusal_in_pause(&mirror.name))
 }
 
+/// A drill would wipe the ticket, and its test would look like the take-over. The switchover takes the whole mirror.
+fn require_no_switchover(image: &MetadataImage, name: &str) -> Result<(), ControlError> {
+    let mut marks = copied(image, name).filter_map(|topic| image.fences.get(&topic.id));
+    let Some(mark) = marks.find(|mark| mark.stage == FenceStage::Expected) else { return Ok(()) };
+    let why = format!(
+        "a switchover of mirror '{name}' has not ended, so no drill can begin. To end it, run it again: `kagami \
+         mirror switchover --mirror {name} --from {}`. To give it up, add --cancel",
+        mark.peer_name
+    );
+    refuse(ErrorCode::InvalidRequest, why)
+}
+
 /// The drill that runs. An error: no drill can begin.
 pub fn check_drill<'a>(image: &'a MetadataImage, name: &str) -> Result<Option<&'a Drill>, ControlError> {
     let mirror = known(image, name)?;
     require_level(image, "a drill")?;
     require_no_pause(mirror)?;
+    if mirror.mode.drill.is_none() {
+        require_no_switchover(image, name)?;
+    }
     Ok(mirror.mode.drill.as_ref())
 }
 

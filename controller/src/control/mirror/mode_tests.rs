@@ -4,6 +4,7 @@ use common::config::mirror::topics::{INCLUDE, StandingPatterns};
 use common::ids::Offset;
 use common::metadata::commands::{CommandResult, KEPT_COMMANDS};
 use common::metadata::features::METADATA_FEATURE;
+use common::metadata::fences::Fence;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
 use common::metadata::snapshot;
 use common::security::acl::{Acl, Operation, Origin, Resource};
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::control::mirror::delete::delete_mirror;
-use crate::control::mirror::fence::alter_fence;
+use crate::control::mirror::fence::{alter_fence, with_history};
 use crate::control::mirror::topics::{AddPermissions, add_topics, remove_topics};
 use crate::control::mirror::{patterns, source};
 use crate::control::testing::*;
@@ -296,5 +297,49 @@ fn the_topics_of_one_proposal_share_the_compiled_patterns() {
     for pattern in ["c", "d"] {
         replay(&mut image, config(INCLUDE, pattern));
         source::create(&image, &settings(), &topic, &mut compiled, &mut Numbers::default()).unwrap();
+    }
+}
+
+fn request_for_a(action: FenceAction) -> AlterFenceRequest {
+    let topics =
+        vec![TopicToFence { name: TopicName("a".into()), topic_id: topic_id(1).0, leader_epoch: -1 }];
+    let (mirror_name, peer_cluster_id) = ("m".into(), "source".into());
+    AlterFenceRequest { action, mirror_name, peer_cluster_id, topics, ..Default::default() }
+}
+
+#[test]
+fn no_drill_begins_while_a_switchover_has_a_ticket() {
+    let mut image = mirrored(2);
+    let marked = alter_fence(&image, &request_for_a(FenceAction::Expect), 0).unwrap().records;
+    replay(&mut image, marked);
+    assert!(check_drill(&image, "m").unwrap_err().message.contains("--cancel"));
+    assert!(fail_over(&mut image, "a", 1_000).is_err());
+    fail_over(&mut image.clone(), "a", 0).unwrap();
+    let withdrawn = alter_fence(&image, &request_for_a(FenceAction::Withdraw), 0).unwrap().records;
+    replay(&mut image, withdrawn);
+    fail_over(&mut image, "a", 1_000).unwrap();
+}
+
+#[test]
+fn a_lifted_fence_is_a_change_of_sides_only_if_the_copy_may_have_taken_over() {
+    for (stage, verb, count) in [
+        (FenceStage::Permanent, "unfence", 1),
+        (FenceStage::Permanent, "cancel", 0),
+        (FenceStage::Permanent, "switchover", 0),
+        (FenceStage::Closed, "unfence", 0),
+    ] {
+        let mut image = mirrored(2);
+        fail_over(&mut image, "a", 0).unwrap();
+        let set = alter_fence(&image, &request_for_a(FenceAction::Set), 0).unwrap().records;
+        replay(&mut image, set);
+        let fence = Some(Fence { stage, ..image.fences[&topic_id(1)].clone() });
+        replay(&mut image, vec![MetadataRecord::Fence { topic_id: topic_id(1), fence }]);
+        let asker =
+            Asker { note: CommandNote { verb: verb.into(), ..Default::default() }, ..Asker::default() };
+        let lifted = vec![MetadataRecord::Fence { topic_id: topic_id(1), fence: None }];
+        let records = with_history(&image, &asker, 9, &request_for_a(FenceAction::Lift), lifted).unwrap();
+        replay(&mut image, records);
+        let counts = Vec::from_iter(image.commands.iter().map(|entry| entry.released.as_ref().map(Vec::len)));
+        assert_eq!(counts, [Some(1), Some(count)], "{stage:?} {verb}");
     }
 }

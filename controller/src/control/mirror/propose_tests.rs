@@ -364,6 +364,16 @@ fn case_4_a_pending_topic_is_created_with_the_sources_id() {
 }
 
 #[test]
+fn a_source_cannot_give_a_topic_the_id_of_the_metadata_log() {
+    let (mut image, _) = mirrored();
+    let pending = MetadataRecord::PendingMirrorTopic { topic: "new".into(), mirror: Some("m".into()) };
+    replay(&mut image, vec![MetadataRecord::RemoveTopic { topic_id: topic_id(1) }, pending]);
+    let reserved = Proposal::Create(SourceTopic { topic_id: topic_id(1), ..source_topic() });
+    assert_eq!(ask(&image, reserved).unwrap_err(), ErrorCode::InvalidRequest);
+    assert!(ask(&image, Proposal::Create(source_topic())).is_ok());
+}
+
+#[test]
 fn case_24_partitions_follow_the_source_and_never_shrink() {
     let (mut image, _) = mirrored();
     let grow = |partitions| Proposal::Grow { mirror: "m".to_owned(), topic_id: topic_id(1), partitions };

@@ -16,7 +16,7 @@ use crate::control::placement::{PlacementSpec, place};
 use crate::control::result::{ControlError, refuse};
 use crate::control::settings::ControlSettings;
 use crate::control::topic::{
-    MAX_PARTITIONS_PER_REQUEST, Randomness, topic_config, topic_records, validate_topic_name,
+    MAX_PARTITIONS_PER_REQUEST, Randomness, check_source_id, topic_config, topic_records, validate_topic_name,
 };
 use crate::control::{config, producer_id};
 
@@ -148,6 +148,7 @@ pub fn create(
             format!("id {} belongs to topic '{}' here", request.topic_id, other.name),
         );
     }
+    check_source_id(request.topic_id)?;
     if request.partitions < 1 || request.partitions as usize > MAX_PARTITIONS_PER_REQUEST {
         return refuse(ErrorCode::InvalidPartitions, format!("{} partitions", request.partitions));
     }

@@ -2,6 +2,8 @@
 
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::BERLIN;
 
 use super::{action, ensure_refused};
 use crate::recovery::{DR, Stage};
@@ -132,6 +134,32 @@ async fn a_topic_that_cannot_go_back_does_not_keep_the_others_in_a_drill() -> Re
             .await?;
     }
     stage.sites.kagami("mirror add --cluster berlin --topic payments --dry-run").await.map(drop)
+}
+
+#[tokio::test]
+async fn after_a_forced_unfence_a_failback_does_not_cut_the_old_source() -> Result<()> {
+    let mut stage = stage().await?;
+    let (faults, taken_over) = (stage.sites.faults(), "switchover.step@4");
+    faults.hold(taken_over)?;
+    let running = stage.sites.spawn(TO_BERLIN)?;
+    faults.reached(taken_over).await?;
+    running.signal("KILL")?;
+    running.finish().await?;
+    // The command lifts the version of the fence that the broker shows.
+    stage.sites.run_until("status --cluster paris", |told| told.output.contains("mirror unfence")).await?;
+    stage.sites.set_link_to(BERLIN, 1, Link::Refused);
+    let lifted = stage.sites.run("mirror unfence --cluster paris --force --yes").await?;
+    ensure!(lifted.code == 0 && lifted.output.contains("--mirror dr --undo"), "{lifted:?}");
+    stage.sites.set_link_to(BERLIN, 1, Link::Open);
+    // The broker that takes this write also knows the entry of the history.
+    stage.paris.write("orders", 0, batch(&["production"])).await?;
+
+    ensure_refused(&stage, AT_PARIS, 1, "made paris writable").await?;
+    ensure_refused(&stage, "switchover --cluster berlin --from paris", 1, "made paris writable").await?;
+    action(&stage, AT_BERLIN, 0).await?;
+    stage.caught_up("orders", 0).await?;
+    assert_eq!(stage.berlin.end("orders", 0).await?, 2);
+    Ok(())
 }
 
 #[tokio::test]
