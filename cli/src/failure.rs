@@ -61,6 +61,16 @@ impl Failure {
         }
     }
 
+    /// For a request that changes something: a time-out does not take the request back.
+    pub fn may_still_happen(self, site_flags: &str) -> Failure {
+        match self {
+            Failure::TimedOut(why) => Failure::TimedOut(format!(
+                "{why}. The cluster may still carry this out. Look: kagami status {site_flags}"
+            )),
+            other => other,
+        }
+    }
+
     pub fn exit_code(&self) -> u8 {
         match self {
             Failure::Refused(_) => 1,
@@ -98,6 +108,13 @@ impl fmt::Display for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_change_that_timed_out_may_still_happen() {
+        let told = Failure::timed_out("no answer").may_still_happen("--cluster b").to_string();
+        assert!(told.ends_with("may still carry this out. Look: kagami status --cluster b"), "{told}");
+        assert_eq!(Failure::refused("no").may_still_happen("--cluster b").to_string(), "no");
+    }
 
     #[test]
     fn a_node_that_was_not_answered_in_time_ends_the_command_as_its_own_time_out_does() {

@@ -146,6 +146,30 @@ tests:
         alertname: KagamiLogDirectoryOffline
         exp_alerts: []
 
+  - name: KagamiCoordinatorPartitionFailing fires
+    interval: 10s
+    input_series:
+      - series: kagami_coordinator_partitions_failing{cluster="berlin",instance="a",topic="__consumer_offsets"}
+        values: 0 1x20
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiCoordinatorPartitionFailing
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: berlin, instance: a, topic: __consumer_offsets}
+            exp_annotations:
+              summary: a cannot load partitions of __consumer_offsets, and does not serve them. Its log tells why.
+              next: kagami runbook disk-full
+              runbook: disk-full
+  - name: KagamiCoordinatorPartitionFailing is quiet if loads have failed for only a minute
+    interval: 10s
+    input_series:
+      - series: kagami_coordinator_partitions_failing{cluster="berlin",instance="a",topic="__consumer_offsets"}
+        values: 0x11 1x9
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KagamiCoordinatorPartitionFailing
+        exp_alerts: []
+
   - name: KagamiNodeDown fires
     interval: 10s
     input_series:

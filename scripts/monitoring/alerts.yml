@@ -62,6 +62,17 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: disk-full
 
+      - alert: KagamiCoordinatorPartitionFailing
+        expr: kagami_coordinator_partitions_failing > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} cannot load partitions of {{ $labels.topic }}, and does not serve them. Its log
+            tells why.
+          next: kagami runbook disk-full
+          runbook: disk-full
+
       - alert: KagamiNodeDown
         expr: up{job="kagami"} == 0
         for: 1m

@@ -1,6 +1,7 @@
 //! Replays the log of a partition into an empty state.
 
 use std::io;
+use std::ops::Range;
 
 use common::ids::*;
 use protocol::record_batch::{
@@ -33,10 +34,11 @@ pub enum LoadError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(
-        "the batch at offset {at} is damaged: {error}. Stop this broker, so that another replica leads. Then move the \
-         partition's folder out of the log directory, and start the broker again"
+        "the batch at offset {at} is damaged: {why}. If another replica is in sync, stop this broker, so that the \
+         other replica leads. Then move the partition's folder out of the log directory, and start the broker again. \
+         Otherwise leave the folder in place: without the folder, everything in this partition is lost"
     )]
-    Damaged { at: Offset, error: BatchError },
+    Damaged { at: Offset, why: String },
     #[error("the batch at offset {at}: {error}")]
     Compression { at: Offset, error: io::Error },
     #[error(transparent)]
@@ -49,12 +51,10 @@ pub(super) async fn load<S: Shard>(log: &dyn CoordinatorLog, end: Offset) -> Res
     let mut loaded = Loaded::default();
     let mut next = log.log_start_offset();
     while next < end {
-        let bytes = log.read(next, READ_BYTES)?;
+        let (bytes, bound) = log.read(next, READ_BYTES)?;
         let before = next;
         for batch in batches(&bytes) {
-            let batch = batch?;
-            // No client reads these bytes, so no client would notice a wrong offset or outcome.
-            check_crc(batch.bytes).map_err(|error| LoadError::Damaged { at: next, error })?;
+            let batch = intact(batch, next..bound).map_err(|why| LoadError::Damaged { at: next, why })?;
             loaded.replay(&batch)?;
             next = Offset(batch.header.next_offset());
         }
@@ -64,6 +64,18 @@ pub(super) async fn load<S: Shard>(log: &dyn CoordinatorLog, end: Offset) -> Res
         tokio::task::yield_now().await;
     }
     Ok(loaded)
+}
+
+/// No client reads these bytes, so no client would notice a wrong offset or outcome.
+fn intact(batch: Result<Batch<'_>, BatchError>, room: Range<Offset>) -> Result<Batch<'_>, String> {
+    let batch =
+        batch.and_then(|batch| check_crc(batch.bytes).map(|()| batch)).map_err(|error| error.to_string())?;
+    // The CRC does not cover the base offset. With a wrong base offset, the load would pass over later batches.
+    let last = Offset(batch.header.last_offset());
+    if batch.position > 0 && batch.header.base_offset < room.start.0 || !room.contains(&last) {
+        return Err(format!("the batch claims to end at offset {last}"));
+    }
+    Ok(batch)
 }
 
 impl<S: Shard> Loaded<S> {
@@ -106,5 +118,23 @@ impl<S: Shard> Loaded<S> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::record_batch::{BatchBuilder, set_base_offset};
+
+    use super::*;
+
+    #[test]
+    fn d03_a_batch_with_a_damaged_base_offset_is_refused() {
+        // A cleaner leaves gaps, so every offset of the room is possible.
+        for (base_offset, is_intact) in [(5, true), (8, true), (9, false), (4, false), (1 << 40, false)] {
+            let mut bytes = BatchBuilder::new().record(0, Some(b"k"), Some(b"1")).build().to_vec();
+            set_base_offset(&mut bytes, base_offset);
+            let batch = batches(&bytes).next().unwrap();
+            assert_eq!(intact(batch, Offset(5)..Offset(9)).is_ok(), is_intact, "{base_offset}");
+        }
     }
 }

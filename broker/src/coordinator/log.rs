@@ -28,8 +28,8 @@ pub trait CoordinatorLog: Send + Sync {
     fn log_end_offset(&self) -> Offset;
     /// `append` refuses larger batches.
     fn most_batch_bytes(&self) -> usize;
-    /// Whole batches from `from` up to the high watermark; empty at the end.
-    fn read(&self, from: Offset, max_bytes: usize) -> Result<Bytes, CoordinatorLogError>;
+    /// Whole batches from `from` up to the high watermark, and the offset before which they must end. Empty at the end.
+    fn read(&self, from: Offset, max_bytes: usize) -> Result<(Bytes, Offset), CoordinatorLogError>;
     /// Appends one batch under the leader epoch that the state was loaded under, and returns the log end
     /// behind it. After an error nothing of the batch is in the log.
     fn append(

@@ -47,11 +47,14 @@ impl CoordinatorLog for ReplicaLog {
         config.max_message_bytes.min(config.segment_bytes) as usize
     }
 
-    fn read(&self, from: Offset, max_bytes: usize) -> Result<Bytes, CoordinatorLogError> {
+    fn read(&self, from: Offset, max_bytes: usize) -> Result<(Bytes, Offset), CoordinatorLogError> {
         let found = self.partition.replicated_batches(from, max_bytes);
         match found.map_err(|error| CoordinatorLogError::Storage(error.to_string()))? {
-            Some(slice) => slice.read().map_err(|error| CoordinatorLogError::Storage(error.to_string())),
-            None => Ok(Bytes::new()),
+            Some(slice) => {
+                let bytes = slice.read().map_err(|error| CoordinatorLogError::Storage(error.to_string()))?;
+                Ok((bytes, slice.end_offset))
+            }
+            None => Ok((Bytes::new(), from)),
         }
     }
 

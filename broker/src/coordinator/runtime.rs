@@ -138,6 +138,13 @@ impl<S: Shard> CoordinatorRuntime<S> {
         self.shards.lock().keys().copied().collect()
     }
 
+    /// The topic, and how many of its partitions led here are not served because their last load failed.
+    pub fn failing(&self) -> (&'static str, usize) {
+        let is_failing = |view: &View<S>| view.load_failed && view.committed.is_none();
+        let count = self.shards.lock().values().filter(|shard| is_failing(&shard.view.borrow())).count();
+        (self.surroundings.topic, count)
+    }
+
     /// Records that could not be read when shards were loaded.
     pub fn records_left_out(&self) -> u64 {
         self.surroundings.left_out.load(Ordering::Relaxed)

@@ -42,11 +42,13 @@ pub(super) struct View<S> {
     /// Counts the times that it could not be loaded or had to be given up.
     pub failures: u64,
     pub why: String,
+    /// The last load failed, and not because it waited for an election or for other replicas.
+    pub load_failed: bool,
 }
 
 impl<S> Default for View<S> {
     fn default() -> View<S> {
-        View { committed: None, failures: 0, why: String::new() }
+        View { committed: None, failures: 0, why: String::new(), load_failed: false }
     }
 }
 
@@ -111,23 +113,24 @@ impl<S: Shard> ShardTask<S> {
     pub async fn run(mut self) {
         loop {
             let (topic, partition) = (self.surroundings.topic, self.partition.partition);
-            let why = match catch_panic(self.serve()).await {
+            let (why, is_fault) = match catch_panic(self.serve()).await {
                 Ok(Ok(never)) => match never {},
                 Ok(Err(Stopped::Log(error) | Stopped::Load(LoadError::Log(error))))
                     if matches!(error, CoordinatorLogError::NotLeader) =>
                 {
-                    error.to_string()
+                    (error.to_string(), false)
                 }
                 Ok(Err(stopped)) => {
                     warn!(topic, partition, why = %stopped, "coordinator shard cannot be served, and is loaded again");
-                    stopped.to_string()
+                    (stopped.to_string(), !matches!(stopped, Stopped::NotReplicated))
                 }
                 Err(panic) => {
                     error!(topic, partition, panic, "coordinator shard panicked, and is loaded again");
-                    panic
+                    (panic, true)
                 }
             };
             self.view.send_modify(|view| {
+                view.load_failed = is_fault && view.committed.is_none();
                 view.committed = None;
                 view.failures += 1;
                 view.why = why;

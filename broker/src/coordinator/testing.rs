@@ -193,10 +193,10 @@ impl CoordinatorLog for FakeLog {
         MOST_BATCH_BYTES
     }
 
-    fn read(&self, from: Offset, _: usize) -> Result<Bytes, CoordinatorLogError> {
+    fn read(&self, from: Offset, _: usize) -> Result<(Bytes, Offset), CoordinatorLogError> {
         let state = self.state.lock();
         let found = batches(&state.batches).flatten().find(|batch| batch.header.base_offset == from.0);
-        Ok(found.map_or(Bytes::new(), |batch| Bytes::copy_from_slice(batch.bytes)))
+        Ok((found.map_or(Bytes::new(), |batch| Bytes::copy_from_slice(batch.bytes)), Offset(state.end)))
     }
 
     fn append(

@@ -269,6 +269,11 @@ impl GroupCoordinator {
             Place::At(_) | Place::Nowhere => Err(ErrorCode::NotCoordinator),
         }
     }
+
+    /// See `CoordinatorRuntime::failing`.
+    pub fn failing(&self) -> (&'static str, usize) {
+        self.runtime.failing()
+    }
 }
 
 impl MetadataSubscriber for GroupCoordinator {

@@ -1,4 +1,4 @@
-//! Gauges of transactions and share groups. A scrape counts them in the committed state, so requests pay nothing.
+//! Gauges of coordinators, transactions and share groups. A scrape counts them, so requests pay nothing.
 
 use common::process::clock::{Clock, SystemClock};
 use common::process::telemetry::Page;
@@ -12,6 +12,16 @@ type Reading = (&'static str, &'static str, Option<f64>);
 pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext) {
     for (name, help, value) in transactions(broker).into_iter().chain(share_groups(broker)) {
         page.gauge(name, help).set(value.unwrap_or(f64::NAN));
+    }
+    let help = "Partitions of a coordinator that are led here and not served, because their last load failed";
+    let mut samples = page.gauge("coordinator_partitions_failing", help);
+    for (topic, count) in [
+        broker.groups.failing(),
+        broker.transactions.failing(),
+        broker.share_coordinator.failing(),
+        broker.mirroring.coordinator.failing(),
+    ] {
+        samples.add(&[("topic", topic)], count as f64);
     }
 }
 

@@ -277,6 +277,11 @@ impl TransactionCoordinator {
         });
         guard
     }
+
+    /// See `CoordinatorRuntime::failing`.
+    pub fn failing(&self) -> (&'static str, usize) {
+        self.runtime.failing()
+    }
 }
 
 impl MetadataSubscriber for TransactionCoordinator {

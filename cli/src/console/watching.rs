@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Console;
 use super::chart::Series;
@@ -23,6 +23,8 @@ use crate::target::Addresses;
 
 pub const INTERVAL: Duration = Duration::from_secs(1);
 pub const LIMIT: Duration = Duration::from_secs(2);
+/// No status shows a forced `unfence`, so the console reads the history of an old source again after this time.
+const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub struct Seen {
@@ -32,6 +34,8 @@ pub struct Seen {
     pub series: BTreeMap<String, Series>,
     /// When each failed-over mirror made its topics writable. `None`: the history does not tell.
     pub released_ms: BTreeMap<String, Option<i64>>,
+    /// When `unfence` last opened this cluster by force, for each name of a mirror at another cluster.
+    pub reopened_ms: BTreeMap<String, i64>,
 }
 
 impl Seen {
@@ -41,9 +45,14 @@ impl Seen {
             cluster_id: None,
             series: BTreeMap::new(),
             released_ms: BTreeMap::new(),
+            reopened_ms: BTreeMap::new(),
         };
         seen.take(status);
         seen
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.status.facts.as_ref().is_some_and(|facts| facts.quorum_error.is_none())
     }
 
     fn take(&mut self, status: Status) {
@@ -106,7 +115,7 @@ impl Watched {
     /// Reads the history once for each failover. Without a quorum the question would only delay the next look.
     async fn date_failovers(&self) {
         let seen = self.seen();
-        let has_quorum = seen.status.facts.as_ref().is_some_and(|facts| facts.quorum_error.is_none());
+        let has_quorum = seen.has_quorum();
         let is_new = |mirror: &&MirrorStatus| has_quorum && !seen.released_ms.contains_key(&mirror.name);
         let Some(name) = failed_over(&seen.status).find(is_new).map(|mirror| mirror.name.clone()) else {
             return;
@@ -119,6 +128,21 @@ impl Watched {
         self.seen.send_modify(|seen| {
             Arc::make_mut(seen).released_ms.insert(name, released_ms);
         });
+    }
+
+    /// Whether another cluster has a failed-over mirror of this cluster.
+    fn is_old_source(&self, console: &Console) -> bool {
+        let seen = self.seen();
+        console.clusters.iter().map(Watched::seen).any(|other| {
+            failed_over(&other.status).any(|mirror| mirror.source_name() == seen.status.names.name)
+        })
+    }
+
+    /// If the cluster does not answer, the last answer stays.
+    async fn date_reopenings(&self) {
+        let Ok(mut session) = self.session(LIMIT) else { return };
+        let Ok(reopened_ms) = Box::pin(history::last_reopenings_ms(&mut session)).await else { return };
+        self.seen.send_modify(|seen| Arc::make_mut(seen).reopened_ms = reopened_ms);
     }
 
     /// For a page, which must not wait for a cluster that is known to be silent.
@@ -143,10 +167,15 @@ pub async fn keep_looking(console: &Console, watched: &Watched, mut observer: Ob
     };
     let mut turns = interval(INTERVAL);
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut history_due = Instant::now();
     loop {
         turns.tick().await;
         let status = observer.look(&source_of).await;
         watched.seen.send_modify(|seen| Arc::make_mut(seen).take(status));
         watched.date_failovers().await;
+        if history_due <= Instant::now() && watched.seen().has_quorum() && watched.is_old_source(console) {
+            watched.date_reopenings().await;
+            history_due = Instant::now() + HISTORY_INTERVAL;
+        }
     }
 }

@@ -20,7 +20,7 @@ use super::check::{Checks, check_source};
 use super::choice::MirrorChoice;
 use super::cuts::{Cuts, lines};
 use super::gather::describe_all;
-use super::history::{Command, Ended};
+use super::history::{Command, Ended, newest_number};
 use super::older::OlderConsent;
 use super::plan::{self, Counted};
 use super::selection::Selection;
@@ -100,7 +100,9 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
         false => None,
     };
     let copied = copied_already(&mut session, mirror).await?;
+    let history_seen = if recopy || delete_local_records { newest_number(&mut session).await } else { -1 };
     let flags = AddTopicsToMirrorRequest {
+        history_seen,
         recopy,
         delete_local_records,
         no_salvage,

@@ -1,5 +1,6 @@
 //! `kagami mirror history`, and how a verb tells the history its name and its end.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -107,11 +108,51 @@ impl Command {
             missing: text(missing),
             report: text(&self.report),
         };
-        // The verb's time may be over. A new session could first meet a node that hangs.
-        let deadline = session.deadline();
-        session.go_on_until(tokio::time::Instant::now() + REPORT_PATIENCE);
-        let _ = tokio::time::timeout(REPORT_PATIENCE, Box::pin(session.call(request))).await;
-        session.go_on_until(deadline);
+        let _ = tell(session, request).await;
+    }
+
+    /// For a failover with nothing to do. Its entry stops an undo or a failback that is still on its way (ADR 43).
+    pub(super) async fn confirm_failover(&self, session: &mut Session, mirror: &str) {
+        if self.note.drill_ms != 0 {
+            return;
+        }
+        let request = ControlMirrorRequest {
+            mirror_name: text(mirror),
+            action: action::CONFIRM_FAILOVER,
+            command: self.note(),
+            ..Default::default()
+        };
+        if let Err(failure) = tell(session, request).await
+            && !session.lacks(ApiKey::ControlMirror)
+        {
+            eprintln!(
+                "warning: the history may lack this failover ({failure}). If you have given up an undo or a \
+                 failback, the cluster may still carry it out. In that case repeat this command"
+            );
+        }
+    }
+}
+
+async fn tell(session: &mut Session, request: ControlMirrorRequest) -> Result<(), Failure> {
+    // The verb's time may be over. A new session could first meet a node that hangs.
+    let deadline = session.deadline();
+    session.go_on_until(tokio::time::Instant::now() + REPORT_PATIENCE);
+    let answer = tokio::time::timeout(REPORT_PATIENCE, Box::pin(session.call(request))).await;
+    session.go_on_until(deadline);
+    let response = answer.map_err(|_| Failure::timed_out("no answer"))??;
+    Failure::check("history", response.error_code, response.error_message.as_deref())
+}
+
+/// For `AddTopicsToMirrorRequest::history_seen`. A history that cannot be read must not stop `failback --force`.
+pub(super) async fn newest_number(session: &mut Session) -> i64 {
+    match Box::pin(read_if_kept(session, None)).await {
+        Ok(entries) => entries.last().map_or(0, |entry| entry.number),
+        Err(failure) => {
+            eprintln!(
+                "warning: the history is not known ({failure}), so a later failover cannot stop this command"
+            );
+            -1
+        }
     }
 }
 
@@ -240,6 +281,12 @@ pub(super) fn last_release<'a>(entries: &'a [Entry], topic: &str) -> Option<&'a 
 /// When a command last made topics of the mirror writable.
 pub async fn last_release_ms(session: &mut Session, mirror: &str) -> Result<Option<i64>, Failure> {
     Ok(read(session, Some(mirror)).await?.into_iter().rfind(is_release).map(|entry| entry.told.at_ms))
+}
+
+/// When `unfence` last took the writes back by force, for each name of a mirror at another cluster.
+pub async fn last_reopenings_ms(session: &mut Session) -> Result<BTreeMap<String, i64>, Failure> {
+    let reopenings = read_if_kept(session, None).await?.into_iter().filter(is_reopening);
+    Ok(reopenings.map(|entry| (entry.told.mirror_name.to_string(), entry.told.at_ms)).collect())
 }
 
 /// Who has changed a mirror, when, and with which result. The cluster keeps the newest 1,000 commands.

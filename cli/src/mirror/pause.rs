@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::change::{text, was_found};
 use super::choice::MirrorChoice;
+use super::gather::{MirrorLook, look_at_visible};
 use super::history::{Command, milliseconds};
 use super::resumption::Resumption;
 use super::wait::{OnProgress, Standing, Wanted, watch};
@@ -81,6 +82,28 @@ async fn send(
     Ok(response)
 }
 
+/// In a drill the controller refuses the pause, and tells the better reason.
+fn is_failed_over(look: &MirrorLook) -> bool {
+    let all_writable = !look.partitions.is_empty() && look.partitions.iter().all(|one| one.writable);
+    all_writable && !look.head.patterns_active && look.head.drill.is_none()
+}
+
+/// After a change of sides each cluster has a mirror. A pause of the old mirror protects nothing.
+async fn check_copies(session: &mut Session, mirror: &str) -> Result<(), Failure> {
+    match Box::pin(look_at_visible(session, mirror, NO_CUTS)).await {
+        Ok((look, None)) if is_failed_over(&look) => {
+            return Err(Failure::refused(format!(
+                "mirror {mirror} copies nothing here, because its topics were failed over. Pause at the cluster that \
+                 is the copy"
+            )));
+        }
+        Ok(_) => {}
+        // A pause may be urgent, and it cuts nothing.
+        Err(why) => eprintln!("warning: it is not known whether mirror {mirror} copies here: {why}"),
+    }
+    Ok(())
+}
+
 /// A pause without an end may protect records. If that pause gets an end, the controller later resumes without a check.
 async fn check_new_end(session: &mut Session, mirror: &str, length: Option<Duration>) -> Result<(), Failure> {
     let endless = ControlMirrorRequest { validate_only: true, ..request(mirror, action::PAUSE, None) };
@@ -96,6 +119,7 @@ pub async fn pause(
     length: Option<Duration>,
     command: &Command,
 ) -> Result<(), Failure> {
+    check_copies(session, mirror).await?;
     check_new_end(session, mirror, length).await?;
     let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::PAUSE, length) };
     send(session, request).await?;
@@ -161,6 +185,7 @@ pub(super) async fn check_drill(session: &mut Session, mirror: &str) -> Result<O
 pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
+    check_copies(&mut session, &mirror).await?;
     check_new_end(&mut session, &mirror, arguments.length).await?;
     let request = request(&mirror, action::PAUSE, arguments.length);
     let response =
@@ -217,4 +242,29 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
     };
     let next = output::next(format!("kagami status {}", session.site().flags()));
     output::done(&format!("Mirror {mirror} {does}. Look: {next}"), json!({ "changed": changed }))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::describe_mirrors::DescribedMirror;
+
+    use super::*;
+    use crate::mirror::gather::DescribedPartition;
+
+    #[test]
+    fn only_a_mirror_that_can_copy_nothing_counts_as_failed_over() {
+        let judged = |writable: &[bool], patterns_active| {
+            let partition = |&writable: &bool| DescribedPartition { writable, ..Default::default() };
+            let head = DescribedMirror { patterns_active, ..Default::default() };
+            is_failed_over(&MirrorLook {
+                head,
+                partitions: writable.iter().map(partition).collect(),
+                at_ms: 0,
+            })
+        };
+        assert!(judged(&[true, true], false));
+        assert!(!judged(&[true, true], true));
+        assert!(!judged(&[true, false], false));
+        assert!(!judged(&[], false));
+    }
 }

@@ -15,6 +15,8 @@ pub mod action {
     pub const CHECK_DELETE: i8 = 3;
     /// Refuses if no drill can begin, and tells the drill that runs. A broker could tell an older state.
     pub const CHECK_DRILL: i8 = 4;
+    /// Tells the history of a failover that has found its topics writable already.
+    pub const CONFIRM_FAILOVER: i8 = 5;
 }
 
 structure! {

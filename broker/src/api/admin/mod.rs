@@ -48,6 +48,12 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
         if let Some(refusal) = mirror::add_topics::refusal(call, broker, addition).await {
             return Answer::Response(refusal.into());
         }
+        // A silent source holds the request for seconds. An operator who gave up may have failed over since then.
+        if call.session.closed.is_cancelled() {
+            let error =
+                ApiError::new(ErrorCode::RequestTimedOut, "the client has closed the connection".to_owned());
+            return refusal(&request, version, error);
+        }
     }
     let changed_listeners = match stores::check(call, broker, &request).await {
         Ok(listeners) => listeners,

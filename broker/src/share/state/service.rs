@@ -80,6 +80,11 @@ impl ShareCoordinator {
             .write(partition, move |shard, _, at, caller| shard.operate(at, updates, &key, question, caller));
         answer.await.map_err(|error| ShareStateError::new(error.code(), error.to_string()))?
     }
+
+    /// See `CoordinatorRuntime::failing`.
+    pub fn failing(&self) -> (&'static str, usize) {
+        self.runtime.failing()
+    }
 }
 
 impl MetadataSubscriber for ShareCoordinator {

@@ -130,10 +130,15 @@ fn partitions(mirror: &MirrorStatus, here: &Names) -> Markup {
 }
 
 /// If the source has a failed-over mirror of this cluster too, production runs where the sides changed last.
-/// `None`: the histories do not tell.
+/// `None`: the histories do not tell, or `unfence` has opened the source by force since the release.
 fn is_newest_release(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus) -> Option<bool> {
     let released_ms = |seen: &Seen, mirror: &MirrorStatus| *seen.released_ms.get(&mirror.name)?;
     for source in all.iter().filter(|other| other.status.names.name == mirror.source_name()) {
+        if let Some(reopened_ms) = source.reopened_ms.get(&mirror.name)
+            && *reopened_ms >= released_ms(seen, mirror)?
+        {
+            return None;
+        }
         for back in failed_over(&source.status).filter(|back| back.source_name() == seen.status.names.name) {
             if released_ms(source, back)? >= released_ms(seen, mirror)? {
                 return Some(false);

@@ -41,7 +41,15 @@ fn only_the_newest_change_of_sides_gets_a_failback() {
         seen.released_ms.insert("dr".to_owned(), released_ms);
         Arc::new(seen)
     };
+    let reopened = |mirror: &str, at_ms| {
+        let mut paris = side("paris", "berlin", Some(1));
+        Arc::make_mut(&mut paris).reopened_ms.insert(mirror.to_owned(), at_ms);
+        vec![side("berlin", "paris", Some(3)), paris]
+    };
     let rows = [
+        (reopened("dr", 4), [false, false]),
+        (reopened("dr", 2), [true, false]),
+        (reopened("other", 4), [true, false]),
         (vec![side("berlin", "paris", None)], [true, false]),
         (vec![side("berlin", "paris", Some(2)), side("paris", "berlin", Some(1))], [true, false]),
         (vec![side("berlin", "paris", Some(1)), side("paris", "berlin", Some(2))], [false, true]),

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::metadata::commands::UNFENCE;
 use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::HistoryEntry;
@@ -23,6 +24,8 @@ pub struct Past {
     of_deleted: Vec<HistoryEntry>,
     /// The permanent fences that were lifted by force. They count with and without a mirror.
     reopenings: Vec<HistoryEntry>,
+    /// The fences that switchovers have set here.
+    fences: Vec<HistoryEntry>,
 }
 
 /// The commands that may have made topics writable, oldest first.
@@ -91,6 +94,8 @@ impl Past {
             let mirror = entry.told.mirror_name.to_string();
             if &*entry.told.verb == "delete" {
                 deleted.insert(mirror);
+            } else if &*entry.told.verb == "fence" {
+                self.fences.push(entry.told);
             } else if history::is_reopening(&entry) {
                 self.reopenings.push(entry.told);
             } else if history::is_release(&entry) {
@@ -107,13 +112,50 @@ impl Past {
         times_of(&self.releases, topics)
     }
 
+    /// The reopenings whose fence was for `copy`. An entry names only the mirror at the other cluster, and a fence
+    /// for a third cluster says nothing about `copy`.
+    fn reopenings_against(&self, copy: &Past) -> Vec<&HistoryEntry> {
+        let is_of_copy = |told: &&HistoryEntry| {
+            copy.mirrors.iter().any(|look| *look.head.mirror_name == *told.mirror_name)
+        };
+        self.reopenings.iter().filter(is_of_copy).collect()
+    }
+
     /// The topics that this cluster has opened by force, and that `copy` has taken over from this cluster.
     pub fn reopened(&self, copy: &Past) -> BTreeSet<String> {
+        let reopenings = self.reopenings_against(copy);
         let taken_over = copy.mirrors.iter().flat_map(writable);
         taken_over
-            .filter(|topic| released(&self.reopenings, topic).surely_ms.is_some())
+            .filter(|topic| released(reopenings.iter().copied(), topic).surely_ms.is_some())
             .map(str::to_owned)
             .collect()
+    }
+
+    /// Whether one of the topics is writable here only for a drill.
+    pub fn is_in_drill(&self, topics: &BTreeSet<String>) -> bool {
+        self.mirrors.iter().any(|look| {
+            let Some(drill) = &look.head.drill else { return false };
+            look.partitions
+                .iter()
+                .any(|one| topics.contains(&one.topic) && drill.topics.contains(&one.topic_id))
+        })
+    }
+
+    /// The newest entry that has surely made the topic writable here.
+    fn last_opening(&self, topic: &str) -> Option<&HistoryEntry> {
+        let all = self.releases.iter().chain(&self.of_deleted).chain(&self.reopenings);
+        all.filter(|told| history::has_released(told, topic) == Some(true)).max_by_key(|told| told.at_ms)
+    }
+
+    /// A stalled switchover can take over at `copy` after `unfence --force` has opened this cluster. Its release is
+    /// then the newest, but production may run here. A switchover that began later has set a new fence.
+    fn was_overtaken(&self, copy: &Past, topic: &str) -> bool {
+        let reopening = self.last_opening(topic).filter(|told| &*told.verb == UNFENCE);
+        let release = copy.last_opening(topic).filter(|told| &*told.verb == "switchover");
+        let (Some(reopening), Some(release)) = (reopening, release) else { return false };
+        let follows =
+            |told: &HistoryEntry| told.mirror_name == reopening.mirror_name && told.at_ms >= reopening.at_ms;
+        follows(release) && !self.fences.iter().any(follows)
     }
 
     fn topics(&self) -> BTreeSet<&str> {
@@ -149,12 +191,16 @@ pub async fn failed_over_ms(session: &mut Session, mirror: &str, topics: &[Strin
     times_of(&releases, topics)
 }
 
+/// The causes of `Objections::doubtful`, for the operator.
+pub const DOUBTS: &str =
+    "a switchover took over after `unfence --force`, or an old entry names only its first topics";
+
 /// The topics that speak against a failback at this cluster.
 #[derive(Default)]
 pub struct Objections<'a> {
     /// This cluster has taken over last.
     pub later_here: Vec<&'a str>,
-    /// The answer depends on an entry that cannot tell whether it had the topic.
+    /// The answer depends on a late switchover, or on an entry that cannot tell whether it had the topic.
     pub doubtful: Vec<&'a str>,
     /// A history lacks the release.
     pub unknown: Vec<&'a str>,
@@ -184,14 +230,16 @@ pub fn taken_over_here<'a>(
         history::surely_released(told).iter().any(|name| topics.contains(name.as_str()))
     };
     let related: Vec<&HistoryEntry> = theirs.of_deleted.iter().filter(is_related).collect();
+    // Each reopening here counts, because it only speaks against the failback.
+    let reopenings = theirs.reopenings_against(ours);
     let copied = theirs.topics();
     let mut objections = Objections::default();
     for topic in candidates {
         let own = if in_mirrors.contains(topic) { &ours.releases } else { &ours.of_deleted };
         let here = released(own.iter().chain(&ours.reopenings), topic);
         let there = match copied.contains(topic) {
-            true => released(theirs.releases.iter().chain(&theirs.reopenings), topic),
-            false => released(related.iter().copied().chain(&theirs.reopenings), topic),
+            true => released(theirs.releases.iter().chain(reopenings.iter().copied()), topic),
+            false => released(related.iter().chain(&reopenings).copied(), topic),
         };
         let last = |here_ms: Option<i64>, there_ms: Option<i64>| match (here_ms, there_ms) {
             (None, _) if !in_mirrors.contains(topic) => Last::There,
@@ -202,8 +250,9 @@ pub fn taken_over_here<'a>(
         let at_best = last(here.surely_ms, there.perhaps_ms);
         let is_sure = at_best == last(here.perhaps_ms, there.surely_ms)
             && at_best == last(here.perhaps_ms, there.perhaps_ms);
+        let is_late = ours.was_overtaken(theirs, topic) || theirs.was_overtaken(ours, topic);
         match at_best {
-            _ if !is_sure => objections.doubtful.push(topic),
+            _ if is_late || !is_sure => objections.doubtful.push(topic),
             Last::Here => objections.later_here.push(topic),
             Last::Unknown => objections.unknown.push(topic),
             Last::There => {}
@@ -230,26 +279,18 @@ pub fn check_failback(
     is_here: impl Fn(&str) -> bool,
 ) -> Result<(), Failure> {
     let (name, other) = (here.site().name(), there.site().name());
-    for look in &theirs.mirrors {
-        let Some(drill) = &look.head.drill else { continue };
-        if look
-            .partitions
-            .iter()
-            .any(|one| topics.contains(&one.topic) && drill.topics.contains(&one.topic_id))
-        {
-            let status = output::next(format!("kagami status {}", there.site().flags()));
-            return Err(Failure::refused(format!(
-                "{other} is only in a drill, so a failback would cut the records of production at {name}. Nothing was \
-                 changed. End the drill, or make its failover final. Look: {status}"
-            )));
-        }
+    if theirs.is_in_drill(topics) {
+        let status = output::next(format!("kagami status {}", there.site().flags()));
+        return Err(Failure::refused(format!(
+            "{other} is only in a drill, so a failback would cut the records of production at {name}. Nothing was \
+             changed. End the drill, or make its failover final. Look: {status}"
+        )));
     }
     let Objections { later_here, doubtful, unknown } = taken_over_here(ours, theirs, topics, is_here);
     if !doubtful.is_empty() {
         return Err(Failure::refused(format!(
-            "the histories name only the first topics of a command, so the command cannot tell which cluster took \
-             over last: {}. Nothing was changed. If you are sure that production runs at {other}, give --force and \
-             --topic",
+            "the command cannot tell which cluster took over last ({DOUBTS}): {}. Nothing was changed. If you are \
+             sure that production runs at {other}, give --force and --topic",
             words::some_of(doubtful)
         )));
     }
@@ -301,6 +342,7 @@ pub async fn check_undo(
 mod tests {
     use super::*;
     use crate::mirror::change::text;
+    use crate::mirror::gather::DescribedPartition;
 
     /// Each line is `at_ms verb topics...`, of a mirror that does not exist now. With `is_exact`, an entry has the
     /// list of its releases.
@@ -347,10 +389,44 @@ mod tests {
     fn a_fence_that_was_lifted_by_force_is_a_change_of_sides() {
         let taken_over = ["5 switchover t", "9 delete"];
         assert_eq!(judged(&["7 unfence t"], &taken_over, true), (true, false));
-        assert_eq!(judged(&taken_over, &["7 unfence t"], true), (false, false));
-        for harmless in ["3 unfence t", "7 unfence", "7 unfence other"] {
+        // The history does not tell the source of a deleted mirror, so the fence may have been for a third cluster.
+        assert_eq!(judged(&taken_over, &["7 unfence t"], true), (true, false));
+        for harmless in ["7 unfence", "7 unfence other"] {
             assert_eq!(judged(&[harmless], &taken_over, true), (false, false), "{harmless}");
             assert_eq!(judged(&taken_over, &[harmless], true), (true, false), "{harmless}");
+        }
+    }
+
+    #[test]
+    fn a_switchover_outranks_a_reopening_only_with_a_new_fence() {
+        let taken_over = ["5 switchover t", "9 delete"];
+        let stalled = ["2 fence", "3 unfence t"];
+        assert_eq!(judged(&stalled, &taken_over, true), (false, true));
+        assert_eq!(judged(&taken_over, &stalled, true), (false, true));
+        let fenced_again = ["2 fence", "3 unfence t", "4 fence"];
+        assert_eq!(judged(&fenced_again, &taken_over, true), (false, false));
+        assert_eq!(judged(&taken_over, &fenced_again, true), (true, false));
+        // A later failover at either cluster ends the doubt.
+        assert_eq!(judged(&stalled, &["5 switchover t", "7 failover t", "9 delete"], true), (false, false));
+        assert_eq!(judged(&["3 unfence t", "7 failover t", "9 delete"], &taken_over, true), (true, false));
+    }
+
+    #[test]
+    fn a_reopening_counts_only_against_the_cluster_of_its_fence() {
+        let topics = BTreeSet::from(["t".to_owned()]);
+        for (mirror, unfence, counts) in
+            [("dr", "7 unfence t", true), ("other", "7 unfence t", false), ("dr", "7 unfence u", false)]
+        {
+            let partition =
+                DescribedPartition { topic: "t".to_owned(), writable: true, ..Default::default() };
+            let mut look = MirrorLook { partitions: vec![partition], head: Default::default(), at_ms: 0 };
+            look.head.mirror_name = text(mirror);
+            let release = HistoryEntry { at_ms: 5, released: Some(vec![text("t")]), ..Default::default() };
+            let berlin = Past { mirrors: vec![look], releases: vec![release], ..Past::default() };
+            let paris = past(&[unfence], true);
+            let objections = taken_over_here(&berlin, &paris, &topics, |_| true);
+            assert_eq!(objections.later_here.is_empty(), counts, "{mirror} {unfence}");
+            assert_eq!(paris.reopened(&berlin).contains("t"), counts, "{mirror} {unfence}");
         }
     }
 

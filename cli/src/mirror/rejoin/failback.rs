@@ -104,11 +104,17 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         }
         None => failed_over(&there, &their_past)?,
     };
+    let lacks_topics = topics.is_empty() && selection.is_none();
+    // With --force and known topics, no failure of this question may stop the command.
+    let our_past = if lacks_topics || !force {
+        Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?
+    } else {
+        Past::default()
+    };
+    if lacks_topics {
+        topics = their_past.reopened(&our_past);
+    }
     if !force {
-        let our_past = Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?;
-        if topics.is_empty() && selection.is_none() {
-            topics = their_past.reopened(&our_past);
-        }
         check_failback((&here, &our_past), (&there, &their_past), &topics, |topic| {
             ours.topics.contains_key(topic)
         })?;

@@ -49,6 +49,8 @@ struct Rejoin {
     drill: Option<Drilled>,
     /// When each topic was failed over, as far as a history tells that.
     failed_over_ms: BTreeMap<String, i64>,
+    /// As in the request.
+    history_seen: i64,
 }
 
 struct Drilled {
@@ -86,6 +88,7 @@ impl Rejoin {
             no_salvage: false,
             drill: None,
             failed_over_ms: BTreeMap::new(),
+            history_seen: -1,
             older: OlderConsent::default(),
         }
     }
@@ -140,11 +143,15 @@ impl Rejoin {
             delete_older_records: self.older.delete_older_records,
             skip_mirrored: true,
             command: command.note(),
+            history_seen: self.history_seen,
             ..Default::default()
         };
         let what = format!("mirror {}", self.mirror);
-        let response = session.change(&what, request).await?.response;
-        check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)?;
+        let flags = session.site().flags();
+        let open_end = |failure: Failure| failure.may_still_happen(&flags);
+        let response = session.change(&what, request).await.map_err(open_end)?.response;
+        check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+            .map_err(open_end)?;
         let (standing, partitions) =
             watch(session, &self.mirror, &self.topics, Wanted::Mirroring, PREPARING_CUTS, progress).await?;
         if partitions.is_empty() {

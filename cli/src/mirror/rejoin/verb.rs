@@ -7,7 +7,7 @@ use super::direction::{check_undo, failed_over_ms};
 use super::{Rejoin, Rejoined, tombstones};
 use crate::failure::Failure;
 use crate::mirror::cuts::{Cuts, lines};
-use crate::mirror::history::Command;
+use crate::mirror::history::{Command, newest_number};
 use crate::mirror::older::OlderConsent;
 use crate::mirror::pause::check_drill;
 use crate::mirror::selection::Selection;
@@ -50,13 +50,17 @@ impl Rejoin {
 
     /// `question`: what a person must type, and that text.
     pub(super) async fn run(
-        self,
+        mut self,
         session: &mut Session,
         verb: &'static str,
         consent: Consent,
         question: (&str, &str),
     ) -> Result<(), Failure> {
         let (mirror, now_ms) = (self.mirror.clone(), SystemClock::new().now_ms());
+        // The end of a drill has its own condition: the drill must still run.
+        if !consent.dry_run && self.drill.as_ref().is_none_or(|drill| !drill.is_all) {
+            self.history_seen = newest_number(session).await;
+        }
         let plan = self.plan(session).await?;
         let seen = plan.cuts();
         let mut rows = seen.rows(now_ms);

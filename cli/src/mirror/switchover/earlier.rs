@@ -9,7 +9,7 @@ use protocol::mirror::alter_fence::TopicStanding;
 use super::pair::{Pair, topic_names};
 use crate::failure::Failure;
 use crate::mirror::history::{self, Entry};
-use crate::mirror::rejoin::direction::{Objections, Past, taken_over_here, warn_of_unknown};
+use crate::mirror::rejoin::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
 use crate::{output, words};
 
 /// What the operator can do with a mirror that has released `topics`.
@@ -49,9 +49,16 @@ async fn unless_copy_took_over_last(
         (Ok(at_source), Ok(at_copy)) => (at_source, at_copy),
         (Err(failure), _) | (_, Err(failure)) => return Some(not_known(&failure.to_string())),
     };
+    if at_source.is_in_drill(topics) {
+        let status = output::next(format!("kagami status {}", pair.source.site().flags()));
+        return Some(format!(
+            "{source} is only in a drill. End the drill, or make its failover final. Look: {status}"
+        ));
+    }
     let found = taken_over_here(&at_source, &at_copy, topics, |_| true);
     if is_in_doubt(&found, if_unknown) {
-        return Some(not_known("a history lacks the release of a topic"));
+        let why = if found.doubtful.is_empty() { "a history lacks the release of a topic" } else { DOUBTS };
+        return Some(not_known(why));
     }
     if found.later_here.is_empty() {
         warn_of_unknown(found.unknown, &copy);

@@ -97,10 +97,17 @@ async fn outlook(pair: &mut Pair, topics: &[TopicStanding]) -> String {
     pair.go_on_for(PEER_PATIENCE * 3);
     let at_source = match pair.look(Side::Source, named(topics)).await {
         Ok(there) if there.iter().any(|topic| topic.released && topic.fence.is_none()) => {
+            let open = there.iter().filter(|topic| topic.released && topic.fence.is_none());
+            let undo = output::next(format!(
+                "kagami mirror failover {} --mirror {} --undo {} --dry-run",
+                pair.copy.site().flags(),
+                words::quoted(&pair.mirror),
+                words::topic_flag(open.map(|topic| topic.name.as_str()))
+            ));
             return format!(
                 "BOTH clusters take writes, because another command has lifted the fence at {source}. To go on at \
-                 {source}, run `kagami mirror failover --undo` at {copy}. To go on at {copy}, stop the writers at \
-                 {source}, and add --force and --topic to: {}",
+                 {source}: {undo}. To go on at {copy}, stop the writers at {source}, and add \
+                 --force and --topic to: {}",
                 pair.failback()
             );
         }

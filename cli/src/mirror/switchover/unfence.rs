@@ -274,18 +274,21 @@ async fn lift(session: &mut Session, listed: &ListedFence, is_cancelled: bool) -
         command: Command::new(if is_cancelled { "cancel" } else { "unfence" }).note(),
         ..request(FenceAction::Lift, listed)
     };
-    send(session, lifting).await?;
-    if !is_cancelled && fence.stage == FenceStage::Permanent {
-        let name = fence.peer_name.as_str();
-        let flags =
-            site_of(name).map_or_else(|| format!("--cluster {}", words::quoted(name)), |site| site.flags());
-        let mirror = words::quoted(&fence.mirror_name);
-        let undo = output::next(format!("kagami mirror failover {flags} --mirror {mirror} --undo --dry-run"));
-        println!(
-            "Keep the clients away from {name}. If {name} comes back writable, make it the copy again: {undo}"
-        );
+    send(session, lifting).await.map(drop)
+}
+
+/// The command that makes a silent cluster the copy again. A cluster that lacks a topic may be production.
+/// The mirror can have topics outside the fence, and an undo must not cut those.
+fn undo_command(ListedFence { fence, topics }: &ListedFence, peer: &Peer) -> Option<String> {
+    if fence.stage != FenceStage::Permanent || !matches!(peer, Peer::NotKnown(_)) {
+        return None;
     }
-    Ok(())
+    let name = fence.peer_name.as_str();
+    let flags =
+        site_of(name).map_or_else(|| format!("--cluster {}", words::quoted(name)), |site| site.flags());
+    let mirror = words::quoted(&fence.mirror_name);
+    let topics = words::topic_flag(topics.iter().map(|topic| topic.name.as_str()));
+    Some(format!("kagami mirror failover {flags} --mirror {mirror} --undo {topics} --dry-run"))
 }
 
 pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
@@ -303,7 +306,8 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     output::fields(json!({ "topics": names }));
     if fences.is_empty() {
         println!(
-            "{here} has no fence that this user may see. A read-only copy needs `kagami mirror failover`."
+            "{here} has no fence that this user may see. A read-only copy needs `kagami mirror failover` if the \
+             source is lost."
         );
         return Ok(());
     }
@@ -362,8 +366,15 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         }
     }
     session.renew();
-    for listed in &fences {
-        Box::pin(lift(&mut session, listed, cancelled.contains(&listed.fence.version))).await?;
+    for (listed, peer) in &peers {
+        let is_cancelled = cancelled.contains(&listed.fence.version);
+        Box::pin(lift(&mut session, listed, is_cancelled)).await?;
+        if !is_cancelled && let Some(undo) = undo_command(listed, peer) {
+            let (name, undo) = (listed.fence.peer_name.as_str(), output::next(undo));
+            println!(
+                "Keep the clients away from {name}. If {name} comes back writable, make it the copy again: {undo}"
+            );
+        }
     }
     println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
     Ok(())
@@ -421,6 +432,22 @@ mod tests {
         );
         assert!(matches!(count(vec![listed], "dr"), Ok(1)));
         assert!(matches!(count(Vec::new(), "rd"), Ok(0)));
+    }
+
+    #[test]
+    fn only_a_silent_cluster_gets_an_undo_and_only_for_the_fenced_topics() {
+        let mut listed = ListedFence::default();
+        listed.fence.mirror_name = text("dr");
+        listed.fence.peer_name = text("berlin:9092");
+        listed.fence.stage = FenceStage::Permanent;
+        let name = protocol::messages::TopicName(text("orders"));
+        listed.topics.push(protocol::mirror::alter_fence::TopicToFence { name, ..Default::default() });
+        let silent = Peer::NotKnown("No answer".to_owned());
+        let undo = undo_command(&listed, &silent).unwrap();
+        assert!(undo.ends_with("--mirror dr --undo --topic orders --dry-run"), "{undo}");
+        assert_eq!(undo_command(&listed, &lacking()), None);
+        listed.fence.stage = FenceStage::Closed;
+        assert_eq!(undo_command(&listed, &silent), None);
     }
 
     fn lacking() -> Peer {

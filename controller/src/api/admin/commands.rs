@@ -74,6 +74,7 @@ pub async fn control(
             }
             action::RESUME => mode::resume(op.image, &asker, op.wall_ms, mirror)?,
             action::REPORT_END => history::ended(op.image, &asker, &request)?,
+            action::CONFIRM_FAILOVER => mode::confirm_failover(op.image, &asker, op.wall_ms, mirror)?,
             action::CHECK_DELETE => delete_mirror(op.image, mirror).map(|_| Vec::new())?,
             action::CHECK_DRILL => {
                 let sees = |topic: &str| call.sees(Resource::Topic(topic));

@@ -80,6 +80,23 @@ pub fn done(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
+/// The entry of a failover that had nothing to do. It releases nothing, so the direction of a failback stays.
+pub fn confirmed(
+    image: &MetadataImage,
+    asker: &Asker,
+    at_ms: i64,
+    mirror: &str,
+    verb: &str,
+) -> Option<MetadataRecord> {
+    let command = MirrorCommand {
+        detail: "writable already".to_owned(),
+        result: CommandResult::Done,
+        released: Some(Vec::new()),
+        ..entry(image, asker, at_ms, mirror, verb)?
+    };
+    Some(MetadataRecord::MirrorCommand { command })
+}
+
 /// The entry of a lifted fence. `released` has the topics whose writes the lifting takes back from the copy.
 pub fn unfenced(
     image: &MetadataImage,

@@ -213,6 +213,52 @@ pub fn after_removal(
     Ok(decided)
 }
 
+/// A failover that finds its topics writable still leaves an entry, for `require_no_failover_since`.
+pub fn confirm_failover(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    name: &str,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    known(image, name)?;
+    Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, verb(asker, &["remove", "failover"]))))
+}
+
+/// An Add can arrive long after its command has ended. It must not take back a failover that came after the entry
+/// `seen` (ADR 43). `sees`: whether the client can read the entries of a mirror.
+pub fn require_no_failover_since(
+    image: &MetadataImage,
+    seen: i64,
+    topics: &[TopicState],
+    sees: impl Fn(&str) -> bool,
+) -> Result<(), ControlError> {
+    if seen < 0 {
+        return Ok(());
+    }
+    let mut mirrors: HashSet<&str> = HashSet::new();
+    for asked in topics {
+        let Some(topic) = image.topic(&asked.name) else { continue };
+        if topic.mirror.as_ref().is_none_or(|last| last.removed) {
+            mirrors.extend(asked.mirror.as_deref());
+            // A failback can take the topic into another mirror than that of its failover.
+            mirrors.extend(topic.mirror.as_ref().map(|last| &*last.mirror));
+        }
+    }
+    let later = image.commands.iter().rev().take_while(|entry| entry.number > seen);
+    let mut failovers =
+        later.filter(|entry| matches!(&*entry.verb, "failover" | "remove" | "switchover" | "drill"));
+    let Some(entry) = failovers.find(|entry| mirrors.contains(entry.mirror.as_str()) && sees(&entry.mirror))
+    else {
+        return Ok(());
+    };
+    let why = format!(
+        "a `{}` of mirror '{}' came after this command began, so the topics stay writable. Look: `kagami mirror \
+         history`",
+        entry.verb, entry.mirror
+    );
+    refuse(ErrorCode::InvalidRequest, why)
+}
+
 /// Completes an Add, or refuses it. `deletes`: the Add may delete records here.
 pub fn after_addition(
     image: &MetadataImage,

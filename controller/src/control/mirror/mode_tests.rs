@@ -91,6 +91,30 @@ fn the_end_of_a_drill_never_undoes_a_real_failover() {
 }
 
 #[test]
+fn a_late_add_does_not_take_back_a_failover_that_had_nothing_to_do() {
+    let mut image = mirrored(2);
+    assert!(confirm_failover(&mirrored(1), &Asker::default(), 7, "m").unwrap().is_empty());
+    fail_over(&mut image, "a", 0).unwrap();
+    let seen = image.commands.next_number() - 1;
+    let passes = |image: &MetadataImage, seen: i64, name: &str| {
+        require_no_failover_since(image, seen, &named(name), |_| true).is_ok()
+    };
+    assert!(passes(&image, seen, "a"));
+
+    let records = confirm_failover(&image, &Asker::default(), 7, "m").unwrap();
+    replay(&mut image, records);
+    let released = Vec::from_iter(image.commands.iter().map(|entry| entry.released.clone()));
+    assert_eq!(released, [Some(vec![topic_id(1)]), Some(Vec::new())]);
+    assert!(!passes(&image, seen, "a"));
+    assert!(passes(&image, seen + 1, "a"), "a new command");
+    assert!(passes(&image, -1, "a"), "no condition");
+    assert!(passes(&image, seen, "b"), "a copy already");
+    let elsewhere = named("a").map(|topic| TopicState { mirror: Some("other".into()), ..topic });
+    assert!(require_no_failover_since(&image, seen, &elsewhere, |_| true).is_err());
+    assert!(require_no_failover_since(&image, seen, &elsewhere, |mirror| mirror == "other").is_ok());
+}
+
+#[test]
 fn a_topic_of_a_drill_gets_no_fence_and_no_other_mirror() {
     let mut image = mirrored(2);
     add_mirror(&mut image, "other", Some("third"));

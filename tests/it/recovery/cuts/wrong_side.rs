@@ -149,13 +149,15 @@ async fn after_a_forced_unfence_a_failback_does_not_cut_the_old_source() -> Resu
     stage.sites.run_until("status --cluster paris", |told| told.output.contains("mirror unfence")).await?;
     stage.sites.set_link_to(BERLIN, 1, Link::Refused);
     let lifted = stage.sites.run("mirror unfence --cluster paris --force --yes").await?;
-    ensure!(lifted.code == 0 && lifted.output.contains("--mirror dr --undo"), "{lifted:?}");
+    ensure!(lifted.code == 0 && lifted.output.contains("--mirror dr --undo --topic "), "{lifted:?}");
     stage.sites.set_link_to(BERLIN, 1, Link::Open);
     // The broker that takes this write also knows the entry of the history.
     stage.paris.write("orders", 0, batch(&["production"])).await?;
 
     ensure_refused(&stage, AT_PARIS, 1, "made paris writable").await?;
     ensure_refused(&stage, "switchover --cluster berlin --from paris", 1, "made paris writable").await?;
+    ensure_refused(&stage, "pause --cluster berlin", 1, "copies nothing here").await?;
+    stage.sites.kagami("mirror failback --cluster berlin --from paris --force --dry-run").await?;
     action(&stage, AT_BERLIN, 0).await?;
     stage.caught_up("orders", 0).await?;
     assert_eq!(stage.berlin.end("orders", 0).await?, 2);

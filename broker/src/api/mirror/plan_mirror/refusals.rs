@@ -53,8 +53,8 @@ impl Plan {
 fn conflict(copying: &Copying) -> Refusal {
     let why = match copying {
         Copying::Runs(mirror) => format!(
-            "the source copies this topic from here, in its mirror '{mirror}'. To copy it the other way, remove it \
-             from that mirror first (`kagami mirror failover` there); until then it is writable here"
+            "the source copies this topic from here, in its mirror '{mirror}'. So this cluster is the source of the \
+             topic: check --cluster. To change sides without loss, run `kagami mirror switchover` at the other cluster"
         ),
         Copying::RestsForDrill(mirror) => format!(
             "the source is only in a drill of its mirror '{mirror}', so copying would cut the records of production \
