@@ -254,7 +254,23 @@ impl BatchReader {
         }
         let content = control_content(&Batch { position: 0, header, bytes: &self.bytes })
             .map_err(|error| invalid(&error))?;
+        if header.base_offset > next_offset && self.is_raised(&header, position, next_offset)? {
+            return Err(invalid(&"its offset lies above that of the next batch"));
+        }
         Ok(Some((header, content)))
+    }
+
+    /// No CRC covers a base offset. If recovery kept a batch whose offset has risen, a follower would later cut that
+    /// batch, and take the offsets before it for a gap of the cleaner.
+    fn is_raised(&mut self, header: &BatchHeader, position: u64, lowest: i64) -> Result<bool, BadBatch> {
+        let behind = position + header.size_bytes() as u64;
+        if self.end - behind < HEADER_BYTES as u64 {
+            return Ok(false);
+        }
+        self.fill(behind, HEADER_BYTES)?;
+        let true_end = lowest.saturating_add(i64::from(header.last_offset_delta) + 1);
+        let successor = BatchHeader::parse(&self.bytes);
+        Ok(successor.is_ok_and(|next| (true_end..header.next_offset()).contains(&next.base_offset)))
     }
 
     fn fill(&mut self, position: u64, length: usize) -> Result<(), BadBatch> {

@@ -304,12 +304,22 @@ impl Segment {
 
     fn scan_for(&self, start: u64, offset: i64) -> Result<Option<BatchPlace>, LogError> {
         let mut scanner = self.scanner(start, LOOKUP_BYTES)?;
+        let (mut reached, mut fallen, mut found) = (self.base_offset, None, None);
         while let Some((position, header)) = scanner.next()? {
             if header.last_offset() >= offset {
-                return Ok(Some(place_of(position, &header)));
+                found = Some(place_of(position, &header));
+                break;
             }
+            fallen = (header.base_offset < reached).then_some(position);
+            reached = reached.max(header.next_offset());
         }
-        Ok(None)
+        // No CRC covers a base offset. A batch whose offset has fallen must not pass for a gap of the cleaner.
+        match fallen.filter(|_| found.is_none_or(|place| place.first_offset > offset)) {
+            Some(position) => {
+                Err(LogError::corrupt(&self.path(LOG), format!("at byte {position}: offsets fall")))
+            }
+            None => Ok(found),
+        }
     }
 
     /// The last batch that begins at or below `limit`, which lies inside the file; `known` is the place

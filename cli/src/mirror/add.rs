@@ -20,7 +20,7 @@ use super::check::{Checks, check_source};
 use super::choice::MirrorChoice;
 use super::cuts::{Cuts, lines};
 use super::gather::describe_all;
-use super::history::{Command, Ended, newest_number};
+use super::history::{Command, Ended};
 use super::older::OlderConsent;
 use super::plan::{self, Counted};
 use super::selection::Selection;
@@ -100,16 +100,15 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
         false => None,
     };
     let copied = copied_already(&mut session, mirror).await?;
-    let history_seen = if recopy || delete_local_records { newest_number(&mut session).await } else { -1 };
+    let command = Command::begin(&mut session, "add").await;
     let flags = AddTopicsToMirrorRequest {
-        history_seen,
         recopy,
         delete_local_records,
         no_salvage,
         delete_older_records,
         ..Default::default()
     };
-    let (command, began) = (Command::new("add"), Instant::now());
+    let began = Instant::now();
     add_topics(&mut session, mirror, &chosen, AddTopicsToMirrorRequest { command: command.note(), ..flags })
         .await?;
     interrupt::last_line(format!("The copying goes on. Look: kagami status {}", session.site().flags()));
@@ -217,8 +216,11 @@ async fn add_topics(
     });
     let request = AddTopicsToMirrorRequest { topics: topics.collect(), skip_mirrored: true, ..flags };
     let what = format!("mirror {mirror}");
-    let response = session.change(&what, request).await?.response;
+    let site_flags = session.site().flags();
+    let open_end = |failure: Failure| failure.may_still_happen(&site_flags);
+    let response = session.change(&what, request).await.map_err(open_end)?.response;
     check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+        .map_err(open_end)
 }
 
 /// Adds the topics that the checks have found at the source and not here.
@@ -230,7 +232,11 @@ pub async fn add_new_topics(session: &mut Session, mirror: &str, checks: &Checks
     });
     match &chosen.collect::<Vec<_>>()[..] {
         [] => Ok(()),
-        chosen => add_topics(session, mirror, chosen, AddTopicsToMirrorRequest::default()).await,
+        chosen => {
+            let command = Command::begin(session, "add").await.note();
+            add_topics(session, mirror, chosen, AddTopicsToMirrorRequest { command, ..Default::default() })
+                .await
+        }
     }
 }
 

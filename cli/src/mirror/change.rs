@@ -16,6 +16,7 @@ use serde_json::json;
 use super::check::require_same_source;
 use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{ConfigConsent, EXCLUDE, NewlyCopied};
+use super::history::Command;
 use super::pause::check_delete;
 use super::wish::Stored;
 use crate::command_config::BOOTSTRAP_SERVERS;
@@ -180,7 +181,8 @@ pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
         return dry_run::done(&line, json!({ "deleted": false }));
     }
     let what = format!("mirror {mirror}");
-    let answer = session.change(&what, DeleteMirrorRequest { mirror_name: text(&mirror) }).await?;
+    let command = Command::begin(&mut session, "delete").await.note();
+    let answer = session.change(&what, DeleteMirrorRequest { mirror_name: text(&mirror), command }).await?;
     let response = answer.response;
     let existed = was_found(&what, response.error_code, response.error_message.as_deref())?;
     // An earlier try may have deleted it, and its answer was lost.

@@ -57,6 +57,19 @@ impl Command {
         Command { note, report: String::new() }
     }
 
+    /// For a command whose requests must not take back a later command.
+    pub async fn begin(session: &mut Session, verb: &str) -> Command {
+        Command::new(verb).having_seen(newest_number(session).await)
+    }
+
+    /// The controller refuses a request if an opposing command has a later entry (ADR 43). Each cluster counts its own
+    /// entries. -1: no condition.
+    pub(super) fn having_seen(&self, number: i64) -> Command {
+        let mut command = self.clone();
+        command.note.history_seen = number;
+        command
+    }
+
     pub fn in_console(mut self) -> Command {
         self.note.from_console = true;
         self
@@ -143,13 +156,14 @@ async fn tell(session: &mut Session, request: ControlMirrorRequest) -> Result<()
     Failure::check("history", response.error_code, response.error_message.as_deref())
 }
 
-/// For `AddTopicsToMirrorRequest::history_seen`. A history that cannot be read must not stop `failback --force`.
+/// For `Command::having_seen`. A history that cannot be read must not stop a command.
 pub(super) async fn newest_number(session: &mut Session) -> i64 {
-    match Box::pin(read_if_kept(session, None)).await {
-        Ok(entries) => entries.last().map_or(0, |entry| entry.number),
+    let request = DescribeMirrorHistoryRequest { number_only: true, ..Default::default() };
+    match Box::pin(ask_if_kept(session, request)).await {
+        Ok(response) => response.newest_number,
         Err(failure) => {
             eprintln!(
-                "warning: the history is not known ({failure}), so a later failover cannot stop this command"
+                "warning: the history is not known ({failure}), so a later command cannot stop this command"
             );
             -1
         }
@@ -218,20 +232,37 @@ impl Entry {
 
 /// Oldest first.
 pub async fn read(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
-    entries(ask(session, mirror).await?)
+    entries(ask(session, request_for(mirror)).await?)
 }
 
 /// As `read`. A cluster that is too old to keep a history has no entries. Every other failure stays a failure.
 pub(super) async fn read_if_kept(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
-    match ask(session, mirror).await {
-        Err(_) if session.lacks(ApiKey::DescribeMirrorHistory) => Ok(Vec::new()),
-        Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => Ok(Vec::new()),
-        answer => entries(answer?),
+    entries(ask_if_kept(session, request_for(mirror)).await?)
+}
+
+fn request_for(mirror: Option<&str>) -> DescribeMirrorHistoryRequest {
+    DescribeMirrorHistoryRequest { mirror_name: mirror.map(text), ..Default::default() }
+}
+
+async fn ask_if_kept(
+    session: &mut Session,
+    request: DescribeMirrorHistoryRequest,
+) -> Result<DescribeMirrorHistoryResponse, Failure> {
+    match ask(session, request).await {
+        Err(_) if session.lacks(ApiKey::DescribeMirrorHistory) => {
+            Ok(DescribeMirrorHistoryResponse::default())
+        }
+        Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => {
+            Ok(DescribeMirrorHistoryResponse::default())
+        }
+        answer => checked(answer?),
     }
 }
 
-async fn ask(session: &mut Session, mirror: Option<&str>) -> Result<DescribeMirrorHistoryResponse, Failure> {
-    let request = DescribeMirrorHistoryRequest { mirror_name: mirror.map(text) };
+async fn ask(
+    session: &mut Session,
+    request: DescribeMirrorHistoryRequest,
+) -> Result<DescribeMirrorHistoryResponse, Failure> {
     let response = session.call(request.clone()).await?;
     // This broker may have lost its controllers a moment ago.
     if response.error_code == ErrorCode::RequestTimedOut.code() && Box::pin(session.finds_current()).await {
@@ -240,9 +271,13 @@ async fn ask(session: &mut Session, mirror: Option<&str>) -> Result<DescribeMirr
     Ok(response)
 }
 
-fn entries(response: DescribeMirrorHistoryResponse) -> Result<Vec<Entry>, Failure> {
+fn checked(response: DescribeMirrorHistoryResponse) -> Result<DescribeMirrorHistoryResponse, Failure> {
     Failure::check("history", response.error_code, response.error_message.as_deref())?;
-    Ok(response.entries.into_iter().map(Entry::from).collect())
+    Ok(response)
+}
+
+fn entries(response: DescribeMirrorHistoryResponse) -> Result<Vec<Entry>, Failure> {
+    Ok(checked(response)?.entries.into_iter().map(Entry::from).collect())
 }
 
 /// The topics that a release has surely made writable.

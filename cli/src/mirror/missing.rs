@@ -28,6 +28,7 @@ pub struct Missing {
     partitions: Vec<Behind>,
     at_ms: i64,
     drilled_since_ms: Option<i64>,
+    paused_since_ms: Option<i64>,
 }
 
 impl Missing {
@@ -47,12 +48,17 @@ impl Missing {
             source_answers: partition.lag >= 0
                 && partition.source_answered_ms_ago.is_some_and(|age| age <= FRESH_MS),
         });
-        Missing { partitions: behind.collect(), at_ms, drilled_since_ms: None }
+        Missing { partitions: behind.collect(), at_ms, drilled_since_ms: None, paused_since_ms: None }
     }
 
     /// The failover also takes topics of a drill that began at `since_ms`. They have got nothing since then.
     pub fn with_drill(self, since_ms: Option<i64>) -> Missing {
         Missing { drilled_since_ms: since_ms, ..self }
+    }
+
+    /// The mirror is paused since `since_ms`. A source that is alive still has what it took since then.
+    pub fn with_pause(self, since_ms: Option<i64>) -> Missing {
+        Missing { paused_since_ms: since_ms, ..self }
     }
 
     fn untold_in_drill(&self, source: &str) -> Option<String> {
@@ -114,6 +120,10 @@ impl Missing {
     pub fn rows(&self, source: &str) -> Vec<(&'static str, String)> {
         let mut rows = self.rows_of_copies(source);
         rows.extend(self.untold_in_drill(source).map(|text| ("not known", text)));
+        if let Some(since_ms) = self.paused_since_ms.filter(|_| !self.partitions.is_empty()) {
+            let since = words::clock(since_ms, self.at_ms);
+            rows.push(("paused", format!("since {since}. If {source} is alive, resume the mirror first")));
+        }
         rows
     }
 
@@ -223,6 +233,13 @@ mod tests {
         };
         assert!(hint(Some(1_500)).is_some_and(|text| text.starts_with("paris answered 1.5 s ago.")));
         assert_eq!((hint(Some(3_000)), hint(None)), (None, None));
+    }
+
+    #[test]
+    fn the_preview_tells_of_a_pause() {
+        let rows = Missing::of(&[partition(0, 0, None)], 9_000).with_pause(Some(5_000)).rows("paris");
+        let text = "since 00:00:05 UTC. If paris is alive, resume the mirror first";
+        assert_eq!(rows.last(), Some(&("paused", text.to_owned())));
     }
 
     #[test]

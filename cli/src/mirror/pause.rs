@@ -11,7 +11,7 @@ use serde_json::json;
 use super::change::{text, was_found};
 use super::choice::MirrorChoice;
 use super::gather::{MirrorLook, look_at_visible};
-use super::history::{Command, milliseconds};
+use super::history::{Command, milliseconds, newest_number};
 use super::resumption::Resumption;
 use super::wait::{OnProgress, Standing, Wanted, watch};
 use crate::failure::Failure;
@@ -88,8 +88,14 @@ fn is_failed_over(look: &MirrorLook) -> bool {
     all_writable && !look.head.patterns_active && look.head.drill.is_none()
 }
 
+/// An active pattern may find a topic later, so such a mirror can still be paused.
+fn has_copy(look: &MirrorLook) -> bool {
+    look.partitions.iter().any(|one| one.partition >= 0 && !one.writable)
+}
+
 /// After a change of sides each cluster has a mirror. A pause of the old mirror protects nothing.
-async fn check_copies(session: &mut Session, mirror: &str) -> Result<(), Failure> {
+/// `false`: surely no partition is a copy now.
+async fn check_copies(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
     match Box::pin(look_at_visible(session, mirror, NO_CUTS)).await {
         Ok((look, None)) if is_failed_over(&look) => {
             return Err(Failure::refused(format!(
@@ -97,11 +103,12 @@ async fn check_copies(session: &mut Session, mirror: &str) -> Result<(), Failure
                  is the copy"
             )));
         }
+        Ok((look, None)) => return Ok(has_copy(&look)),
         Ok(_) => {}
         // A pause may be urgent, and it cuts nothing.
         Err(why) => eprintln!("warning: it is not known whether mirror {mirror} copies here: {why}"),
     }
-    Ok(())
+    Ok(true)
 }
 
 /// A pause without an end may protect records. If that pause gets an end, the controller later resumes without a check.
@@ -164,9 +171,16 @@ pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> R
     if !is_paused(session, mirror).await? {
         return Ok(());
     }
+    let command = command.having_seen(newest_number(session).await);
     Resumption::count(session, mirror).await.check(&session.site().flags(), mirror)?;
+    send_resume(session, mirror, &command).await.map(drop)
+}
+
+/// `false`: the mirror was not paused.
+async fn send_resume(session: &mut Session, mirror: &str, command: &Command) -> Result<bool, Failure> {
     let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::RESUME, None) };
-    send(session, request).await.map(drop)
+    let flags = session.site().flags();
+    Ok(send(session, request).await.map_err(|failure| failure.may_still_happen(&flags))?.changed)
 }
 
 /// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
@@ -185,7 +199,7 @@ pub(super) async fn check_drill(session: &mut Session, mirror: &str) -> Result<O
 pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
-    check_copies(&mut session, &mirror).await?;
+    let may_copy = check_copies(&mut session, &mirror).await?;
     check_new_end(&mut session, &mirror, arguments.length).await?;
     let request = request(&mirror, action::PAUSE, arguments.length);
     let response =
@@ -212,9 +226,13 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
         "Mirror {mirror} {is} paused from {since} until {}.",
         until.as_deref().unwrap_or("you resume it")
     );
-    println!(
-        "The topics stay read-only. If the source is lost in a pause, the data of that time is lost too."
-    );
+    if may_copy {
+        println!(
+            "The topics stay read-only. If the source is lost in a pause, the data of that time is lost too."
+        );
+    } else {
+        eprintln!("warning: mirror {mirror} copies no topic now, so the pause protects no records");
+    }
     let next = output::next(format!("kagami mirror resume {} --mirror {mirror}", session.site().flags()));
     println!("To go on: {next}");
     Ok(())
@@ -225,6 +243,7 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
     let mirror = arguments.mirror.name(&mut session).await?;
     let mut changed = is_paused(&mut session, &mirror).await?;
     if changed {
+        let command = Command::begin(&mut session, "resume").await;
         let counted = Resumption::count(&mut session, &mirror).await;
         output::fields(json!({ "older": counted.as_value() }));
         if !arguments.delete_older_records {
@@ -232,7 +251,7 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
         }
         counted.show();
         if !arguments.dry_run {
-            changed = send(&mut session, request(&mirror, action::RESUME, None)).await?.changed;
+            changed = send_resume(&mut session, &mirror, &command).await?;
         }
     }
     let does = match (changed, arguments.dry_run) {
@@ -266,5 +285,14 @@ mod tests {
         assert!(!judged(&[true, true], true));
         assert!(!judged(&[true, false], false));
         assert!(!judged(&[], false));
+    }
+
+    #[test]
+    fn a_writable_or_pending_topic_is_no_copy() {
+        for (partition, writable, is_copy) in [(0, false, true), (0, true, false), (-1, false, false)] {
+            let partitions = vec![DescribedPartition { partition, writable, ..Default::default() }];
+            let look = MirrorLook { head: DescribedMirror::default(), partitions, at_ms: 0 };
+            assert_eq!(has_copy(&look), is_copy);
+        }
     }
 }

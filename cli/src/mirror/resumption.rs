@@ -100,8 +100,9 @@ impl Resumption {
         let other_way = if loses {
             let topics = words::topic_flag(self.older.topics());
             format!(
-                "To keep the records, first fail their topics over. These topics then take writes here: kagami mirror \
-                 failover {of_mirror} {topics}"
+                "To keep the records, first fail their topics over. Both clusters then take writes for these topics. \
+                 Keep the clients at the source. Do not fail back, because a failback cuts what the clients write \
+                 there. To fail over: kagami mirror failover {of_mirror} {topics}"
             )
         } else {
             "If the cause passes, repeat the command.".to_owned()
@@ -167,5 +168,17 @@ mod tests {
             assert_eq!(counted.check("--cluster berlin", "dr").is_ok(), passes, "{shown}");
         }
         assert!(Resumption::unknown("down".to_owned()).as_value()["records"].is_null());
+    }
+
+    #[test]
+    fn the_advice_to_fail_over_tells_its_dangers() {
+        let partition =
+            PlannedPartition { older_records: 9, older_records_retained: 1, ..Default::default() };
+        let topic =
+            PlannedTopic { name: TopicName(text("t")), partitions: vec![partition], ..Default::default() };
+        let refusal = Resumption::of(&[topic]).check("--cluster berlin", "dr").unwrap_err().to_string();
+        for words in ["Both clusters then take writes", "clients at the source", "Do not fail back"] {
+            assert!(refusal.contains(words), "{refusal}");
+        }
     }
 }

@@ -94,6 +94,11 @@ impl Commands {
         self.0.get_max().map_or(1, |(number, _)| number.saturating_add(1))
     }
 
+    /// 0: there is no entry.
+    pub fn newest_number(&self) -> i64 {
+        self.next_number() - 1
+    }
+
     /// How long the newest completed failover took. A drill counts.
     pub fn last_failover_ms(&self, mirror: &str) -> Option<i64> {
         let done = self.iter().rev().filter(|of| of.mirror == mirror && of.result == CommandResult::Done);

@@ -29,9 +29,6 @@ structure! {
         6 => delete_older_records: bool,
         /// If the request only prepares: the mirror that will get the topics. The client needs ALTER on that mirror.
         7 => prepares_for: StrBytes,
-        /// The number of the newest entry that the client saw in the history, or 0 if it saw none. After a later
-        /// failover, the controller makes no writable topic a copy. -1: no condition.
-        8 => history_seen: i64 = -1,
     }
 
     pub struct TopicState {

@@ -8,6 +8,9 @@ structure! {
     pub struct DeleteMirrorRequest {
         mirror_name: StrBytes,
     }
+    tagged {
+        0 => command: super::CommandNote,
+    }
 
     pub struct DeleteMirrorResponse {
         throttle_time_ms: i32,

@@ -61,6 +61,8 @@ structure! {
         13 => skipped_topics: Vec<SkippedTopic>,
         /// This broker lists the source's topics, and its questions have failed for some time. See `source_error`.
         14 => listing_fails: bool,
+        /// For `CommandNote::history_seen`, so that a failover needs no further request. -1: not told.
+        15 => newest_number: i64 = -1,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.

@@ -75,7 +75,7 @@ fn create_mirror() {
 
 #[test]
 fn delete_mirror() {
-    request(DeleteMirrorRequest { mirror_name: "m".into() }, 0, "026d00");
+    request(DeleteMirrorRequest { mirror_name: "m".into(), ..Default::default() }, 0, "026d00");
     response(
         DeleteMirrorResponse { throttle_time_ms: 1, error_code: 12792, error_message: Some("none".into()) },
         "0000000131f8056e6f6e6500",

@@ -31,6 +31,11 @@ structure! {
         /// AddTopicsToMirror: the request is refused unless this drill still runs. Zero: no condition.
         ends_drill: Uuid,
     }
+    tagged {
+        /// The number of the newest entry that the client saw in the history, or 0 if there was none. The controller
+        /// refuses the request if an opposing command has a later entry. -1: no condition.
+        0 => history_seen: i64 = -1,
+    }
 
     pub struct ControlMirrorRequest {
         mirror_name: StrBytes,
@@ -75,6 +80,10 @@ structure! {
         /// Null: all mirrors, also deleted mirrors.
         mirror_name: Option<StrBytes>,
     }
+    tagged {
+        /// The answer has `newest_number` in place of `entries`.
+        0 => number_only: bool,
+    }
 
     pub struct DescribeMirrorHistoryResponse {
         throttle_time_ms: i32,
@@ -82,6 +91,10 @@ structure! {
         error_message: Option<StrBytes>,
         /// Oldest first.
         entries: Vec<HistoryEntry>,
+    }
+    tagged {
+        /// For `CommandNote::history_seen`. -1: not told.
+        0 => newest_number: i64 = -1,
     }
 
     pub struct HistoryEntry {

@@ -150,16 +150,20 @@ fn mirrors() -> Vec<Row> {
     vec![
         row(&[(Create, mirror)], create),
         row(&[(Create, Cluster)], create).or_else(Error(12794)),
-        row(&[(Delete, mirror)], |_| DeleteMirrorRequest { mirror_name: name(SPARE) }),
+        row(&[(Delete, mirror)], |_| DeleteMirrorRequest { mirror_name: name(SPARE), ..Default::default() }),
         row(&[(Alter, mirror)], |_| message!(ControlMirrorRequest { mirror_name: name(SPARE) })),
         row(&[(Delete, mirror)], |_| ControlMirrorRequest {
             mirror_name: name(SPARE),
             action: mirror_commands::action::CHECK_DELETE,
             ..Default::default()
         }),
-        row(&[(Describe, mirror)], |_| DescribeMirrorHistoryRequest { mirror_name: name(SPARE) }),
+        row(&[(Describe, mirror)], |_| DescribeMirrorHistoryRequest {
+            mirror_name: name(SPARE),
+            ..Default::default()
+        }),
         row(&[(Describe, Mirror(BACKUP)), (Describe, Topic(AWAITED))], |_| DescribeMirrorHistoryRequest {
             mirror_name: name(BACKUP),
+            ..Default::default()
         })
         .or_else(Hides(AWAITED)),
         row(&[(Describe, Mirror(BACKUP))], |_| DescribeMirrorHistoryRequest::default())

@@ -61,6 +61,7 @@ async fn describe(
         described.error_message = Some(text(format!("there is no mirror '{name}'")));
         return described;
     };
+    described.newest_number = image.commands.newest_number();
     described.source_bootstrap = bootstrap_of(image, name).map(text);
     described.warning = super::warning_of(image, name).map(text);
     described.source_cluster_id = mirror.source_cluster_id.clone().map(text);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use common::ids::{BrokerEpoch, LeaderEpoch, MetadataOffset, Offset, TopicId, TopicIdPartition};
-use protocol::record_batch::{batches, check_crc};
+use protocol::record_batch::{batches, check_crc, set_base_offset};
 use uuid::Uuid;
 
 use super::support::*;
@@ -319,6 +319,29 @@ fn a_closed_segment_without_its_end_is_noticed_at_the_start() {
     stopped.restore();
     let manager = open_one(stopped.directory.path());
     assert!(manager.was_clean_shutdown() && !manager.set_aside_incomplete(id()).unwrap());
+}
+
+#[test]
+fn d03_a_damaged_base_offset_does_not_pass_for_a_gap() {
+    let stopped = Stopped::new();
+    let mut segments = stopped.segments();
+    let with_first_offset = |segment: &PathBuf, offset: i64| {
+        let mut bytes = stopped.files[segment].clone();
+        set_base_offset(&mut bytes, offset);
+        fs::write(segment, bytes).unwrap();
+        open_one(stopped.directory.path()).log(id()).unwrap()
+    };
+    let fallen = stopped.batches_in(&segments[1])[0];
+    assert!(readable(&with_first_offset(&segments[1], 0).read()).errors.contains(&fallen));
+
+    stopped.restore();
+    while let Some(short) = segments.pop_if(|last| stopped.batches_in(last).len() < 2) {
+        fs::remove_file(short).unwrap();
+    }
+    fs::remove_file(stopped.directory.path().join(".kafka_cleanshutdown")).unwrap();
+    let last = segments.last().unwrap();
+    let risen = stopped.batches_in(last)[0];
+    assert_eq!(with_first_offset(last, risen + 256).read().log_end_offset(), Offset(risen));
 }
 
 /// Somebody has copied a partition's folder, say as a backup.

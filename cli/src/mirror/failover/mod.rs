@@ -75,28 +75,40 @@ impl AtStake for Preview {
 impl Preview {
     /// The look just before the request. Afterwards nobody knows any more how far the source was ahead. No leader reads
     /// its log for this look.
-    async fn last(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Preview, Failure> {
-        let seen = Preview::ask(session, mirror, selection, NO_CUTS).await?;
+    async fn last(
+        session: &mut Session,
+        mirror: &str,
+        selection: &Selection,
+        command: &Command,
+    ) -> Result<Preview, Failure> {
+        let seen = Preview::ask(session, mirror, selection, NO_CUTS, Some(command)).await?;
         // For a topic that seems writable the command sends nothing, so no controller would correct old metadata.
         if seen.writable == 0 || !session.may_be_stale() {
             return Ok(seen);
         }
         Box::pin(await_current(session)).await?;
-        Box::pin(Preview::ask(session, mirror, selection, NO_CUTS)).await
+        Box::pin(Preview::ask(session, mirror, selection, NO_CUTS, Some(command))).await
     }
 
+    /// Without a `command` the look changes nothing.
     async fn ask(
         session: &mut Session,
         mirror: &str,
         selection: &Selection,
         cuts: i8,
+        command: Option<&Command>,
     ) -> Result<Preview, Failure> {
         let mut look = look_at(session, mirror, cuts).await?;
+        let stops_all = selection.is_all() && look.head.patterns_active;
+        // The command refuses below. But a failback that was given up may still be on its way to this empty mirror.
+        if let Some(command) = command.filter(|_| look.partitions.is_empty() && !stops_all) {
+            Box::pin(command.confirm_failover(session, mirror)).await;
+        }
         let names = look.partitions.iter().map(|partition| &*partition.topic);
         selection.require_matches(names.clone(), &format!("of mirror {mirror}"))?;
         // What an expression means is settled once: a topic that comes while the command runs was not asked for.
         let chosen = selection.choose(names);
-        if chosen.is_empty() && !(selection.is_all() && look.head.patterns_active) {
+        if chosen.is_empty() && !stops_all {
             return Err(Failure::refused(match selection.is_all() {
                 true => format!("mirror {mirror} has no topic, so there is nothing to fail over"),
                 false => format!("no topic of mirror {mirror} matches"),
@@ -114,7 +126,9 @@ impl Preview {
         Ok(Preview {
             partitions: look.partitions.iter().filter(|partition| partition.partition >= 0).count(),
             writable: look.partitions.len() - copies.len(),
-            missing: Missing::of(&copies, look.at_ms).with_drill(drilled_since_ms),
+            missing: Missing::of(&copies, look.at_ms)
+                .with_drill(drilled_since_ms)
+                .with_pause(look.head.pause.as_ref().map(|pause| pause.since_ms)),
             cuts: Cuts::of(&copies),
             topics: chosen.into_iter().collect(),
             stops_patterns,
@@ -235,7 +249,16 @@ impl Preview {
 
 /// Changes nothing.
 pub async fn preview(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Preview, Failure> {
-    let seen = Preview::ask(session, mirror, selection, FAILOVER_PREVIEW).await?;
+    preview_for(session, mirror, selection, None).await
+}
+
+async fn preview_for(
+    session: &mut Session,
+    mirror: &str,
+    selection: &Selection,
+    command: Option<&Command>,
+) -> Result<Preview, Failure> {
+    let seen = Preview::ask(session, mirror, selection, FAILOVER_PREVIEW, command).await?;
     if seen.is_done() && seen.look.head.drill.is_none() {
         fence::require_none(session, &seen.topics).await?;
     }
@@ -259,7 +282,7 @@ pub(super) async fn begin(
     selection: &Selection,
     command: &Command,
 ) -> Result<Preview, Failure> {
-    let before = Preview::last(session, mirror, selection).await?;
+    let before = Preview::last(session, mirror, selection, command).await?;
     submit(session, mirror, &before, command).await?;
     Ok(before)
 }

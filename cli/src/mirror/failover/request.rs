@@ -37,6 +37,7 @@ pub async fn remove(
     command: &Command,
 ) -> Result<(), Failure> {
     let what = format!("mirror {mirror}");
+    let command = command.having_seen(look.head.newest_number);
     let mut left = not_done(look);
     let stops_patterns = all && look.head.patterns_active;
     if left.is_empty() && !stops_patterns {

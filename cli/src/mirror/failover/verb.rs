@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{FailedOver, Preview, finish, preview, submit};
+use super::{FailedOver, Preview, finish, preview_for, submit};
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
 use crate::mirror::cuts::lines;
@@ -64,9 +64,11 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         let older = OlderConsent { delete_older_records };
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
+    let command = Command::new("failover");
     let mut confirmed = None;
     if consent.dry_run || consent.will_ask() {
-        let seen = preview(&mut session, &mirror, &selection).await?;
+        let seen =
+            preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command)).await?;
         println!("{}", page(&seen, &seen.rows(&seen.source())));
         note(&seen, seen.writable);
         if consent.dry_run {
@@ -75,20 +77,20 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         }
         if !seen.is_done() || seen.stops_patterns || seen.look.head.drill.is_some() {
             let look_again =
-                async |session: &mut Session, _| Preview::last(session, &mirror, &selection).await;
+                async |session: &mut Session, _| Preview::last(session, &mirror, &selection, &command).await;
             confirmed =
                 Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
         }
         session.renew();
         began = Instant::now();
     }
-    let (command, flags) = (Command::new("failover"), session.site().flags());
+    let flags = session.site().flags();
     interrupt::last_line(format!(
         "If the cluster has accepted the failover, it goes on. Look: kagami status {flags}"
     ));
     let before = match confirmed {
         Some(before) => before,
-        None => Preview::last(&mut session, &mirror, &selection).await?,
+        None => Preview::last(&mut session, &mirror, &selection, &command).await?,
     };
     submit(&mut session, &mirror, &before, &command).await?;
     interrupt::last_line(format!("The failover goes on. Look: kagami status {flags}"));

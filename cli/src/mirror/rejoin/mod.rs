@@ -49,8 +49,6 @@ struct Rejoin {
     drill: Option<Drilled>,
     /// When each topic was failed over, as far as a history tells that.
     failed_over_ms: BTreeMap<String, i64>,
-    /// As in the request.
-    history_seen: i64,
 }
 
 struct Drilled {
@@ -88,7 +86,6 @@ impl Rejoin {
             no_salvage: false,
             drill: None,
             failed_over_ms: BTreeMap::new(),
-            history_seen: -1,
             older: OlderConsent::default(),
         }
     }
@@ -143,7 +140,6 @@ impl Rejoin {
             delete_older_records: self.older.delete_older_records,
             skip_mirrored: true,
             command: command.note(),
-            history_seen: self.history_seen,
             ..Default::default()
         };
         let what = format!("mirror {}", self.mirror);

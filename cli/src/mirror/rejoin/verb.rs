@@ -50,7 +50,7 @@ impl Rejoin {
 
     /// `question`: what a person must type, and that text.
     pub(super) async fn run(
-        mut self,
+        self,
         session: &mut Session,
         verb: &'static str,
         consent: Consent,
@@ -58,9 +58,8 @@ impl Rejoin {
     ) -> Result<(), Failure> {
         let (mirror, now_ms) = (self.mirror.clone(), SystemClock::new().now_ms());
         // The end of a drill has its own condition: the drill must still run.
-        if !consent.dry_run && self.drill.as_ref().is_none_or(|drill| !drill.is_all) {
-            self.history_seen = newest_number(session).await;
-        }
+        let needs_number = !consent.dry_run && self.drill.as_ref().is_none_or(|drill| !drill.is_all);
+        let history_seen = if needs_number { newest_number(session).await } else { -1 };
         let plan = self.plan(session).await?;
         let seen = plan.cuts();
         let mut rows = seen.rows(now_ms);
@@ -95,7 +94,7 @@ impl Rejoin {
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
         let command = match &self.drill {
             Some(drill) if drill.is_all => Command::end_of_drill(drill.id),
-            _ => Command::new(verb),
+            _ => Command::new(verb).having_seen(history_seen),
         };
         let mut progress = Progress::begin();
         let mut on_progress = |standing: &Standing| progress.show(&standing.line("MIRRORING"));

@@ -192,18 +192,41 @@ fn trouble(told: &DescribedPartition) -> Option<String> {
     })
 }
 
+/// A topic that was failed over does not simply stay at the source: clients can write to it at the copy too.
+fn warnings_of_staying(
+    staying: &[String],
+    at_copy: &[DescribedPartition],
+    source: &str,
+    copy: &str,
+) -> Vec<String> {
+    let writable: BTreeSet<&str> =
+        at_copy.iter().filter(|one| one.writable).map(|one| one.topic.as_str()).collect();
+    let (failed_over, others): (Vec<&String>, Vec<&String>) =
+        staying.iter().partition(|name| writable.contains(name.as_str()));
+    let mut warnings = Vec::new();
+    if !others.is_empty() {
+        let names = words::some_of(others);
+        warnings.push(format!("the mirror does not copy these topics, so they stay at {source}: {names}"));
+    }
+    if !failed_over.is_empty() {
+        let names = words::some_of(failed_over);
+        warnings.push(format!(
+            "these topics were failed over, so both {source} and {copy} take writes for them. The switchover does \
+             not change that: {names}"
+        ));
+    }
+    warnings
+}
+
 async fn warn_of_what_stays(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Failure> {
     let (source, copy) = pair.names();
     let listed = all_topics(&mut pair.source).await?.topics.into_iter().filter(|topic| !topic.is_internal);
     let names = listed.filter_map(|topic| Some(topic.name?.to_string()));
     let staying: Vec<String> = names.filter(|name| !moved.contains(name)).collect();
-    if !staying.is_empty() {
-        eprintln!(
-            "warning: the mirror does not copy these topics, so they stay at {source}: {}",
-            words::some_of(&staying)
-        );
+    let (partitions, reports) = describe_with_reports(&mut pair.copy, Some(&pair.mirror)).await?;
+    for warning in warnings_of_staying(&staying, &partitions, &source, &copy) {
+        eprintln!("warning: {warning}");
     }
-    let (_, reports) = describe_with_reports(&mut pair.copy, Some(&pair.mirror)).await?;
     let left_alone = reports.group_offsets.into_values().flat_map(|told| told.left_alone);
     let groups: Vec<String> = left_alone
         .filter(|group| group.cause.as_str() != "excluded")
@@ -238,4 +261,17 @@ pub fn show_steps(pair: &Pair, progress: Progress, topics: &[TopicStanding]) {
         }
     }
     println!("Nothing was changed. To do it: {}", pair.again());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_that_was_failed_over_gets_its_own_warning() {
+        let at_copy = [DescribedPartition { topic: "a".to_owned(), writable: true, ..Default::default() }];
+        let told = warnings_of_staying(&["a", "local"].map(str::to_owned), &at_copy, "paris", "berlin");
+        assert!(told[0].ends_with("stay at paris: local"), "{told:?}");
+        assert!(told[1].contains("both paris and berlin") && told[1].ends_with(": a"), "{told:?}");
+    }
 }

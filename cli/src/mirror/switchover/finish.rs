@@ -137,7 +137,7 @@ async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
         &names,
         pair.arguments.older,
         pair.arguments.no_salvage,
-        &pair.command,
+        &pair.command.having_seen(pair.source_history_seen),
         &mut |_| {},
     )
     .await?;

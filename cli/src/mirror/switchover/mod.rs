@@ -28,6 +28,7 @@ use self::pair::Pair;
 use self::survey::Progress;
 pub use self::unfence::{UnfenceArguments, unfence};
 use super::choice::MirrorChoice;
+use super::history::newest_number;
 use super::older::OlderConsent;
 use crate::failure::Failure;
 use crate::target::{FromTarget, ServerTarget};
@@ -82,6 +83,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     if pair.arguments.writers_stopped {
         return Box::pin(writers_stopped::switch(&mut pair)).await;
     }
+    pair.source_history_seen = newest_number(&mut pair.source).await;
     // The survey takes a drill for a failover, and would advise a failback.
     check::require_normal_mode(&mut pair.copy, &pair.mirror).await?;
     let (progress, topics) = Box::pin(survey::survey(&mut pair)).await?;

@@ -36,6 +36,8 @@ pub struct Pair {
     pub copy_id: StrBytes,
     pub mirror: String,
     pub command: Command,
+    /// The newest number in the history of the source before the first change. For step 5.
+    pub source_history_seen: i64,
     /// Step 1 has warned that these topics stay at the source.
     pub known_to_stay: BTreeSet<String>,
     /// The last warning about ACLs, so that step 3 does not repeat step 1.
@@ -101,6 +103,7 @@ impl Pair {
             copy_id,
             mirror,
             command,
+            source_history_seen: -1,
             known_to_stay,
             acl_warning: None,
         })

@@ -1,8 +1,8 @@
 //! ControlMirror and DescribeMirrorHistory.
 
 use common::ids::TopicId;
-use common::metadata::MetadataImage;
 use common::metadata::commands::MirrorCommand;
+use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
@@ -86,7 +86,9 @@ pub async fn control(
                 return Err(ControlError::new(ErrorCode::InvalidRequest, format!("{other} is no action")));
             }
         };
-        response.changed = !records.is_empty();
+        // A repeated pause leaves an entry, and changes nothing.
+        let is_entry = |record: &MetadataRecord| matches!(record, MetadataRecord::MirrorCommand { .. });
+        response.changed = records.iter().any(|record| request.action != action::PAUSE || !is_entry(record));
         Ok(ControllerResult::new(if request.validate_only { Vec::new() } else { records }, response))
     });
     written.await.map(|committed| committed.response).unwrap_or_else(|error| {
@@ -100,15 +102,18 @@ pub fn describe(
     context: &ApiContext,
     request: &DescribeMirrorHistoryRequest,
 ) -> DescribeMirrorHistoryResponse {
-    let mut response = DescribeMirrorHistoryResponse::default();
-    match entries(call, context, request.mirror_name.as_deref()) {
-        Ok(entries) => response.entries = entries,
-        Err(error) => (response.error_code, response.error_message) = failure(&error),
-    }
-    response
+    answer(call, context, request).unwrap_or_else(|error| {
+        let (error_code, error_message) = failure(&error);
+        DescribeMirrorHistoryResponse { error_code, error_message, ..Default::default() }
+    })
 }
 
-fn entries(call: &Call, context: &ApiContext, mirror: Option<&str>) -> Result<Vec<HistoryEntry>, WriteError> {
+fn answer(
+    call: &Call,
+    context: &ApiContext,
+    request: &DescribeMirrorHistoryRequest,
+) -> Result<DescribeMirrorHistoryResponse, WriteError> {
+    let mirror: Option<&str> = request.mirror_name.as_deref();
     if let Some(mirror) = mirror {
         call.require(Verb::Describe, Kind::Mirror, mirror).map_err(denial)?;
     }
@@ -117,6 +122,10 @@ fn entries(call: &Call, context: &ApiContext, mirror: Option<&str>) -> Result<Ve
     }
     let image = context.image();
     history::require_level(&image, "the history")?;
+    if request.number_only {
+        let newest_number = image.commands.newest_number();
+        return Ok(DescribeMirrorHistoryResponse { newest_number, ..Default::default() });
+    }
     let chosen = image.commands.iter().filter(|command| mirror.is_none_or(|name| command.mirror == name));
     let seen = chosen.filter(|command| call.sees(Resource::Mirror(&command.mirror)));
     let entries: Vec<HistoryEntry> = seen.map(|command| entry(call, &image, command)).collect();
@@ -124,7 +133,7 @@ fn entries(call: &Call, context: &ApiContext, mirror: Option<&str>) -> Result<Ve
         let why = "no mirror has this name, and no entry of the history has it";
         return Err(ControlError::new(ErrorCode::UnknownMirror, why).into());
     }
-    Ok(entries)
+    Ok(DescribeMirrorHistoryResponse { entries, ..Default::default() })
 }
 
 fn entry(call: &Call, image: &MetadataImage, command: &MirrorCommand) -> HistoryEntry {

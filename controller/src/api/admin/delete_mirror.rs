@@ -7,14 +7,16 @@ use super::{commands, failure};
 use crate::api::ApiContext;
 use crate::control::mirror::delete::delete_mirror;
 use crate::control::mirror::history;
+use crate::control::mirror::late::{Change, require_unopposed};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: DeleteMirrorRequest) -> DeleteMirrorResponse {
     let mirror = request.mirror_name.to_string();
-    let asker = commands::asker(call);
+    let asker = commands::noted_asker(call, &request.command);
     let outcome = context
         .controller
         .write("DeleteMirror", move |op| {
             let mut deleted = delete_mirror(op.image, &mirror)?;
+            require_unopposed(op.image, &asker, Change::Delete(&mirror))?;
             deleted.records.extend(history::done(op.image, &asker, op.wall_ms, &mirror, "delete", ""));
             Ok(deleted)
         })

@@ -101,6 +101,7 @@ fn describe(context: &ApiContext, image: &MetadataImage, name: &str) -> Describe
     DescribedMirror {
         mirror_name: text(name),
         topics,
+        newest_number: image.commands.newest_number(),
         warning: image
             .config(ConfigResourceType::Mirror, name)
             .and_then(|values| common::config::mirror::security_warning(values))

@@ -18,9 +18,8 @@ use uuid::Uuid;
 use super::{commands, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::mirror::before_add::{needed_state_topic, not_compared};
-use crate::control::mirror::mode::{
-    after_addition, after_removal, copied_or_pending, not_listed, require_no_failover_since,
-};
+use crate::control::mirror::late::{Change, require_unopposed};
+use crate::control::mirror::mode::{after_addition, after_removal, copied_or_pending, not_listed};
 use crate::control::mirror::repeated::add_again;
 use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
 use crate::control::result::ControllerResult;
@@ -38,7 +37,6 @@ pub async fn add(
     let is_compared = call.session.sent_on_by.is_some();
     let skip_mirrored = request.skip_mirrored;
     let only_prepares = request.only_prepares();
-    let (history_seen, client) = (request.history_seen, call.clone());
     let asker = commands::noted_asker(call, &request.command);
     let allowed = AddPermissions {
         recopy: request.recopy,
@@ -63,8 +61,7 @@ pub async fn add(
             if !is_compared && let Some(refused) = not_compared(op.image, &topics) {
                 return Ok(refused);
             }
-            let sees = |mirror: &str| client.sees(Resource::Mirror(mirror));
-            require_no_failover_since(op.image, history_seen, &topics, sees)?;
+            require_unopposed(op.image, &asker, Change::Copy(&topics))?;
             let mut state_topic = needed_state_topic(op.image, op.settings, op.random)?;
             if only_prepares {
                 return Ok(ControllerResult::new(state_topic, Vec::new()));

@@ -23,8 +23,9 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         return refuse(
             ErrorCode::InvalidRequest,
             format!(
-                "mirror '{name}' still has {} not released: {}{more}. `kagami mirror failover --mirror \
-                 {name} --all` stops the copying and makes them writable here; then the mirror can be deleted",
+                "mirror '{name}' copies now; check --cluster. It still has {} not released: {}{more}. If this \
+                 cluster must stop copying, run `kagami mirror failover --mirror {name} --all`, and then delete the \
+                 mirror. After a failover both clusters take writes",
                 if held.len() == 1 {
                     "1 topic that is".to_owned()
                 } else {
@@ -109,7 +110,13 @@ mod tests {
         );
         let refused = delete_mirror(&image, "m").unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidRequest);
-        for word in ["2 topics", "t, later", "kagami mirror failover --mirror m"] {
+        for word in [
+            "check --cluster",
+            "both clusters take writes",
+            "2 topics",
+            "t, later",
+            "kagami mirror failover --mirror m",
+        ] {
             assert!(refused.message.contains(word), "{word}: {}", refused.message);
         }
         replay(&mut image, vec![MetadataRecord::PendingMirrorTopic { topic: "later".into(), mirror: None }]);

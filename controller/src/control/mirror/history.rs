@@ -13,7 +13,7 @@ use protocol::mirror::{CommandNote, ControlMirrorRequest};
 
 use crate::control::result::{ControlError, refuse};
 
-const NAMED_TOPICS: usize = 10;
+pub(super) const NAMED_TOPICS: usize = 10;
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 

@@ -9,6 +9,7 @@ pub mod delete;
 pub mod fence;
 pub mod history;
 pub mod last_mirrored;
+pub mod late;
 pub mod mode;
 pub mod patterns;
 pub mod propose;

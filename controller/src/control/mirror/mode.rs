@@ -12,6 +12,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::ErrorCode;
 
 use super::history::{self, Accepted, Asker, require_level};
+use super::late::{Change, require_unopposed};
 use super::topics::{TopicResults, TopicState};
 use super::validate_mirror_name;
 use crate::control::result::{ControlError, ControllerResult, refuse};
@@ -109,10 +110,9 @@ pub fn pause(
     };
     let mut records =
         Vec::from_iter(changed(mirror, MirrorMode { pause: Some(pause), ..mirror.mode.clone() }));
-    if !records.is_empty() {
-        let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
-        records.extend(history::done(image, asker, now_ms, name, "pause", length.unwrap_or_default()));
-    }
+    // A repeated pause leaves an entry too, which stops a resume that is still on its way.
+    let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
+    records.extend(history::done(image, asker, now_ms, name, "pause", length.unwrap_or_default()));
     Ok(ControllerResult::new(records, pause))
 }
 
@@ -125,6 +125,7 @@ pub fn resume(
     let mirror = known(image, name)?;
     let mut records = Vec::from_iter(changed(mirror, MirrorMode { pause: None, ..mirror.mode.clone() }));
     if !records.is_empty() {
+        require_unopposed(image, asker, Change::Resume(name))?;
         records.extend(history::done(image, asker, now_ms, name, "resume", ""));
     }
     Ok(records)
@@ -159,7 +160,7 @@ pub fn not_listed(image: &MetadataImage, mirror: &str, listed: &[TopicState]) ->
     late.map(|topic| TopicState { topic_id: topic.id, name: topic.name.to_string(), mirror: None }).collect()
 }
 
-/// Completes a Remove. Only the Remove of a drill can be refused here.
+/// Completes a Remove. Only a late Remove and the Remove of a drill can be refused here.
 pub fn after_removal(
     image: &MetadataImage,
     asker: &Asker,
@@ -170,6 +171,7 @@ pub fn after_removal(
     if decided.response.iter().any(Result::is_err) {
         return Ok(decided);
     }
+    require_unopposed(image, asker, Change::Release(name, topics))?;
     let (mirror, note) = (known(image, name)?, &asker.note);
     let existing = || topics.iter().filter_map(|topic| image.topic(&topic.name));
     let ids: HashSet<TopicId> = existing().map(|topic| topic.id).collect();
@@ -213,7 +215,7 @@ pub fn after_removal(
     Ok(decided)
 }
 
-/// A failover that finds its topics writable still leaves an entry, for `require_no_failover_since`.
+/// A failover that finds its topics writable still leaves an entry, for `require_unopposed`.
 pub fn confirm_failover(
     image: &MetadataImage,
     asker: &Asker,
@@ -222,41 +224,6 @@ pub fn confirm_failover(
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     known(image, name)?;
     Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, verb(asker, &["remove", "failover"]))))
-}
-
-/// An Add can arrive long after its command has ended. It must not take back a failover that came after the entry
-/// `seen` (ADR 43). `sees`: whether the client can read the entries of a mirror.
-pub fn require_no_failover_since(
-    image: &MetadataImage,
-    seen: i64,
-    topics: &[TopicState],
-    sees: impl Fn(&str) -> bool,
-) -> Result<(), ControlError> {
-    if seen < 0 {
-        return Ok(());
-    }
-    let mut mirrors: HashSet<&str> = HashSet::new();
-    for asked in topics {
-        let Some(topic) = image.topic(&asked.name) else { continue };
-        if topic.mirror.as_ref().is_none_or(|last| last.removed) {
-            mirrors.extend(asked.mirror.as_deref());
-            // A failback can take the topic into another mirror than that of its failover.
-            mirrors.extend(topic.mirror.as_ref().map(|last| &*last.mirror));
-        }
-    }
-    let later = image.commands.iter().rev().take_while(|entry| entry.number > seen);
-    let mut failovers =
-        later.filter(|entry| matches!(&*entry.verb, "failover" | "remove" | "switchover" | "drill"));
-    let Some(entry) = failovers.find(|entry| mirrors.contains(entry.mirror.as_str()) && sees(&entry.mirror))
-    else {
-        return Ok(());
-    };
-    let why = format!(
-        "a `{}` of mirror '{}' came after this command began, so the topics stay writable. Look: `kagami mirror \
-         history`",
-        entry.verb, entry.mirror
-    );
-    refuse(ErrorCode::InvalidRequest, why)
 }
 
 /// Completes an Add, or refuses it. `deletes`: the Add may delete records here.

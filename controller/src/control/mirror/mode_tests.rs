@@ -97,7 +97,7 @@ fn a_late_add_does_not_take_back_a_failover_that_had_nothing_to_do() {
     fail_over(&mut image, "a", 0).unwrap();
     let seen = image.commands.next_number() - 1;
     let passes = |image: &MetadataImage, seen: i64, name: &str| {
-        require_no_failover_since(image, seen, &named(name), |_| true).is_ok()
+        require_unopposed(image, &having_seen(seen), Change::Copy(&named(name))).is_ok()
     };
     assert!(passes(&image, seen, "a"));
 
@@ -110,8 +110,65 @@ fn a_late_add_does_not_take_back_a_failover_that_had_nothing_to_do() {
     assert!(passes(&image, -1, "a"), "no condition");
     assert!(passes(&image, seen, "b"), "a copy already");
     let elsewhere = named("a").map(|topic| TopicState { mirror: Some("other".into()), ..topic });
-    assert!(require_no_failover_since(&image, seen, &elsewhere, |_| true).is_err());
-    assert!(require_no_failover_since(&image, seen, &elsewhere, |mirror| mirror == "other").is_ok());
+    assert!(require_unopposed(&image, &having_seen(seen), Change::Copy(&elsewhere)).is_err());
+}
+
+fn having_seen(history_seen: i64) -> Asker {
+    let note = CommandNote { id: Uuid::from_u128(78), history_seen, ..Default::default() };
+    Asker { note, ..Asker::default() }
+}
+
+#[test]
+fn only_a_later_opposing_command_refuses_a_request() {
+    let mut before = mirrored(2);
+    fail_over(&mut before, "a", 0).unwrap();
+    let (asker, a) = (having_seen(before.commands.newest_number()), named("a"));
+    let changes = [Change::Copy(&a), Change::Release("m", &a), Change::Resume("m"), Change::Delete("m")];
+    // The later entry: verb, mirror, topic, whether it releases the topic. Then whether it refuses each change.
+    for (verb, mirror, name, releases, refuses) in [
+        ("failover", "m", "a", false, [true, false, false, false]),
+        ("failover", "other", "b", true, [false; 4]),
+        ("remove", "m", "a", true, [true, false, false, false]),
+        ("drill", "m", "a", true, [true, false, false, false]),
+        ("switchover", "m", "a", true, [true, false, false, false]),
+        ("switchover", "m", "a", false, [false, true, false, true]),
+        ("unfence", "other", "a", true, [true, false, false, false]),
+        ("unfence", "m", "a", false, [false; 4]),
+        ("undo", "m", "a", false, [false, true, false, true]),
+        ("undo", "m", "b", false, [false, false, false, true]),
+        ("failback", "m", "a", false, [false, true, false, true]),
+        ("add", "m", "a", false, [false, false, false, true]),
+        ("pause", "m", "a", false, [false, false, true, false]),
+        ("resume", "m", "a", false, [false; 4]),
+    ] {
+        for (id, expected) in [(ID, refuses), (asker.note.id, [false; 4])] {
+            let mut image = before.clone();
+            let command = common::metadata::commands::MirrorCommand {
+                number: image.commands.next_number(),
+                id,
+                verb: verb.into(),
+                mirror: mirror.into(),
+                topics: vec![name.into()],
+                released: Some(Vec::from_iter(releases.then_some(image.topic(name).unwrap().id))),
+                ..Default::default()
+            };
+            replay(&mut image, vec![MetadataRecord::MirrorCommand { command }]);
+            let refused = changes.map(|change| require_unopposed(&image, &asker, change).is_err());
+            assert_eq!(refused, expected, "{verb} {mirror} {name} {id}");
+        }
+    }
+}
+
+#[test]
+fn a_repeated_pause_stops_a_late_resume() {
+    let mut image = mirrored(2);
+    for _ in 0..2 {
+        let records = pause(&image, &Asker::default(), 5, "m", None).unwrap().records;
+        replay(&mut image, records);
+    }
+    let newest = image.commands.newest_number();
+    assert!(resume(&image, &having_seen(newest - 1), 6, "m").is_err());
+    assert!(!resume(&image, &having_seen(newest), 6, "m").unwrap().is_empty());
 }
 
 #[test]
