@@ -3,11 +3,12 @@
 #
 # Tells whether a change has made Kagami slower. OLD_BIN and NEW_BIN are folders with the three programs. Each part
 # measures both builds RUNS times (default 6). The builds take turns at going first, because the first one of a pair
-# often pays for the other. The part `pairs` runs only if named: PAIRS (default 60) short turns of produce and consume
-# give the ratio of the CPU times with its interval. Needs python3, a C compiler and librdkafka's headers.
+# often pays for the other. The part `pairs` runs only if named: both builds produce and consume at the same time, PAIRS
+# (default 60) times. That gives the ratio of the CPU times with its interval.
+# Needs python3, a C compiler and librdkafka's headers.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-[ $# -ge 4 ] || { sed -n '2,7s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+[ $# -ge 4 ] || { sed -n '2,8s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 mkdir -p "$1"; work=$(realpath "$1"); out=$(realpath "$2"); base=${PORT:-21000}
 declare -A bin=([old]=$(realpath "$3") [new]=$(realpath "$4") [source]=$(realpath "$3"))
 declare -A port=([old]=$base [new]=$((base + 100)) [source]=$((base + 200)))

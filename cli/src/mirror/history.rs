@@ -82,9 +82,9 @@ impl Command {
         command
     }
 
-    /// An undo that the controller accepts only while that drill runs.
-    pub(super) fn end_of_drill(drill: Uuid) -> Command {
-        let mut command = Command::new("undo");
+    /// An undo that the controller accepts only while that drill runs. `verb` is "drill" if the drill ends itself.
+    pub(super) fn end_of_drill(verb: &str, drill: Uuid) -> Command {
+        let mut command = Command::new(verb);
         command.note.ends_drill = drill;
         command
     }

@@ -157,7 +157,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         partitions: partitions.len(),
         ..Report::default()
     };
-    let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill(id));
+    let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill("drill", id));
     let mut run = Run {
         session,
         mirror,

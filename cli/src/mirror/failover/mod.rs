@@ -100,15 +100,17 @@ impl Preview {
     ) -> Result<Preview, Failure> {
         let mut look = look_at(session, mirror, cuts).await?;
         let stops_all = selection.is_all() && look.head.patterns_active;
-        // The command refuses below. But a failback that was given up may still be on its way to this empty mirror.
-        if let Some(command) = command.filter(|_| look.partitions.is_empty() && !stops_all) {
-            Box::pin(command.confirm_failover(session, mirror)).await;
-        }
         let names = look.partitions.iter().map(|partition| &*partition.topic);
-        selection.require_matches(names.clone(), &format!("of mirror {mirror}"))?;
+        let matched = selection.require_matches(names.clone(), &format!("of mirror {mirror}"));
         // What an expression means is settled once: a topic that comes while the command runs was not asked for.
         let chosen = selection.choose(names);
-        if chosen.is_empty() && !stops_all {
+        let finds_nothing = chosen.is_empty() && !stops_all;
+        // The command refuses below. But a failback that was given up may still bring the topic into this mirror.
+        if let Some(command) = command.filter(|_| finds_nothing || matched.is_err()) {
+            Box::pin(command.confirm_failover(session, mirror)).await;
+        }
+        matched?;
+        if finds_nothing {
             return Err(Failure::refused(match selection.is_all() {
                 true => format!("mirror {mirror} has no topic, so there is nothing to fail over"),
                 false => format!("no topic of mirror {mirror} matches"),

@@ -93,7 +93,7 @@ impl Rejoin {
         let status = format!("kagami status {}", session.site().flags());
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
         let command = match &self.drill {
-            Some(drill) if drill.is_all => Command::end_of_drill(drill.id),
+            Some(drill) if drill.is_all => Command::end_of_drill("undo", drill.id),
             _ => Command::new(verb).having_seen(history_seen),
         };
         let mut progress = Progress::begin();

@@ -14,6 +14,9 @@ use protocol::mirror::{CommandNote, ControlMirrorRequest};
 use crate::control::result::{ControlError, refuse};
 
 pub(super) const NAMED_TOPICS: usize = 10;
+/// The remarks of an Add. The check of late requests reads them.
+pub(super) const MAY_CUT: &str = ", may cut records";
+pub(super) const ENDS_DRILL: &str = ", may cut records, ends the drill";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -80,16 +83,18 @@ pub fn done(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
-/// The entry of a failover that had nothing to do. It releases nothing, so the direction of a failback stays.
+/// The entry of a command that had nothing to do. It releases nothing, so the direction of a failback stays.
 pub fn confirmed(
     image: &MetadataImage,
     asker: &Asker,
     at_ms: i64,
     mirror: &str,
     verb: &str,
+    topics: &[&str],
 ) -> Option<MetadataRecord> {
     let command = MirrorCommand {
-        detail: "writable already".to_owned(),
+        detail: "changed nothing".to_owned(),
+        topics: topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
         result: CommandResult::Done,
         released: Some(Vec::new()),
         ..entry(image, asker, at_ms, mirror, verb)?

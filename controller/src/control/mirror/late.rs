@@ -7,7 +7,7 @@ use common::metadata::MetadataImage;
 use common::metadata::commands::{MirrorCommand, UNFENCE};
 use protocol::ErrorCode;
 
-use super::history::{Asker, NAMED_TOPICS};
+use super::history::{Asker, ENDS_DRILL, MAY_CUT, NAMED_TOPICS};
 use super::topics::TopicState;
 use crate::control::result::{ControlError, refuse};
 
@@ -31,7 +31,11 @@ fn releases(entry: &MirrorCommand) -> bool {
 
 /// A plain add does not count, because it must never stop a failover.
 fn copies_again(entry: &MirrorCommand) -> bool {
-    matches!(entry.verb.as_str(), "undo" | "failback" | "switchover") && !releases(entry)
+    match entry.verb.as_str() {
+        "undo" | "failback" | "switchover" => !releases(entry),
+        "add" => entry.detail.ends_with(MAY_CUT),
+        _ => false,
+    }
 }
 
 /// An entry has only its first topics.
@@ -79,7 +83,10 @@ pub fn require_unopposed(
             })
         }
         Change::Release(mirror, topics) => {
-            others.find(|entry| entry.mirror == mirror && copies_again(entry) && may_name(entry, topics))
+            // A drill ends by its timer. That is no decision against a real failover.
+            others
+                .filter(|entry| note.drill_ms != 0 || !entry.detail.ends_with(ENDS_DRILL))
+                .find(|entry| entry.mirror == mirror && copies_again(entry) && may_name(entry, topics))
         }
         Change::Resume(mirror) => others.find(|entry| entry.mirror == mirror && entry.verb == "pause"),
         Change::Delete(mirror) => others.find(|entry| {
@@ -88,8 +95,8 @@ pub fn require_unopposed(
     };
     let Some(entry) = opposing else { return Ok(()) };
     let why = format!(
-        "another command (`{}`) came after this command began, and this request would take it back. Look: `kagami \
-         mirror history`",
+        "another command (`{}`) came after this command began, and this request may take it back. If you still \
+         want this, run the command again. Look: `kagami mirror history`",
         entry.verb
     );
     refuse(ErrorCode::InvalidRequest, why)

@@ -11,7 +11,7 @@ use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::ErrorCode;
 
-use super::history::{self, Accepted, Asker, require_level};
+use super::history::{self, Accepted, Asker, ENDS_DRILL, MAY_CUT, require_level};
 use super::late::{Change, require_unopposed};
 use super::topics::{TopicResults, TopicState};
 use super::validate_mirror_name;
@@ -223,7 +223,25 @@ pub fn confirm_failover(
     name: &str,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     known(image, name)?;
-    Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, verb(asker, &["remove", "failover"]))))
+    let word = verb(asker, &["remove", "failover"]);
+    Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, word, &[])))
+}
+
+/// So does an undo or a failback that finds its topics copied. Both commands take only one mirror.
+fn confirm_copies(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    topics: &[TopicState],
+) -> Option<MetadataRecord> {
+    let note = &asker.note;
+    let is_retry = !note.id.is_nil() && image.commands.iter().any(|entry| entry.id == note.id);
+    if is_retry || !matches!(note.verb.as_str(), "undo" | "failback") {
+        return None;
+    }
+    let mirror = topics.first()?.mirror.as_deref()?;
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    history::confirmed(image, asker, now_ms, mirror, note.verb.as_str(), &names)
 }
 
 /// Completes an Add, or refuses it. `deletes`: the Add may delete records here.
@@ -235,6 +253,9 @@ pub fn after_addition(
     mut decided: ControllerResult<TopicResults>,
 ) -> Result<ControllerResult<TopicResults>, ControlError> {
     if decided.records.is_empty() {
+        if decided.response.iter().all(Result::is_ok) {
+            decided.records.extend(confirm_copies(image, asker, now_ms, topics));
+        }
         return Ok(decided);
     }
     let returns = |name: &str| {
@@ -262,8 +283,11 @@ pub fn after_addition(
         }
         by_mirror.entry(mirror).or_default().push(&topic.name);
     }
-    let verb = verb(asker, &["add", "undo", "failback", "switchover"]);
-    let remark = if deletes { ", may cut records" } else { "" };
+    let (verb, remark) = if asker.note.verb.as_str() == "drill" && !asker.note.ends_drill.is_nil() {
+        ("undo", ENDS_DRILL)
+    } else {
+        (verb(asker, &["add", "undo", "failback", "switchover"]), if deletes { MAY_CUT } else { "" })
+    };
     for mirror in image.mirrors.values() {
         let mut mode = mirror.mode.clone();
         mode.leave_drill(|topic| returning.contains(&topic));

@@ -124,8 +124,8 @@ fn only_a_later_opposing_command_refuses_a_request() {
     fail_over(&mut before, "a", 0).unwrap();
     let (asker, a) = (having_seen(before.commands.newest_number()), named("a"));
     let changes = [Change::Copy(&a), Change::Release("m", &a), Change::Resume("m"), Change::Delete("m")];
-    // The later entry: verb, mirror, topic, whether it releases the topic. Then whether it refuses each change.
-    for (verb, mirror, name, releases, refuses) in [
+    // The later entry: its words, mirror, topic, whether it releases the topic. Then whether it refuses each change.
+    for (words, mirror, name, releases, refuses) in [
         ("failover", "m", "a", false, [true, false, false, false]),
         ("failover", "other", "b", true, [false; 4]),
         ("remove", "m", "a", true, [true, false, false, false]),
@@ -138,15 +138,19 @@ fn only_a_later_opposing_command_refuses_a_request() {
         ("undo", "m", "b", false, [false, false, false, true]),
         ("failback", "m", "a", false, [false, true, false, true]),
         ("add", "m", "a", false, [false, false, false, true]),
+        ("add, may cut records", "m", "a", false, [false, true, false, true]),
+        ("undo, may cut records, ends the drill", "m", "a", false, [false, false, false, true]),
         ("pause", "m", "a", false, [false, false, true, false]),
         ("resume", "m", "a", false, [false; 4]),
     ] {
+        let (verb, remark) = words.split_at(words.find(',').unwrap_or(words.len()));
         for (id, expected) in [(ID, refuses), (asker.note.id, [false; 4])] {
             let mut image = before.clone();
             let command = common::metadata::commands::MirrorCommand {
                 number: image.commands.next_number(),
                 id,
                 verb: verb.into(),
+                detail: remark.into(),
                 mirror: mirror.into(),
                 topics: vec![name.into()],
                 released: Some(Vec::from_iter(releases.then_some(image.topic(name).unwrap().id))),
@@ -154,8 +158,25 @@ fn only_a_later_opposing_command_refuses_a_request() {
             };
             replay(&mut image, vec![MetadataRecord::MirrorCommand { command }]);
             let refused = changes.map(|change| require_unopposed(&image, &asker, change).is_err());
-            assert_eq!(refused, expected, "{verb} {mirror} {name} {id}");
+            assert_eq!(refused, expected, "{words} {mirror} {name} {id}");
         }
+    }
+}
+
+#[test]
+fn an_undo_with_nothing_to_do_stops_a_late_failover() {
+    for (verb, entries) in [("undo", 1), ("failback", 1), ("add", 0)] {
+        let (mut image, a) = (mirrored(2), named("a"));
+        let late = having_seen(image.commands.newest_number());
+        let note = CommandNote { id: ID, verb: verb.into(), ..Default::default() };
+        let asker = Asker { note, ..Asker::default() };
+        for _ in 0..2 {
+            let nothing = ControllerResult::new(Vec::new(), vec![Ok(topic_id(1))]);
+            let records = after_addition(&image, &asker, 6, (&a, true), nothing).unwrap().records;
+            replay(&mut image, records);
+        }
+        assert_eq!(image.commands.iter().count(), entries, "{verb}");
+        assert_eq!(require_unopposed(&image, &late, Change::Release("m", &a)).is_ok(), entries == 0);
     }
 }
 

@@ -71,13 +71,18 @@ async fn cases_09_10_11_15_a_failover_cuts_what_it_has_shown_and_only_what_it_ha
         ("--topic '('", 2, "--topic"),
         ("--all --no-salvage", 2, "--undo"),
         ("--undo", 2, "--yes"),
-        ("--topic absent", 1, "no topic"),
+        ("--topic absent --dry-run", 1, "no topic"),
         ("--all --mirror absent", 1, "no mirror"),
     ];
     for (flags, code, words) in wrong {
         ensure_refused(&stage, &format!("failover --cluster berlin {flags}"), code, words).await?;
     }
     assert_eq!(stage.sites.kagami("mirror history --cluster berlin").await?, history);
+    ensure_refused(&stage, "failover --cluster berlin --topic absent", 1, "no topic").await?;
+    stage
+        .sites
+        .run_until("mirror history --cluster berlin", |told| told.output.contains("changed nothing"))
+        .await?;
     ensure!(stage.berlin.partitions(DR).await?.iter().all(|partition| partition.state == "MIRRORING"));
     ensure!(
         stage.berlin.replica(1, "orders", 0)? == copy && saved(&stage.berlin, 1, "orders", 0)?.is_empty()
