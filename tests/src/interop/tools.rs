@@ -57,7 +57,7 @@ pub async fn librdkafka() -> Result<()> {
         three_brokers: true,
         delays_first_rebalance: true,
         environment: &[("RDK_FULL", "1"), ("SUITE_TIMEOUT", "5400")],
-        passes_at_least: 107,
+        passes_at_least: 109,
     };
     suite.run().await
 }
