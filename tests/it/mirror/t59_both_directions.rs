@@ -22,7 +22,7 @@ async fn a_topic_that_the_other_side_copies_from_here_is_not_added_the_other_way
     let everything = (true, true);
     let (code, message) = pair.source.try_add_allowing(BACK, "orders", Uuid::nil(), everything).await?;
     assert_eq!(code, ErrorCode::InvalidRequest);
-    ensure!(message.contains(MIRROR) && message.contains("kagami mirror failover"), "{message}");
+    ensure!(message.contains(MIRROR) && message.contains("kagami mirror switchover"), "{message}");
     // Nor through a controller, which can compare nothing.
     let controllers = pair.source.cluster.bootstrap_controller();
     let target = ["mirror", "add", "--bootstrap-controller", &controllers, "--mirror", BACK];
@@ -33,7 +33,7 @@ async fn a_topic_that_the_other_side_copies_from_here_is_not_added_the_other_way
     pair.source.write("orders", 0, batch(&["b"])).await?;
     pair.caught_up("orders", 0).await?;
 
-    // What the message says helps.
+    // When the other side has stopped copying, the direction can change.
     pair.here.remove(MIRROR, "orders").await?;
     pair.here.await_partitions(MIRROR, "orders", 1, Wanted::Writable).await?;
     let nothing = (false, false);
