@@ -84,7 +84,9 @@ async fn case_37_nodes_serve_the_metrics_and_log_the_events_of_the_reference() -
     await_sample(&stage.paris, r#"kagami_topic_received_bytes_total{topic="orders"}"#, whole_batches).await?;
     await_sample(&stage.paris, r#"kagami_topic_sent_bytes_total{topic="orders"}"#, whole_batches).await?;
     await_sample(&stage.berlin, r#"kagami_mirror_fetched_bytes_total{mirror="dr"}"#, whole_batches).await?;
-    ensure!(!scrape(&stage.berlin, 1).await?.contains("_total{topic="), "topics are counted by default");
+    // That gauge has a sample for each topic of a coordinator, and for no other topic.
+    let page = scrape(&stage.berlin, 1).await?.replace("kagami_coordinator_partitions_failing{topic=", "");
+    ensure!(!page.contains("{topic="), "topics are counted by default");
     for name in ["kagami_mirror_source_up", "kagami_log_directory_online"] {
         await_sample(&stage.berlin, name, |value| value == 1.0).await?;
     }
