@@ -128,6 +128,7 @@ impl Log {
             log.epochs_from_batches()?;
         }
         if state.clean_shutdown && damaged.is_empty() && log.resume().is_ok() {
+            log.restore_last_offset()?;
             log.recovery_point = log.log_end;
         } else {
             let from = if state.clean_shutdown { log.active().base_offset() } else { log.recovery_point };
@@ -148,7 +149,7 @@ impl Log {
     }
 
     /// After a clean stop.
-    fn resume(&mut self) -> Result<(), LogError> {
+    pub(super) fn resume(&mut self) -> Result<(), LogError> {
         self.log_end = self.active_mut().resume()?;
         self.producers = self.producer_state_at(self.log_end)?;
         Ok(())

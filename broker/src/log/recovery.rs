@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use common::ids::{LeaderEpoch, Offset};
-use protocol::record_batch::{Batch, BatchHeader, HEADER_BYTES, check_crc};
+use protocol::record_batch::{Batch, BatchHeader, HEADER_BYTES, check_crc, set_base_offset};
 
 use super::disk;
 use super::error::LogError;
@@ -22,7 +22,8 @@ pub struct RecoveryReport {
     pub truncated_bytes: u64,
     /// Damage other than a torn end.
     pub corrupt: Vec<CorruptSegment>,
-    /// From here on batches are missing although others follow: a closed segment has lost its end.
+    /// From here on batches are missing although others follow: a closed segment has lost its end, or its last
+    /// batch has wrong offsets.
     pub hole: Option<Offset>,
 }
 
@@ -43,8 +44,8 @@ pub struct CorruptSegment {
 }
 
 impl Log {
-    /// Looks for closed segments that end before the next one begins. Their batches were on disk once: readers get an
-    /// error there, and others must not count on this replica.
+    /// Looks for closed segments that do not end where the next one begins. Their batches were on disk once: readers
+    /// miss them there, and others must not count on this replica.
     pub(super) fn find_holes(&self) -> Result<Option<RecoveryReport>, LogError> {
         let mut report = RecoveryReport::default();
         for (index, segment) in self.segments.iter().enumerate().take(self.segments.len() - 1) {
@@ -54,12 +55,18 @@ impl Log {
                 continue;
             }
             let (end, damage) = segment.end_of_batches()?;
-            if end >= next && damage.is_none() {
+            if end == next && damage.is_none() {
                 continue;
             }
             let reason =
                 damage.unwrap_or_else(|| format!("it ends at offset {end}, the next begins at {next}"));
-            report.hole.get_or_insert(Offset(end));
+            // Offsets that reach into the next segment are wrong, so the hole begins before their batch.
+            let hole = if end > next {
+                LastBatch::of(segment)?.map_or(base_offset, |last| last.previous_end.min(next - 1))
+            } else {
+                end
+            };
+            report.hole.get_or_insert(Offset(hole));
             report.corrupt.push(CorruptSegment {
                 path: segment.path(LOG),
                 position: segment.size_bytes(),
@@ -68,6 +75,37 @@ impl Log {
             });
         }
         Ok((!report.corrupt.is_empty()).then_some(report))
+    }
+
+    /// For a log that has resumed after a clean stop. No CRC covers a base offset, and no successor contradicts the
+    /// last batch. But the stop has noted the log end twice: as the recovery point, and in the name of a snapshot. If
+    /// both agree on a lower end, and the last batch fits into the gap before that end, the batch goes back there.
+    pub(super) fn restore_last_offset(&mut self) -> Result<(), LogError> {
+        let closed_at = self.recovery_point;
+        if self.log_end <= closed_at || self.snapshots.last() != Some(&Offset(closed_at)) {
+            return Ok(());
+        }
+        let Some(LastBatch { position, header, previous_end }) = LastBatch::of(self.active())? else {
+            return Ok(());
+        };
+        let base_offset = closed_at - i64::from(header.last_offset_delta) - 1;
+        // Notes that are only old name the end of an earlier batch, and leave no room for this batch.
+        if base_offset < previous_end {
+            return Ok(());
+        }
+        let (file, path) = (self.active().file()?, self.active().path(LOG));
+        let mut bytes = vec![0; header.size_bytes()];
+        disk::read_at(&file, &path, &mut bytes, position)?;
+        // Then the number of offsets may be what is wrong.
+        if check_crc(&bytes).is_err() {
+            return Ok(());
+        }
+        tracing::error!(event = "storage.damaged", segment = %path.display(), position, found = header.base_offset,
+            base_offset, "the offset of the last batch has risen since the stop: the broker restores the offset");
+        set_base_offset(&mut bytes, base_offset);
+        disk::write_at(&file, || &path, &bytes[..HEADER_BYTES], position)?;
+        disk::sync(&file, &path)?;
+        self.resume()
     }
 
     /// Checks the segments that reach past `from`, and rebuilds those named in `damaged`, whose indexes
@@ -199,6 +237,35 @@ impl Log {
             }
         }
         Ok(())
+    }
+}
+
+struct LastBatch {
+    position: u64,
+    header: BatchHeader,
+    /// Where the batches before it end, or where its segment begins.
+    previous_end: i64,
+}
+
+impl LastBatch {
+    /// Reads all headers of the segment. `None`: the segment is empty, or a header is unreadable.
+    fn of(segment: &Segment) -> Result<Option<LastBatch>, LogError> {
+        if segment.size_bytes() == 0 {
+            return Ok(None);
+        }
+        let mut scanner = segment.scanner(0, SWEEP_BYTES)?;
+        let (mut last, mut previous_end) = (None, segment.base_offset());
+        loop {
+            match scanner.next() {
+                Ok(Some((position, header))) => {
+                    last = Some(LastBatch { position, header, previous_end });
+                    previous_end = header.next_offset();
+                }
+                Ok(None) => return Ok(last),
+                Err(LogError::Corrupt { .. }) => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
     }
 }
 

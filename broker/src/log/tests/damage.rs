@@ -11,7 +11,7 @@ use protocol::record_batch::{batches, check_crc, set_base_offset};
 use uuid::Uuid;
 
 use super::support::*;
-use crate::log::{AppendOrigin, LeaderAppend, Log, LogError, LogPlacement, ReadError};
+use crate::log::{AppendOrigin, LeaderAppend, Log, LogError, LogPlacement, OpenState, ReadError};
 
 const TOPIC: &str = "orders-0";
 /// Base offset, length, leader epoch and magic: what a batch's CRC does not cover.
@@ -87,6 +87,15 @@ impl Stopped {
     fn segments(&self) -> Vec<PathBuf> {
         let is_segment = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "log");
         self.files.keys().filter(is_segment).cloned().collect()
+    }
+
+    /// Flips a high bit in the base offset of the segment's last batch. Returns the true offset.
+    fn raise_last_batch(&self, segment: &Path) -> Offset {
+        let last = batches(&self.files[segment]).map(Result::unwrap).last().unwrap();
+        let mut bytes = self.files[segment].clone();
+        set_base_offset(&mut bytes[last.position..], last.header.base_offset + 256);
+        fs::write(segment, bytes).unwrap();
+        Offset(last.header.base_offset)
     }
 
     /// Every batch of these segments, by base offset.
@@ -342,6 +351,43 @@ fn d03_a_damaged_base_offset_does_not_pass_for_a_gap() {
     let last = segments.last().unwrap();
     let risen = stopped.batches_in(last)[0];
     assert_eq!(with_first_offset(last, risen + 256).read().log_end_offset(), Offset(risen));
+}
+
+#[test]
+fn d03_a_risen_last_batch_gets_its_offset_back_after_a_clean_stop() {
+    let stopped = Stopped::new();
+    let active = stopped.segments().pop().unwrap();
+    stopped.raise_last_batch(&active);
+    let manager = open_one(stopped.directory.path());
+    let log = manager.log(id()).unwrap();
+    assert_eq!(log.read().log_end_offset(), Offset(40));
+    assert_eq!(readable(&log.read()).good, stopped.batches);
+    assert_eq!(fs::read(&active).unwrap(), stopped.files[&active]);
+    assert!(manager.was_clean_shutdown());
+}
+
+#[test]
+fn d03_a_risen_last_batch_of_a_closed_segment_is_a_hole() {
+    let stopped = Stopped::new();
+    let risen = stopped.raise_last_batch(&stopped.segments()[0]);
+    let manager = open_one(stopped.directory.path());
+    let log = manager.log(id()).unwrap();
+    assert_eq!((log.read().hole(), log.read().log_end_offset()), (Some(risen), Offset(40)));
+    assert!(!manager.was_clean_shutdown());
+}
+
+#[test]
+fn d03_a_last_batch_behind_a_true_gap_stays_where_it_is() {
+    let mut test = TestLog::new(config());
+    test.log.append_as_follower(&copied(0, 0, 3), NOW).unwrap();
+    test.restart();
+    test.log.append_as_follower(&copied(20, 0, 3), NOW).unwrap();
+    // First the checkpoint and the snapshot are both old. Then the checkpoint alone is wrong, and then it is right.
+    for noted in [3, 7, 23] {
+        test.reopen(OpenState { recovery_point: Offset(noted), ..clean() });
+        assert_eq!(test.batches(1 << 20), [(0, 2), (20, 22)], "noted {noted}");
+        test.log.close().unwrap();
+    }
 }
 
 /// Somebody has copied a partition's folder, say as a backup.
