@@ -25,15 +25,19 @@ const OFFSET_VERSION_THAT_EXPIRES: i16 = 1;
 const GROUP_VERSION: i16 = 3;
 /// In this version both kinds of values became flexible.
 const FIRST_FLEXIBLE: i16 = 4;
+/// Without the names, and without the metadata. A buffer of the exact size needs a single allocation.
+const OFFSET_KEY_BYTES: usize = 10;
+const OFFSET_VALUE_BYTES: usize = 42;
 
+/// A key borrows its names, because a coordinator reads millions of keys when it loads a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Key {
+pub enum Key<'a> {
     Offset {
-        group: StrBytes,
-        topic: StrBytes,
+        group: &'a str,
+        topic: &'a str,
         partition: i32,
     },
-    Group(StrBytes),
+    Group(&'a str),
     /// A record of another group protocol, by its type.
     Other(i16),
 }
@@ -73,9 +77,12 @@ structure! {
     }
 }
 
-impl Key {
+impl<'a> Key<'a> {
     pub fn encode(&self) -> Result<Bytes, EncodeError> {
-        let mut out = BytesMut::new();
+        let mut out = BytesMut::with_capacity(match self {
+            Key::Offset { group, topic, .. } => OFFSET_KEY_BYTES + group.len() + topic.len(),
+            Key::Group(_) | Key::Other(_) => 0,
+        });
         let mut writer = Writer::new(&mut out, 0, false);
         match self {
             Key::Offset { group, topic, partition } => {
@@ -93,14 +100,14 @@ impl Key {
         Ok(out.freeze())
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Key, DecodeError> {
+    pub fn decode(bytes: &'a [u8]) -> Result<Key<'a>, DecodeError> {
         let mut reader = Reader::over_slice(bytes, 0, false);
         Ok(match reader.i16()? {
             OLD_OFFSET | OFFSET => {
-                let (group, topic) = (reader.string()?, reader.string()?);
+                let (group, topic) = (reader.borrowed_string()?, reader.borrowed_string()?);
                 Key::Offset { group, topic, partition: reader.i32()? }
             }
-            GROUP => Key::Group(reader.string()?),
+            GROUP => Key::Group(reader.borrowed_string()?),
             other => Key::Other(other),
         })
     }
@@ -110,7 +117,8 @@ impl OffsetValue {
     /// `expires_ms`: the client asked for a time of its own.
     pub fn encode(&self, expires_ms: Option<i64>) -> Result<Bytes, EncodeError> {
         let version = if expires_ms.is_some() { OFFSET_VERSION_THAT_EXPIRES } else { OFFSET_VERSION };
-        let mut out = encoded(self, version)?;
+        let mut out =
+            encoded_into(BytesMut::with_capacity(OFFSET_VALUE_BYTES + self.metadata.len()), self, version)?;
         if let Some(expires_ms) = expires_ms {
             out.put_i64(expires_ms);
         }
@@ -138,7 +146,10 @@ impl GroupValue {
 }
 
 fn encoded(value: &impl Field, version: i16) -> Result<BytesMut, EncodeError> {
-    let mut out = BytesMut::new();
+    encoded_into(BytesMut::new(), value, version)
+}
+
+fn encoded_into(mut out: BytesMut, value: &impl Field, version: i16) -> Result<BytesMut, EncodeError> {
     out.put_i16(version);
     value.write(&mut Writer::new(&mut out, version, version >= FIRST_FLEXIBLE))?;
     Ok(out)

@@ -39,6 +39,8 @@ use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
 use common::network::Frame;
 use common::service::{Answer, Call, Node, Service, gate, repeats};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use protocol::api::ApiKey;
 use protocol::{Request, Response};
 
@@ -113,7 +115,7 @@ impl Service for BrokerContext {
                 repeats::remove(&mut request);
                 let response = match gate::admit(call, &mut request) {
                     Ok(admitted) => {
-                        let response = Box::pin(answer(&admitted.call, self, request)).await;
+                        let response = handler(&admitted.call, self, request).await;
                         response.map(|response| admitted.complete(response))
                     }
                     Err(denied) => denied.refuse(call, &request),
@@ -125,6 +127,28 @@ impl Service for BrokerContext {
             }
             Err(error) => error.into(),
         }
+    }
+}
+
+/// The future of `answer` is as large as the largest handler. Consumers send the first three requests all the time, so
+/// these requests allocate and move only what their own handler needs.
+fn handler<'a>(
+    call: &'a Call,
+    broker: &'a BrokerContext,
+    request: Request,
+) -> BoxFuture<'a, Option<Response>> {
+    fn boxed<'a>(
+        handler: impl Future<Output: Into<Response>> + Send + 'a,
+    ) -> BoxFuture<'a, Option<Response>> {
+        Box::pin(handler.map(|response| Some(response.into())))
+    }
+    match request {
+        Request::OffsetCommit(request) => boxed(group::offset_commit::handle(call, broker, request)),
+        Request::Heartbeat(request) => boxed(group::heartbeat::handle(call, broker, request)),
+        Request::ConsumerGroupHeartbeat(request) => {
+            boxed(group::consumer_group_heartbeat::handle(call, broker, request))
+        }
+        other => Box::pin(answer(call, broker, other)),
     }
 }
 

@@ -119,13 +119,13 @@ fn offset_record(
     }
 }
 
-fn offset_key(group: &StrBytes, topic: &StrBytes, partition: i32) -> Option<bytes::Bytes> {
-    Key::Offset { group: group.clone(), topic: topic.clone(), partition }.encode().ok()
+fn offset_key(group: &str, topic: &str, partition: i32) -> Option<bytes::Bytes> {
+    Key::Offset { group, topic, partition }.encode().ok()
 }
 
 /// Deletes an offset that the state holds, so its names fit into a record.
 pub fn tombstone(group: &str, topic: &str, partition: i32) -> Option<CoordinatorRecord> {
-    let key = offset_key(&text(group), &text(topic), partition)?;
+    let key = offset_key(group, topic, partition)?;
     Some(CoordinatorRecord { key, value: None })
 }
 

@@ -308,7 +308,7 @@ pub fn group_record(
     value: Option<&GroupValue>,
 ) -> Result<CoordinatorRecord, protocol::EncodeError> {
     let value = value.map(GroupValue::encode).transpose()?;
-    Ok(CoordinatorRecord { key: Key::Group(text(id)).encode()?, value })
+    Ok(CoordinatorRecord { key: Key::Group(id).encode()?, value })
 }
 
 pub fn refused_join(why: ErrorCode, member_id: &str) -> JoinGroupResponse {

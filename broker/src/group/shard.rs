@@ -115,10 +115,10 @@ impl Shard for GroupShard {
                 let committed = record.value.map(OffsetValue::decode).transpose();
                 match (committed, record.producer) {
                     (Ok(Some(offset)), Some((producer, _))) => {
-                        self.replay_pending(producer, (&group, &topic, partition), offset.into())
+                        self.replay_pending(producer, (group, topic, partition), offset.into())
                     }
                     (Ok(committed), _) => {
-                        self.replay_offset(&group, &topic, partition, committed.map(Committed::from))
+                        self.replay_offset(group, topic, partition, committed.map(Committed::from))
                     }
                     // An offset before this one repeats records. Without any offset a consumer could skip some.
                     (Err(error), _) => {
@@ -128,10 +128,10 @@ impl Shard for GroupShard {
                 }
             }
             Ok(Key::Group(group)) => match record.value.map(GroupValue::decode).transpose() {
-                Ok(value) => self.change(&group, |group| group.classic = value.map(Arc::new)),
+                Ok(value) => self.change(group, |group| group.classic = value.map(Arc::new)),
                 // Its members join again.
                 Err(error) => {
-                    self.change(&group, |group| group.classic = None);
+                    self.change(group, |group| group.classic = None);
                     return Ok(Replayed::LeftOut(format!("group {group}: {error}")));
                 }
             },

@@ -3,13 +3,14 @@
 
 use std::future::Future;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
 use thiserror::Error;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::Instant;
 
 use super::limits::{Limits, Share};
@@ -208,9 +209,11 @@ impl FrameReader {
 
     /// Reads at least one more byte into the head.
     fn poll_head(&mut self, context: &mut Context<'_>, stream: &mut Stream) -> Poll<Result<(), ReadError>> {
-        self.head.reserve(HEAD_BYTES - self.head.len());
-        let mut free = (&mut self.head).limit(HEAD_BYTES);
-        let read = pin!(stream.read_buf(&mut free)).poll(context);
+        // Every second call finds nothing, and most requests are small. So the heap gets only what has arrived.
+        let mut room = [MaybeUninit::uninit(); HEAD_BYTES];
+        let mut room = ReadBuf::uninit(&mut room);
+        let read = Pin::new(stream).poll_read(context, &mut room).map_ok(|()| room.filled().len());
+        self.head.extend_from_slice(room.filled());
         match read {
             Poll::Ready(Ok(0)) if self.head.is_empty() => Poll::Ready(Err(ReadError::Closed)),
             Poll::Ready(Ok(0)) => Poll::Ready(Err(ReadError::Truncated)),

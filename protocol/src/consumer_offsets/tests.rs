@@ -36,9 +36,9 @@ fn group() -> GroupValue {
 /// The bytes are those of Kafka 4.4's `GroupCoordinatorRecordHelpers`.
 #[test]
 fn keys_and_values_have_kafkas_bytes() {
-    let key = Key::Offset { group: "g".into(), topic: "t".into(), partition: 4 };
+    let key = Key::Offset { group: "g", topic: "t", partition: 4 };
     assert_eq!(key.encode().unwrap()[..], *b"\0\x01\0\x01g\0\x01t\0\0\0\x04");
-    assert_eq!(Key::Group("g".into()).encode().unwrap()[..], *b"\0\x02\0\x01g");
+    assert_eq!(Key::Group("g").encode().unwrap()[..], *b"\0\x02\0\x01g");
     let newest = b"\0\x04\0\0\0\0\0\0\0\x07\0\0\0\x03\x02m\0\0\0\0\0\0\0\x09\x01\0\x10\
         \x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01\x01";
     assert_eq!(offset().encode(None).unwrap()[..], newest[..]);
@@ -51,7 +51,7 @@ fn keys_and_values_have_kafkas_bytes() {
 
 #[test]
 fn what_is_written_is_read_again() {
-    for key in [Key::Offset { group: "g".into(), topic: "t".into(), partition: 4 }, Key::Group("g".into())] {
+    for key in [Key::Offset { group: "g", topic: "t", partition: 4 }, Key::Group("g")] {
         assert_eq!(Key::decode(&key.encode().unwrap()), Ok(key));
     }
     assert_eq!(OffsetValue::decode(&offset().encode(None).unwrap()), Ok((offset(), None)));
@@ -63,7 +63,7 @@ fn what_is_written_is_read_again() {
 #[test]
 fn older_and_newer_writers() {
     // The key of old offsets.
-    let key = Key::Offset { group: "g".into(), topic: "t".into(), partition: 4 };
+    let key = Key::Offset { group: "g", topic: "t", partition: 4 };
     assert_eq!(Key::decode(b"\0\0\0\x01g\0\x01t\0\0\0\x04"), Ok(key));
     assert_eq!(Key::decode(b"\0\x08\0\x01g\0\x01m"), Ok(Key::Other(8)));
     let (value, _) = OffsetValue::decode(b"\0\0\0\0\0\0\0\0\0\x07\0\x01m\0\0\0\0\0\0\0\x09").unwrap();

@@ -134,6 +134,11 @@ impl<'a> Reader<'a> {
         self.nullable_string()?.ok_or(DecodeError::Null)
     }
 
+    pub fn borrowed_string(&mut self) -> Result<&'a str, DecodeError> {
+        let range = self.string_range()?.ok_or(DecodeError::Null)?;
+        str::from_utf8(&self.data[range]).map_err(|_| DecodeError::Utf8)
+    }
+
     /// Where nullable bytes lie in the data.
     pub fn nullable_bytes_range(&mut self) -> Result<Option<Range<usize>>, DecodeError> {
         let plain = if self.flexible { 0 } else { self.i32()? };

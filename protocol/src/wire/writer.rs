@@ -79,11 +79,39 @@ impl<'a> Writer<'a> {
         tag: u32,
         write: impl FnOnce(&mut Writer<'_>) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        let mut content = BytesMut::new();
-        write(&mut Writer::new(&mut content, self.version, true))?;
         self.unsigned_varint(tag);
+        // The length of most fields takes one byte. Then the content can stay where it is written.
+        let length_at = self.out.len();
+        self.out.put_u8(0);
+        write(&mut Writer::new(self.out, self.version, true))?;
+        if let Ok(length @ ..0x80) = u8::try_from(self.out.len() - length_at - 1) {
+            self.out[length_at] = length;
+            return Ok(());
+        }
+        let content = self.out[length_at + 1..].to_vec();
+        self.out.truncate(length_at);
         self.unsigned_varint(u32::try_from(content.len()).map_err(|_| EncodeError::TooLong(content.len()))?);
         self.out.put_slice(&content);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tagged_field_has_its_length_in_front() {
+        let lengths: [(usize, &[u8]); 4] =
+            [(0, b"\0"), (127, b"\x7f"), (128, b"\x80\x01"), (300, b"\xac\x02")];
+        for (length, encoded) in lengths {
+            let (mut out, content) = (BytesMut::from("before"), vec![7; length]);
+            let written = Writer::new(&mut out, 0, true).tag(5, |writer| {
+                writer.out.put_slice(&content);
+                Ok(())
+            });
+            assert!(written.is_ok());
+            assert_eq!(out, [b"before\x05", encoded, &content].concat(), "{length}");
+        }
     }
 }

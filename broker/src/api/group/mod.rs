@@ -25,22 +25,17 @@ const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 10;
 /// A request may name a million groups, and each open operation takes memory and a place in a shard's queue.
 const GROUPS_AT_ONCE: usize = 256;
 
-/// `None`: a request that is not about groups.
+/// `None`: a request that is not about groups. Commits and heartbeats go to their handlers directly.
 pub async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option<Response> {
     use Request as R;
     Some(match request {
-        R::OffsetCommit(request) => offset_commit::handle(call, broker, request).await.into(),
         R::OffsetFetch(request) => offset_fetch::handle(call, broker, request).await.into(),
         R::JoinGroup(request) => join_group::handle(call, broker, request).await.into(),
-        R::Heartbeat(request) => heartbeat::handle(call, broker, request).await.into(),
         R::LeaveGroup(request) => leave_group::handle(call, broker, request).await.into(),
         R::SyncGroup(request) => sync_group::handle(call, broker, request).await.into(),
         R::DescribeGroups(request) => describe_groups::handle(call, broker, request).await.into(),
         R::ListGroups(request) => list_groups::handle(call, broker, request).await.into(),
         R::DeleteGroups(request) => delete_groups::handle(call, broker, request).await.into(),
-        R::ConsumerGroupHeartbeat(request) => {
-            consumer_group_heartbeat::handle(call, broker, request).await.into()
-        }
         R::ConsumerGroupDescribe(request) => {
             consumer_group_describe::handle(call, broker, request).await.into()
         }

@@ -206,7 +206,7 @@ fn much_expires_in_steps() {
 /// What other versions of Kafka wrote, or damaged, takes nothing from the rest.
 #[test]
 fn records_that_are_not_understood() {
-    let key = Key::Offset { group: GROUP.into(), topic: "t".into(), partition: 0 }.encode().unwrap();
+    let key = Key::Offset { group: GROUP, topic: "t", partition: 0 }.encode().unwrap();
     let value = OffsetValue { offset: 5, topic_id: topic_id(1).0, ..OffsetValue::default() };
     let record = |key: &[u8], value: &[u8]| CoordinatorRecord {
         key: bytes::Bytes::copy_from_slice(key),

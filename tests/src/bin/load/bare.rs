@@ -1,4 +1,5 @@
-//! A server that only reads a heartbeat and writes the answer. Its CPU time is what this machine takes for the sockets.
+//! A server that only reads a heartbeat or a commit, and writes an empty answer. It shows what this machine takes for
+//! the sockets and the client.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -6,7 +7,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result};
 use protocol::api::ApiKey;
 use protocol::frame::peek_request_header;
-use protocol::messages::{ApiVersionsResponse, HeartbeatResponse};
+use protocol::messages::{ApiVersionsResponse, HeartbeatResponse, OffsetCommitResponse};
 use protocol::{Response, encode_response_frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -58,6 +59,8 @@ async fn answer(socket: TcpStream) -> Result<()> {
         let (header, _) = peek_request_header(&request)?;
         let response: Response = if header.api_key == ApiKey::ApiVersions.code() {
             ApiVersionsResponse::default().into()
+        } else if header.api_key == ApiKey::OffsetCommit.code() {
+            OffsetCommitResponse::default().into()
         } else {
             HeartbeatResponse::default().into()
         };

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use broker::coordinator::locator::partition_for;
+use common::client::{Connection, Dialer};
 use common::names::OFFSETS_TOPIC;
 use futures::future::try_join_all;
 use kagami_tests::client::{Client, topic_name};
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::Run;
+use crate::bare::BareServer;
 use crate::meter::{Meter, growth, resident_bytes};
 use crate::wire::{self, GROUP, RETRY_PAUSE, call, coordinators, unique};
 
@@ -31,6 +33,19 @@ fn commit(group: StrBytes, topic: &str, partitions: i32, offset: i64) -> OffsetC
 pub async fn commits(run: &Run, connections: i32, partitions: i32) -> Result<Value> {
     let topic = &wire::topic(run, partitions).await?;
     let connections = coordinators(run, GROUP, connections).await?;
+    let count = connections.len();
+    let mut figures = commit_over(run, connections, topic, partitions).await?;
+    if partitions == 1 {
+        let bare = BareServer::start().await?;
+        let (dialer, address) = (Dialer::new("load"), bare.address.to_string());
+        let connections = try_join_all((0..count).map(|_| dialer.connect(&address))).await?;
+        let ceiling = commit_over(run, connections, topic, partitions).await?;
+        figures["bare server"] = json!({"per_second": ceiling["per_second"]});
+    }
+    Ok(figures)
+}
+
+async fn commit_over(run: &Run, connections: Vec<Connection>, topic: &str, partitions: i32) -> Result<Value> {
     let meter = &Meter::start(run);
     let workers = connections.into_iter().enumerate().map(|(number, mut connection)| async move {
         let (group, mut offset) = (unique(&format!("commits-{number}")), 0);

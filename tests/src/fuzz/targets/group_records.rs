@@ -28,8 +28,8 @@ impl Target for GroupRecords {
             session_timeout_ms: 9,
             protocols: vec![ClassicProtocol::default()],
         });
-        let offset = Key::Offset { group: "g".into(), topic: "t".into(), partition: 0 };
-        let group = || Key::Group("g".into()).encode();
+        let offset = Key::Offset { group: "g", topic: "t", partition: 0 };
+        let group = || Key::Group("g").encode();
         let records = [
             (offset.encode(), OffsetValue::default().encode(None)),
             (Ok(AppliedCuts::key()), Ok(AppliedCuts { newest_cut_id: 7 }.encode())),

@@ -15,7 +15,7 @@ fn revoking() -> Coordinator {
 /// With an offset for the topic `t`, committed at time 0.
 fn with_offset() -> Coordinator {
     let mut coordinator = Coordinator::new();
-    let key = Key::Offset { group: GROUP.into(), topic: "t".into(), partition: 0 }.encode().unwrap();
+    let key = Key::Offset { group: GROUP, topic: "t", partition: 0 }.encode().unwrap();
     coordinator.leader.log.push(CoordinatorRecord { key, value: OffsetValue::default().encode(None).ok() });
     coordinator.leader.high_watermark += 1;
     coordinator.fail_over();

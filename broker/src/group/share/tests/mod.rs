@@ -203,7 +203,7 @@ fn case_42_only_an_empty_share_group_gets_new_offsets() {
     let (_, question) = coordinator.alter().unwrap().initialize.remove(0);
     assert_eq!((question.state_epoch, question.start_offset, question.only_if_absent), (5, 7, false));
 
-    let key = Key::Offset { group: GROUP.into(), topic: TOPIC.into(), partition: 0 }.encode().unwrap();
+    let key = Key::Offset { group: GROUP, topic: TOPIC, partition: 0 }.encode().unwrap();
     let mut classic =
         Coordinator::new(vec![CoordinatorRecord { key, value: OffsetValue::default().encode(None).ok() }]);
     assert_eq!(classic.alter(), Err(ErrorCode::GroupIdNotFound));
