@@ -10,7 +10,6 @@ use futures::future::BoxFuture;
 use protocol::api::ApiKey;
 use protocol::proto::controller::{ProposeMirrorRequest, ProposeMirrorResponse, ReportMirrorRequest};
 use protocol::{Request, Response};
-use uuid::Uuid;
 
 use crate::log::{BatchMark, LogRange, Unended};
 use crate::metadata::ControllerChannel;
@@ -30,7 +29,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Uniform over its range: for jitter only.
 pub fn random() -> u32 {
-    Uuid::new_v4().as_fields().0
+    fastrand::u32(..)
 }
 
 /// The active controller, as far as mirrors ask it.

@@ -1,6 +1,6 @@
 //! Finds the coordinator of each key, on this broker or on another one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -217,7 +217,7 @@ impl MirrorStateService {
                 let request = Request::WriteMirrorStates(write_request(mirror, &writes));
                 match self.peers.call(broker, request, CALL_TIMEOUT).await {
                     Ok(Response::WriteMirrorStates(answer)) if answer.error_code == 0 => {
-                        writes.iter().map(|write| write_answer(&answer, &write.key)).collect()
+                        write_results(&answer, &writes)
                     }
                     Ok(Response::WriteMirrorStates(answer)) => {
                         writes.iter().map(|_| Err(store_error(answer.error_code))).collect()
@@ -299,19 +299,20 @@ fn write_request(mirror: &str, writes: &[StateWrite]) -> protocol::mirror::Write
     request
 }
 
-fn write_answer(
+fn write_results(
     answer: &protocol::mirror::WriteMirrorStatesResponse,
-    key: &StateKey,
-) -> Result<StateEpoch, StoreError> {
-    let found =
-        answer.topics.iter().flat_map(|topic| &topic.partitions).find(|partition| {
-            partition.partition_index == key.partition && partition.topic_id == key.topic_id.0
-        });
-    match found {
+    writes: &[StateWrite],
+) -> Vec<Result<StateEpoch, StoreError>> {
+    // If a partition is answered twice, its first answer counts.
+    let answered = answer.topics.iter().flat_map(|topic| &topic.partitions).rev();
+    let answered: HashMap<_, _> =
+        answered.map(|found| ((found.topic_id, found.partition_index), found)).collect();
+    let result = |write: &StateWrite| match answered.get(&(write.key.topic_id.0, write.key.partition)) {
         None => Err(StoreError::Unavailable("the answer leaves the partition out".to_owned())),
         Some(partition) if partition.error_code != 0 => Err(store_error(partition.error_code)),
         Some(partition) => Ok(StateEpoch(partition.state_epoch)),
-    }
+    };
+    writes.iter().map(result).collect()
 }
 
 /// What `api/mirror` answers for one partition of ReadMirrorStates.

@@ -250,6 +250,11 @@ impl ManagerTask {
         token: Token,
         reached: impl Fn(&dyn LocalPartition, Token) -> Option<MirrorEvent> + Send + 'static,
     ) {
+        // Most conditions hold already. A failover would start thousands of tasks for them.
+        if let Some(event) = self.deps.partition(id).and_then(|partition| reached(&*partition, token)) {
+            self.replace_watcher(id, None);
+            return self.send(id, event);
+        }
         let deps = self.deps.clone();
         let messages = self.messages.clone();
         let task = spawn_on(&self.runtime, "mirror-watcher", async move {
@@ -267,7 +272,7 @@ impl ManagerTask {
                 }
             }
         });
-        self.replace_watcher(id, task.abort_handle());
+        self.replace_watcher(id, Some(task.abort_handle()));
     }
 
     /// Sends what was gathered.

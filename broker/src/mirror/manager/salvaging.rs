@@ -27,11 +27,16 @@ impl ManagerTask {
             let result = salvage.save(&log, wanted, now_ms).await;
             let _ = messages.send(Message::Event(id, MirrorEvent::Salvaged { token: wanted.token, result }));
         });
-        self.replace_watcher(id, task.abort_handle());
+        self.replace_watcher(id, Some(task.abort_handle()));
     }
 
-    pub(super) fn replace_watcher(&mut self, id: TopicIdPartition, watcher: tokio::task::AbortHandle) {
-        if let Some(earlier) = self.machines.get_mut(&id).and_then(|entry| entry.watcher.replace(watcher)) {
+    pub(super) fn replace_watcher(
+        &mut self,
+        id: TopicIdPartition,
+        watcher: Option<tokio::task::AbortHandle>,
+    ) {
+        let entry = self.machines.get_mut(&id);
+        if let Some(earlier) = entry.and_then(|entry| std::mem::replace(&mut entry.watcher, watcher)) {
             earlier.abort();
         }
     }

@@ -81,6 +81,8 @@ pub(super) struct Fetcher {
     expected: HashMap<TopicIdPartition, Instant>,
     endpoint: Option<Box<dyn LeaderEndpoint>>,
     failures: u32,
+    /// The same for all partitions of one answer. So the partitions that pause together come back in one request.
+    jitter: u64,
 }
 
 impl Fetcher {
@@ -96,6 +98,7 @@ impl Fetcher {
             expected: HashMap::new(),
             endpoint: None,
             failures: 0,
+            jitter: fastrand::u64(..),
         }
     }
 
@@ -272,7 +275,8 @@ impl Fetcher {
         }
         self.session.lost();
         self.endpoint = None;
-        let pause = pause_ms(self.failures, FIRST_PAUSE_MS, self.context.config.backoff_ms, random());
+        let pause =
+            pause_ms(self.failures, FIRST_PAUSE_MS, self.context.config.backoff_ms, fastrand::u64(..));
         self.failures = self.failures.saturating_add(1);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
@@ -280,6 +284,7 @@ impl Fetcher {
     fn apply(&mut self, response: LeaderResponse) {
         // Metadata that came while the fetch was out decides before its answer does.
         self.take_commands();
+        self.jitter = fastrand::u64(..);
         for answered in response.partitions {
             let Some(followed) = self.followed.get_mut(&answered.id) else { continue };
             let Some((epoch, offset)) = followed.asked else { continue };
@@ -303,7 +308,7 @@ impl Fetcher {
 
     pub(super) fn pause(&mut self, id: TopicIdPartition) {
         let Some(followed) = self.followed.get_mut(&id) else { return };
-        let pause = pause_ms(followed.attempt, FIRST_PAUSE_MS, self.context.config.backoff_ms, random());
+        let pause = pause_ms(followed.attempt, FIRST_PAUSE_MS, self.context.config.backoff_ms, self.jitter);
         followed.attempt = followed.attempt.saturating_add(1);
         self.pause_for(id, Duration::from_millis(pause));
     }
@@ -317,9 +322,4 @@ impl Fetcher {
             self.paused += 1;
         }
     }
-}
-
-/// Jitter: any number will do.
-fn random() -> u64 {
-    uuid::Uuid::new_v4().as_u64_pair().0
 }

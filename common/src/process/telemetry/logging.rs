@@ -65,6 +65,10 @@ struct OneLine<W>(W);
 
 impl<W: io::Write> io::Write for OneLine<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        // Nearly every line needs no escape, and a failover writes several lines for each partition.
+        if event.strip_suffix(b"\n").is_some_and(|text| text.iter().all(|byte| matches!(byte, b' '..=b'~'))) {
+            return self.0.write_all(event).map(|()| event.len());
+        }
         let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
         let mut line = String::with_capacity(event.len());
         for letter in text.chars() {
