@@ -105,6 +105,12 @@ impl Session {
         self.cluster.change(request).await.map_err(|error| failure(what, error))
     }
 
+    /// For `map_err` on a change and on its answer. A time-out then says that the change may still happen.
+    pub fn open_end(&self) -> impl Fn(Failure) -> Failure + Send + Sync + use<> {
+        let flags = self.site.flags();
+        move |failure: Failure| failure.may_still_happen(&flags)
+    }
+
     /// One request to the node at `address`.
     pub async fn call_at<R: ApiRequest>(
         &self,

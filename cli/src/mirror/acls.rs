@@ -46,3 +46,21 @@ pub fn as_value(told: &AclReport) -> Value {
     });
     json!({ "obstacle": told.obstacle.as_deref(), "round": round })
 }
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::describe_mirrors::AclRound;
+
+    use super::*;
+
+    #[test]
+    fn case_14_acls_keep_the_fields_of_version_0_1() {
+        let value = as_value(&AclReport { round: Some(AclRound::default()), ..Default::default() });
+        assert!(value.get("obstacle").is_some(), "{value}");
+        let names =
+            "ended_ms_ago copied skipped came_from_here only_here left_for_later to_delete named_to_delete";
+        for name in names.split_whitespace() {
+            assert!(value["round"].get(name).is_some(), "no {name} in {value}");
+        }
+    }
+}

@@ -216,9 +216,8 @@ async fn add_topics(
     });
     let request = AddTopicsToMirrorRequest { topics: topics.collect(), skip_mirrored: true, ..flags };
     let what = format!("mirror {mirror}");
-    let site_flags = session.site().flags();
-    let open_end = |failure: Failure| failure.may_still_happen(&site_flags);
-    let response = session.change(&what, request).await.map_err(open_end)?.response;
+    let open_end = session.open_end();
+    let response = session.change(&what, request).await.map_err(&open_end)?.response;
     check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
         .map_err(open_end)
 }

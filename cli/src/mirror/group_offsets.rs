@@ -139,6 +139,17 @@ mod tests {
     }
 
     #[test]
+    fn case_14_group_offsets_keep_the_fields_of_version_0_1() {
+        let value =
+            as_value(&GroupOffsets { left_alone: vec![GroupLeftAlone::default()], ..Default::default() });
+        let paths = "full_round_began_ms_ago full_round_ended_ms_ago obstacle groups_copied raised_to_log_start \
+            more_left_alone not_waited_for left_alone/0/group left_alone/0/cause left_alone/0/reason";
+        for path in paths.split_whitespace() {
+            assert!(value.pointer(&format!("/{path}")).is_some(), "no {path} in {value}");
+        }
+    }
+
+    #[test]
     fn a_failover_tells_how_far_the_offsets_are_copied() {
         let round = |full_round_began_ms_ago, groups_copied, obstacle: Option<&'static str>| {
             let obstacle = obstacle.map(Into::into);

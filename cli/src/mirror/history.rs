@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use common::metadata::commands::UNFENCE;
+use common::metadata::commands::{self, UNFENCE};
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{
     CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
@@ -299,11 +299,9 @@ pub(super) fn is_reopening(entry: &Entry) -> bool {
     &*entry.told.verb == UNFENCE && !surely_released(&entry.told).is_empty()
 }
 
-/// Whether the command has made topics of its mirror writable. Step 5 of a switchover has the same verb, but releases
-/// nothing.
+/// Whether the command has made topics of its mirror writable.
 pub(super) fn is_release(entry: &Entry) -> bool {
-    matches!(&*entry.told.verb, "failover" | "remove" | "switchover" | "drill")
-        && entry.told.released.as_ref().is_none_or(|released| !released.is_empty())
+    commands::is_release(&entry.told.verb, entry.told.released.as_deref())
 }
 
 /// The command that has made the topic writable last. `None` also if the history cannot tell.

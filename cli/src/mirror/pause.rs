@@ -112,12 +112,23 @@ async fn check_copies(session: &mut Session, mirror: &str) -> Result<bool, Failu
 }
 
 /// A pause without an end may protect records. If that pause gets an end, the controller later resumes without a check.
-async fn check_new_end(session: &mut Session, mirror: &str, length: Option<Duration>) -> Result<(), Failure> {
-    let endless = ControlMirrorRequest { validate_only: true, ..request(mirror, action::PAUSE, None) };
-    if length.is_none() || send(session, endless).await?.changed {
-        return Ok(());
+/// So a pause with an end makes the check of a resume, and has the same condition against a later pause.
+async fn checked_pause(
+    session: &mut Session,
+    mirror: &str,
+    length: Option<Duration>,
+    command: &Command,
+) -> Result<ControlMirrorRequest, Failure> {
+    let mut history_seen = -1;
+    if length.is_some() {
+        history_seen = newest_number(session).await;
+        let endless = ControlMirrorRequest { validate_only: true, ..request(mirror, action::PAUSE, None) };
+        if !send(session, endless).await?.changed {
+            Box::pin(Resumption::count(session, mirror)).await.check(&session.site().flags(), mirror)?;
+        }
     }
-    Box::pin(Resumption::count(session, mirror)).await.check(&session.site().flags(), mirror)
+    let command = command.having_seen(history_seen).note();
+    Ok(ControlMirrorRequest { command, ..request(mirror, action::PAUSE, length) })
 }
 
 pub async fn pause(
@@ -127,8 +138,7 @@ pub async fn pause(
     command: &Command,
 ) -> Result<(), Failure> {
     check_copies(session, mirror).await?;
-    check_new_end(session, mirror, length).await?;
-    let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::PAUSE, length) };
+    let request = checked_pause(session, mirror, length, command).await?;
     send(session, request).await?;
     await_leaders(session, mirror, length, &mut |_| {}).await.map(drop)
 }
@@ -179,8 +189,7 @@ pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> R
 /// `false`: the mirror was not paused.
 async fn send_resume(session: &mut Session, mirror: &str, command: &Command) -> Result<bool, Failure> {
     let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::RESUME, None) };
-    let flags = session.site().flags();
-    Ok(send(session, request).await.map_err(|failure| failure.may_still_happen(&flags))?.changed)
+    Ok(send(session, request).await.map_err(session.open_end())?.changed)
 }
 
 /// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
@@ -200,8 +209,7 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
     let may_copy = check_copies(&mut session, &mirror).await?;
-    check_new_end(&mut session, &mirror, arguments.length).await?;
-    let request = request(&mirror, action::PAUSE, arguments.length);
+    let request = checked_pause(&mut session, &mirror, arguments.length, &Command::new("pause")).await?;
     let response =
         send(&mut session, ControlMirrorRequest { validate_only: arguments.dry_run, ..request }).await?;
     let pause = response.pause.ok_or_else(|| Failure::not_told("the pause"))?;

@@ -14,6 +14,32 @@ pub const KEPT_COMMANDS: usize = 1_000;
 /// The verb of a lifted fence. Its entry names the mirror at the other cluster, and no mirror here.
 pub const UNFENCE: &str = "unfence";
 
+/// The verbs that make topics writable without a fence at the source.
+pub fn is_failover(verb: &str) -> bool {
+    matches!(verb, "failover" | "remove" | "drill")
+}
+
+/// Whether an entry has made topics of its mirror writable. Step 5 of a switchover has the same verb as the take-over,
+/// but releases nothing.
+pub fn is_release<T>(verb: &str, released: Option<&[T]>) -> bool {
+    (is_failover(verb) || verb == "switchover") && released.is_none_or(|released| !released.is_empty())
+}
+
+/// What the verb of an entry does not tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Effect {
+    #[default]
+    Plain,
+    /// The command has found the mirror paused, or its topics as the command wants them.
+    Confirms,
+    /// An Add that may cut records.
+    MayCut,
+    /// The Add with which a drill ends itself. It may cut records too.
+    EndsDrill,
+}
+
+codes!(Effect { 0 Plain, 1 Confirms, 2 MayCut, 3 EndsDrill });
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandResult {
     /// The change is committed, and the brokers do the rest. The client has not told the end.
@@ -61,6 +87,9 @@ pub struct MirrorCommand {
     /// All topics that the command has made writable, unless a later command of the mirror has done so again.
     /// `None`: the entry does not tell.
     pub released: Option<Vec<TopicId>>,
+    pub effect: Effect,
+    /// The cluster for which a fence was set or lifted. Empty in all other entries.
+    pub peer_cluster_id: String,
 }
 
 fields!(MirrorCommand {
@@ -78,7 +107,9 @@ fields!(MirrorCommand {
     took_ms,
     missing,
     report,
-    @2 released
+    @2 released,
+    @2 effect,
+    @2 peer_cluster_id
 });
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -102,16 +133,37 @@ impl Commands {
     /// How long the newest completed failover took. A drill counts.
     pub fn last_failover_ms(&self, mirror: &str) -> Option<i64> {
         let done = self.iter().rev().filter(|of| of.mirror == mirror && of.result == CommandResult::Done);
-        done.filter(|of| matches!(&*of.verb, "failover" | "remove" | "drill")).find_map(|of| of.took_ms)
+        done.filter(|of| is_failover(&of.verb)).find_map(|of| of.took_ms)
     }
 
     /// Cannot fail, so the history never refuses the batch of a failover.
     pub(super) fn set(&mut self, command: &MirrorCommand) {
         self.forget_releases_before(command);
+        if let Some(number) = self.repeated_by(command) {
+            self.0.remove(&number);
+        }
         self.0.insert(command.number, Arc::new(command.clone()));
         if self.0.len() > KEPT_COMMANDS {
             self.0 = self.0.without_min().1;
         }
+    }
+
+    /// The entry that says the same as `newer`, with no real change of the mirror between them. `newer` replaces that
+    /// entry, so a script in a loop does not push out the releases. `newer` stops the same late requests.
+    fn repeated_by(&self, newer: &MirrorCommand) -> Option<i64> {
+        if newer.effect != Effect::Confirms {
+            return None;
+        }
+        let is_same = |older: &MirrorCommand| {
+            (&older.verb, &older.principal, &older.detail, &older.topics)
+                == (&newer.verb, &newer.principal, &newer.detail, &newer.topics)
+        };
+        self.iter()
+            .rev()
+            .filter(|older| older.number < newer.number && older.mirror == newer.mirror)
+            .take_while(|older| older.effect == Effect::Confirms)
+            .find(|older| is_same(older))
+            .map(|older| older.number)
     }
 
     /// Only the last release of a topic counts. So daily drills of many topics do not fill the image.
@@ -122,6 +174,7 @@ impl Commands {
         }
         let older = self.iter().filter(|older| older.number < newer.number && older.mirror == newer.mirror);
         let older = older.filter(|older| (older.verb == UNFENCE) == (newer.verb == UNFENCE));
+        let older = older.filter(|older| older.peer_cluster_id == newer.peer_cluster_id);
         let outdated = older.filter(|older| older.released.iter().flatten().any(|id| again.contains(id)));
         let outdated: Vec<MirrorCommand> = outdated.cloned().collect();
         for mut older in outdated {
@@ -150,5 +203,24 @@ mod tests {
         }
         let kept = Vec::from_iter(commands.iter().map(|command| command.released.clone()));
         assert_eq!(kept, [ids(&[1]), ids(&[2]), ids(&[2, 3])]);
+    }
+
+    #[test]
+    fn a_confirmation_replaces_only_its_own_repetition() {
+        let mut commands = Commands::default();
+        for (mirror, verb, principal, effect) in [
+            ("dr", "pause", "job", Effect::Confirms),
+            ("dr", "pause", "job", Effect::Plain),
+            ("dr", "pause", "job", Effect::Confirms),
+            ("dr", "pause", "anna", Effect::Confirms),
+            ("dr", "undo", "job", Effect::Confirms),
+            ("other", "pause", "job", Effect::Plain),
+            ("dr", "pause", "job", Effect::Confirms),
+        ] {
+            let (mirror, verb, principal) = (mirror.to_owned(), verb.to_owned(), principal.to_owned());
+            let number = commands.next_number();
+            commands.set(&MirrorCommand { number, mirror, verb, principal, effect, ..Default::default() });
+        }
+        assert_eq!(Vec::from_iter(commands.iter().map(|command| command.number)), [1, 2, 4, 5, 6, 7]);
     }
 }

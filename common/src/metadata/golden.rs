@@ -14,7 +14,7 @@ use crate::mirror_state::SourceGone;
 use crate::security::acl::{Acl, Operation, Origin, Resource};
 use crate::security::sasl::ScramHash;
 
-use super::commands::CommandResult;
+use super::commands::{CommandResult, Effect};
 use super::features::{KnownLevels, METADATA_LEVEL};
 use super::fields::{NeedsLevel, Reader, Writer};
 use super::mirror_mode::{Drill, Pause};
@@ -202,6 +202,8 @@ fn samples() -> Vec<MetadataRecord> {
                 missing: "missing".into(),
                 report: "report".into(),
                 released: Some(vec![TopicId(Uuid::from_bytes([0x66; 16]))]),
+                effect: Effect::EndsDrill,
+                peer_cluster_id: "peer".into(),
             },
         },
         R::MirrorMode {

@@ -118,5 +118,7 @@ structure! {
         /// All topics that this command was the last of its mirror to make writable, as far as they exist and the
         /// client may see them. Null: the entry does not tell.
         0 => released: Option<Vec<StrBytes>>,
+        /// The cluster for which a fence was set or lifted. Empty in all other entries.
+        1 => peer_cluster_id: StrBytes,
     }
 }

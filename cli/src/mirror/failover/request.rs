@@ -43,15 +43,14 @@ pub async fn remove(
     if left.is_empty() && !stops_patterns {
         Box::pin(command.confirm_failover(session, mirror)).await;
     }
-    let flags = session.site().flags();
-    let open_end = |failure: Failure| failure.may_still_happen(&flags);
+    let open_end = session.open_end();
     while !left.is_empty() || stops_patterns {
         let topic =
             |(name, id): (&String, &Uuid)| TopicState { topic_id: *id, topic_name: TopicName(text(name)) };
         let topics = left.iter().map(topic).collect();
         let request =
             RemoveTopicsFromMirrorRequest { mirror_name: text(mirror), topics, all, command: command.note() };
-        let response = session.change(&what, request).await.map_err(open_end)?.response;
+        let response = session.change(&what, request).await.map_err(&open_end)?.response;
         match check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics) {
             // One topic that is stopped already refuses the whole call, and another command, or this one's
             // unanswered first try, may have stopped it: the rest is still to be done.

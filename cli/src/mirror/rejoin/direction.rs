@@ -18,13 +18,14 @@ use crate::{output, words};
 /// What one cluster has copied from the other cluster.
 #[derive(Default)]
 pub struct Past {
+    other_cluster_id: String,
     pub mirrors: Vec<MirrorLook>,
     releases: Vec<HistoryEntry>,
     /// The releases of deleted mirrors. The history does not tell their sources.
     of_deleted: Vec<HistoryEntry>,
     /// The permanent fences that were lifted by force. They count with and without a mirror.
     reopenings: Vec<HistoryEntry>,
-    /// The fences that switchovers have set here.
+    /// The fences that switchovers have set here for the other cluster.
     fences: Vec<HistoryEntry>,
 }
 
@@ -55,7 +56,7 @@ fn writable(look: &MirrorLook) -> BTreeSet<&str> {
 
 impl Past {
     async fn without_history(session: &mut Session, other_cluster_id: &str) -> Result<Past, Failure> {
-        let mut past = Past::default();
+        let mut past = Past { other_cluster_id: other_cluster_id.to_owned(), ..Past::default() };
         for mirror in list_mirrors(session).await? {
             if mirror.source_cluster_id.as_deref() == Some(other_cluster_id) {
                 past.mirrors.push(look_at(session, &mirror.mirror_name, NO_CUTS).await?);
@@ -94,7 +95,7 @@ impl Past {
             let mirror = entry.told.mirror_name.to_string();
             if &*entry.told.verb == "delete" {
                 deleted.insert(mirror);
-            } else if &*entry.told.verb == "fence" {
+            } else if &*entry.told.verb == "fence" && self.is_for_other(&entry.told) {
                 self.fences.push(entry.told);
             } else if history::is_reopening(&entry) {
                 self.reopenings.push(entry.told);
@@ -112,11 +113,16 @@ impl Past {
         times_of(&self.releases, topics)
     }
 
-    /// The reopenings whose fence was for `copy`. An entry names only the mirror at the other cluster, and a fence
-    /// for a third cluster says nothing about `copy`.
+    /// A fence for a third cluster says nothing about the other cluster, even if both mirrors have the same name.
+    fn is_for_other(&self, told: &HistoryEntry) -> bool {
+        told.peer_cluster_id.as_str() == self.other_cluster_id
+    }
+
+    /// The reopenings whose fence was for a mirror of `copy`, which is the other cluster.
     fn reopenings_against(&self, copy: &Past) -> Vec<&HistoryEntry> {
         let is_of_copy = |told: &&HistoryEntry| {
-            copy.mirrors.iter().any(|look| *look.head.mirror_name == *told.mirror_name)
+            self.is_for_other(told)
+                && copy.mirrors.iter().any(|look| *look.head.mirror_name == *told.mirror_name)
         };
         self.reopenings.iter().filter(is_of_copy).collect()
     }
@@ -412,21 +418,39 @@ mod tests {
     }
 
     #[test]
+    fn a_fence_for_a_third_cluster_is_no_new_fence() {
+        let fence = |peer: &str| {
+            Entry::from(HistoryEntry {
+                verb: text("fence"),
+                peer_cluster_id: text(peer),
+                ..Default::default()
+            })
+        };
+        let mut paris = Past { other_cluster_id: "berlin".to_owned(), ..Past::default() };
+        paris.take_history(vec![fence("rome"), fence("berlin")]);
+        assert_eq!(Vec::from_iter(paris.fences.iter().map(|told| told.peer_cluster_id.as_str())), ["berlin"]);
+    }
+
+    #[test]
     fn a_reopening_counts_only_against_the_cluster_of_its_fence() {
         let topics = BTreeSet::from(["t".to_owned()]);
-        for (mirror, unfence, counts) in
-            [("dr", "7 unfence t", true), ("other", "7 unfence t", false), ("dr", "7 unfence u", false)]
-        {
+        for (mirror, peer, unfence, counts) in [
+            ("dr", "berlin", "7 unfence t", true),
+            ("dr", "rome", "7 unfence t", false),
+            ("other", "berlin", "7 unfence t", false),
+            ("dr", "berlin", "7 unfence u", false),
+        ] {
             let partition =
                 DescribedPartition { topic: "t".to_owned(), writable: true, ..Default::default() };
             let mut look = MirrorLook { partitions: vec![partition], head: Default::default(), at_ms: 0 };
             look.head.mirror_name = text(mirror);
             let release = HistoryEntry { at_ms: 5, released: Some(vec![text("t")]), ..Default::default() };
             let berlin = Past { mirrors: vec![look], releases: vec![release], ..Past::default() };
-            let paris = past(&[unfence], true);
+            let mut paris = Past { other_cluster_id: "berlin".to_owned(), ..past(&[unfence], true) };
+            paris.reopenings[0].peer_cluster_id = text(peer);
             let objections = taken_over_here(&berlin, &paris, &topics, |_| true);
-            assert_eq!(objections.later_here.is_empty(), counts, "{mirror} {unfence}");
-            assert_eq!(paris.reopened(&berlin).contains("t"), counts, "{mirror} {unfence}");
+            assert_eq!(objections.later_here.is_empty(), counts, "{mirror} {peer} {unfence}");
+            assert_eq!(paris.reopened(&berlin).contains("t"), counts, "{mirror} {peer} {unfence}");
         }
     }
 

@@ -143,9 +143,8 @@ impl Rejoin {
             ..Default::default()
         };
         let what = format!("mirror {}", self.mirror);
-        let flags = session.site().flags();
-        let open_end = |failure: Failure| failure.may_still_happen(&flags);
-        let response = session.change(&what, request).await.map_err(open_end)?.response;
+        let open_end = session.open_end();
+        let response = session.change(&what, request).await.map_err(&open_end)?.response;
         check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
             .map_err(open_end)?;
         let (standing, partitions) =

@@ -157,5 +157,6 @@ fn entry(call: &Call, image: &MetadataImage, command: &MirrorCommand) -> History
         missing: text(&command.missing),
         report: text(&command.report),
         released: command.released.as_ref().map(|ids| ids.iter().filter_map(seen_name).collect()),
+        peer_cluster_id: text(&command.peer_cluster_id),
     }
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use common::ids::{LeaderEpoch, TopicId};
+use common::metadata::commands::UNFENCE;
 use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_drill;
@@ -67,12 +68,12 @@ pub fn with_history(
     mut records: Vec<MetadataRecord>,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     let mirror = request.mirror_name.as_str();
-    let detail = format!("switchover to {}", request.peer_name.as_str());
     let entry = match request.action {
         _ if records.is_empty() => return Ok(records),
-        FenceAction::Set => history::done(image, asker, wall_ms, mirror, "fence", detail),
+        FenceAction::Set => history::of_fence(image, asker, wall_ms, request, "fence", None),
         FenceAction::Lift => {
-            history::unfenced(image, asker, wall_ms, mirror, &detail, taken_back(image, asker, request))
+            let released = taken_back(image, asker, request);
+            history::of_fence(image, asker, wall_ms, request, UNFENCE, Some(released))
         }
         FenceAction::TakeOver => {
             let state = |asked: &TopicToFence| TopicState {

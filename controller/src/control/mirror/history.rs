@@ -4,19 +4,16 @@
 use std::collections::BTreeMap;
 
 use common::ids::TopicId;
-use common::metadata::commands::{CommandResult, MirrorCommand, UNFENCE};
+use common::metadata::commands::{CommandResult, Effect, MirrorCommand};
 use common::metadata::mirror_mode::OPERATIONS_LEVEL;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::ErrorCode;
-use protocol::mirror::{CommandNote, ControlMirrorRequest};
+use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 
 use crate::control::result::{ControlError, refuse};
 
 pub(super) const NAMED_TOPICS: usize = 10;
-/// The remarks of an Add. The check of late requests reads them.
-pub(super) const MAY_CUT: &str = ", may cut records";
-pub(super) const ENDS_DRILL: &str = ", may cut records, ends the drill";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -83,6 +80,20 @@ pub fn done(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
+/// A repeated pause leaves an entry too, which stops a resume that is still on its way.
+pub fn paused(
+    image: &MetadataImage,
+    asker: &Asker,
+    at_ms: i64,
+    mirror: &str,
+    detail: String,
+    effect: Effect,
+) -> Option<MetadataRecord> {
+    let entry = entry(image, asker, at_ms, mirror, "pause")?;
+    let command = MirrorCommand { detail, effect, result: CommandResult::Done, ..entry };
+    Some(MetadataRecord::MirrorCommand { command })
+}
+
 /// The entry of a command that had nothing to do. It releases nothing, so the direction of a failback stays.
 pub fn confirmed(
     image: &MetadataImage,
@@ -97,28 +108,31 @@ pub fn confirmed(
         topics: topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
         result: CommandResult::Done,
         released: Some(Vec::new()),
+        effect: Effect::Confirms,
         ..entry(image, asker, at_ms, mirror, verb)?
     };
     Some(MetadataRecord::MirrorCommand { command })
 }
 
-/// The entry of a lifted fence. `released` has the topics whose writes the lifting takes back from the copy.
-pub fn unfenced(
+/// The entry of a fence that was set or lifted. `released` has the topics whose writes a lifting takes back from the
+/// copy.
+pub fn of_fence(
     image: &MetadataImage,
     asker: &Asker,
     at_ms: i64,
-    mirror: &str,
-    detail: &str,
-    released: Vec<TopicId>,
+    request: &AlterFenceRequest,
+    verb: &str,
+    released: Option<Vec<TopicId>>,
 ) -> Option<MetadataRecord> {
-    let topics = released.iter().filter_map(|id| image.topic_by_id(*id));
+    let topics = released.iter().flatten().filter_map(|id| image.topic_by_id(*id));
     let topics = topics.take(NAMED_TOPICS).map(|topic| line(&topic.name)).collect();
     let command = MirrorCommand {
-        detail: line(detail),
+        detail: line(&format!("switchover to {}", request.peer_name.as_str())),
         result: CommandResult::Done,
         topics,
-        released: Some(released),
-        ..entry(image, asker, at_ms, mirror, UNFENCE)?
+        released,
+        peer_cluster_id: line(request.peer_cluster_id.as_str()),
+        ..entry(image, asker, at_ms, request.mirror_name.as_str(), verb)?
     };
     Some(MetadataRecord::MirrorCommand { command })
 }
@@ -130,6 +144,7 @@ pub struct Accepted<'a> {
     pub topics: Vec<&'a str>,
     /// The topics that the change makes writable. The direction of a failback rests on this list.
     pub released: Vec<TopicId>,
+    pub effect: Effect,
     pub remark: &'a str,
 }
 
@@ -144,6 +159,7 @@ pub fn accepted(
         detail: format!("{count} topic{}{}", if count == 1 { "" } else { "s" }, change.remark),
         topics: change.topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
         released: Some(change.released.clone()),
+        effect: change.effect,
         ..entry(image, asker, at_ms, change.mirror, change.verb)?
     };
     Some(MetadataRecord::MirrorCommand { command })

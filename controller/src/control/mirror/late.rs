@@ -4,10 +4,10 @@ use std::collections::HashSet;
 
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
-use common::metadata::commands::{MirrorCommand, UNFENCE};
+use common::metadata::commands::{Effect, MirrorCommand, UNFENCE, is_failover, is_release};
 use protocol::ErrorCode;
 
-use super::history::{Asker, ENDS_DRILL, MAY_CUT, NAMED_TOPICS};
+use super::history::{Asker, NAMED_TOPICS};
 use super::topics::TopicState;
 use crate::control::result::{ControlError, refuse};
 
@@ -16,24 +16,21 @@ use crate::control::result::{ControlError, refuse};
 pub enum Change<'a> {
     Copy(&'a [TopicState]),
     Release(&'a str, &'a [TopicState]),
+    /// Also a pause that brings the end of the running pause forward.
     Resume(&'a str),
     Delete(&'a str),
 }
 
-/// A switchover has the same verb at both clusters. Only its take-over releases topics.
+/// A failover counts even if it had nothing to do.
 fn releases(entry: &MirrorCommand) -> bool {
-    match entry.verb.as_str() {
-        "failover" | "remove" | "drill" => true,
-        "switchover" => entry.released.as_ref().is_none_or(|released| !released.is_empty()),
-        _ => false,
-    }
+    is_failover(&entry.verb) || is_release(&entry.verb, entry.released.as_deref())
 }
 
 /// A plain add does not count, because it must never stop a failover.
 fn copies_again(entry: &MirrorCommand) -> bool {
     match entry.verb.as_str() {
         "undo" | "failback" | "switchover" => !releases(entry),
-        "add" => entry.detail.ends_with(MAY_CUT),
+        "add" => entry.effect == Effect::MayCut,
         _ => false,
     }
 }
@@ -85,7 +82,7 @@ pub fn require_unopposed(
         Change::Release(mirror, topics) => {
             // A drill ends by its timer. That is no decision against a real failover.
             others
-                .filter(|entry| note.drill_ms != 0 || !entry.detail.ends_with(ENDS_DRILL))
+                .filter(|entry| note.drill_ms != 0 || entry.effect != Effect::EndsDrill)
                 .find(|entry| entry.mirror == mirror && copies_again(entry) && may_name(entry, topics))
         }
         Change::Resume(mirror) => others.find(|entry| entry.mirror == mirror && entry.verb == "pause"),

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
+use common::metadata::commands::Effect;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::ErrorCode;
 
-use super::history::{self, Accepted, Asker, ENDS_DRILL, MAY_CUT, require_level};
+use super::history::{self, Accepted, Asker, require_level};
 use super::late::{Change, require_unopposed};
 use super::topics::{TopicResults, TopicState};
 use super::validate_mirror_name;
@@ -108,11 +109,16 @@ pub fn pause(
         since_ms: mirror.mode.pause.map_or(now_ms, |pause| pause.since_ms.min(now_ms)),
         until_ms: duration_ms.map(|ms| end_of(now_ms, ms)).transpose()?,
     };
+    // The timer resumes without a check, so an earlier end takes a pause back as a resume does.
+    let end_ms = |pause: Pause| pause.until_ms.unwrap_or(i64::MAX);
+    if mirror.mode.pause.is_some_and(|running| end_ms(pause) < end_ms(running)) {
+        require_unopposed(image, asker, Change::Resume(name))?;
+    }
     let mut records =
         Vec::from_iter(changed(mirror, MirrorMode { pause: Some(pause), ..mirror.mode.clone() }));
-    // A repeated pause leaves an entry too, which stops a resume that is still on its way.
+    let effect = if mirror.mode.pause.is_some() { Effect::Confirms } else { Effect::Plain };
     let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
-    records.extend(history::done(image, asker, now_ms, name, "pause", length.unwrap_or_default()));
+    records.extend(history::paused(image, asker, now_ms, name, length.unwrap_or_default(), effect));
     Ok(ControllerResult::new(records, pause))
 }
 
@@ -209,7 +215,7 @@ pub fn after_removal(
             existing().filter(|topic| is_copied(topic, name) || image.drilled_by(topic) == Some(name));
         let released = released.map(|topic| topic.id).collect();
         let topics = topics.iter().map(|topic| topic.name.as_str()).collect();
-        let change = Accepted { mirror: name, verb: word, topics, released, remark };
+        let change = Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
         decided.records.extend(history::accepted(image, asker, now_ms, &change));
     }
     Ok(decided)
@@ -283,10 +289,13 @@ pub fn after_addition(
         }
         by_mirror.entry(mirror).or_default().push(&topic.name);
     }
-    let (verb, remark) = if asker.note.verb.as_str() == "drill" && !asker.note.ends_drill.is_nil() {
-        ("undo", ENDS_DRILL)
+    let verb = verb(asker, &["add", "undo", "failback", "switchover"]);
+    let (verb, effect, remark) = if asker.note.verb.as_str() == "drill" && !asker.note.ends_drill.is_nil() {
+        ("undo", Effect::EndsDrill, ", may cut records, ends the drill")
+    } else if deletes {
+        (verb, Effect::MayCut, ", may cut records")
     } else {
-        (verb(asker, &["add", "undo", "failback", "switchover"]), if deletes { MAY_CUT } else { "" })
+        (verb, Effect::Plain, "")
     };
     for mirror in image.mirrors.values() {
         let mut mode = mirror.mode.clone();
@@ -294,7 +303,8 @@ pub fn after_addition(
         if let Some(topics) = by_mirror.remove(&*mirror.name) {
             require_no_pause(mirror)?;
             mode.patterns_stopped &= topics.iter().all(|name| returns(name).is_none());
-            let change = Accepted { mirror: &mirror.name, verb, topics, released: Vec::new(), remark };
+            let change =
+                Accepted { mirror: &mirror.name, verb, topics, released: Vec::new(), effect, remark };
             decided.records.extend(history::accepted(image, asker, now_ms, &change));
         }
         decided.records.extend(changed(mirror, mode));

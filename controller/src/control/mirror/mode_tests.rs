@@ -144,13 +144,18 @@ fn only_a_later_opposing_command_refuses_a_request() {
         ("resume", "m", "a", false, [false; 4]),
     ] {
         let (verb, remark) = words.split_at(words.find(',').unwrap_or(words.len()));
+        let effect = match remark {
+            "" => Effect::Plain,
+            ", may cut records" => Effect::MayCut,
+            _ => Effect::EndsDrill,
+        };
         for (id, expected) in [(ID, refuses), (asker.note.id, [false; 4])] {
             let mut image = before.clone();
             let command = common::metadata::commands::MirrorCommand {
                 number: image.commands.next_number(),
                 id,
                 verb: verb.into(),
-                detail: remark.into(),
+                effect,
                 mirror: mirror.into(),
                 topics: vec![name.into()],
                 released: Some(Vec::from_iter(releases.then_some(image.topic(name).unwrap().id))),
@@ -190,6 +195,39 @@ fn a_repeated_pause_stops_a_late_resume() {
     let newest = image.commands.newest_number();
     assert!(resume(&image, &having_seen(newest - 1), 6, "m").is_err());
     assert!(!resume(&image, &having_seen(newest), 6, "m").unwrap().is_empty());
+}
+
+#[test]
+fn a_late_pause_does_not_bring_the_end_of_a_later_pause_forward() {
+    for (later_ms, late_ms, passes) in [
+        (None, Some(1_000), false),
+        (Some(9_000), Some(1_000), false),
+        (Some(1_000), Some(9_000), true),
+        (Some(1_000), None, true),
+        (None, None, true),
+    ] {
+        let mut image = mirrored(2);
+        let late = having_seen(image.commands.newest_number());
+        let records = pause(&image, &Asker::default(), 5, "m", later_ms).unwrap().records;
+        replay(&mut image, records);
+        assert_eq!(pause(&image, &late, 6, "m", late_ms).is_ok(), passes, "{later_ms:?} {late_ms:?}");
+        assert!(pause(&image, &having_seen(image.commands.newest_number()), 6, "m", late_ms).is_ok());
+    }
+}
+
+#[test]
+fn repeated_commands_do_not_push_a_failover_out_of_the_history() {
+    let mut image = mirrored(2);
+    fail_over(&mut image, "a", 0).unwrap();
+    for now_ms in (10..).take(KEPT_COMMANDS) {
+        let mut records = pause(&image, &Asker::default(), now_ms, "m", Some(60_000)).unwrap().records;
+        records.extend(confirm_failover(&image, &Asker::default(), now_ms, "m").unwrap());
+        history::renumber(&image, &mut records);
+        replay(&mut image, records);
+    }
+    let verbs = Vec::from_iter(image.commands.iter().map(|entry| entry.verb.as_str()));
+    assert_eq!(verbs, ["remove", "pause", "pause", "remove"]);
+    assert_eq!(snapshot::read(&snapshot::write(&image)).unwrap(), image);
 }
 
 #[test]
@@ -443,5 +481,6 @@ fn a_lifted_fence_is_a_change_of_sides_only_if_the_copy_may_have_taken_over() {
         replay(&mut image, records);
         let counts = Vec::from_iter(image.commands.iter().map(|entry| entry.released.as_ref().map(Vec::len)));
         assert_eq!(counts, [Some(1), Some(count)], "{stage:?} {verb}");
+        assert_eq!(image.commands.iter().next_back().unwrap().peer_cluster_id, "source");
     }
 }
