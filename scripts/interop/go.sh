@@ -7,7 +7,8 @@ program=$INTEROP_DIR/$1; shift
 suites=${SUITE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kafka-suites}
 export GOMODCACHE=$suites/gomod GOCACHE=$suites/gocache GOFLAGS=-mod=mod
 build() {
-  cp "$program" "$1" && cd "$1" && go mod init program && go get github.com/twmb/franz-go@v1.22.3 && go build
+  cp "$program" "$1" && cd "$1" && go mod init program &&
+    go get github.com/twmb/franz-go@v1.22.3 github.com/twmb/franz-go/pkg/kadm@v1.20.0 && go build
 }
 built=go-$(cksum <"$program" | cut -d' ' -f1)
 once "$built" build

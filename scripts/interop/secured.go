@@ -1,18 +1,21 @@
-// The round trips of README.md with franz-go. The arguments are the files.
+// The round trips and the ACL jobs of README.md with franz-go. The arguments are the files.
 package main
 
 import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"math/rand"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
@@ -91,12 +94,60 @@ func roundTrips(job map[string]string) error {
 	return nil
 }
 
+func acls(job map[string]string) error {
+	admin, forever := kadm.NewClient(must(kgo.NewClient(options(job)...))), context.Background()
+	defer admin.Close()
+	principal, topic := job["job.principal"], job["job.topic"]
+	both := kadm.NewACLs().Allow(principal).AllowHosts("*").Topics(topic).
+		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead, kadm.OpWrite)
+	var named []string
+	var failures []error
+	name := func(parts ...any) { named = append(named, fmt.Sprint(parts)) }
+	switch job["job.acl"] {
+	case "create":
+		for _, acl := range must(admin.CreateACLs(forever, both)) {
+			failures = append(failures, acl.Err)
+			name(acl.Permission, acl.Principal, acl.Host, acl.Operation, acl.Name)
+		}
+	case "describe":
+		for _, filter := range must(admin.DescribeACLs(forever, both)) {
+			failures = append(failures, filter.Err)
+			for _, acl := range filter.Described {
+				name(acl.Permission, acl.Principal, acl.Host, acl.Operation, acl.Name)
+			}
+		}
+	case "delete":
+		for _, filter := range must(admin.DeleteACLs(forever, both)) {
+			failures = append(failures, filter.Err)
+			for _, acl := range filter.Deleted {
+				failures = append(failures, acl.Err)
+				name(acl.Permission, acl.Principal, acl.Host, acl.Operation, acl.Name)
+			}
+		}
+	}
+	if err := errors.Join(failures...); err != nil {
+		return err
+	}
+	slices.Sort(named)
+	if fmt.Sprint(named) != fmt.Sprintf("[[ALLOW %[1]s * READ %[2]s] [ALLOW %[1]s * WRITE %[2]s]]", principal, topic) {
+		return fmt.Errorf("the answer names the ACLs %v", named)
+	}
+	return nil
+}
+
+func run(job map[string]string) error {
+	if job["job.acl"] != "" {
+		return acls(job)
+	}
+	return roundTrips(job)
+}
+
 func main() {
 	var outcomes []chan error
 	for _, file := range os.Args[1:] {
 		outcome := make(chan error)
 		outcomes = append(outcomes, outcome)
-		go func() { outcome <- roundTrips(pairs(`(?m)^(.*?)=(.*)$`, string(must(os.ReadFile(file))))) }()
+		go func() { outcome <- run(pairs(`(?m)^(.*?)=(.*)$`, string(must(os.ReadFile(file))))) }()
 	}
 	for _, outcome := range outcomes {
 		if err := <-outcome; err != nil {

@@ -264,6 +264,22 @@ impl Producer {
     }
 }
 
+/// Commits the values to partition 0. A copy gets them without their marker: the marker stands behind a second
+/// transaction, which has the record `behind-0` and stays open.
+pub async fn commit_behind_an_open_transaction(
+    bootstrap: &str,
+    topic: &'static str,
+    values: &[String],
+) -> Result<()> {
+    let mut first =
+        Producer::start(Client::new(bootstrap), &format!("{topic}-first"), Version::Two, 600_000).await?;
+    let mut second =
+        Producer::start(Client::new(bootstrap), &format!("{topic}-second"), Version::Two, 600_000).await?;
+    first.send(topic, 0, values).await?;
+    second.send(topic, 0, &["behind-0".to_owned()]).await?;
+    first.end(true).await
+}
+
 /// One record for each value, with the time of now.
 pub fn batch_of(batch: BatchBuilder, values: &[String]) -> bytes::Bytes {
     keyed_batch_of(batch, None, values)

@@ -25,10 +25,17 @@ async fn copied() -> Result<Stage> {
     copied_with_refresh_at_paris("100").await
 }
 
-/// Berlin has copied ten records of `orders`.
 async fn copied_with_refresh_at_paris(interval_ms: &str) -> Result<Stage> {
-    let spec = |ms: &str| ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", ms);
-    let mut stage = Stage::start(spec(interval_ms), spec("100")).await?;
+    copied_between(spec(1, interval_ms), spec(1, "100")).await
+}
+
+fn spec(controllers: i32, refresh_interval_ms: &str) -> ClusterSpec {
+    ClusterSpec::new(controllers, 1).with("mirror.metadata.refresh.interval.ms", refresh_interval_ms)
+}
+
+/// Berlin has copied ten records of `orders`.
+async fn copied_between(paris: ClusterSpec, berlin: ClusterSpec) -> Result<Stage> {
+    let mut stage = Stage::start(paris, berlin).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     stage.paris.write(ORDERS, 0, batch(&values("shared", 10))).await?;
     stage.caught_up(ORDERS, 0).await?;
@@ -75,7 +82,9 @@ async fn long_drill(stage: &mut Stage) -> Result<Running> {
 
 #[tokio::test]
 async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_restart() -> Result<()> {
-    let mut stage = copied().await?;
+    // A busy machine must not start an election in the middle of a drill.
+    let quorum = spec(3, "100").with("quorum.election.timeout.ms", "1500");
+    let mut stage = copied_between(spec(1, "100"), quorum).await?;
     for (code, line) in [
         (2, "--for 1s"),
         (2, "--for 0s --yes"),
@@ -121,8 +130,10 @@ async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_rest
         |entry: &Value| entry["address"].as_str().is_some_and(|address| address.starts_with("127."));
     ensure!(before.iter().all(is_named), "{before:?}");
     ensure!(stage.berlin.told("mirror.command") >= before.len());
-    stage.berlin.kill(101)?;
-    stage.berlin.restart(101)?;
+    // No controller is left that could hand the history over from its memory.
+    let controllers = stage.berlin.cluster.controllers();
+    controllers.iter().try_for_each(|id| stage.berlin.kill(*id))?;
+    controllers.iter().try_for_each(|id| stage.berlin.restart(*id))?;
     assert_eq!(history(&stage, wanted).await?, before);
     Ok(())
 }

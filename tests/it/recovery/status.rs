@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use common::client::{Dialer, NodeIdentity};
 use kagami_tests::client::topic_name;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
 use kagami_tests::process::Outcome;
-use kagami_tests::sites::Sites;
+use kagami_tests::sites::{BERLIN, Sites};
 use kagami_tests::status::{STATUS, await_condition, time_ms};
 use protocol::mirror::read_mirror_states::{PartitionState, ReadMirrorStatesRequest, TopicState};
 use tokio::time::sleep;
@@ -44,11 +44,58 @@ async fn await_event(stage: &Stage, event: &str) -> Result<()> {
     eventually(event, LIMIT, || async { Ok(stage.berlin.cluster.log(1).contains(event).then_some(())) }).await
 }
 
+/// The lines under "Next", without the program's name.
+pub fn next_commands(page: &str) -> Result<Vec<&str>> {
+    let lines = page.split_once("\nNext ").context("no command to type next")?.1.lines();
+    lines.map(|line| line.trim().strip_prefix("kagami ").context("not a command")).collect()
+}
+
 pub async fn run_next_commands(sites: &Sites, page: &str) -> Result<()> {
-    for line in page.split_once("\nNext ").context("no command to type next")?.1.lines() {
-        sites.kagami(line.trim().strip_prefix("kagami ").context("not a command")?).await?;
+    for line in next_commands(page)? {
+        sites.kagami(line).await?;
     }
     Ok(())
+}
+
+/// Case 6: waits until `status` advises the command, and until all lines under "Next" succeed. The lines may run
+/// several times, so they must change nothing.
+pub async fn await_advice(sites: &Sites, status: &str, command: &str) -> Result<()> {
+    eventually(command, LIMIT, || async {
+        let page = sites.run(status).await?.output;
+        ensure!(next_commands(&page)?.iter().any(|line| line.starts_with(command)), "{page}");
+        run_next_commands(sites, &page).await.map(Some)
+    })
+    .await
+}
+
+/// `status` sees a certificate only on its own connection, so one listener gets TLS.
+#[tokio::test]
+async fn case_06_the_advice_for_a_certificate_that_ends_soon_runs() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    let Stage { sites, berlin, .. } = &mut stage;
+    let node = format!("--cluster-id={} --host {}", berlin.cluster.cluster_id(), berlin.cluster.host());
+    sites.kagami("certificate ca --dir ca").await?;
+    sites.kagami(&format!("certificate node broker-1 --dir ca --days 2 {node}")).await?;
+    let [keystore, ca] =
+        ["ca/broker-1.pem", "ca/ca.pem"].map(|name| sites.directory().join(name).display().to_string());
+    berlin.stop(1)?;
+    berlin.cluster.set_properties(
+        1,
+        &[
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,FAR:SSL"),
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", keystore.as_str()),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", ca.as_str()),
+        ],
+    )?;
+    berlin.restart(1)?;
+    let settings = format!(
+        "bootstrap.servers={}\nsecurity.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location={ca}\n",
+        sites.far_address(BERLIN)
+    );
+    std::fs::write(sites.cluster_files(BERLIN).join("secured.properties"), settings)?;
+    await_advice(sites, "status --cluster secured", "runbook certificate-expired").await
 }
 
 #[tokio::test]

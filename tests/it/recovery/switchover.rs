@@ -9,7 +9,7 @@ use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::json_schema;
 use kagami_tests::process::Outcome;
 use kagami_tests::proxy::Link;
-use kagami_tests::sites::{BERLIN, PARIS, Running};
+use kagami_tests::sites::{BERLIN, PARIS, Running, Sites};
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use protocol::ErrorCode;
 use protocol::messages::CreatePartitionsRequest;
@@ -18,7 +18,7 @@ use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
 use protocol::outcome::first_error;
 
-use super::status::run_next_commands;
+use super::status::next_commands;
 use super::{DR, Stage};
 use crate::support::{Side, Wanted, Writer, batch, values, values_of};
 
@@ -79,6 +79,19 @@ async fn set_retention(side: &mut Side, value: &str) -> Result<()> {
     bail!("the broker does not show {RETENTION}={value}")
 }
 
+/// Case 6. The first line ends the switchover, and the lines below it are other ways out. So the first line runs last.
+async fn follow_advice(sites: &Sites, page: &str) -> Result<()> {
+    for line in next_commands(page)?.into_iter().rev() {
+        if line.contains("--dry-run") {
+            // On a busy machine the other site can answer too late for one try.
+            sites.run_until(line, |told| told.code == 0).await?;
+        } else {
+            sites.kagami(line).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Each round goes the other way. Partition 1 stays empty.
 #[tokio::test]
 async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result<()> {
@@ -89,6 +102,8 @@ async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result
         FENCED,
         DRAINED,
         "switchover.before@Seal",
+        // Berlin's advice is followed twice: at the copy, and then at the source.
+        SEALED,
         SEALED,
         "switchover.step@4",
         "switchover.step@5",
@@ -105,7 +120,7 @@ async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result
         }
         // Right after step 2 the leader may not have heard of the fence yet.
         assert!(place == FENCED || takes[0] == (round == 0), "{place}: {takes:?}");
-        assert!(round >= 5 || !takes[1], "{place}: {takes:?}");
+        assert!(round >= 6 || !takes[1], "{place}: {takes:?}");
         written.extend(takes.contains(&true).then_some(place));
         if place == SEALED {
             for site in [PARIS, BERLIN] {
@@ -114,7 +129,8 @@ async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result
                 let page = sites.run_until(&format!("status --cluster {site}"), says).await?.output;
                 if site == BERLIN {
                     // Here the advised command is the second run.
-                    run_next_commands(sites, &page).await?;
+                    ensure!(line == TO_BERLIN || page.contains("kagami mirror unfence"), "{page}");
+                    follow_advice(sites, &page).await?;
                     assert_eq!(new.write(ORDERS, 0, batch(&["advised"])).await?, written.len() as i64);
                     written.push("advised");
                 }
@@ -140,6 +156,7 @@ async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
     let fenced = Instant::now();
     stage.sites.faults().release(FENCED)?;
     stage.paris.await_told("is lifted (its time is over)").await?;
+    // The slow scenario `status-times` checks the exact time.
     ensure!(fenced.elapsed() < Duration::from_secs(20), "a fence of 5 s stood for {:?}", fenced.elapsed());
     assert_ends(&running.finish().await?, 3, "lifts the fence by itself");
     writer.more(1).await?;

@@ -1,6 +1,7 @@
 //! What all verbs share: JSON, dry runs and questions. And the verbs of version 0.1, which scripts rely on.
 
 use anyhow::{Result, ensure};
+use common::network::ports::unused_ports;
 use kagami_tests::json_schema;
 use serde_json::{Value, json};
 
@@ -102,7 +103,23 @@ async fn verbs_of_the_cluster(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// The command lines and the fields are those of version 0.1.
+/// `dev` prints its object when the cluster serves, and must print nothing at its end.
+async fn dev(stage: &Stage) -> Result<()> {
+    let port = unused_ports(3)?;
+    let mut running = stage.sites.spawn(&format!("dev --port {port} --directory dev -o json"))?;
+    running.await_text("\n}").await?;
+    running.signal("INT")?;
+    let outcome = running.finish().await?;
+    // 130: the signal has come before `dev` waits for it.
+    ensure!(matches!(outcome.code, 0 | 130), "{outcome:?}");
+    let value: Value = serde_json::from_str(&outcome.output)?;
+    json_schema::check("dev", &value);
+    assert_eq!(value["broker"], format!("127.0.0.1:{port}"));
+    Ok(())
+}
+
+/// The command lines and the fields are those of version 0.1. Unit tests of the command have the fields inside
+/// `group_offsets` and `acls`, because this mirror fills only some of them.
 async fn old_script(stage: &Stage) -> Result<()> {
     let old = async |verb: &str, rest: &str| -> Result<Value> {
         let line = format!("{verb} --bootstrap-server {} {rest} --json", stage.berlin.bootstrap());
@@ -118,12 +135,14 @@ async fn old_script(stage: &Stage) -> Result<()> {
     assert_fields(
         &old("mirror describe", "--mirror dr").await?[0],
         "mirror topic partition source_offset destination_offset lag state reason writable source_silent \
-         source_answered_ms_ago complete_ms_ago warning group_offsets",
+         source_answered_ms_ago complete_ms_ago warning group_offsets acls",
     );
-    assert_eq!(old("verify", "--mirror dr").await?[0]["result"], "equal");
+    let verified = old("verify", "--mirror dr").await?;
+    assert_eq!(verified[0]["result"], "equal");
+    assert_fields(&verified[0], "topic partition from to equal compacted differing missing first_difference");
     let removed = old("mirror remove", "--mirror dr --all --wait").await?;
     ensure!(removed["mirror"] == DR && removed["removed"] == json!(["orders"]), "{removed}");
-    ensure!(removed["missing"].is_array(), "{removed}");
+    assert_fields(&removed["missing"][0], "topic partition records known_ms_ago");
     Ok(())
 }
 
@@ -151,6 +170,7 @@ async fn cases_14_31_old_scripts_work_json_fits_and_a_person_is_asked_before_rec
 
     let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
     verbs_of_files(&stage).await?;
+    dev(&stage).await?;
     verbs_of_the_cluster(&stage).await?;
     let shown = stage.sites.spawn_on_terminal("mirror verify --cluster berlin")?.finish().await?;
     ensure!(shown.output.contains("1 of 1 partitions compared, 5 records equal so far"), "{shown:?}");

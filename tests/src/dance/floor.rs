@@ -150,12 +150,18 @@ impl Floor {
     async fn victim(&self, round: &Round) -> Result<(Site, i32)> {
         let hits_source = round.hits_source && self.disaster != Disaster::SiteLost;
         let site = if hits_source { self.source } else { 1 - self.source };
-        if round.trouble != Trouble::KillController {
+        if !matches!(round.trouble, Trouble::KillActiveController | Trouble::KillStandbyController) {
             return Ok((site, round.broker));
         }
         let active =
             || async { Ok(Some(active_controller(&self.clusters[site]).await?).filter(|id| *id > 0)) };
-        Ok((site, eventually("an active controller", LIMIT, active).await?))
+        let active = eventually("an active controller", LIMIT, active).await?;
+        if round.trouble == Trouble::KillActiveController {
+            return Ok((site, active));
+        }
+        let mut standbys = self.clusters[site].controllers();
+        standbys.retain(|id| *id != active);
+        Ok((site, standbys[round.broker as usize % standbys.len()]))
     }
 
     async fn cause(&mut self, round: &Round, (site, node): (Site, i32), command: &Running) -> Result<()> {
@@ -163,7 +169,7 @@ impl Floor {
         match round.trouble {
             Trouble::Nothing => {}
             Trouble::KillCommand => command.signal("KILL")?,
-            Trouble::KillBroker | Trouble::KillController => {
+            Trouble::KillBroker | Trouble::KillActiveController | Trouble::KillStandbyController => {
                 cluster.kill(node)?;
                 sleep(round.lasts).await;
                 cluster.start_node(node)?;

@@ -34,8 +34,8 @@ pub enum Disaster {
 pub enum Trouble {
     Nothing,
     KillBroker,
-    /// The active controller.
-    KillController,
+    KillActiveController,
+    KillStandbyController,
     KillCommand,
     FreezeBroker,
     /// A broker reaches no controller. Clients, the command and other brokers still reach that broker.
@@ -50,6 +50,7 @@ pub struct Round {
     /// If the figure has two commands: whether the trouble meets the second command.
     pub meets_second: bool,
     pub hits_source: bool,
+    /// Also chooses among the standby controllers.
     pub broker: i32,
     /// When the trouble begins, in hundredths of the time that the same verb took last.
     pub after_percent: u32,
@@ -59,8 +60,8 @@ pub struct Round {
 const TROUBLES: [Trouble; 10] = [
     Trouble::Nothing,
     Trouble::KillBroker,
-    Trouble::KillBroker,
-    Trouble::KillController,
+    Trouble::KillStandbyController,
+    Trouble::KillActiveController,
     Trouble::KillCommand,
     Trouble::KillCommand,
     Trouble::FreezeBroker,
@@ -123,7 +124,9 @@ mod tests {
             {
                 assert!(text.contains(word), "seed {seed} has no {word}");
             }
-            assert!(ten.iter().any(|round| round.trouble == Trouble::CutOffBroker), "seed {seed}");
+            for word in ["KillBroker", "KillActive", "KillStandby", "KillCommand", "CutOffBroker"] {
+                assert!(text.contains(word), "seed {seed} has no {word}");
+            }
         }
     }
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use common::process::clock::{Clock, SystemClock};
+use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 use tokio::process::Command;
 use tokio::time::{interval, sleep};
@@ -11,13 +12,16 @@ use tokio::time::{interval, sleep};
 use super::note;
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
+use crate::eventually::eventually;
 use crate::foreign::script;
 use crate::process;
-use crate::sites::{PARIS, Running, Sites};
+use crate::proxy::Link;
+use crate::sites::{PARIS, Running, Sites, salvage_directory};
 use crate::status::{STATUS, await_condition, time_ms};
-use crate::transactional::batch_of;
+use crate::transactional::{Producer, Version, batch_of, commit_behind_an_open_transaction};
 
 const TOPIC: &str = "orders";
+const LIMIT: Duration = Duration::from_secs(30);
 const PASSWORD: &str = "only for this test";
 
 async fn mirrored(here: ClusterSpec, partitions: i32) -> Result<(Sites, Cluster, Cluster)> {
@@ -151,8 +155,60 @@ async fn times_of_the_verbs() -> Result<()> {
     below("error of took_ms", outside_ms.abs_diff(took_ms.into()), 50)
 }
 
-pub async fn cases_04_05_07_12_26_36_commands_are_in_time() -> Result<()> {
+/// Two failovers cut the same records. For the second, a file stands where the salvage directory belongs.
+async fn time_of_a_failover_that_cannot_save() -> Result<()> {
+    let (sites, paris, berlin) = mirrored(ClusterSpec::new(1, 1), 1).await?;
+    add(&sites, &paris, "full", 1).await?;
+    std::fs::write(salvage_directory(&berlin, 1).join("full-0"), "")?;
+    let mut times_ms = Vec::new();
+    for (topic, is_saved) in [(TOPIC, true), ("full", false)] {
+        commit_behind_an_open_transaction(&paris.bootstrap(), topic, &vec!["open".to_owned(); 31]).await?;
+        eventually("the copy has the transaction", LIMIT, || async {
+            let end = Client::new(&berlin.bootstrap()).end_offset(topic, 0, false).await?;
+            Ok((end == 31).then_some(()))
+        })
+        .await?;
+        let (code, done) = sites.json(&format!("mirror failover --cluster berlin --topic {topic}")).await?;
+        let cut = &done["cut"]["partitions"][0];
+        ensure!(code == 0 && cut.is_object() && cut["not_saved"].is_null() == is_saved, "{done}");
+        times_ms.push(done["took_ms"].as_u64().context("no took_ms")?);
+    }
+    below("delay of a failover that cannot save", times_ms[1].saturating_sub(times_ms[0]).into(), 250)
+}
+
+/// Returns the moment at which a write first gets this answer.
+async fn await_answer(cluster: &Cluster, wanted: ErrorCode) -> Result<Instant> {
+    eventually(wanted.name(), LIMIT, || async {
+        let batch = batch_of(BatchBuilder::new(), &["probe".to_owned()]);
+        let produced = Client::new(&cluster.bootstrap()).produce(TOPIC, 0, batch).await?;
+        Ok((produced.error_code == wanted.code()).then(Instant::now))
+    })
+    .await
+}
+
+async fn time_of_a_fence() -> Result<()> {
+    let (sites, paris, _berlin) = mirrored(ClusterSpec::new(1, 1), 1).await?;
+    // Release builds have no fault points. An open transaction holds the switchover behind its fence.
+    let mut producer =
+        Producer::start(Client::new(&paris.bootstrap()), "open", Version::Two, 600_000).await?;
+    producer.send(TOPIC, 0, &["open".to_owned()]).await?;
+    let mut switchover = sites.spawn("mirror switchover --cluster berlin --from paris --max-pause 5s")?;
+    let fenced = await_answer(&paris, ErrorCode::NotEnoughReplicas).await?;
+    switchover.await_text("a transaction is open").await?;
+    sites.set_link(Link::Refused);
+    let stood_ms = (await_answer(&paris, ErrorCode::None).await? - fenced).as_millis();
+    ensure!(stood_ms >= 4_500, "a fence of 5 s stood for only {stood_ms} ms");
+    // The controller looks for ended fences eight times in a broker's session, which has 9 s here.
+    below("a fence of 5 s without a link", stood_ms, 6_500)?;
+    let outcome = switchover.finish().await?;
+    ensure!(outcome.code == 3, "{outcome:?}");
+    Ok(())
+}
+
+pub async fn cases_04_05_07_12_15_24_26_36_commands_are_in_time() -> Result<()> {
     Box::pin(times_of_the_verbs()).await?;
+    Box::pin(time_of_a_failover_that_cannot_save()).await?;
+    Box::pin(time_of_a_fence()).await?;
     let (sites, mut paris, _berlin) = mirrored(ClusterSpec::new(1, 1), 1_000).await?;
     under_load(&paris.bootstrap(), times_of_a_disaster(&sites, &mut paris)).await?;
     paris.start_node(1)?;

@@ -103,7 +103,7 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "security-quorum", 300, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
         "rolling-upgrade", 900, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
         "switchover-pause", 400, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
-        "status-times", 400, console::cases_04_05_07_12_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover and `kagami status` are";
+        "status-times", 400, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
         "console-times", 420, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
         "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections; then 100 beside 10,000";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";

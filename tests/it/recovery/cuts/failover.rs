@@ -4,23 +4,17 @@ use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::process::Outcome;
-use kagami_tests::transactional::{Producer, Version, read_to_end};
+use kagami_tests::transactional::{commit_behind_an_open_transaction, read_to_end};
 use serde_json::{Value, json};
 
 use super::{FullDisk, action, ensure_refused, saved};
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Wanted, keyed, values, values_of};
 
-/// The copy gets 1 plain record, and 31 records of a transaction without its marker: at paris the marker stands behind
-/// a second transaction, which stays open.
+/// The copy gets 1 plain record, and 31 records of a transaction without its marker.
 async fn leave_open(stage: &mut Stage, topic: &'static str) -> Result<()> {
     stage.paris.write(topic, 0, keyed(&[("key", Some("plain"))])).await?;
-    let paris = stage.paris.bootstrap();
-    let mut first = Producer::start(&paris, &format!("{topic}-first"), Version::Two, 600_000).await?;
-    let mut second = Producer::start(&paris, &format!("{topic}-second"), Version::Two, 600_000).await?;
-    first.send(topic, 0, &values("open", 31)).await?;
-    second.send(topic, 0, &values("behind", 1)).await?;
-    first.end(true).await?;
+    commit_behind_an_open_transaction(&stage.paris.bootstrap(), topic, &values("open", 31)).await?;
     stage.berlin.await_end(topic, 0, 32).await
 }
 
@@ -101,6 +95,7 @@ async fn cases_09_10_11_15_a_failover_cuts_what_it_has_shown_and_only_what_it_ha
     ensure!(again.contains("The failover was done at"), "{again}");
 
     // The time-out lies below the patience of the broker: nothing waits for a full disk.
+    // The slow scenario `status-times` checks the exact time.
     let _disk = FullDisk::under(&stage.berlin, "full")?;
     let began = Instant::now();
     let page = stage.sites.kagami("mirror failover --cluster berlin --topic full --timeout 40").await?;

@@ -55,6 +55,24 @@ async fn an_answer_covers_only_what_was_shown() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_command_sends_the_history_that_it_saw_before_its_question() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&values("paris", 5))).await?;
+    stage.caught_up("orders", 0).await?;
+    let failover = "failover --cluster berlin --topic orders";
+    action(&stage, failover, 0).await?;
+
+    let mut undo = asking(&stage, &format!("mirror {failover} --undo")).await?;
+    // This failover has nothing to do, so the second look of the undo finds no difference.
+    action(&stage, failover, 0).await?;
+    undo.type_keys("dr\n").await?;
+    let outcome = undo.finish().await?;
+    ensure!(outcome.code == 1 && outcome.output.contains("came after this command began"), "{outcome:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_pause_that_protects_records_gets_no_end() -> Result<()> {
     let mut stage = steady_stage().await?;
     stage.mirror(&[("orders", 1)]).await?;

@@ -11,6 +11,7 @@ use kagami_tests::client::text;
 use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS};
+use kagami_tests::status::STATUS;
 use protocol::ErrorCode;
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -18,6 +19,7 @@ use protocol::outcome::first_error;
 
 use super::{Operator, TOPIC};
 use crate::recovery::restore::{copy_snapshot, lose_controller};
+use crate::recovery::status::await_advice;
 use crate::recovery::{DR, Stage};
 use crate::support::{LIMIT, Wanted, batch, values};
 
@@ -60,6 +62,7 @@ impl Operator {
                 paris.kill(1)?;
                 fs::write(segment, before)?;
                 paris.restart(1)?;
+                await_advice(sites, STATUS, "runbook partition-failed").await?;
             }
             [file, "holds", "the", "lost", "record"] => {
                 let records = fs::read_to_string(sites.directory().join(file))?;
@@ -85,6 +88,7 @@ impl Operator {
                 berlin
                     .call(request.into(), |response| first_error(response).map_or(0, |error| error.0))
                     .await?;
+                await_advice(sites, STATUS, "quorum upgrade").await?;
             }
             ["the", "disk", "fills", "up"] => {
                 berlin.write(TOPIC, 0, batch(&["before"])).await?;
@@ -93,6 +97,7 @@ impl Operator {
                 ensure!(fs::write(stray.join("0.log"), vec![1; 8 << 20]).is_err(), "the disk is too large");
                 let refusal = berlin.refusal(TOPIC, 0, batch(&["x".repeat(200_000)])).await?;
                 assert_eq!(refusal, ErrorCode::KafkaStorageError);
+                await_advice(sites, STATUS, "runbook disk-full").await?;
             }
             ["the", "broker's", "certificate", "has", "expired"] => expire(&mut self.stage).await?,
             _ => bail!("no such step"),

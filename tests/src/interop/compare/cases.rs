@@ -3,7 +3,7 @@
 mod admin;
 mod consumer_groups;
 mod data;
-mod groups;
+pub mod groups;
 mod markers;
 mod metadata;
 mod quotas;

@@ -4,12 +4,13 @@
 mod cases;
 mod explained;
 pub(crate) mod fields;
+mod lives;
 mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use protocol::{ApiKey, Request};
 
 use self::explained::Explained;
@@ -61,6 +62,15 @@ struct Findings {
 }
 
 impl Findings {
+    fn compare_steps(&mut self, explained: &[Explained], kafka: lives::Step, ours: lives::Step) {
+        let (request, case, version) = (kafka.request, kafka.case, kafka.version);
+        if !kafka.is_as_expected() {
+            let line = format!("{request}, {case}: Kafka does not answer {}", kafka.expected.name());
+            self.unexplained.entry(line).or_default().push(version);
+        }
+        self.compare(explained, (request, case, version), kafka.fields, ours.fields);
+    }
+
     fn compare(
         &mut self,
         explained: &[Explained],
@@ -95,6 +105,7 @@ pub async fn run() -> Result<()> {
     let kafka = RealKafka::start(KAFKA, 1).await?;
     let spec = ClusterSpec::new(1, 1)
         .with("auto.create.topics.enable", "false")
+        .with("group.initial.rebalance.delay.ms", "0")
         .with("transaction.state.log.num.partitions", OFFSETS_PARTITIONS)
         .with("offsets.topic.num.partitions", OFFSETS_PARTITIONS);
     let (cluster, _client) = start(spec).await?;
@@ -121,6 +132,10 @@ pub async fn run() -> Result<()> {
     for (request, case, version, frame) in cases::raw_requests() {
         let answers = (kafka.ask_raw(&frame).await?, ours.ask_raw(&frame).await?);
         findings.compare(&explained, (request, case, version), answers.0, answers.1);
+    }
+    let lives = tokio::join!(lives::transcript(kafka), lives::transcript(ours));
+    for (kafka, ours) in lives.0.context("at Kafka")?.into_iter().zip(lives.1.context("at Kagami")?) {
+        findings.compare_steps(&explained, kafka, ours);
     }
     report(&explained, &findings)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use protocol::{Request, decode_response, encode_request};
 use uuid::Uuid;
 
@@ -12,9 +12,14 @@ use super::fields::{Fields, fields};
 use crate::client::Client;
 use crate::raw::{Answer, RawConnection};
 
-const PATIENCE: Duration = Duration::from_secs(15);
+pub const PATIENCE: Duration = Duration::from_secs(15);
 const CORRELATION_ID: i32 = 77;
 const UNKNOWN_ID: Uuid = Uuid::from_u128(99);
+
+pub fn frame(request: &Request, version: i16, client_id: &str) -> Result<BytesMut> {
+    encode_request(request, version, CORRELATION_ID, Some(client_id))
+        .with_context(|| format!("{} {version} cannot be written", request.key().name()))
+}
 
 pub struct Server {
     pub address: String,
@@ -43,9 +48,7 @@ impl Server {
 
     /// The fields of the answer, or the one field `connection` where there was none.
     pub async fn ask(&self, request: &Request, version: i16) -> Result<Fields> {
-        let name = request.key().name();
-        let frame = encode_request(request, version, CORRELATION_ID, Some("compare"))
-            .with_context(|| format!("{name} {version} cannot be written"))?;
+        let frame = frame(request, version, "compare")?;
         self.send(&frame, |answer| {
             let (_, response) = decode_response(request.key(), version, answer)?;
             Ok(fields(&response))
@@ -70,7 +73,11 @@ impl Server {
             Answer::Closed => outcome("closed"),
             Answer::Silence => outcome("silent"),
         };
-        Ok(answered.into_iter().map(|(path, value)| self.comparable(path, value)).collect())
+        Ok(self.comparable_fields(answered))
+    }
+
+    pub fn comparable_fields(&self, answer: Fields) -> Fields {
+        answer.into_iter().map(|(path, value)| self.comparable(path, value)).collect()
     }
 
     /// What is different on every server becomes equal.
@@ -113,7 +120,9 @@ impl Server {
             }
             // Kafka's first id is 0. Which request gets that id depends on how fast Kafka starts.
             "producer_id" if number.is_some_and(|number| number >= 0) => "a number".to_owned(),
-            "log_append_time_ms" | "last_timestamp" if number.is_some_and(|number| number > 0) => {
+            "log_append_time_ms" | "last_timestamp" | "transaction_start_time_ms"
+                if number.is_some_and(|number| number > 0) =>
+            {
                 "a number".to_owned()
             }
             _ => match self.ids.iter().find(|(_, id)| id.to_string() == value) {

@@ -1,8 +1,9 @@
-//! Kafka's admin client and `kafka-acls` on our clusters and on Kafka, and a mirror that copies Kafka's ACLs.
+//! Kafka's admin client, `kafka-acls` and franz-go on our clusters and on Kafka, and a mirror that copies Kafka's ACLs.
 
 use anyhow::{Result, ensure};
 use common::security::acl::{Acl, Operation, Pattern, Resource};
 
+use super::stock::{Job, Stock};
 use crate::acls::{self, SASL, small_cluster};
 use crate::foreign::{java, kafka_tool};
 use crate::interop::note;
@@ -20,6 +21,7 @@ pub async fn run() -> Result<()> {
     )?;
     same_as_kafka([&kafka.access, &open.access, &closed.access, &without.access]).await?;
     stock_tool(&closed).await?;
+    franz_go(&closed).await?;
     copied_from(&kafka, &closed).await
 }
 
@@ -75,6 +77,32 @@ async fn stock_tool(here: &Access) -> Result<()> {
     kafka_tool(&with("--remove --topic t --force")).await?.success("remove")?;
     acls::await_exactly(here, &both[..1]).await?;
     acls::set(here, &[]).await
+}
+
+/// The cluster has no ACLs, and denies what no ACL allows.
+async fn franz_go(here: &Access) -> Result<()> {
+    let bootstrap = here.bootstrap(SASL);
+    let alice = Job::new("alice writes and reads", &bootstrap, "orders", here.settings(SASL, "alice")?);
+    let admin = Job::new("admin", &bootstrap, "orders", here.settings(SASL, "admin")?);
+    let on_acls =
+        |job: &Job, verb: &str| job.clone().with("job.acl", verb).with("job.principal", "User:alice");
+    let [create, describe, delete] = ["create", "describe", "delete"].map(|verb| on_acls(&admin, verb));
+    let without_acls = [
+        alice.clone().fails_with("TOPIC_AUTHORIZATION_FAILED"),
+        on_acls(&alice, "create").fails_with("CLUSTER_AUTHORIZATION_FAILED"),
+        describe.clone().fails_with("the ACLs []"),
+    ];
+    let both = [
+        Acl::allow("User:alice", Operation::Read, Resource::Topic("orders")),
+        Acl::allow("User:alice", Operation::Write, Resource::Topic("orders")),
+    ];
+    Stock::FranzGo.check(here, &without_acls).await?;
+    Stock::FranzGo.check(here, &[create]).await?;
+    acls::await_exactly(here, &both).await?;
+    Stock::FranzGo.check(here, &[describe, alice]).await?;
+    Stock::FranzGo.check(here, &[delete]).await?;
+    acls::await_exactly(here, &[]).await?;
+    Stock::FranzGo.check(here, &without_acls).await
 }
 
 async fn copied_from(kafka: &Access, here: &Access) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Offsets, and groups that have no members: what members do takes several clients.
+//! Offsets, and groups that have no members: `lives` has what members do.
 
 use protocol::ApiKey;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -39,7 +39,7 @@ pub fn commit(server: &Server, version: i16, topic: &str, metadata: &str) -> Off
     OffsetCommitRequest::default().with_group_id(group("readers")).with_topics(vec![named])
 }
 
-fn fetch(server: &Server, version: i16, name: &str) -> OffsetFetchRequest {
+pub fn fetch(server: &Server, version: i16, name: &str) -> OffsetFetchRequest {
     if version < 8 {
         let topic =
             OffsetFetchRequestTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![0, 1]);
@@ -112,7 +112,7 @@ fn join(session_timeout_ms: i32) -> JoinGroupRequest {
 /// Requests of clients that are no members.
 pub fn strangers() -> Vec<Case> {
     vec![
-        case("a short session", all(ApiKey::JoinGroup), |_, _| join(5)),
+        case("a short session", all(ApiKey::JoinGroup), |_, _| join(5_999)),
         case("no group id", all(ApiKey::JoinGroup), |_, _| join(10_000).with_group_id(group(""))),
         case("an id that nobody gave", all(ApiKey::JoinGroup), |_, _| {
             join(10_000).with_member_id(text("nobody"))
