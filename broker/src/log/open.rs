@@ -124,11 +124,11 @@ impl Log {
             high_watermark: AtomicI64::new(0),
             mirror_cut: AtomicI64::new(0),
         };
+        log.restore_closed_offsets()?;
         if epochs_damaged {
             log.epochs_from_batches()?;
         }
-        if state.clean_shutdown && damaged.is_empty() && log.resume().is_ok() {
-            log.restore_last_offset()?;
+        if state.clean_shutdown && damaged.is_empty() && log.resumes()? {
             log.recovery_point = log.log_end;
         } else {
             let from = if state.clean_shutdown { log.active().base_offset() } else { log.recovery_point };
@@ -148,8 +148,14 @@ impl Log {
         Ok(log)
     }
 
-    /// After a clean stop.
-    pub(super) fn resume(&mut self) -> Result<(), LogError> {
+    /// After a clean stop. `false`: the active segment needs a recovery.
+    fn resumes(&mut self) -> Result<bool, LogError> {
+        let has_resumed = self.resume().is_ok();
+        let is_doubtful = !has_resumed || self.log_end > self.recovery_point;
+        Ok(if is_doubtful && self.restore_last_offset()? { self.resume().is_ok() } else { has_resumed })
+    }
+
+    fn resume(&mut self) -> Result<(), LogError> {
         self.log_end = self.active_mut().resume()?;
         self.producers = self.producer_state_at(self.log_end)?;
         Ok(())

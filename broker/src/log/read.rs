@@ -88,16 +88,28 @@ impl Log {
         upper: i64,
         min_one_batch: bool,
     ) -> Result<Option<LogSlice>, LogError> {
+        let segment = &self.segments[index];
+        let segment_end = self.segment_end(index);
+        // No CRC covers a base offset. A reader that got such a batch would skip all offsets up to that batch.
+        let overreaches =
+            |place: BatchPlace| index + 1 < self.segments.len() && place.last_offset >= segment_end;
+        if overreaches(first) {
+            return Err(LogError::corrupt(
+                &segment.path(LOG),
+                format!("at byte {}: the batch reaches into the next segment", first.position),
+            ));
+        }
         if first.last_offset >= upper {
             return Ok(None);
         }
-        let segment = &self.segments[index];
-        let segment_end = self.segment_end(index);
         let (mut end, mut end_offset) = (segment.size_bytes(), segment_end.min(upper));
         if upper < segment_end
             && let Some(beyond) = self.holding(index, upper)?
         {
             (end, end_offset) = (beyond.position, beyond.first_offset.min(upper));
+        }
+        if let Some(readable) = segment.readable_end() {
+            (end, end_offset) = (end.min(readable.position), end_offset.min(readable.offset));
         }
         let limit = first.position.saturating_add(max_bytes as u64);
         if limit < end {
@@ -109,8 +121,10 @@ impl Log {
                 (end, end_offset) = (first_end, first.last_offset + 1);
             } else {
                 let last = self.beginning_by(index, limit, first)?;
-                // The batch that begins at or below the limit fits only if it also ends there.
-                (end, end_offset) = if last.position + last.bytes <= limit {
+                (end, end_offset) = if overreaches(last) {
+                    (first_end, first.last_offset + 1)
+                } else if last.position + last.bytes <= limit {
+                    // The batch that begins at or below the limit fits only if it also ends there.
                     (last.position + last.bytes, last.last_offset + 1)
                 } else {
                     (last.position, last.first_offset)

@@ -11,7 +11,7 @@ use super::error::LogError;
 use super::log::Log;
 use super::producer_state::{BatchContent, ProducerBatch};
 use super::scanner::{SWEEP_BYTES, control_content};
-use super::segment::{LOG, MAX_RELATIVE, Segment};
+use super::segment::{LOG, MAX_RELATIVE, ReadableEnd, Segment};
 
 /// What recovery did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,27 +44,50 @@ pub struct CorruptSegment {
 }
 
 impl Log {
+    /// Whether the cleaner was in this closed segment, or the next segment's offsets are out of its reach.
+    fn may_end_early(&self, index: usize) -> bool {
+        let next = self.segment_end(index);
+        next <= self.compacted_end || next - self.segments[index].base_offset() > MAX_RELATIVE + 1
+    }
+
+    /// No CRC covers a base offset. But if the last batch of a closed segment exactly fills the room between its
+    /// predecessor and the next segment, it can have no other place. This comes before anything else reads the batches.
+    pub(super) fn restore_closed_offsets(&self) -> Result<(), LogError> {
+        for (index, segment) in self.segments.iter().enumerate().take(self.segments.len() - 1) {
+            let (end, next) = (segment.end_of_batches()?.0, self.segment_end(index));
+            if (end > next || (end < next && !self.may_end_early(index)))
+                && let Some(last) = LastBatch::of(segment)?
+                && last.base_offset_to_end_at(next) == last.previous_end
+                && last.header.base_offset != last.previous_end
+            {
+                last.restore(segment, last.previous_end)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Looks for closed segments that do not end where the next one begins. Their batches were on disk once: readers
     /// miss them there, and others must not count on this replica.
-    pub(super) fn find_holes(&self) -> Result<Option<RecoveryReport>, LogError> {
+    pub(super) fn find_holes(&mut self) -> Result<Option<RecoveryReport>, LogError> {
         let mut report = RecoveryReport::default();
-        for (index, segment) in self.segments.iter().enumerate().take(self.segments.len() - 1) {
-            let (base_offset, next) = (segment.base_offset(), self.segment_end(index));
-            // A cleaner was there, or offsets are out of a segment's reach.
-            if next <= self.compacted_end || next - base_offset > MAX_RELATIVE + 1 {
-                continue;
-            }
+        for index in 0..self.segments.len() - 1 {
+            let (next, may_end_early) = (self.segment_end(index), self.may_end_early(index));
+            let segment = &mut self.segments[index];
             let (end, damage) = segment.end_of_batches()?;
-            if end == next && damage.is_none() {
+            if (end == next && damage.is_none()) || (end <= next && may_end_early) {
                 continue;
             }
             let reason =
                 damage.unwrap_or_else(|| format!("it ends at offset {end}, the next begins at {next}"));
             // Offsets that reach into the next segment are wrong, so the hole begins before their batch.
-            let hole = if end > next {
-                LastBatch::of(segment)?.map_or(base_offset, |last| last.previous_end.min(next - 1))
-            } else {
+            let hole = if end <= next {
                 end
+            } else if let Some(last) = LastBatch::of(segment)? {
+                let offset = last.previous_end.min(next - 1);
+                segment.end_reads_at(ReadableEnd { position: last.position, offset });
+                offset
+            } else {
+                segment.base_offset()
             };
             report.hole.get_or_insert(Offset(hole));
             report.corrupt.push(CorruptSegment {
@@ -77,35 +100,34 @@ impl Log {
         Ok((!report.corrupt.is_empty()).then_some(report))
     }
 
-    /// For a log that has resumed after a clean stop. No CRC covers a base offset, and no successor contradicts the
-    /// last batch. But the stop has noted the log end twice: as the recovery point, and in the name of a snapshot. If
-    /// both agree on a lower end, and the last batch fits into the gap before that end, the batch goes back there.
-    pub(super) fn restore_last_offset(&mut self) -> Result<(), LogError> {
+    /// The log was cut to `end`. If the hole went with the cut, the log is whole again.
+    pub(super) fn forget_hole_from(&mut self, end: i64) {
+        if let Some(report) = &mut self.recovery {
+            report.hole = report.hole.filter(|hole| hole.0 < end);
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn pretend_hole(&mut self, offset: Offset) {
+        self.recovery = Some(Box::new(RecoveryReport { hole: Some(offset), ..RecoveryReport::default() }));
+    }
+
+    /// After a clean stop. No CRC covers a base offset, and no successor contradicts the last batch. But the stop has
+    /// noted the log end twice: as the recovery point, and in the name of a snapshot. If both agree, and the last batch
+    /// fits into the gap before that end, the batch goes back there. Returns whether the batch has moved.
+    pub(super) fn restore_last_offset(&mut self) -> Result<bool, LogError> {
         let closed_at = self.recovery_point;
-        if self.log_end <= closed_at || self.snapshots.last() != Some(&Offset(closed_at)) {
-            return Ok(());
+        if self.snapshots.last() != Some(&Offset(closed_at)) {
+            return Ok(false);
         }
-        let Some(LastBatch { position, header, previous_end }) = LastBatch::of(self.active())? else {
-            return Ok(());
-        };
-        let base_offset = closed_at - i64::from(header.last_offset_delta) - 1;
-        // Notes that are only old name the end of an earlier batch, and leave no room for this batch.
-        if base_offset < previous_end {
-            return Ok(());
+        let Some(last) = LastBatch::of(self.active())? else { return Ok(false) };
+        let (base_offset, previous_end) = (last.base_offset_to_end_at(closed_at), last.previous_end);
+        // Notes that are only old name the end of an earlier batch, and leave no room for this batch. If the batch lies
+        // in the gap already, it may be right, and its successors may be missing.
+        if base_offset < previous_end || (previous_end..=base_offset).contains(&last.header.base_offset) {
+            return Ok(false);
         }
-        let (file, path) = (self.active().file()?, self.active().path(LOG));
-        let mut bytes = vec![0; header.size_bytes()];
-        disk::read_at(&file, &path, &mut bytes, position)?;
-        // Then the number of offsets may be what is wrong.
-        if check_crc(&bytes).is_err() {
-            return Ok(());
-        }
-        tracing::error!(event = "storage.damaged", segment = %path.display(), position, found = header.base_offset,
-            base_offset, "the offset of the last batch has risen since the stop: the broker restores the offset");
-        set_base_offset(&mut bytes, base_offset);
-        disk::write_at(&file, || &path, &bytes[..HEADER_BYTES], position)?;
-        disk::sync(&file, &path)?;
-        self.resume()
+        last.restore(self.active(), base_offset)
     }
 
     /// Checks the segments that reach past `from`, and rebuilds those named in `damaged`, whose indexes
@@ -248,6 +270,26 @@ struct LastBatch {
 }
 
 impl LastBatch {
+    fn base_offset_to_end_at(&self, end: i64) -> i64 {
+        end - i64::from(self.header.last_offset_delta) - 1
+    }
+
+    /// Writes the true offset into the batch. `false`: the CRC is wrong, so the number of offsets may be the damage.
+    fn restore(&self, segment: &Segment, base_offset: i64) -> Result<bool, LogError> {
+        let (file, path, position) = (segment.file()?, segment.path(LOG), self.position);
+        let mut bytes = vec![0; self.header.size_bytes()];
+        disk::read_at(&file, &path, &mut bytes, position)?;
+        if check_crc(&bytes).is_err() {
+            return Ok(false);
+        }
+        tracing::error!(event = "storage.damaged", segment = %path.display(), position, found = self.header.base_offset,
+            base_offset, "the offset of the last batch has changed since the stop: the broker restores the offset");
+        set_base_offset(&mut bytes, base_offset);
+        disk::write_at(&file, || &path, &bytes[..HEADER_BYTES], position)?;
+        disk::sync(&file, &path)?;
+        Ok(true)
+    }
+
     /// Reads all headers of the segment. `None`: the segment is empty, or a header is unreadable.
     fn of(segment: &Segment) -> Result<Option<LastBatch>, LogError> {
         if segment.size_bytes() == 0 {

@@ -34,6 +34,13 @@ pub(crate) struct MaxTimestamp {
     pub offset: i64,
 }
 
+/// The place of a last batch whose offsets reach into the next segment, and the end of the batches before it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadableEnd {
+    pub position: u64,
+    pub offset: i64,
+}
+
 #[derive(Debug)]
 pub(crate) struct Segment {
     directory: Arc<Path>,
@@ -51,6 +58,8 @@ pub(crate) struct Segment {
     /// Timestamp of the first batch, from which `segment.ms` counts.
     first_timestamp_ms: Option<i64>,
     created_ms: i64,
+    /// The start has found it, so that a read need not look at the last batch.
+    readable_end: Option<ReadableEnd>,
 }
 
 /// All that an append can change in a segment, as it was before.
@@ -82,6 +91,7 @@ impl Segment {
             bytes_since_entry: 0,
             first_timestamp_ms: None,
             created_ms: now_ms,
+            readable_end: None,
         }
     }
 
@@ -134,6 +144,14 @@ impl Segment {
 
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
+    }
+
+    pub fn readable_end(&self) -> Option<ReadableEnd> {
+        self.readable_end
+    }
+
+    pub fn end_reads_at(&mut self, end: ReadableEnd) {
+        self.readable_end = Some(end);
     }
 
     pub fn offset_entries(&self) -> u32 {
@@ -228,7 +246,8 @@ impl Segment {
             timestamp_ms: last.timestamp_ms,
             offset: self.base_offset + i64::from(last.relative_offset),
         });
-        let start = self.offsets.last(|| self.path(OFFSET_INDEX))?.map_or(0, |last| u64::from(last.position));
+        let entry = self.offsets.last(|| self.path(OFFSET_INDEX))?;
+        let start = entry.map_or(0, |entry| u64::from(entry.position));
         let mut next_offset = self.base_offset;
         if self.size_bytes > 0 {
             let mut scanner = self.scanner(start, LOOKUP_BYTES)?;
@@ -242,6 +261,10 @@ impl Segment {
                 next_offset = header.next_offset();
                 self.note_timestamp(&header);
             }
+        }
+        // The scan has not seen the predecessor of its first batch. So only the index shows that this offset has fallen.
+        if entry.is_some_and(|entry| next_offset <= self.base_offset + i64::from(entry.relative_offset)) {
+            return Err(LogError::corrupt(&self.path(LOG), "it ends before its last index entry"));
         }
         self.bytes_since_entry = self.size_bytes - start;
         Ok(next_offset)
@@ -445,6 +468,7 @@ impl Segment {
         let path = self.path(LOG);
         disk::set_length(&*self.file()?, &path, position)?;
         self.size_bytes = position;
+        self.readable_end = self.readable_end.filter(|end| end.position < position);
         let relative = (end_offset - self.base_offset).clamp(0, MAX_RELATIVE) as u32;
         let Segment { directory, base_offset, offsets, times, .. } = self;
         offsets.truncate_to_position(position, || segment_path(directory, *base_offset, OFFSET_INDEX))?;

@@ -81,6 +81,7 @@ impl Log {
             return self.start_over(target.min(self.log_start));
         }
         self.note_cut(end);
+        self.forget_hole_from(end);
         self.log_end = end;
         self.gap_start = Some(batches_end).filter(|batches_end| *batches_end < end);
         self.recovery_point = self.recovery_point.min(end);
@@ -138,6 +139,7 @@ impl Log {
         let segment = Segment::new(self.directory.clone(), start, self.last_flush_ms);
         self.segments.push(segment);
         self.note_emptied();
+        self.forget_hole_from(0);
         self.log_start = start;
         self.log_end = start;
         self.gap_start = None;

@@ -5,6 +5,7 @@ mod cluster;
 mod copied_transactions;
 mod cuts;
 mod fetching;
+mod holes;
 mod hostile;
 mod identity;
 mod missed_markers;

@@ -11,7 +11,7 @@ use protocol::record_batch::{batches, check_crc, set_base_offset};
 use uuid::Uuid;
 
 use super::support::*;
-use crate::log::{AppendOrigin, LeaderAppend, Log, LogError, LogPlacement, OpenState, ReadError};
+use crate::log::{AppendOrigin, LeaderAppend, Log, LogConfig, LogError, LogPlacement, OpenState, ReadError};
 
 const TOPIC: &str = "orders-0";
 /// Base offset, length, leader epoch and magic: what a batch's CRC does not cover.
@@ -366,14 +366,69 @@ fn d03_a_risen_last_batch_gets_its_offset_back_after_a_clean_stop() {
     assert!(manager.was_clean_shutdown());
 }
 
+/// With an index entry for each batch, a clean start reads only the last batch.
+#[test]
+fn d03_a_fallen_last_batch_never_gives_its_offsets_to_new_records() {
+    for (index_interval_bytes, is_noted) in [(1, true), (1 << 20, true), (1, false), (1 << 20, false)] {
+        let mut test = TestLog::new(LogConfig { index_interval_bytes, ..config() });
+        for base_offset in [0, 2, 4] {
+            test.log.append_as_follower(&copied(base_offset, 0, 2), NOW).unwrap();
+        }
+        test.log.close().unwrap();
+        let path = test.log.active().path(crate::log::segment::LOG);
+        let mut bytes = fs::read(&path).unwrap();
+        let position = batches(&bytes).last().unwrap().unwrap().position;
+        set_base_offset(&mut bytes[position..], 0);
+        fs::write(&path, bytes).unwrap();
+        test.reopen(OpenState { recovery_point: Offset(if is_noted { 6 } else { 0 }), ..clean() });
+        let kept = &[(0, 1), (2, 3), (4, 5)][..if is_noted { 3 } else { 2 }];
+        assert_eq!(test.batches(1 << 20), kept, "{index_interval_bytes}, {is_noted}");
+        assert_eq!(test.log.log_end_offset(), Offset(2 * kept.len() as i64));
+    }
+}
+
+#[test]
+fn d03_the_last_batch_of_a_closed_segment_gets_its_offset_back() {
+    let stopped = Stopped::new();
+    let segment = &stopped.segments()[1];
+    let last = batches(&stopped.files[segment]).map(Result::unwrap).last().unwrap();
+    for wrong in [last.header.base_offset + 256, 0] {
+        stopped.restore();
+        let mut bytes = stopped.files[segment].clone();
+        set_base_offset(&mut bytes[last.position..], wrong);
+        fs::write(segment, bytes).unwrap();
+        let manager = open_one(stopped.directory.path());
+        assert_eq!(readable(&manager.log(id()).unwrap().read()).good, stopped.batches, "{wrong}");
+        assert_eq!(fs::read(segment).unwrap(), stopped.files[segment], "{wrong}");
+        assert!(manager.was_clean_shutdown(), "{wrong}");
+    }
+}
+
+/// The batch has a wrong CRC too, so nothing proves its true offset.
 #[test]
 fn d03_a_risen_last_batch_of_a_closed_segment_is_a_hole() {
     let stopped = Stopped::new();
-    let risen = stopped.raise_last_batch(&stopped.segments()[0]);
+    let segment = &stopped.segments()[0];
+    let risen = stopped.raise_last_batch(segment);
+    let mut bytes = fs::read(segment).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(segment, bytes).unwrap();
     let manager = open_one(stopped.directory.path());
     let log = manager.log(id()).unwrap();
     assert_eq!((log.read().hole(), log.read().log_end_offset()), (Some(risen), Offset(40)));
     assert!(!manager.was_clean_shutdown());
+
+    let read = |from| log.read().read(from, 1 << 20, Offset(40), true);
+    let before = read(Offset::ZERO).unwrap().unwrap();
+    let position = batches(&stopped.files[segment]).last().unwrap().unwrap().position;
+    assert_eq!((before.length, before.end_offset), (position, risen));
+    assert!(matches!(read(risen), Err(ReadError::Storage(LogError::Corrupt { .. }))));
+
+    // A cut takes the hole away for good.
+    log.write().truncate_to(risen).unwrap();
+    log.write().append_as_follower(&copied(risen.0, 9, 1), NOW).unwrap();
+    assert_eq!(log.read().hole(), None);
+    assert!(read(risen).unwrap().is_some_and(|slice| slice.length > 0));
 }
 
 #[test]
