@@ -78,7 +78,7 @@ fn read_header_fields(reader: &mut Reader<'_>, spec: &ApiSpec) -> Result<Request
     let (api_key, api_version) = (reader.i16()?, reader.i16()?);
     let correlation_id = reader.i32()?;
     // Never compact, so that the header can be read before it is known to be flexible.
-    let client_id = reader.nullable_string()?;
+    let client_id = reader.nullable_lossy_string()?;
     reader.flexible = spec.request_header_version(api_version) >= 2;
     reader.skip_tags()?;
     Ok(RequestHeader { api_key, api_version, correlation_id, client_id })

@@ -4,7 +4,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
@@ -13,7 +13,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::limits::Limits;
 use super::pending::Pending;
-use super::read::{Frame, FrameReader, ReadError};
+use super::read::{Frame, FrameReader, ReadError, api_key};
 use super::stream::Stream;
 use super::write::Chunk;
 use super::{Handler, Reply};
@@ -39,6 +39,8 @@ pub(super) struct Connection<H: Handler> {
     /// Requests that are not answered yet, in their order.
     pending: Pending<Slot>,
     pending_bytes: usize,
+    /// The API key of the pending requests, if a further request with that key may begin beside them.
+    overlapping: Option<i16>,
     /// Answers to be written next.
     out: Vec<Chunk>,
     out_bytes: usize,
@@ -83,6 +85,7 @@ impl<H: Handler> Connection<H> {
             reader: FrameReader::new(),
             pending: Pending::new(),
             pending_bytes: 0,
+            overlapping: None,
             out: Vec::new(),
             out_bytes: 0,
             out_replies: 0,
@@ -143,7 +146,7 @@ impl<H: Handler> Connection<H> {
             self.reading = false;
         }
         if self.may_read() {
-            match self.reader.poll_frame(context, &mut self.stream, &self.limits) {
+            match self.poll_frame(context) {
                 Poll::Ready(Ok(frame)) => return Poll::Ready(Event::Frame(frame)),
                 Poll::Ready(Err(error)) => return Poll::Ready(Event::ReadFailed(error)),
                 Poll::Pending => {}
@@ -156,6 +159,23 @@ impl<H: Handler> Connection<H> {
         self.poll_timer(context)
     }
 
+    /// Reads on while a request is pending, so that the handler hears if the client hangs up.
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Frame, ReadError>> {
+        if !self.pending.is_empty() {
+            ready!(self.reader.poll_api_key(context, &mut self.stream))?;
+            if self.next_must_wait() {
+                // The answer of the pending request wakes this task.
+                return Poll::Pending;
+            }
+        }
+        self.reader.poll_frame(context, &mut self.stream, &self.limits)
+    }
+
+    fn next_must_wait(&self) -> bool {
+        !self.pending.is_empty()
+            && self.reader.next_api_key().is_some_and(|key| Some(key) != self.overlapping)
+    }
+
     fn ask_how_to_read(&mut self) {
         self.mute = self.handler.muted_for(&self.context).map(|time| Box::pin(sleep(time)));
         self.reader.login_frame_bytes = self.handler.login_frame_bytes(&self.context);
@@ -163,6 +183,7 @@ impl<H: Handler> Connection<H> {
 
     fn may_read(&self) -> bool {
         self.reading
+            && !self.next_must_wait()
             && (self.mute.is_none() || self.reader.is_within_frame())
             && (self.pending.is_empty()
                 || self.reader.login_frame_bytes.is_none()
@@ -208,6 +229,7 @@ impl<H: Handler> Connection<H> {
     /// Polls the request once, here and now: later ones of this connection find its effects done.
     async fn handle(&mut self, frame: Frame) {
         let bytes = frame.body.len();
+        self.overlapping = api_key(&frame.body).filter(|key| self.handler.overlaps(*key));
         self.last_active = Instant::now();
         // One read can bring hundreds of small requests, and each can be much work.
         if self.last_active - *self.busy_since.get_or_insert(self.last_active) >= TIME_SLICE {

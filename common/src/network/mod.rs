@@ -1,10 +1,10 @@
 //! The socket side of both daemons: Kafka's framing (a 4-byte length, then the request), limits, and
-//! replies in the order of requests. Knows nothing of Kafka beyond that length.
+//! replies in the order of requests. Knows nothing of Kafka beyond that length and the API key behind it.
 //!
-//! One task per connection does everything: it reads a frame, polls the handler's future once (so that
-//! the requests of one connection take effect in order), keeps what is not answered yet in an ordered
-//! queue and writes answers from its head. It reads on while answers are pending, and stops reading
-//! while the client does not take its answers.
+//! One task per connection does everything: it reads a frame, polls the handler's future once, keeps what is not
+//! answered yet in an ordered queue, and writes answers from its head. A request begins when all earlier requests have
+//! their answers, unless the handler lets the requests overlap. The task stops reading while the client does not take
+//! its answers.
 
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
@@ -99,7 +99,12 @@ pub trait Handler: Send + Sync + 'static {
         true
     }
 
-    /// What must happen in the order of requests has to happen before the future first waits.
+    /// Whether a request may begin while earlier requests with the same API key have no answer yet.
+    fn overlaps(&self, _api_key: i16) -> bool {
+        false
+    }
+
+    /// If requests overlap, what must happen in the order of requests has to happen before the future first waits.
     fn handle(
         &self,
         connection: &Arc<Self::Connection>,

@@ -100,6 +100,28 @@ impl FrameReader {
             && usize::try_from(length).is_ok_and(|length| self.head.len() - 4 >= length)
     }
 
+    /// Of the next frame, if that key has arrived and the frame has no part of the budget yet.
+    pub(super) fn next_api_key(&self) -> Option<i16> {
+        self.head.get(4..).filter(|_| matches!(self.state, State::Length)).and_then(api_key)
+    }
+
+    /// Reads until the API key of the next frame is known. So a frame can wait for its turn without any memory.
+    pub(super) fn poll_api_key(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+    ) -> Poll<Result<(), ReadError>> {
+        while matches!(self.state, State::Length) {
+            if self.next_api_key().is_some() {
+                // From here on the client waits for us.
+                self.waiting_since = None;
+                break;
+            }
+            ready!(self.poll_head(context, stream))?;
+        }
+        Poll::Ready(Ok(()))
+    }
+
     /// Whether a frame is begun that holds a part of the budget, or has a deadline.
     pub(super) fn is_within_frame(&self) -> bool {
         !matches!(self.state, State::Length) || self.waiting_since.is_some()
@@ -230,6 +252,10 @@ impl FrameReader {
             }
         }
     }
+}
+
+pub(super) fn api_key(body: &[u8]) -> Option<i16> {
+    body.first_chunk().map(|key| i16::from_be_bytes(*key))
 }
 
 impl State {

@@ -50,6 +50,10 @@ impl Handler for TestHandler {
         self.open.fetch_sub(1, Ordering::SeqCst);
     }
 
+    fn overlaps(&self, api_key: i16) -> bool {
+        api_key == 0
+    }
+
     fn handle(&self, _: &Arc<ConnectionInfo>, frame: Frame) -> impl Future<Output = Reply> + Send + 'static {
         let (gate, file, begun) = (self.gate.clone(), self.file.clone(), self.begun.clone());
         async move {
@@ -197,6 +201,28 @@ async fn requests_take_effect_at_once_and_are_answered_in_their_order() {
     server.gate.add_permits(1);
     assert_eq!(client.receive_echo().await, b"3");
     assert_eq!(client.receive_echo().await, b"4");
+}
+
+#[tokio::test]
+async fn only_requests_that_may_overlap_begin_before_an_earlier_answer() {
+    let with_key = |key: u8, mut frame: Vec<u8>| {
+        frame[5] = key;
+        frame
+    };
+    for (first_key, second_key) in [(0, 1), (1, 0), (1, 1)] {
+        let server = start(Limits::default()).await;
+        let mut client = server.connect().await;
+        let both = [with_key(first_key, request(GATED, b"1")), with_key(second_key, request(ECHO, b"2"))];
+        client.stream.write_all(&both.concat()).await.unwrap();
+        server.wait_for("the first request begins", |server| !server.begun.lock().is_empty()).await;
+        // The server has read both requests at once. After a round trip of another client, it has had time for both.
+        let mut other = server.connect().await;
+        other.send(ECHO, b"3").await;
+        other.receive().await;
+        assert_eq!(*server.begun.lock(), [&b"g1"[..], b"e3"], "{first_key}, {second_key}");
+        server.gate.add_permits(1);
+        assert_eq!((client.receive().await[9], client.receive().await[9]), (b'1', b'2'));
+    }
 }
 
 #[tokio::test]

@@ -81,6 +81,12 @@ impl<S: Service> Handler for Dispatcher<S> {
         client.login().is_none_or(|login| login.has_user())
     }
 
+    /// Kafka handles the requests of a connection one after the other, and clients rely on that. Produces keep their
+    /// order by themselves, and then wait for the replicas together.
+    fn overlaps(&self, api_key: i16) -> bool {
+        api_key == ApiKey::Produce.code()
+    }
+
     fn handle(&self, client: &Arc<Client>, frame: Frame) -> impl Future<Output = Reply> + Send + 'static {
         match client.login() {
             Some(login) if !login.lets_pass(&frame) => {

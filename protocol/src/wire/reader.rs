@@ -134,6 +134,21 @@ impl<'a> Reader<'a> {
         self.nullable_string()?.ok_or(DecodeError::Null)
     }
 
+    /// Bytes that are not UTF-8 become `?`. Java's replacement character is longer, so the text might no longer fit
+    /// into a message.
+    pub fn nullable_lossy_string(&mut self) -> Result<Option<StrBytes>, DecodeError> {
+        Ok(self.string_range()?.map(|range| {
+            let lossy = |_| {
+                let chunks = self.data[range.clone()].utf8_chunks();
+                let mark = |invalid: &[u8]| if invalid.is_empty() { "" } else { "?" };
+                StrBytes::from_string(
+                    chunks.flat_map(|chunk| [chunk.valid(), mark(chunk.invalid())]).collect(),
+                )
+            };
+            StrBytes::from_utf8(self.bytes_of(range.clone())).unwrap_or_else(lossy)
+        }))
+    }
+
     pub fn borrowed_string(&mut self) -> Result<&'a str, DecodeError> {
         let range = self.string_range()?.ok_or(DecodeError::Null)?;
         str::from_utf8(&self.data[range]).map_err(|_| DecodeError::Utf8)

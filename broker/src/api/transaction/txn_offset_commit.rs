@@ -59,8 +59,6 @@ async fn commit(
         4 => ClientAbility::KnowsAbortable,
         5.. => ClientAbility::AddsByWriting,
     };
-    // A later commit of this connection must not overtake a commit that waits for the transaction coordinator.
-    let _turn = call.session.turn_to_append().await;
     let partition = broker.groups.partition_of(&call.image, &offsets.group_id)?;
     let partition = broker.replicas.partition(partition).ok_or(ErrorCode::NotCoordinator)?;
     let intent = Intent { producer, sequence: None, has_own_epoch: ability == ClientAbility::AddsByWriting };

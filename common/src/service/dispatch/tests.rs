@@ -67,6 +67,22 @@ fn request(request: impl Into<Request>, version: i16) -> Vec<u8> {
     encode_request(&request.into(), version, 5, None).unwrap()[4..].to_vec()
 }
 
+#[test]
+fn only_produces_overlap() {
+    let dispatcher = Dispatcher(service());
+    assert_eq!(
+        Vec::from_iter((-1..=i16::MAX).filter(|key| dispatcher.overlaps(*key))),
+        [ApiKey::Produce.code()]
+    );
+}
+
+#[test]
+fn a_client_id_need_not_be_utf_8() {
+    let frame = b"\0\x12\0\0\0\0\0\x05\0\x05caf\xe9s";
+    assert_eq!(peek_request_header(frame).unwrap().0.client_id.as_deref(), Some("caf?s"));
+    assert!(ask(&service(), frame).is_some());
+}
+
 /// `None`: the connection is closed.
 fn ask(service: &Arc<Handlers>, bytes: &[u8]) -> Option<Bytes> {
     match dispatch(service.clone(), session(), frame(bytes)).now_or_never().expect("does not wait") {
