@@ -113,15 +113,15 @@ async fn check_copies(session: &mut Session, mirror: &str) -> Result<bool, Failu
 
 /// A pause without an end may protect records. If that pause gets an end, the controller later resumes without a check.
 /// So a pause with an end makes the check of a resume, and has the same condition against a later pause.
+/// Each pause has a condition against a later resume.
 async fn checked_pause(
     session: &mut Session,
     mirror: &str,
     length: Option<Duration>,
     command: &Command,
 ) -> Result<ControlMirrorRequest, Failure> {
-    let mut history_seen = -1;
+    let history_seen = newest_number(session).await;
     if length.is_some() {
-        history_seen = newest_number(session).await;
         let endless = ControlMirrorRequest { validate_only: true, ..request(mirror, action::PAUSE, None) };
         if !send(session, endless).await?.changed {
             Box::pin(Resumption::count(session, mirror)).await.check(&session.site().flags(), mirror)?;
@@ -139,7 +139,7 @@ pub async fn pause(
 ) -> Result<(), Failure> {
     check_copies(session, mirror).await?;
     let request = checked_pause(session, mirror, length, command).await?;
-    send(session, request).await?;
+    send(session, request).await.map_err(session.open_end())?;
     await_leaders(session, mirror, length, &mut |_| {}).await.map(drop)
 }
 
@@ -210,8 +210,8 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
     let mirror = arguments.mirror.name(&mut session).await?;
     let may_copy = check_copies(&mut session, &mirror).await?;
     let request = checked_pause(&mut session, &mirror, arguments.length, &Command::new("pause")).await?;
-    let response =
-        send(&mut session, ControlMirrorRequest { validate_only: arguments.dry_run, ..request }).await?;
+    let sent = send(&mut session, ControlMirrorRequest { validate_only: arguments.dry_run, ..request }).await;
+    let response = if arguments.dry_run { sent } else { sent.map_err(session.open_end()) }?;
     let pause = response.pause.ok_or_else(|| Failure::not_told("the pause"))?;
     let (since, until) =
         (words::rfc3339(pause.since_ms), (pause.until_ms >= 0).then(|| words::rfc3339(pause.until_ms)));

@@ -134,7 +134,7 @@ impl ManagerTask {
                 Some(MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch })
             }),
             MirrorEffect::AwaitReplicas { token, epoch, high_watermark_at_end: at_end } => {
-                self.watch(id, token, move |partition, token| {
+                self.check_or_watch(id, token, move |partition, token| {
                     let status = partition.status();
                     let fetched = partition.fetched_under_epoch(epoch);
                     let aligned = replicas_aligned(&status, epoch, fetched, at_end);
@@ -183,7 +183,7 @@ impl ManagerTask {
             return self.watch(id, token, quiesced);
         };
         partition.fail_waiting_produces_read_only();
-        self.watch(id, token, quiesced);
+        self.check_or_watch(id, token, quiesced);
     }
 
     fn ask(
@@ -243,6 +243,23 @@ impl ManagerTask {
         }
     }
 
+    /// As `watch`, for a condition that reads no file. Most conditions hold already, and a failover would start
+    /// thousands of tasks for them.
+    fn check_or_watch(
+        &mut self,
+        id: TopicIdPartition,
+        token: Token,
+        reached: impl Fn(&dyn LocalPartition, Token) -> Option<MirrorEvent> + Send + 'static,
+    ) {
+        match self.deps.partition(id).and_then(|partition| reached(&*partition, token)) {
+            Some(event) => {
+                self.replace_watcher(id, None);
+                self.send(id, event);
+            }
+            None => self.watch(id, token, reached),
+        }
+    }
+
     /// Watches a partition until `reached` has an event; a later watch of it replaces this one.
     fn watch(
         &mut self,
@@ -250,11 +267,6 @@ impl ManagerTask {
         token: Token,
         reached: impl Fn(&dyn LocalPartition, Token) -> Option<MirrorEvent> + Send + 'static,
     ) {
-        // Most conditions hold already. A failover would start thousands of tasks for them.
-        if let Some(event) = self.deps.partition(id).and_then(|partition| reached(&*partition, token)) {
-            self.replace_watcher(id, None);
-            return self.send(id, event);
-        }
         let deps = self.deps.clone();
         let messages = self.messages.clone();
         let task = spawn_on(&self.runtime, "mirror-watcher", async move {

@@ -161,8 +161,8 @@ impl Preview {
         let topics = count(drilled.len(), "topic");
         Some(match self.is_all || self.look.partitions.iter().any(|one| drilled.contains(&one.topic_id)) {
             true => format!(
-                "the whole drill ({topics}) becomes a real failover. What its tests wrote here stays. A group that \
-                 a test has used skips what the test has read"
+                "the whole drill ({topics}) becomes a real failover. What its tests wrote here stays, unless the \
+                 drill ends first. A group that a test has used skips what the test has read"
             ),
             false => format!(
                 "the drill of other topics ({topics}) goes on. Its end cuts what clients write to them"

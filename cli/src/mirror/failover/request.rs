@@ -40,9 +40,6 @@ pub async fn remove(
     let command = command.having_seen(look.head.newest_number);
     let mut left = not_done(look);
     let stops_patterns = all && look.head.patterns_active;
-    if left.is_empty() && !stops_patterns {
-        Box::pin(command.confirm_failover(session, mirror)).await;
-    }
     let open_end = session.open_end();
     while !left.is_empty() || stops_patterns {
         let topic =
@@ -58,6 +55,8 @@ pub async fn remove(
             result => return result.map_err(open_end),
         }
     }
+    // The controller has accepted no request, so the history may have no entry of this command.
+    Box::pin(command.confirm_failover(session, mirror)).await;
     Ok(())
 }
 

@@ -65,12 +65,13 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
     let command = Command::new("failover");
-    let mut confirmed = None;
+    let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
         let seen =
             preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command)).await?;
         println!("{}", page(&seen, &seen.rows(&seen.source())));
         note(&seen, seen.writable);
+        drill_seen = number_in_drill(&seen);
         if consent.dry_run {
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
@@ -88,12 +89,15 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     interrupt::last_line(format!(
         "If the cluster has accepted the failover, it goes on. Look: kagami status {flags}"
     ));
-    let before = match confirmed {
+    let mut before = match confirmed {
         Some(before) => before,
         None => Preview::last(&mut session, &mirror, &selection, &command).await?,
     };
     submit(&mut session, &mirror, &before, &command).await?;
     interrupt::last_line(format!("The failover goes on. Look: kagami status {flags}"));
+    if let Some(seen) = drill_seen.or(number_in_drill(&before)) {
+        Box::pin(tell_end_of_drill(&mut session, &mirror, seen, &mut before)).await;
+    }
     note(&before, before.writable);
     if !consent.will_ask() {
         println!("{}", page(&before, &before.rows_without_cuts(&before.source())));
@@ -106,6 +110,29 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let missing = over.before.missing.sentence(&over.before.source());
     command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
     over.standing.check()
+}
+
+/// The number of the newest history entry, if the look saw a drill.
+fn number_in_drill(preview: &Preview) -> Option<i64> {
+    let head = &preview.look.head;
+    (head.drill.is_some() && head.newest_number >= 0).then_some(head.newest_number)
+}
+
+fn has_drill_ended(entries: &[Entry], seen: i64) -> bool {
+    entries.iter().any(|entry| entry.number > seen && entry.told.detail.ends_with("ends the drill"))
+}
+
+/// The end of a drill does not stop a failover (ADR 43), so that end can come between the look and the request.
+async fn tell_end_of_drill(session: &mut Session, mirror: &str, seen: i64, before: &mut Preview) {
+    // Without the history the page keeps its row of the drill, which names both outcomes.
+    if history::read(session, Some(mirror)).await.is_ok_and(|entries| has_drill_ended(&entries, seen)) {
+        before.look.head.drill = None;
+        eprintln!(
+            "warning: the drill has ended meanwhile, and its end may have cut what its tests wrote here. This \
+             command does not count that cut. Look: kagami mirror history {}",
+            session.site().flags()
+        );
+    }
 }
 
 fn page(preview: &Preview, rows: &[(&str, String)]) -> String {
@@ -166,6 +193,14 @@ mod tests {
     use protocol::mirror::mirror_commands::HistoryEntry;
 
     use super::*;
+
+    #[test]
+    fn only_a_later_end_of_a_drill_counts() {
+        let detail = "2 topics, may cut records, ends the drill".into();
+        let entries = [Entry::from(HistoryEntry { number: 5, detail, ..Default::default() })];
+        assert!(has_drill_ended(&entries, 4));
+        assert!(!has_drill_ended(&entries, 5));
+    }
 
     #[test]
     fn an_earlier_release_is_named_by_its_own_verb() {

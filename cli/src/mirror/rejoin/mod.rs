@@ -49,6 +49,8 @@ struct Rejoin {
     drill: Option<Drilled>,
     /// When each topic was failed over, as far as a history tells that.
     failed_over_ms: BTreeMap<String, i64>,
+    /// The topics of an undo whose failover had not ended when the command began.
+    unfinished: BTreeSet<String>,
 }
 
 struct Drilled {
@@ -86,6 +88,7 @@ impl Rejoin {
             no_salvage: false,
             drill: None,
             failed_over_ms: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
             older: OlderConsent::default(),
         }
     }
@@ -113,7 +116,14 @@ impl Rejoin {
                 is_all: others.iter().all(|one| !one.writable),
             })
         });
-        Ok(Rejoin { drill, ..Rejoin::new(mirror, topics.into_iter().collect(), MayCut::SinceTheFailover) })
+        let stopping = look.partitions.iter().filter(|one| one.failover_accepted && !one.writable);
+        let unfinished =
+            stopping.map(|one| &one.topic).filter(|topic| topics.contains(*topic)).cloned().collect();
+        Ok(Rejoin {
+            drill,
+            unfinished,
+            ..Rejoin::new(mirror, topics.into_iter().collect(), MayCut::SinceTheFailover)
+        })
     }
 
     async fn carry_out(

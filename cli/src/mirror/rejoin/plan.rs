@@ -29,8 +29,20 @@ pub struct Plan(pub(super) Vec<PlannedTopic>);
 impl Rejoin {
     pub(super) async fn plan(&self, session: &mut Session) -> Result<Plan, Failure> {
         let (plan, obstacles) = self.survey(session).await?;
-        obstacles.require_none(self, &session.site().flags())?;
+        let flags = session.site().flags();
+        obstacles.require_none(self, &flags).map_err(|failure| self.too_early(&flags).unwrap_or(failure))?;
         Ok(plan)
+    }
+
+    /// Before its release a leader knows of no failover, so its own reason would advise a copy made anew.
+    fn too_early(&self, flags: &str) -> Option<Failure> {
+        (!self.unfinished.is_empty()).then(|| {
+            Failure::refused(format!(
+                "the failover of these topics has not ended: {}. Nothing was changed. Wait until they are writable, \
+                 then repeat the undo. Look: kagami status {flags}",
+                words::some_of(&self.unfinished)
+            ))
+        })
     }
 
     pub(super) async fn survey(&self, session: &mut Session) -> Result<(Plan, Obstacles), Failure> {
@@ -131,6 +143,14 @@ mod tests {
     use protocol::mirror::plan_mirror::PlannedPartition;
 
     use super::*;
+
+    #[test]
+    fn an_undo_is_too_early_only_while_a_failover_has_not_ended() {
+        let mut rejoin = Rejoin::new("m", vec!["a".to_owned()], MayCut::SinceTheFailover);
+        assert!(rejoin.too_early("").is_none());
+        rejoin.unfinished.insert("a".to_owned());
+        assert!(rejoin.too_early("").unwrap().to_string().contains("repeat the undo"));
+    }
 
     #[test]
     fn a_copy_that_will_lack_the_oldest_records_gets_a_warning() {

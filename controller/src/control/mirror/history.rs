@@ -14,6 +14,8 @@ use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 use crate::control::result::{ControlError, refuse};
 
 pub(super) const NAMED_TOPICS: usize = 10;
+/// The principal of the resume that ends a pause in time.
+pub(super) const TIMER: &str = "(timer)";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 

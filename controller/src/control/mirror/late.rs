@@ -7,7 +7,7 @@ use common::metadata::MetadataImage;
 use common::metadata::commands::{Effect, MirrorCommand, UNFENCE, is_failover, is_release};
 use protocol::ErrorCode;
 
-use super::history::{Asker, NAMED_TOPICS};
+use super::history::{Asker, NAMED_TOPICS, TIMER};
 use super::topics::TopicState;
 use crate::control::result::{ControlError, refuse};
 
@@ -18,6 +18,7 @@ pub enum Change<'a> {
     Release(&'a str, &'a [TopicState]),
     /// Also a pause that brings the end of the running pause forward.
     Resume(&'a str),
+    Pause(&'a str),
     Delete(&'a str),
 }
 
@@ -86,6 +87,10 @@ pub fn require_unopposed(
                 .find(|entry| entry.mirror == mirror && copies_again(entry) && may_name(entry, topics))
         }
         Change::Resume(mirror) => others.find(|entry| entry.mirror == mirror && entry.verb == "pause"),
+        // The timer makes no decision against a new pause.
+        Change::Pause(mirror) => {
+            others.find(|entry| entry.mirror == mirror && entry.verb == "resume" && entry.principal != TIMER)
+        }
         Change::Delete(mirror) => others.find(|entry| {
             entry.mirror == mirror && (copies_again(entry) || matches!(entry.verb.as_str(), "create" | "add"))
         }),

@@ -105,6 +105,7 @@ pub fn pause(
     let mirror = known(image, name)?;
     require_level(image, "a pause")?;
     require_no_drill(mirror)?;
+    require_unopposed(image, asker, Change::Pause(name))?;
     let pause = Pause {
         since_ms: mirror.mode.pause.map_or(now_ms, |pause| pause.since_ms.min(now_ms)),
         until_ms: duration_ms.map(|ms| end_of(now_ms, ms)).transpose()?,
@@ -144,7 +145,7 @@ pub fn resume_lapsed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> 
     };
     let mut records = Vec::new();
     for mirror in image.mirrors.values().filter(|mirror| mirror.mode.pause.is_some_and(is_over)) {
-        let timer = Asker { principal: "(timer)".to_owned(), ..Asker::default() };
+        let timer = Asker { principal: history::TIMER.to_owned(), ..Asker::default() };
         records.extend(resume(image, &timer, now_ms, &mirror.name).unwrap_or_default());
     }
     history::renumber(image, &mut records);
@@ -217,8 +218,15 @@ pub fn after_removal(
         let topics = topics.iter().map(|topic| topic.name.as_str()).collect();
         let change = Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
         decided.records.extend(history::accepted(image, asker, now_ms, &change));
+    } else if !is_retry(image, asker) {
+        // The topics are on their way already. The entry stops a late undo of any topic of the mirror.
+        decided.records.extend(confirm_failover(image, asker, now_ms, name)?);
     }
     Ok(decided)
+}
+
+fn is_retry(image: &MetadataImage, asker: &Asker) -> bool {
+    !asker.note.id.is_nil() && image.commands.iter().any(|entry| entry.id == asker.note.id)
 }
 
 /// A failover that finds its topics writable still leaves an entry, for `require_unopposed`.
@@ -241,8 +249,7 @@ fn confirm_copies(
     topics: &[TopicState],
 ) -> Option<MetadataRecord> {
     let note = &asker.note;
-    let is_retry = !note.id.is_nil() && image.commands.iter().any(|entry| entry.id == note.id);
-    if is_retry || !matches!(note.verb.as_str(), "undo" | "failback") {
+    if is_retry(image, asker) || !matches!(note.verb.as_str(), "undo" | "failback") {
         return None;
     }
     let mirror = topics.first()?.mirror.as_deref()?;

@@ -113,6 +113,41 @@ fn a_late_add_does_not_take_back_a_failover_that_had_nothing_to_do() {
     assert!(require_unopposed(&image, &having_seen(seen), Change::Copy(&elsewhere)).is_err());
 }
 
+#[test]
+fn a_repeated_failover_that_is_under_way_stops_a_late_undo_of_another_topic() {
+    let (mut image, a, b) = (mirrored(2), named("a"), named("b"));
+    fail_over(&mut image, "a", 0).unwrap();
+    let mut ask = |id: u128| {
+        let note = CommandNote { id: Uuid::from_u128(id), verb: "failover".into(), ..Default::default() };
+        let asker = Asker { note, ..Asker::default() };
+        let late = having_seen(image.commands.newest_number());
+        let decided = remove_topics(&image, "m", &b).unwrap();
+        let records = after_removal(&image, &asker, 5, ("m", &b, false), decided).unwrap().records;
+        replay(&mut image, records);
+        require_unopposed(&image, &late, Change::Copy(&a)).is_err()
+    };
+    assert!(ask(1));
+    assert!(ask(2), "a new command");
+    assert!(!ask(2), "a retry leaves no entry");
+}
+
+#[test]
+fn only_the_resume_of_an_operator_stops_a_late_pause() {
+    for by_timer in [false, true] {
+        let mut image = mirrored(2);
+        let late = having_seen(image.commands.newest_number());
+        let records = pause(&image, &Asker::default(), 5, "m", Some(1)).unwrap().records;
+        replay(&mut image, records);
+        let records = match by_timer {
+            true => resume_lapsed(&image, 6),
+            false => resume(&image, &Asker::default(), 6, "m").unwrap(),
+        };
+        replay(&mut image, records);
+        assert_eq!(pause(&image, &late, 7, "m", None).is_ok(), by_timer);
+        assert!(pause(&image, &having_seen(image.commands.newest_number()), 7, "m", None).is_ok());
+    }
+}
+
 fn having_seen(history_seen: i64) -> Asker {
     let note = CommandNote { id: Uuid::from_u128(78), history_seen, ..Default::default() };
     Asker { note, ..Asker::default() }
