@@ -50,17 +50,16 @@ fn waiting_fetch(length: usize) -> Vec<u8> {
     [&(length as i32).to_be_bytes()[..], &body].concat()
 }
 
-/// Eight connections with 64 requests of 64 KiB each: all the memory that there is for small requests.
+/// 512 connections with a request of 64 KiB each: all the memory that there is for small requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_fetches_keep_nobody_else_from_being_served() {
     let cluster = Cluster::start().await;
     create_topic(&mut cluster.connect().await, "t", 1).await;
     let (request, mut waiting) = (waiting_fetch(64 << 10), Vec::new());
-    for _ in 0..8 {
+    common::process::descriptors::raise_limit();
+    for _ in 0..512 {
         let mut stream = TcpStream::connect(cluster.address()).await.unwrap();
-        // The last ones are not read while the others wait, so not all of them may be taken.
-        let sending = stream.write_all(&request.repeat(64)).await;
-        sending.unwrap();
+        stream.write_all(&request).await.unwrap();
         waiting.push(stream);
     }
     for _ in 0..20 {

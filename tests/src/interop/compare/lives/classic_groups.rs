@@ -77,6 +77,8 @@ impl Member {
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance.clone())
             .with_generation_id(generation)
+            .with_protocol_type(Some(text("consumer")))
+            .with_protocol_name(Some(text(self.protocol)))
             .with_assignments(assigned.iter().map(assignment).collect())
             .into()
     }

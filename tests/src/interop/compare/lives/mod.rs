@@ -41,8 +41,16 @@ fn has_outcome(answer: &Fields, expected: ErrorCode) -> bool {
 
 pub async fn transcript(server: &Server) -> Result<Vec<Step>> {
     let mut script = Script { server, round: 0, steps: Vec::new(), generated: Vec::new() };
-    classic_groups::run(&mut script).await?;
-    transactions::run(&mut script).await?;
+    let ended = async {
+        classic_groups::run(&mut script).await?;
+        transactions::run(&mut script).await
+    };
+    let ended = ended.await;
+    // If a script cannot go on, the cause is mostly an earlier answer.
+    let surprise = script.steps.iter().find(|step| !step.is_as_expected());
+    let surprise =
+        surprise.map(|step| format!("{} {}, {}: {:?}", step.request, step.version, step.case, step.fields));
+    ended.with_context(|| format!("round {}; the first unexpected answer: {surprise:?}", script.round))?;
     Ok(script.steps)
 }
 
