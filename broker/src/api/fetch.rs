@@ -48,6 +48,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
         return Answer::Close(format!("a topic's name has more than {MAX_TOPIC_NAME_LENGTH} bytes"));
     }
     let mut params = params(call, &request, share.bytes());
+    params.max_wait = params.max_wait.min(broker.longest_fetch_wait());
     let session = if version >= FIRST_VERSION_WITH_SESSION {
         SessionMetadata { session_id: request.session_id, session_epoch: request.session_epoch }
     } else {
@@ -77,7 +78,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     let mut fetching = pin!(replicas.fetch(params, session, partitions, forgotten));
     let answer = match futures::poll!(fetching.as_mut()) {
         Poll::Ready(answer) => answer,
-        // It waits for records, as long as the client wants, and counts among the waiting fetches instead.
+        // It waits for records, and counts among the waiting fetches instead.
         Poll::Pending => {
             drop(share);
             fetching.await

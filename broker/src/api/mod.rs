@@ -78,6 +78,14 @@ pub struct BrokerContext {
     pub topic_bytes: Option<topic_bytes::TopicBytes>,
 }
 
+impl BrokerContext {
+    /// How long a fetch may wait for records. A connection with a waiting request is never idle. So without this limit,
+    /// the connection of a client that has gone could stay for weeks.
+    fn longest_fetch_wait(&self) -> std::time::Duration {
+        self.config.current().idle_timeout()
+    }
+}
+
 impl Service for BrokerContext {
     fn node(&self) -> &Node {
         &self.node

@@ -110,7 +110,9 @@ impl Log {
 
     /// From here on batches were missing when the log was opened, although others follow.
     pub fn hole(&self) -> Option<Offset> {
-        self.recovery.as_ref().and_then(|report| report.hole).filter(|hole| hole.0 < self.log_end)
+        let report = self.recovery.as_ref()?;
+        let is_deleted = report.holes_end.is_some_and(|end| end.0 <= self.log_start);
+        report.hole.filter(|hole| hole.0 < self.log_end && !is_deleted)
     }
 
     pub fn size_bytes(&self) -> u64 {

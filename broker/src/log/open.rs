@@ -137,7 +137,7 @@ impl Log {
         }
         if let Some(holes) = log.find_holes()? {
             let mut report = log.recovery.take().map(|report| *report).unwrap_or_default();
-            report.hole = holes.hole;
+            (report.hole, report.holes_end) = (holes.hole, holes.holes_end);
             report.corrupt.extend(holes.corrupt);
             log.report(report);
         }

@@ -25,6 +25,8 @@ pub struct RecoveryReport {
     /// From here on batches are missing although others follow: a closed segment has lost its end, or its last
     /// batch has wrong offsets.
     pub hole: Option<Offset>,
+    /// Behind the last hole. If the log start rises to this offset, the log is whole again.
+    pub holes_end: Option<Offset>,
 }
 
 impl RecoveryReport {
@@ -90,6 +92,7 @@ impl Log {
                 segment.base_offset()
             };
             report.hole.get_or_insert(Offset(hole));
+            report.holes_end = Some(Offset(next));
             report.corrupt.push(CorruptSegment {
                 path: segment.path(LOG),
                 position: segment.size_bytes(),

@@ -360,8 +360,8 @@ impl ReplicaManager {
                 continue;
             }
             if self.needs_new_copy(replica, &inner) {
-                warn!(%partition, "the log has a hole, and the replica has left the ISR: it does not fetch until \
-                    the next leader epoch, or until the broker restarts");
+                warn!(%partition, "the log has a hole, and the replica has left the ISR: restart this broker, so \
+                    that it copies the log again");
                 partition.apply(&mut inner, ReplicaEvent::Suspended);
                 continue;
             }

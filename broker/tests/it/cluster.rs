@@ -65,7 +65,11 @@ impl Cluster {
     }
 
     pub async fn start_broker(&mut self) {
-        let (config, _) = BrokerConfig::from_properties(&self.broker_properties()).unwrap();
+        self.start_broker_with(&self.broker_properties()).await;
+    }
+
+    pub async fn start_broker_with(&mut self, properties: &Properties) {
+        let (config, _) = BrokerConfig::from_properties(properties).unwrap();
         let broker = BrokerServer::start(config).await.unwrap();
         tokio::time::timeout(PATIENCE, broker.ready()).await.expect("unfenced in time");
         self.broker = Some(broker);

@@ -164,3 +164,23 @@ pub async fn wait_for_leader(connection: &mut Connection, topic: &str) {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_waits_no_longer_than_a_connection_may_be_idle() {
+    let mut cluster = Cluster::start().await;
+    cluster.stop_broker().await;
+    let mut properties = cluster.broker_properties();
+    properties.set("connections.max.idle.ms", "3000");
+    cluster.start_broker_with(&properties).await;
+    let mut connection = cluster.connect().await;
+    create_topic(&mut connection, "orders", 1).await;
+    wait_for_leader(&mut connection, "orders").await;
+    let Request::Fetch(request) = fetch_request("orders", uuid::Uuid::nil(), BY_NAME) else {
+        panic!("no fetch")
+    };
+    // The call has a time-out of its own.
+    let response = connection.call(request.with_max_wait_ms(i32::MAX).into(), BY_NAME).await.unwrap();
+    let Response::Fetch(response) = response else { panic!("{response:?}") };
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    cluster.stop().await;
+}

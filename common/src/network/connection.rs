@@ -159,7 +159,7 @@ impl<H: Handler> Connection<H> {
         self.poll_timer(context)
     }
 
-    /// Reads on while a request is pending, so that the handler hears if the client hangs up.
+    /// Reads on while a request is pending. So unless a further request waits, the handler hears if the client hangs up.
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Result<Frame, ReadError>> {
         if !self.pending.is_empty() {
             ready!(self.reader.poll_api_key(context, &mut self.stream))?;

@@ -31,6 +31,7 @@ async fn try_fetch(
     request: ShareFetchRequest,
 ) -> Result<ShareFetchResponse, SessionError> {
     let mut limits = limits(&request, broker.config.current().fetch_max_bytes)?;
+    limits.max_wait = limits.max_wait.min(broker.longest_fetch_wait());
     if let Some(allowance) = broker.node.quotas.fetch_allowance(call) {
         limits.max_bytes = limits.max_bytes.min(allowance.bytes);
         // Else a member could escape its mute by a new connection.

@@ -432,6 +432,20 @@ fn d03_a_risen_last_batch_of_a_closed_segment_is_a_hole() {
 }
 
 #[test]
+fn d03_a_hole_below_the_log_start_does_not_count() {
+    let stopped = Stopped::new();
+    let segments = stopped.segments();
+    fs::write(&segments[0], &stopped.batches[&0]).unwrap();
+    let manager = open_one(stopped.directory.path());
+    let log = manager.log(id()).unwrap();
+    let next = stopped.batches_in(&segments[1])[0];
+    for (start, has_hole) in [(next - 1, true), (next, false)] {
+        assert!(log.write().increase_log_start_offset(Offset(start)));
+        assert_eq!(log.read().hole().is_some(), has_hole, "from {start}");
+    }
+}
+
+#[test]
 fn d03_a_last_batch_behind_a_true_gap_stays_where_it_is() {
     let mut test = TestLog::new(config());
     test.log.append_as_follower(&copied(0, 0, 3), NOW).unwrap();
