@@ -86,7 +86,7 @@ impl TlsContext {
             let socket = handshake::await_hello(socket).await?;
             let server = shared.current.load().server.clone();
             let server = server.ok_or_else(|| HandshakeError::Refused("this side only dials".to_owned()))?;
-            handshake::accept(server, socket, &shared.handshake_turns).await
+            handshake::accept(&server, socket, &shared.handshake_turns).await
         })
     }
 

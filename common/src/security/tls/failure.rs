@@ -52,6 +52,9 @@ pub(super) fn explain(error: &Error) -> String {
             | Peer::Tls12NotOfferedOrEnabled,
         ) => OLD_PROTOCOL,
         Error::PeerIncompatible(Peer::NoSignatureSchemesInCommon) => WEAK_SIGNATURE,
+        Error::PeerIncompatible(Peer::NoKxGroupsInCommon) => {
+            "both sides have no group for the key exchange in common. Allow X25519, P-256 or P-384 at the peer"
+        }
         Error::PeerIncompatible(_) => NO_SUITE,
         Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity) => {
             return format!("the peer ended the TLS handshake. Either the peer wants a certificate, or {NO_SUITE}");

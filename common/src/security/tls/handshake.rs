@@ -4,18 +4,21 @@
 //! its alert to the client, and an overloaded server must send none.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use rustls::ClientConfig;
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::{ClientConfig, ServerConfig};
+use rustls::server::Acceptor;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::failure::{EXPIRED, NOT_TLS, OLD_PROTOCOL};
+use super::loaded::Server;
 use super::{Certificate, HandshakeError};
 use crate::network::{ReadAhead, Stream, TlsStream};
 
@@ -41,7 +44,10 @@ pub(super) async fn await_hello(mut socket: TcpStream) -> Result<TcpStream, Hand
     match head[..length] {
         [] => Err(HandshakeError::Io(io::ErrorKind::UnexpectedEof.into())),
         // A hello of TLS 1.1 or older. rustls would miss an extension first, and send an alert that misleads.
-        [HANDSHAKE_RECORD, _, _, _, _, CLIENT_HELLO, _, _, _, 3, minor @ 0..=2] => {
+        // A record of fewer than six bytes ends before the version.
+        [HANDSHAKE_RECORD, _, _, high, low, CLIENT_HELLO, _, _, _, 3, minor @ 0..=2]
+            if u16::from_be_bytes([high, low]) >= 6 =>
+        {
             let fatal_alert_protocol_version = [0x15, 3, minor, 0, 2, 2, 70];
             socket.write_all(&fatal_alert_protocol_version).await?;
             linger(socket).await;
@@ -54,11 +60,16 @@ pub(super) async fn await_hello(mut socket: TcpStream) -> Result<TcpStream, Hand
 }
 
 pub(super) async fn accept(
-    config: Arc<ServerConfig>,
+    server: &Server,
     socket: TcpStream,
     turns: &Semaphore,
 ) -> Result<Stream, HandshakeError> {
-    let mut handshake = TlsAcceptor::from(config).accept(ReadAhead::new(socket)).into_fallible();
+    let mut handshake = pin!(async {
+        let mut hello = LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(socket));
+        let start = (&mut hello).await.map_err(|error| (error, hello.take_io()))?;
+        let config = server.config_for(&start.client_hello());
+        start.into_stream(config).into_fallible().await.map_err(|(error, socket)| (error, Some(socket)))
+    });
     // Each step computes signatures. Without turns, a thousand steps could stand before a request in the queue of the
     // runtime. A handshake that waits for its client holds no turn.
     let outcome = loop {
@@ -73,7 +84,9 @@ pub(super) async fn accept(
     let stream = match outcome {
         Ok(stream) => stream,
         Err((error, socket)) => {
-            linger(socket.into_socket()).await;
+            if let Some(socket) = socket {
+                linger(socket.into_socket()).await;
+            }
             return Err(error.into());
         }
     };

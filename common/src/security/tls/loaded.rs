@@ -10,13 +10,15 @@ use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{ClientHello, NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
-    ClientConfig, ClientConnection, Connection, Error, RootCertStore, ServerConfig, ServerConnection,
+    ClientConfig, ClientConnection, Connection, Error, NamedGroup, RootCertStore, ServerConfig,
+    ServerConnection,
 };
 use zeroize::Zeroizing;
 
+use super::crypto::kx_group;
 use super::failure::explain;
 use super::settings::{Source, Store};
 use super::verifier::Verifier;
@@ -38,9 +40,27 @@ pub(super) struct Loaded {
     pub client: Arc<ClientConfig>,
     /// Has its own sessions and its own key for tickets. A resumed session skips the check of the client's
     /// certificate, so no session may outlive the truststore that admitted the client.
-    pub server: Option<Arc<ServerConfig>>,
+    pub server: Option<Server>,
     chain: Vec<CertificateDer<'static>>,
     verifier: Verifier,
+}
+
+/// If a client lists P-384 at all, a server of rustls picks that group, whatever order either side has. Most clients
+/// list P-384 but send no key for it, so they would pay a second hello and the slowest exchange. Therefore only a
+/// client that prefers P-384 meets a configuration with that group.
+#[derive(Clone)]
+pub(super) struct Server {
+    usual: Arc<ServerConfig>,
+    with_p384: Arc<ServerConfig>,
+}
+
+impl Server {
+    pub fn config_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let known = &self.with_p384.crypto_provider().kx_groups;
+        let offered = hello.named_groups().unwrap_or_default();
+        let preferred = offered.iter().find(|name| known.iter().any(|group| group.name() == **name));
+        Arc::clone(if preferred == Some(&NamedGroup::secp384r1) { &self.with_p384 } else { &self.usual })
+    }
 }
 
 impl Loaded {
@@ -56,6 +76,8 @@ impl Loaded {
         )]
         let mut provider = crypto::default_provider();
         provider.cipher_suites.retain(|suite| settings.suites.contains(&suite.suite()));
+        // Java's order. A client sends a key for its first group, and P-384 costs many times as much as X25519.
+        provider.kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
         let trusted = open(&settings.truststore, read_truststore)?.unwrap_or_default();
         let verifier = Verifier {
             roots: roots(&trusted).map_err(|error| settings.truststore.refuse(error))?,
@@ -70,14 +92,7 @@ impl Loaded {
         if settings.has_keystore() && certificate.is_none() {
             return Err(settings.keystore.refuse(StoreError::Damaged));
         }
-        Ok(Loaded {
-            settings,
-            certificate,
-            client: Arc::new(client),
-            server: server.map(Arc::new),
-            chain,
-            verifier,
-        })
+        Ok(Loaded { settings, certificate, client: Arc::new(client), server, chain, verifier })
     }
 
     pub fn trusts_the_same(&self, other: &Loaded) -> bool {
@@ -183,7 +198,7 @@ fn configurations(
     key: Option<CertifiedKey>,
     verifier: &Verifier,
     is_server: bool,
-) -> Result<(ClientConfig, Option<ServerConfig>), Error> {
+) -> Result<(ClientConfig, Option<Server>), Error> {
     let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
     let key = key.map(|key| Arc::new(SingleCertAndKey::from(key)));
     let client = ClientConfig::builder_with_provider(provider.clone())
@@ -206,18 +221,24 @@ fn configurations(
         ClientAuth::Requested => clients.allow_unauthenticated().build(),
         ClientAuth::Required => clients.build(),
     };
-    let mut server = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions)?
-        .with_client_cert_verifier(clients.map_err(|error| Error::General(error.to_string()))?)
-        .with_cert_resolver(key);
-    server.alpn_protocols = settings.alpn.clone();
-    if settings.resumes_sessions {
-        server.ticketer = crypto::Ticketer::new()?;
-    } else {
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        server.send_tls13_tickets = 0;
-    }
-    Ok((client, Some(server)))
+    let clients = clients.map_err(|error| Error::General(error.to_string()))?;
+    let server = |provider: Arc<CryptoProvider>| -> Result<Arc<ServerConfig>, Error> {
+        let mut server = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&versions)?
+            .with_client_cert_verifier(clients.clone())
+            .with_cert_resolver(key.clone());
+        server.alpn_protocols = settings.alpn.clone();
+        if settings.resumes_sessions {
+            server.ticketer = crypto::Ticketer::new()?;
+        } else {
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+            server.send_tls13_tickets = 0;
+        }
+        Ok(Arc::new(server))
+    };
+    let mut usual = CryptoProvider::clone(&provider);
+    usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+    Ok((client, Some(Server { usual: server(Arc::new(usual))?, with_p384: server(provider)? })))
 }
 
 /// A full handshake in memory, without a host name.
@@ -229,7 +250,7 @@ fn trial(dialing: &Loaded, accepting: &Loaded) -> Result<(), Error> {
     let server = accepting.server.clone().ok_or(Error::NoCertificatesPresented)?;
     let mut sender =
         Connection::from(ClientConnection::new(Arc::new(client), ServerName::from(Ipv4Addr::LOCALHOST))?);
-    let mut receiver = Connection::from(ServerConnection::new(server)?);
+    let mut receiver = Connection::from(ServerConnection::new(server.usual)?);
     while sender.wants_write() {
         let mut flight = Vec::new();
         while sender.wants_write() {

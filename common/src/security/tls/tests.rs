@@ -1,8 +1,18 @@
-use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue};
+use std::sync::Arc;
 
+use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, HandshakeKind, NamedGroup, RootCertStore};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsConnector;
+
+use super::crypto::kx_group::{SECP256R1, SECP384R1, X25519};
+use super::loaded::Loaded;
 use super::*;
 use crate::config::describe::describe_broker;
 use crate::config::{BrokerConfig, ConfigError, Properties, Warning};
+use crate::security::Settings;
 use crate::security::authority::{Authority, Holder};
 
 fn broker(lines: &str) -> Result<(BrokerConfig, Vec<Warning>), ConfigError> {
@@ -122,5 +132,58 @@ fn a_bad_store_names_its_fault() {
         ((one.key + &two.certificate).into_bytes(), Some(StoreError::OtherKey)),
     ] {
         assert_eq!(read_keystore(&store, None, None).err(), expected);
+    }
+}
+
+fn node_settings(authority: &Authority) -> TlsSettings {
+    let issued = authority.issue(&Holder::server("node", &["127.0.0.1"])).unwrap();
+    let properties = Properties::from_iter([
+        ("ssl.keystore.type", "PEM"),
+        ("ssl.keystore.key", &issued.key),
+        ("ssl.keystore.certificate.chain", &issued.certificate),
+        ("ssl.truststore.certificates", authority.certificate()),
+    ]);
+    TlsSettings::read(&Settings::bare(&properties)).unwrap()
+}
+
+/// The group of a handshake that needed only one hello.
+async fn negotiated_group(client: Arc<ClientConfig>, server: &TlsContext) -> NamedGroup {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let socket = TcpStream::connect(address).await.unwrap();
+    let dialing = TlsConnector::from(client).connect(ServerName::from(address.ip()), socket);
+    let accepting = server.accept(listener.accept().await.unwrap().0);
+    let (dialed, accepted) = tokio::join!(dialing, accepting);
+    assert_eq!(accepted.err().map(|error| error.to_string()), None);
+    let dialed = dialed.unwrap();
+    let session = dialed.get_ref().1;
+    assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
+    session.negotiated_key_exchange_group().unwrap().name()
+}
+
+#[tokio::test]
+async fn key_exchange_between_two_nodes_is_x25519() {
+    let settings = node_settings(&Authority::create("test", 1).unwrap());
+    let client = Loaded::read(settings.clone(), false).unwrap().client;
+    assert_eq!(negotiated_group(client, &TlsContext::server(settings).unwrap()).await, NamedGroup::X25519);
+}
+
+#[tokio::test]
+async fn key_exchange_takes_the_first_group_of_the_client_even_p384() {
+    let authority = Authority::create("test", 1).unwrap();
+    let settings = node_settings(&authority);
+    let own = Loaded::read(settings.clone(), false).unwrap().client;
+    let server = TlsContext::server(settings).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(read_truststore(authority.certificate().as_bytes(), None).unwrap());
+    for kx_groups in [vec![SECP384R1], vec![SECP384R1, X25519], vec![SECP256R1, SECP384R1, X25519]] {
+        let first = kx_groups[0].name();
+        let provider = CryptoProvider { kx_groups, ..CryptoProvider::clone(own.crypto_provider()) };
+        let client = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots.clone())
+            .with_no_client_auth();
+        assert_eq!(negotiated_group(Arc::new(client), &server).await, first);
     }
 }
