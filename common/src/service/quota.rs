@@ -14,8 +14,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 
-pub use self::ledger::FetchAllowance;
-use self::ledger::Ledger;
+pub use self::ledger::{FetchAllowance, Ledger};
 use super::Call;
 use crate::metadata::MetadataImage;
 use crate::metadata::quotas::{Limit, Quota};

@@ -11,15 +11,24 @@ fn seeds_hold() {
 
 #[test]
 fn each_workload_runs_the_same_way_twice() {
-    for seed in 1..=8 {
+    for seed in 1..=9 {
         assert!(run(seed, None, true).trace == run(seed, None, true).trace, "seed {seed}");
     }
 }
 
-/// C17 is about quotas, which have no shard.
 #[test]
-fn each_invariant_of_shards_has_a_mutation() {
-    for name in (1..=20).filter(|number| *number != 17).map(|number| format!("C{number}")) {
+fn each_rule_of_c17_finds_its_mutation() {
+    for (mutation, detail) in
+        [(Mutation::BytesGoUncounted, "bytes a second"), (Mutation::MuteLastsWholeWindows, "muted for")]
+    {
+        let found = run(1, Some(mutation), false).violation;
+        assert!(found.as_ref().is_some_and(|found| found.detail.contains(detail)), "{mutation:?}: {found:?}");
+    }
+}
+
+#[test]
+fn each_invariant_has_a_mutation() {
+    for name in (1..=20).map(|number| format!("C{number}")) {
         assert!(Mutation::ALL.iter().any(|mutation| mutation.invariant() == name), "{name}");
     }
 }

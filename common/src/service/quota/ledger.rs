@@ -9,8 +9,9 @@ use crate::rate::Bucket;
 const LONGEST_WAIT_FOR_REQUEST_TIME_MS: u64 = 1_000;
 const FEWEST_ACCOUNTS_TO_SWEEP: usize = 1_024;
 
+/// Public for the simulation, which brings its own clock. A node uses `Quotas`.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub struct Ledger {
     burst_ms: u64,
     accounts: HashMap<(Quota, Entity), Bucket>,
     /// How many accounts the last sweep has kept.
@@ -18,12 +19,12 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub(super) fn new(burst_ms: u64) -> Ledger {
+    pub fn new(burst_ms: u64) -> Ledger {
         Ledger { burst_ms, ..Ledger::default() }
     }
 
     /// Returns the milliseconds that the client must wait.
-    pub(super) fn charge(&mut self, limit: Limit, amount: f64, now_ms: u64) -> u64 {
+    pub fn charge(&mut self, limit: Limit, amount: f64, now_ms: u64) -> u64 {
         let quota = limit.quota;
         let account = self.account(limit, now_ms);
         account.take(amount);
@@ -93,60 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn c17_a_throttled_client_gets_its_quota_and_waits_no_longer_than_needed() {
-        throttle(Ledger::charge);
-    }
-
-    #[test]
-    #[should_panic(expected = "a second")]
-    fn c17_finds_a_ledger_that_does_not_count_all_bytes() {
-        throttle(|ledger, limit, bytes, now_ms| ledger.charge(limit, bytes * 0.8, now_ms));
-    }
-
-    #[test]
-    #[should_panic(expected = " ms")]
-    fn c17_finds_a_ledger_that_mutes_for_a_whole_window() {
-        throttle(|ledger, limit, bytes, now_ms| {
-            ledger.charge(limit, bytes, now_ms).next_multiple_of(BURST_MS)
-        });
-    }
-
-    /// Connections that share one quota send as fast as they may. Threads reach the ledger with clocks that differ.
-    fn throttle(charge: fn(&mut Ledger, Limit, f64, u64) -> u64) {
-        for seed in 0..200_u64 {
-            let mut state = seed;
-            let mut below = |bound: u64| {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                (state >> 33) % bound
-            };
-            let rate = 10_000 + below(100_000_000);
-            let largest = rate / (3 + below(30));
-            let mut free_at = vec![10; 1 + below(8) as usize];
-            let longest_wait = free_at.len() as u64 * largest * 1_000 / rate + 10;
-            let mut ledger = Ledger::new(BURST_MS);
-            let (mut throttled_since, mut passed) = (None, 0);
-            loop {
-                let now = free_at.iter_mut().min().unwrap();
-                match throttled_since {
-                    Some(since) if *now >= since + 30_000 => break,
-                    _ => assert!(*now < 100_000, "seed {seed}: never throttled"),
-                }
-                let bytes = below(largest);
-                let wait = charge(
-                    &mut ledger,
-                    limit(Quota::ProducedBytes, "c", rate as f64),
-                    bytes as f64,
-                    *now - below(3),
-                );
-                assert!(wait <= longest_wait, "seed {seed}: {wait} ms");
-                if wait > 0 || throttled_since.is_some() {
-                    throttled_since.get_or_insert(*now);
-                    passed += bytes;
-                }
-                *now += wait + below(5);
-            }
-            assert!(passed.abs_diff(30 * rate) <= 3 * rate, "seed {seed}: {passed} bytes at {rate} a second");
-        }
+    fn time_pays_a_debt_once_even_if_a_caller_brings_an_older_time() {
+        let mut ledger = Ledger::new(BURST_MS);
+        let mut charge =
+            |bytes, now_ms| ledger.charge(limit(Quota::ProducedBytes, "c", 100.0), bytes, now_ms);
+        assert_eq!(charge(1_100.0, 0), 1_000);
+        assert_eq!(charge(0.0, 400), 600);
+        assert_eq!(charge(0.0, 300), 600);
+        assert_eq!(charge(0.0, 500), 500);
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod mirrored;
 mod mutation;
 mod offsets;
 mod producer;
+mod quotas;
 mod share_members;
 mod share_records;
 mod transactions;
@@ -33,6 +34,7 @@ enum Workload {
     ShareMembers,
     ShareRecords,
     Mirrored,
+    Quotas,
 }
 
 /// Groups and transactions come twice, because they have several protocols.
@@ -47,9 +49,16 @@ const TURNS: [Workload; 8] = [
     Workload::Mirrored,
 ];
 
+/// Has no factor in common with the number of `TURNS`, so each turn gives up the same share of its seeds.
+const QUOTAS_EVERY: u64 = 9;
+
 /// The seed chooses the workload. A mutation brings the workload that needs its rule.
 pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
-    let workload = mutation.map_or(TURNS[seed as usize % TURNS.len()], Mutation::workload);
+    let workload = match mutation {
+        Some(mutation) => mutation.workload(),
+        None if seed.is_multiple_of(QUOTAS_EVERY) => Workload::Quotas,
+        None => TURNS[seed as usize % TURNS.len()],
+    };
     let world = World::new(seed, mutation, trace);
     world.note(format_args!("{workload:?}, late requests: {}", world.has_late_requests));
     world.run(match workload {
@@ -59,5 +68,6 @@ pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
         Workload::ShareMembers => share_members::run(world.clone()).boxed_local(),
         Workload::ShareRecords => share_records::run(world.clone()).boxed_local(),
         Workload::Mirrored => mirrored::run(world.clone()).boxed_local(),
+        Workload::Quotas => quotas::run(world.clone()).boxed_local(),
     })
 }

@@ -64,6 +64,10 @@ mutations! {
     DeliveriesHaveNoLimit,
     /// C2: pruning leaves the newest snapshot of each share-partition
     PruningTakesSnapshot,
+    /// C17: the ledger counts every byte of a client
+    BytesGoUncounted,
+    /// C17: a mute ends when the debt is paid
+    MuteLastsWholeWindows,
     /// C18: a mirrored offset is refused if the log was cut since the round looked
     MirroredOffsetIgnoresCut,
     /// C19: a mirror leaves a group alone that is in use here
@@ -113,6 +117,7 @@ impl Mutation {
             | LocksEndEarly
             | DeliveriesHaveNoLimit
             | PruningTakesSnapshot => Workload::ShareRecords,
+            BytesGoUncounted | MuteLastsWholeWindows => Workload::Quotas,
             MirroredOffsetIgnoresCut
             | MirrorOverwritesUsedGroup
             | MirrorWritesAfterFailover
