@@ -96,7 +96,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         "mirror.groups.sync.interval.ms",
         types::int_from(50),
         Some("1000"),
-        "Pause between two rounds in which group offsets are copied.",
+        "Greatest age of the copied group offsets. Each round begins early, so that it ends within this time.",
     ),
     ConfigDef::new(
         "mirror.groups.wait.max.ms",

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use common::process::clock::{Clock, SystemClock};
+use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
 use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 use tokio::process::Command;
 
 use super::mirroring::{kagami, start};
 use super::note;
-use crate::client::Client;
+use crate::client::{Client, text};
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
 use crate::foreign::script;
@@ -26,12 +27,14 @@ const PROGRAMS: [(&str, &str); 2] = [("interop/java.sh", "Consumers"), ("interop
 const GROUPS: usize = 7;
 const LIMIT: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(100);
-/// Rounds follow each other after a second. The rest is room for a loaded machine.
+/// Rounds follow each other within a second. The rest is room for a loaded machine.
 const OLDEST_ROUND: Duration = Duration::from_secs(10);
 /// The default of `mirror.groups.sync.interval.ms`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
-/// For the work of two rounds, and for the two commands that tell of these rounds.
-const ROUNDS_WORK: Duration = Duration::from_secs(1);
+/// So many rounds must end within one sync interval after the round before them began.
+const PUNCTUAL_ROUNDS: usize = 5;
+/// The broker tells times in whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(2);
 /// Each group commits so often in each cluster.
 const COMMITS: usize = 5;
 
@@ -141,28 +144,34 @@ impl Stay {
         Ok(())
     }
 
-    /// `check` shows that a group repeats only what it has read since the last full round began. That time is longest
-    /// just before the next round ends. Here it has to be one sync interval and the work of the rounds. Load can delay
-    /// any round, so the scenario waits for a pair of rounds that was not delayed. A slower mirror has no such pair.
-    async fn await_punctual_round(&mut self, mirror: &Mirror<'_>) -> Result<Duration> {
-        let (deadline, mut shortest) = (Instant::now() + LIMIT, Duration::MAX);
-        let mut rounds: Vec<(Instant, Instant)> = Vec::new();
-        while shortest > SYNC_INTERVAL + ROUNDS_WORK {
-            ensure!(Instant::now() < deadline, "even the best rounds let a failover repeat {shortest:?}");
+    /// `check` shows that a group repeats only what it has committed since the last full round began. That time is
+    /// longest just before the next round ends. Here it has to be at most one sync interval. Load can delay any round,
+    /// so the scenario counts the rounds that were not delayed. A mirror that pauses for the interval has none.
+    async fn await_punctual_rounds(&mut self, mirror: &Mirror<'_>) -> Result<Vec<Duration>> {
+        let (deadline, mut client) = (Instant::now() + LIMIT, Client::new(mirror.server));
+        let (mut punctual, mut late) = (Vec::new(), Vec::new());
+        let mut newest: Option<(Instant, Instant)> = None;
+        while punctual.len() < PUNCTUAL_ROUNDS {
+            ensure!(
+                Instant::now() < deadline,
+                "a failover would repeat {late:?}, and only {punctual:?} in time"
+            );
             self.go_on().await?;
-            let (asked, told) = (Instant::now(), mirror.group_offsets().await?);
-            let ago = |field: &str| told[field].as_u64().map(Duration::from_millis);
-            let Some((began, ended)) = ago("full_round_began_ms_ago").zip(ago("full_round_ended_ms_ago"))
-            else {
-                continue;
+            let Some((began, ended)) = mirror.full_round(&mut client).await? else { continue };
+            newest = match newest {
+                // Another answer about the same round can narrow its beginning.
+                Some((known_begin, known_end)) if began <= known_end => Some((began.max(known_begin), ended)),
+                Some((earlier_begin, _)) => {
+                    let age = ended - earlier_begin;
+                    let ages = if age <= SYNC_INTERVAL { &mut punctual } else { &mut late };
+                    ages.push(age);
+                    Some((began, ended))
+                }
+                None => Some((began, ended)),
             };
-            // The earliest beginning and the latest end that the answer allows.
-            let (began, ended) = (asked - began, Instant::now() - ended);
-            let earlier = rounds.iter().filter(|(_, earlier_end)| *earlier_end + PAUSE < began);
-            shortest = earlier.map(|(earlier_begin, _)| ended - *earlier_begin).fold(shortest, Duration::min);
-            rounds.push((began, ended));
         }
-        Ok(shortest)
+        note(&format!("{} rounds were late: {late:.2?}", late.len()));
+        Ok(punctual)
     }
 
     async fn move_to(mut self, copy: &str, mirror: &str, kill: impl FnOnce() -> Result<()>) -> Result<Stay> {
@@ -184,8 +193,8 @@ impl Stay {
         }
         // All mirrors keep the same pace, so one measurement is enough.
         if mirror.name == FROM_KAFKA {
-            let at_worst = self.await_punctual_round(&mirror).await?;
-            note(&format!("a kill just before the end of a punctual round repeats at most {at_worst:.1?}"));
+            let at_worst = self.await_punctual_rounds(&mirror).await?;
+            note(&format!("a kill just before the end of a punctual round repeats at most {at_worst:.2?}"));
         }
         let killed = Instant::now();
         kill()?;
@@ -249,6 +258,19 @@ impl Mirror<'_> {
     async fn group_offsets(&self) -> Result<Value> {
         let rows: Value = serde_json::from_str(&self.command(&["describe", "--json"]).await?)?;
         Ok(rows[0]["group_offsets"].clone())
+    }
+
+    /// The earliest beginning and the latest end of the last full round. The start of a command would blur these times.
+    async fn full_round(&self, client: &mut Client) -> Result<Option<(Instant, Instant)>> {
+        let request =
+            DescribeMirrorsRequest { mirror_names: Some(vec![text(self.name)]), ..Default::default() };
+        let asked = Instant::now();
+        let mirrors = client.connection(self.server).await?.ask(request).await?.mirrors;
+        let (earliest, latest) = (asked - ROUNDING, Instant::now() + ROUNDING);
+        let ago = |ago_ms: i64| u64::try_from(ago_ms).ok().map(Duration::from_millis);
+        Ok(mirrors.into_iter().find_map(|mirror| mirror.group_offsets).and_then(|told| {
+            Some((earliest - ago(told.full_round_began_ms_ago)?, latest - ago(told.full_round_ended_ms_ago)?))
+        }))
     }
 
     /// When the last full round began, at the earliest. Waits until the mirror has noticed that its source is gone.

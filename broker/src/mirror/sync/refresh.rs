@@ -113,7 +113,7 @@ impl SyncJob for Refresh {
             + usize::from(has_active_patterns(&image, &self.mirror))
     }
 
-    fn longest_pause(&self) -> Duration {
+    fn longest_pause(&self, _memory: &Memory) -> Duration {
         if has_active_patterns(&self.metadata.image(), &self.mirror) {
             PAUSE_WITH_PATTERNS
         } else {

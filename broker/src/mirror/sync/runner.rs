@@ -35,7 +35,7 @@ pub trait SyncJob: Send + Sync + 'static {
     fn urgent(&self) -> usize;
 
     /// The pause after a cycle, if the job cannot wait for the whole interval.
-    fn longest_pause(&self) -> Duration {
+    fn longest_pause(&self, _memory: &Self::Memory) -> Duration {
         Duration::MAX
     }
 }
@@ -79,7 +79,8 @@ impl Runner {
                     LEAST_INTERVAL.saturating_mul(1 << failures.min(6)).min(self.interval)
                 }
             };
-            self.pause(job, pause.min(job.longest_pause()), &mut urgent).await;
+            let pause = pause.min(job.longest_pause(&memory));
+            self.pause(job, pause, &mut urgent).await;
         }
     }
 

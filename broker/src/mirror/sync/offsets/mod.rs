@@ -5,6 +5,7 @@ mod barrier;
 mod coordinators;
 mod here;
 mod node;
+mod pace;
 mod plan;
 mod renewals;
 mod report;
@@ -24,6 +25,7 @@ use tracing::{info, warn};
 
 use self::barrier::{Barrier, Verdict};
 use self::here::Here;
+use self::pace::Pace;
 use self::plan::{Difference, Group, Plan, Positions, Topics, left_by_undo};
 use self::renewals::Renewals;
 pub use self::report::Report;
@@ -59,6 +61,7 @@ pub struct Memory {
     barrier: Barrier,
     sight: source::Sight,
     renewals: Renewals,
+    pace: Pace,
     /// The log has told that rounds fail.
     is_failing: bool,
 }
@@ -73,9 +76,11 @@ impl SyncJob for OffsetSync {
     async fn cycle(&self, memory: &mut Memory) -> Result<(), SourceFailure> {
         let began_ms = self.clock.steady_ms();
         let round = self.round(memory).await;
+        let ended_ms = self.clock.steady_ms();
+        memory.pace.round_took(Duration::from_millis(ended_ms.abs_diff(began_ms)));
         let mut report = self.report.lock();
         match round {
-            Ok(Some(round)) => report.round_ended(round, began_ms, self.clock.steady_ms()),
+            Ok(Some(round)) => report.round_ended(round, began_ms, ended_ms),
             Ok(None) => report.obstacle = None,
             Err(why) => report.obstacle = Some(why),
         }
@@ -91,6 +96,10 @@ impl SyncJob for OffsetSync {
 
     fn urgent(&self) -> usize {
         self.report.lock().hurried
+    }
+
+    fn longest_pause(&self, memory: &Memory) -> Duration {
+        memory.pace.pause(Duration::from_millis(self.config.sync_interval_ms.unsigned_abs().into()))
     }
 }
 

@@ -1,0 +1,74 @@
+//! PURE: when the next round begins (group-offsets.md#pace).
+//!
+//! The offsets here are as old as the beginning of the round that wrote them. If the source dies or a failover begins,
+//! the present round may write nothing. So the next round must end within one interval of the last round's beginning.
+
+use std::time::Duration;
+
+/// The margin follows the longest of so many rounds.
+const REMEMBERED_ROUNDS: usize = 8;
+
+#[derive(Debug, Default)]
+pub struct Pace {
+    /// The newest comes first. A duration includes the wait for records, and the writes.
+    durations: [Duration; REMEMBERED_ROUNDS],
+}
+
+impl Pace {
+    pub fn round_took(&mut self, duration: Duration) {
+        self.durations.rotate_right(1);
+        self.durations[0] = duration;
+    }
+
+    /// From the end of the newest round to the beginning of the next round.
+    pub fn pause(&self, interval: Duration) -> Duration {
+        let longest = self.durations.into_iter().max().unwrap_or_default();
+        // Idle rounds write nothing and are short. The tenth is room for the first round that writes again.
+        let margin = longest.saturating_add(longest / 2).max(interval / 10);
+        // A slow source gets at most two rounds in an interval.
+        let period = interval - margin.min(interval / 2);
+        period.saturating_sub(self.durations[0])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    fn pause_after(durations_ms: &[u64]) -> Duration {
+        let mut pace = Pace::default();
+        for &duration_ms in durations_ms {
+            pace.round_took(Duration::from_millis(duration_ms));
+        }
+        pace.pause(INTERVAL)
+    }
+
+    #[test]
+    fn the_next_round_begins_early_by_a_margin() {
+        let table: [(&str, &[u64], u64); 9] = [
+            ("a round that takes no time", &[0], 900),
+            ("short rounds keep nine tenths of the interval", &[5, 66, 20], 880),
+            ("a longer round widens the margin", &[20, 200], 500),
+            ("the longest recent round counts", &[200, 20, 20, 20, 20, 20, 20, 20], 680),
+            ("an old round is forgotten", &[200, 20, 20, 20, 20, 20, 20, 20, 20], 880),
+            ("half an interval lies between two beginnings", &[400], 100),
+            ("that floor also holds after a long wait for records", &[300_000, 20], 480),
+            ("a round of half an interval leaves no pause", &[500], 0),
+            ("a round that is longer than the interval leaves no pause", &[3_000], 0),
+        ];
+        for (what, durations_ms, pause_ms) in table {
+            assert_eq!(pause_after(durations_ms), Duration::from_millis(pause_ms), "{what}");
+        }
+    }
+
+    #[test]
+    fn offsets_get_no_older_than_the_interval() {
+        for last_ms in 0..=500 {
+            let next_ms = (last_ms + last_ms / 2).clamp(100, 500);
+            let oldest = Duration::from_millis(last_ms + next_ms) + pause_after(&[last_ms]);
+            assert!(oldest <= INTERVAL, "rounds of {last_ms} and {next_ms} ms: {oldest:?}");
+        }
+    }
+}
