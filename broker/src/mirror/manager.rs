@@ -6,6 +6,7 @@
 
 pub mod conditions;
 mod effects;
+mod head_start;
 mod hearing;
 mod mirrors;
 mod planning;
