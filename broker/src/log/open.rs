@@ -124,7 +124,7 @@ impl Log {
             high_watermark: AtomicI64::new(0),
             mirror_cut: AtomicI64::new(0),
         };
-        log.restore_closed_offsets()?;
+        let mut tails = log.restore_closed_offsets()?;
         if epochs_damaged {
             log.epochs_from_batches()?;
         }
@@ -132,10 +132,10 @@ impl Log {
             log.recovery_point = log.log_end;
         } else {
             let from = if state.clean_shutdown { log.active().base_offset() } else { log.recovery_point };
-            let report = log.recover(from, &damaged)?;
+            let report = log.recover(from, &damaged, &mut tails)?;
             log.report(report);
         }
-        if let Some(holes) = log.find_holes()? {
+        if let Some(holes) = log.find_holes(tails)? {
             let mut report = log.recovery.take().map(|report| *report).unwrap_or_default();
             (report.hole, report.holes_end) = (holes.hole, holes.holes_end);
             report.corrupt.extend(holes.corrupt);

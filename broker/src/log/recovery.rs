@@ -1,6 +1,7 @@
 //! Recovery after an unclean stop: batches past the recovery point are checked, CRC included; what is
 //! behind the first bad one goes, since no log may have a hole.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use common::ids::{LeaderEpoch, Offset};
@@ -45,6 +46,10 @@ pub struct CorruptSegment {
     pub deleted_segments: usize,
 }
 
+/// What `Segment::end_of_batches` has found in closed segments, by their base offset, so that a start reads each tail
+/// once. A step that changes a segment removes its entry.
+pub(super) type Tails = BTreeMap<i64, (i64, Option<String>)>;
+
 impl Log {
     /// Whether the cleaner was in this closed segment, or the next segment's offsets are out of its reach.
     fn may_end_early(&self, index: usize) -> bool {
@@ -54,28 +59,34 @@ impl Log {
 
     /// No CRC covers a base offset. But if the last batch of a closed segment exactly fills the room between its
     /// predecessor and the next segment, it can have no other place. This comes before anything else reads the batches.
-    pub(super) fn restore_closed_offsets(&self) -> Result<(), LogError> {
+    pub(super) fn restore_closed_offsets(&self) -> Result<Tails, LogError> {
+        let mut tails = Tails::new();
         for (index, segment) in self.segments.iter().enumerate().take(self.segments.len() - 1) {
-            let (end, next) = (segment.end_of_batches()?.0, self.segment_end(index));
+            let ((end, damage), next) = (segment.end_of_batches()?, self.segment_end(index));
             if (end > next || (end < next && !self.may_end_early(index)))
                 && let Some(last) = LastBatch::of(segment)?
                 && last.base_offset_to_end_at(next) == last.previous_end
                 && last.header.base_offset != last.previous_end
             {
                 last.restore(segment, last.previous_end)?;
+            } else {
+                tails.insert(segment.base_offset(), (end, damage));
             }
         }
-        Ok(())
+        Ok(tails)
     }
 
     /// Looks for closed segments that do not end where the next one begins. Their batches were on disk once: readers
     /// miss them there, and others must not count on this replica.
-    pub(super) fn find_holes(&mut self) -> Result<Option<RecoveryReport>, LogError> {
+    pub(super) fn find_holes(&mut self, mut tails: Tails) -> Result<Option<RecoveryReport>, LogError> {
         let mut report = RecoveryReport::default();
         for index in 0..self.segments.len() - 1 {
             let (next, may_end_early) = (self.segment_end(index), self.may_end_early(index));
             let segment = &mut self.segments[index];
-            let (end, damage) = segment.end_of_batches()?;
+            let (end, damage) = match tails.remove(&segment.base_offset()) {
+                Some(tail) => tail,
+                None => segment.end_of_batches()?,
+            };
             if (end == next && damage.is_none()) || (end <= next && may_end_early) {
                 continue;
             }
@@ -135,13 +146,19 @@ impl Log {
 
     /// Checks the segments that reach past `from`, and rebuilds those named in `damaged`, whose indexes
     /// are missing or torn.
-    pub(super) fn recover(&mut self, from: i64, damaged: &[i64]) -> Result<RecoveryReport, LogError> {
+    pub(super) fn recover(
+        &mut self,
+        from: i64,
+        damaged: &[i64],
+        tails: &mut Tails,
+    ) -> Result<RecoveryReport, LogError> {
         let mut report = RecoveryReport::default();
         let tail = self.segment_for(from);
         let mut index = 0;
         while index < self.segments.len() {
             if index >= tail || damaged.contains(&self.segments[index].base_offset()) {
                 report.segments += 1;
+                tails.remove(&self.segments[index].base_offset());
                 if !self.recover_segment(index, index >= tail, &mut report)? {
                     break;
                 }
