@@ -91,8 +91,10 @@ class Cluster:
     def described(self, name):
         return json.loads(self.kagami("mirror", "describe", "--mirror", name, "--json"))
 
-    def stored_bytes(self, topic):
-        return sum(map(os.path.getsize, glob.glob(f"{self.directory}/broker-1/data/{topic}-*/*.log")))
+    def stored_bytes(self, topic, partitions):
+        """Of each partition."""
+        logs = (glob.glob(f"{self.directory}/broker-1/data/{topic}-{number}/*.log") for number in range(partitions))
+        return [sum(map(os.path.getsize, files)) for files in logs]
 
 
 def sized(full, smoke):
@@ -220,25 +222,39 @@ def open_link(stack):
     stack.callback(link.kill)
 
 
-def rate_of(count_bytes):
-    """Bytes a second after a warm-up. A mirror's log grows in steps, so the time runs from one step to another."""
+def rates_of(count_bytes):
+    """Bytes a second after a warm-up: of the whole time, then of each third. `count_bytes` gives a list of counters.
 
-    def next_step():
-        before, deadline = count_bytes(), time.monotonic() + 120
-        while count_bytes() == before:
-            assert time.monotonic() < deadline, "nothing arrives"
-            time.sleep(0.01)
-        time.sleep(0.1)
-        return time.monotonic(), count_bytes()
+    A log grows by one step for each answer, and two fetchers do not keep in step. So each counter has its own time,
+    from one of its steps to another. Otherwise an answer that is still on the line would count as lost time.
+    """
+    pieces, seconds = sized(3, 1), sized(50, 2)
+    time.sleep(sized(10, 1))
+    begun = time.monotonic()
+    older = old = count_bytes()
+    steps = [[] for _ in old]
+    while time.monotonic() < begun + seconds or min(map(len, steps)) <= pieces:
+        assert time.monotonic() < begun + 120, "too little arrives"
+        time.sleep(0.02)
+        new = count_bytes()
+        for found, before, size, after in zip(steps, older, old, new):
+            # A size that still grows is in the middle of a write.
+            if before < size == after:
+                found.append((time.monotonic(), size))
+        older, old = old, new
 
-    time.sleep(sized(4, 1))
-    begin, first = next_step()
-    time.sleep(sized(15, 2))
-    end, last = next_step()
-    return (last - first) / (end - begin)
+    def rate(first_piece, end_piece):
+        ends = [[found[(len(found) - 1) * piece // pieces] for piece in (first_piece, end_piece)] for found in steps]
+        return sum((last - first) / (end - begin) for (begin, first), (end, last) in ends)
+
+    return [rate(0, pieces)] + [rate(piece, piece + 1) for piece in range(pieces)]
 
 
-def plain_tcp_rate():
+def with_spread(whole, *pieces):
+    return f"{whole / 1e6:.2f} MB/s ({min(pieces) / 1e6:.2f} to {max(pieces) / 1e6:.2f})"
+
+
+def plain_tcp_rates():
     received = 0
 
     def send():
@@ -256,7 +272,8 @@ def plain_tcp_rate():
         with socket.create_connection((FAR, server.getsockname()[1])) as receiver, server.accept()[0] as sender:
             for work in (send, receive):
                 threading.Thread(target=work, daemon=True).start()
-            return rate_of(lambda: received)
+            # Whole megabytes make steps, as a log has them.
+            return rates_of(lambda: [received - received % 10**6])
 
 
 def lossy(stack):
@@ -265,19 +282,22 @@ def lossy(stack):
         subprocess.run(["unshare", "--map-root-user", "--net", sys.executable, __file__, *flags, "lossy"], check=True)
         return
     open_link(stack)
-    plain, port = plain_tcp_rate(), options.port_base
+    plain, port = plain_tcp_rates(), options.port_base
     listeners = f"listeners=PLAINTEXT://0.0.0.0:{port}\nadvertised.listeners=PLAINTEXT://{FAR}:{port}"
     source = Cluster(stack, 0, properties=listeners)
-    source.fill("far", 4, sized(200, 80))
+    partitions, megabytes = 4, sized(440, 120)
+    source.fill("far", partitions, megabytes)
     control = open("/proc/sys/net/ipv4/tcp_congestion_control").read().strip()
-    print(f"lossy: plain TCP ({control}) on a link of 5 MB/s: {plain / 1e6:.2f} MB/s")
+    print(f"lossy: plain TCP ({control}) on a link of 5 MB/s: {with_spread(*plain)}")
     for fetchers in (1, 2):
         with contextlib.ExitStack() as one_copy:
             here = Cluster(one_copy, fetchers, properties=f"mirror.num.replica.fetchers={fetchers}")
             here.mirror("far", f"{FAR}:{port}")
-            rate = rate_of(lambda: here.stored_bytes("far"))
+            rates = rates_of(lambda: here.stored_bytes("far", partitions))
+            assert max(here.stored_bytes("far", partitions)) < megabytes * 10**6 / partitions, "the backlog ran out"
             assert not any(row["source_silent"] for row in here.described("far")), "the source counts as silent"
-            print(f"lossy: fetchers: {fetchers}: {rate / 1e6:.2f} MB/s, {100 * rate / plain:.0f} % of TCP (goal: 100)")
+            share = 100 * rates[0] / plain[0]
+            print(f"lossy: fetchers: {fetchers}: {with_spread(*rates)}, {share:.1f} % of TCP (goal: 100)")
 
 
 PARTS = {part.__name__: part for part in (idle, memory, latency, lossy)}

@@ -13,6 +13,8 @@ use crate::ports;
 use crate::process::run;
 
 pub(crate) const PORT: u16 = 19_092;
+/// Of the first node, as `kafka-up.sh` chooses it.
+const CONTROLLER_PORT: u16 = PORT + 50;
 const UP_LIMIT: Duration = Duration::from_secs(150);
 /// Small: the machine that runs this has servers of ours to carry as well.
 const HEAP: &str = "-Xms256M -Xmx512M";
@@ -102,6 +104,10 @@ impl RealKafka {
         let addresses: Vec<_> =
             (0..self.brokers).map(|index| format!("{}:{}", self.host, PORT + index)).collect();
         addresses.join(",")
+    }
+
+    pub fn bootstrap_controller(&self) -> String {
+        format!("{}:{CONTROLLER_PORT}", self.host)
     }
 
     /// A broker's one log directory.

@@ -1,6 +1,7 @@
 //! A TCP link that can be broken: in front of one listener, it forwards, slows down, falls silent, resets,
 //! or refuses. What `tc netem` would do, without its rights.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -165,16 +166,30 @@ async fn is_silenced(link: &mut watch::Receiver<Link>, from: SocketAddr, to: Soc
 /// All processes connect from the same address, so only the kernel knows whose socket this is. `None`: the kernel does
 /// not tell, for example because the socket or the process has gone.
 fn has_socket(pid: u32, from: SocketAddr, to: SocketAddr) -> Option<bool> {
-    let listed = |address| match address {
+    Some(connections(pid, to)?.contains(&listed(from)?))
+}
+
+/// An address as the kernel lists it.
+fn listed(address: SocketAddr) -> Option<String> {
+    match address {
         SocketAddr::V4(it) => Some(format!("{:08X}:{:04X}", u32::from_ne_bytes(it.ip().octets()), it.port())),
         SocketAddr::V6(_) => None,
+    }
+}
+
+/// The near ends of the connections that a process has to an address. `None`: the kernel does not tell.
+pub fn connections(pid: u32, to: SocketAddr) -> Option<BTreeSet<String>> {
+    let (to, sockets) = (listed(to)?, fs::read_to_string("/proc/net/tcp").ok()?);
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
+    let open: BTreeSet<_> = files
+        .filter_map(|file| fs::read_link(file.path()).ok()?.into_os_string().into_string().ok())
+        .collect();
+    let near_end = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let name = format!("socket:[{}]", fields.get(9)?);
+        (fields[2] == to && open.contains(&name)).then(|| fields[1].to_owned())
     };
-    let ends = format!("{} {}", listed(from)?, listed(to)?);
-    let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
-    let inode = sockets.lines().find(|line| line.contains(&ends))?.split_whitespace().nth(9)?;
-    let name = format!("socket:[{inode}]");
-    let mut files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
-    Some(files.any(|file| fs::read_link(file.path()).is_ok_and(|it| it.to_str() == Some(name.as_str()))))
+    Some(sockets.lines().filter_map(near_end).collect())
 }
 
 async fn connect(client: TcpStream, target: String, link: watch::Receiver<Link>) {

@@ -79,6 +79,16 @@ pub struct BrokerContext {
 }
 
 impl BrokerContext {
+    /// For each coordinator: its topic, and the partitions that the coordinator cannot load here.
+    pub fn failing_coordinator_partitions(&self) -> [(&'static str, Vec<i32>); 4] {
+        [
+            self.groups.failing(),
+            self.transactions.failing(),
+            self.share_coordinator.failing(),
+            self.mirroring.coordinator.failing(),
+        ]
+    }
+
     /// How long a fetch may wait for records. A connection with a waiting request is never idle. So without this limit,
     /// the connection of a client that has gone could stay for weeks.
     fn longest_fetch_wait(&self) -> std::time::Duration {

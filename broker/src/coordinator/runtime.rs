@@ -138,11 +138,12 @@ impl<S: Shard> CoordinatorRuntime<S> {
         self.shards.lock().keys().copied().collect()
     }
 
-    /// The topic, and how many of its partitions led here are not served because their last load failed.
-    pub fn failing(&self) -> (&'static str, usize) {
+    /// The topic, and its partitions that are led here and not served because their last load failed.
+    pub fn failing(&self) -> (&'static str, Vec<i32>) {
         let is_failing = |view: &View<S>| view.load_failed && view.committed.is_none();
-        let count = self.shards.lock().values().filter(|shard| is_failing(&shard.view.borrow())).count();
-        (self.surroundings.topic, count)
+        let shards = self.shards.lock();
+        let failing = shards.iter().filter(|(_, shard)| is_failing(&shard.view.borrow()));
+        (self.surroundings.topic, failing.map(|(partition, _)| *partition).collect())
     }
 
     /// Records that could not be read when shards were loaded.

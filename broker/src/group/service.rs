@@ -271,7 +271,7 @@ impl GroupCoordinator {
     }
 
     /// See `CoordinatorRuntime::failing`.
-    pub fn failing(&self) -> (&'static str, usize) {
+    pub fn failing(&self) -> (&'static str, Vec<i32>) {
         self.runtime.failing()
     }
 }

@@ -15,13 +15,8 @@ pub(super) fn write(page: &mut Page<'_>, broker: &BrokerContext) {
     }
     let help = "Partitions of a coordinator that are led here and not served, because their last load failed";
     let mut samples = page.gauge("coordinator_partitions_failing", help);
-    for (topic, count) in [
-        broker.groups.failing(),
-        broker.transactions.failing(),
-        broker.share_coordinator.failing(),
-        broker.mirroring.coordinator.failing(),
-    ] {
-        samples.add(&[("topic", topic)], count as f64);
+    for (topic, partitions) in broker.failing_coordinator_partitions() {
+        samples.add(&[("topic", topic)], partitions.len() as f64);
     }
 }
 

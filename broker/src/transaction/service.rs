@@ -279,7 +279,7 @@ impl TransactionCoordinator {
     }
 
     /// See `CoordinatorRuntime::failing`.
-    pub fn failing(&self) -> (&'static str, usize) {
+    pub fn failing(&self) -> (&'static str, Vec<i32>) {
         self.runtime.failing()
     }
 }

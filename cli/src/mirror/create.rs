@@ -159,6 +159,7 @@ async fn checked(session: &mut Session, wish: &Wish, arguments: &CreateArguments
     };
     checks.print();
     output::fields(json!({ "checks": checks.as_value() }));
+    checks.require_other_cluster(&wish.mirror)?;
     match checks.verdict() {
         Err(failed) if !arguments.force => {
             Err(Failure::refused(format!("{failed}. To go on anyway: --force")))

@@ -225,7 +225,7 @@ impl Entry {
             "verb": &*told.verb, "detail": given(&told.detail), "result": told.result.replace(' ', "_"),
             "first_topics": told.topics.iter().map(|topic| topic.as_str()).collect::<Vec<_>>(),
             "took_ms": (told.took_ms >= 0).then_some(told.took_ms), "missing": given(&told.missing),
-            "report": self.report,
+            "report": self.report, "peer_cluster_id": given(&told.peer_cluster_id),
         })
     }
 }
@@ -352,4 +352,17 @@ pub async fn run(arguments: HistoryArguments) -> Result<(), Failure> {
         println!("\n{report}");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_json_of_an_entry_names_the_peer_of_a_fence() {
+        for (peer, shown) in [("berlin", json!("berlin")), ("", Value::Null)] {
+            let entry = Entry::from(HistoryEntry { peer_cluster_id: text(peer), ..Default::default() });
+            assert_eq!(entry.as_value().get("peer_cluster_id"), Some(&shown));
+        }
+    }
 }

@@ -178,12 +178,22 @@ pub(super) async fn is_paused(session: &mut Session, mirror: &str) -> Result<boo
 
 /// Refuses as `resume` without `--delete-older-records` does.
 pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> Result<(), Failure> {
-    if !is_paused(session, mirror).await? {
-        return Ok(());
-    }
     let command = command.having_seen(newest_number(session).await);
+    if !is_paused(session, mirror).await? {
+        return confirm_resume(session, mirror, &command).await;
+    }
     Resumption::count(session, mirror).await.check(&session.site().flags(), mirror)?;
     send_resume(session, mirror, &command).await.map(drop)
+}
+
+/// For a mirror that is not paused. The entry stops a pause that is still on its way (ADR 43). The command must have
+/// read its number before it looked at the mirror: only that condition keeps the request from ending a new pause
+/// without a check.
+async fn confirm_resume(session: &mut Session, mirror: &str, command: &Command) -> Result<(), Failure> {
+    if command.note().history_seen < 0 {
+        return Ok(());
+    }
+    send_resume(session, mirror, command).await.map(drop)
 }
 
 /// `false`: the mirror was not paused.
@@ -249,9 +259,9 @@ pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
 pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
+    let command = Command::begin(&mut session, "resume").await;
     let mut changed = is_paused(&mut session, &mirror).await?;
     if changed {
-        let command = Command::begin(&mut session, "resume").await;
         let counted = Resumption::count(&mut session, &mirror).await;
         output::fields(json!({ "older": counted.as_value() }));
         if !arguments.delete_older_records {
@@ -261,6 +271,8 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
         if !arguments.dry_run {
             changed = send_resume(&mut session, &mirror, &command).await?;
         }
+    } else if !arguments.dry_run {
+        confirm_resume(&mut session, &mirror, &command).await?;
     }
     let does = match (changed, arguments.dry_run) {
         (false, _) => "is not paused",

@@ -63,11 +63,21 @@ pub struct Node {
     pub program: Program,
     /// Empty: not known.
     pub disks: Vec<Disk>,
+    /// The partitions that the broker's coordinators cannot load. `None`: not known.
+    pub failing_coordinator_partitions: Option<Vec<String>>,
 }
 
 impl Node {
     pub fn new(id: i32, role: Role, address: String) -> Node {
-        Node { id, role, address, trouble: None, program: Program::default(), disks: Vec::new() }
+        Node {
+            id,
+            role,
+            address,
+            trouble: None,
+            program: Program::default(),
+            disks: Vec::new(),
+            failing_coordinator_partitions: None,
+        }
     }
 
     fn findings(&self, now_ms: i64) -> Vec<Finding> {
@@ -78,6 +88,14 @@ impl Node {
                 Finding::new(Tone::Bad, format!("NO ANSWER from {node}: {why}."))
                     .then(Next::runbook("node-down")),
             );
+        }
+        if let Some(failing) = self.failing_coordinator_partitions.as_ref().filter(|list| !list.is_empty()) {
+            let text = format!(
+                "A coordinator on {node} CANNOT LOAD {}. Groups, transactions or mirrors with their state there \
+                 cannot work. The broker's log tells why.",
+                some_of(failing)
+            );
+            found.push(Finding::new(Tone::Bad, text).then(Next::runbook("disk-full")));
         }
         for disk in &self.disks {
             let path = &disk.path;
@@ -165,6 +183,15 @@ impl ClusterFacts {
         }
     }
 
+    /// Only a note: an older broker cannot tell, and a rolling upgrade waits for exit code 0 after each restart.
+    fn untold_coordinators(&self) -> Option<Finding> {
+        let brokers = self.answering().filter(|node| node.role == Role::Broker);
+        let untold = brokers.filter(|node| node.failing_coordinator_partitions.is_none());
+        let untold: Vec<String> = untold.map(|node| format!("broker {}", node.id)).collect();
+        let text = format!("It is not known whether the coordinators work on {}.", some_of(&untold));
+        (!untold.is_empty()).then(|| Finding::new(Tone::Note, text))
+    }
+
     pub fn findings(&self, names: &Names, now_ms: i64) -> Vec<Finding> {
         let mut found = Vec::new();
         if let Some(QuorumError { why, code }) = &self.quorum_error {
@@ -183,6 +210,7 @@ impl ClusterFacts {
         found.extend(untold.map(|node| {
             Finding::new(Tone::Warning, format!("The disks of broker {} are not known.", node.id))
         }));
+        found.extend(self.untold_coordinators());
         match &self.partitions {
             None => found.push(Finding::new(Tone::Warning, "The partitions are not known.".to_owned())),
             Some(Partitions { without_leader, small_isr, .. }) => {

@@ -210,11 +210,14 @@ impl Observer {
         node.program = self.program(&node.address).await?;
         let request =
             DescribeMirrorsRequest { include_led_elsewhere: true, summary_only: true, ..Default::default() };
-        let mirrors = self.ask(&node.address, request).await?.unwrap_or_default().mirrors;
+        let answer = self.ask(&node.address, request).await?.unwrap_or_default();
+        node.failing_coordinator_partitions = answer
+            .failing_coordinator_partitions
+            .map(|names| names.iter().map(|name| name.to_string()).collect());
         let (broker, at_ms) = (node.id, now_ms());
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         node.disks = self.ask(&node.address, request).await.ok().flatten().map(disks).unwrap_or_default();
-        Ok(mirrors.into_iter().map(|mirror| Told { broker, at_ms, mirror }).collect())
+        Ok(answer.mirrors.into_iter().map(|mirror| Told { broker, at_ms, mirror }).collect())
     }
 
     async fn voters(&self, entry: &str) -> Result<Vec<Node>, QuorumError> {

@@ -68,7 +68,8 @@ fn status(details: Vec<PartitionDetail>, change: impl Fn(&mut ClusterFacts)) -> 
     let program = Program { version, level: Some(3), highest_level: Some(3), certificate_ends_ms: None };
     let disks =
         vec![Disk { path: "/data".into(), is_online: true, size_bytes: Some(100), free_bytes: Some(59) }];
-    let nodes = vec![Node { program, disks, ..Node::new(1, Role::Broker, "berlin-1:9092".into()) }];
+    let node = Node::new(1, Role::Broker, "berlin-1:9092".into());
+    let nodes = vec![Node { program, disks, failing_coordinator_partitions: Some(Vec::new()), ..node }];
     let partitions = Some(Partitions { all: details.len(), ..Default::default() });
     let mut facts = ClusterFacts { id: "b".into(), nodes, quorum_error: None, partitions };
     change(&mut facts);
@@ -275,13 +276,23 @@ fn a_missing_right_is_not_a_lost_quorum() {
 #[test]
 fn what_is_wrong_or_not_known_of_the_cluster_needs_a_person() {
     type Change = fn(&mut ClusterFacts);
-    let rows: [(Change, &str, bool); 9] = [
+    let rows: [(Change, &str, bool); 11] = [
         (|facts| facts.quorum_error = Some("denied".to_owned().into()), "QUORUM", false),
         (|facts| facts.partitions = None, "partitions not known", false),
         (|facts| facts.partitions.as_mut().unwrap().small_isr.push("t-0".into()), "SMALL ISR: t-0", false),
         (|facts| facts.nodes[0].disks.clear(), "disks not known", false),
         (|facts| facts.nodes[0].disks[0].is_online = false, "OFFLINE", false),
         (|facts| facts.nodes[0].disks[0].free_bytes = Some(1), "99 % full", false),
+        (
+            |facts| facts.nodes[0].failing_coordinator_partitions = Some(vec!["__mirror_state-7".into()]),
+            "broker 1 CANNOT LOAD __mirror_state-7",
+            false,
+        ),
+        (
+            |facts| facts.nodes[0].failing_coordinator_partitions = None,
+            "not known whether the coordinators work on broker 1",
+            true,
+        ),
         (|facts| facts.nodes[0].program.certificate_ends_ms = Some(NOW_MS + 1), "certificate-expired", false),
         (|facts| facts.nodes[0].program.version = None, "version not known", true),
         (|facts| facts.nodes[0].program.level = Some(1), "quorum upgrade", true),

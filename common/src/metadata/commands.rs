@@ -30,15 +30,17 @@ pub fn is_release<T>(verb: &str, released: Option<&[T]>) -> bool {
 pub enum Effect {
     #[default]
     Plain,
-    /// The command has found the mirror paused, or its topics as the command wants them.
+    /// The command has found the mirror, or its topics, as the command wants them.
     Confirms,
     /// An Add that may cut records.
     MayCut,
     /// The Add with which a drill ends itself. It may cut records too.
     EndsDrill,
+    /// The resume with which the timer ends a pause.
+    EndsPause,
 }
 
-codes!(Effect { 0 Plain, 1 Confirms, 2 MayCut, 3 EndsDrill });
+codes!(Effect { 0 Plain, 1 Confirms, 2 MayCut, 3 EndsDrill, 4 EndsPause });
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandResult {

@@ -29,7 +29,7 @@ pub use authorizer::Authorizer;
 pub use call::Call;
 pub use dispatch::Dispatcher;
 pub use login::Logins;
-pub use quota::{FetchAllowance, Quotas};
+pub use quota::{FetchAllowance, Ledger, Quotas};
 pub use session::{Caller, ClientSoftware, Principal, Session};
 
 use crate::metadata::MetadataImage;

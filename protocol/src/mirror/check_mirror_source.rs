@@ -34,6 +34,10 @@ structure! {
         has_same_login: bool,
         survey: Option<SourceSurvey>,
     }
+    tagged {
+        /// The address of the source leads to the cluster of this broker.
+        0 => is_own_cluster: bool,
+    }
 
     /// A broker of the source, at the address that the source advertises.
     pub struct TriedNode {

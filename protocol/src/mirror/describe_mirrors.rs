@@ -25,6 +25,11 @@ structure! {
         throttle_time_ms: i32,
         mirrors: Vec<DescribedMirror>,
     }
+    tagged {
+        /// The partitions, as `topic-index`, that this broker's coordinators cannot load. Null: not told, because the
+        /// node is older or a controller, or because the client lacks DESCRIBE on the cluster.
+        0 => failing_coordinator_partitions: Option<Vec<StrBytes>>,
+    }
 
     pub struct DescribedMirror {
         error_code: i16,

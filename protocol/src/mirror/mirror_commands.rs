@@ -120,5 +120,7 @@ structure! {
         0 => released: Option<Vec<StrBytes>>,
         /// The cluster for which a fence was set or lifted. Empty in all other entries.
         1 => peer_cluster_id: StrBytes,
+        /// The entry is the undo with which a drill has ended itself.
+        2 => ends_drill: bool,
     }
 }

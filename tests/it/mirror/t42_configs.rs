@@ -1,8 +1,12 @@
 //! Cases 42 and 58: `mirror.name` belongs to the mirror; a mirror's configs change while it runs.
 
-use anyhow::{Result, ensure};
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
 use kagami_tests::client::Client;
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::proxy::connections;
 use protocol::ErrorCode;
 
 use crate::support::{LIMIT, MIRROR, MIRROR_RESOURCE, Pair, Side, TOPIC_RESOURCE, Wanted, batch};
@@ -24,6 +28,21 @@ async fn case_42_clients_cannot_set_mirror_name() -> Result<()> {
     Ok(())
 }
 
+/// Waits until the broker here has connections to the source, and none of them is in `old`.
+async fn await_other_connections(pair: &Pair, old: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+    eventually("only new connections to the source", LIMIT, || async {
+        let mut all = BTreeSet::new();
+        for broker in pair.source.cluster.brokers() {
+            let address = pair.source.cluster.broker_address(broker);
+            let open =
+                connections(pair.here.cluster.pid(1)?, address.parse()?).context("no list of sockets")?;
+            all.extend(open.into_iter().map(|near_end| format!("{near_end} to {address}")));
+        }
+        Ok((!all.is_empty() && all.is_disjoint(old)).then_some(all))
+    })
+    .await
+}
+
 #[tokio::test]
 async fn case_58_connections_are_rebuilt_and_states_stay() -> Result<()> {
     let mut pair = Pair::start(ClusterSpec::new(1, 2), ClusterSpec::new(1, 1).with_master_key()).await?;
@@ -40,10 +59,12 @@ async fn case_58_connections_are_rebuilt_and_states_stay() -> Result<()> {
         ("sasl.jaas.config", &*format!("{module} username=\"u\" password=\"s3cret-word\";")),
         ("request.timeout.ms", "9000"),
     ] {
+        let old = await_other_connections(&pair, &BTreeSet::new()).await?;
         let (code, message) = pair.here.set_config(MIRROR_RESOURCE, MIRROR, key, value).await?;
         assert_eq!(code, ErrorCode::None, "{key}: {message:?}");
         let states = pair.here.partitions(MIRROR).await?;
         ensure!(states.iter().all(|partition| partition.state == "MIRRORING"), "{states:?}");
+        await_other_connections(&pair, &old).await?;
         let end = pair.source.write("orders", 0, batch(&[key])).await?;
         assert_eq!(pair.caught_up("orders", 0).await?, end + 1);
     }

@@ -105,6 +105,18 @@ async fn a_failover_takes_the_topic_that_a_pattern_brings_at_the_last_moment() -
 }
 
 #[tokio::test]
+async fn no_flag_makes_a_cluster_its_own_source() -> Result<()> {
+    let stage = Stage::small().await?;
+    for flag in ["", " --force"] {
+        let line = format!("mirror create --cluster berlin --mirror dr --source berlin{flag}");
+        let told = stage.sites.run(&line).await?;
+        ensure!(told.code == 1 && told.errors.contains("cannot copy from itself"), "{told:?}");
+        ensure!(!told.errors.contains("--force"), "{told:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn status_names_a_topic_that_a_pattern_skips_until_it_is_excluded() -> Result<()> {
     let mut stage = Stage::small().await?;
     for side in [&mut stage.paris, &mut stage.berlin] {

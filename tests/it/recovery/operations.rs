@@ -94,11 +94,12 @@ async fn cases_26_27_29_drills_end_in_three_ways_and_the_history_survives_a_rest
         (1, "--for 1s --yes --topic other"),
         (1, "--for 1s --yes --mirror other"),
         (1, "--for 1s --yes --report no/such/folder"),
-        (0, "--for 1s --dry-run"),
     ] {
         let told = stage.sites.run(&format!("mirror drill --cluster berlin {line}")).await?;
         ensure!(told.code == code, "{line}: {} {}", told.code, told.errors);
     }
+    let preview = stage.sites.kagami("mirror drill --cluster berlin --for 1s --dry-run").await?;
+    ensure!(preview.contains("The drill makes 1 partition writable"), "{preview}");
 
     let told = mirror(&stage, 0, "drill --for 1s --yes --report drill.txt").await?;
     ensure!(told["failover_ms"].is_i64() && told["undo_ms"].is_i64(), "{told}");
@@ -222,11 +223,11 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
         Ok(records_of(&logs?.concat())?.pop().filter(|(_, _, value)| value.is_none()))
     })
     .await?;
-    let wanted = "create:done add:accepted pause:done pause:done resume:done pause:done resume:done pause:done \
-                  resume:done pause:done failover:done delete:done";
+    let wanted = "create:done add:accepted resume:done pause:done pause:done resume:done pause:done resume:done \
+                  pause:done resume:done pause:done failover:done delete:done";
     let entries = history(&stage, wanted).await?;
-    assert_eq!(entries[4]["principal"], "(timer)");
-    ensure!(entries[10]["took_ms"].is_i64() && entries[10]["missing"].is_string(), "{}", entries[10]);
+    assert_eq!(entries[5]["principal"], "(timer)");
+    ensure!(entries[11]["took_ms"].is_i64() && entries[11]["missing"].is_string(), "{}", entries[11]);
     Ok(())
 }
 

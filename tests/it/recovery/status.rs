@@ -44,6 +44,22 @@ async fn await_event(stage: &Stage, event: &str) -> Result<()> {
     eventually(event, LIMIT, || async { Ok(stage.berlin.cluster.log(1).contains(event).then_some(())) }).await
 }
 
+async fn age_grows_through_a_restart(stage: &mut Stage) -> Result<()> {
+    let asked = Instant::now();
+    let before = await_condition(&stage.sites, "source_silent").await?;
+    let restart = Instant::now();
+    stage.berlin.kill(1)?;
+    stage.berlin.restart(1)?;
+    stage.sites.run_until(STATUS, |outcome| outcome.output.contains("2 waiting for the source")).await?;
+    let least_growth = restart.elapsed().as_millis() as i64 - 1_000;
+    let after = await_condition(&stage.sites, "source_silent").await?;
+    let most_growth = asked.elapsed().as_millis() as i64 + 2_000;
+    let growth =
+        after["behind_ms"].as_i64().zip(before["behind_ms"].as_i64()).map(|(after, before)| after - before);
+    assert!(growth >= Some(least_growth) && growth <= Some(most_growth), "{before} {after}");
+    Ok(())
+}
+
 /// The lines under "Next", without the program's name.
 pub fn next_commands(page: &str) -> Result<Vec<&str>> {
     let lines = page.split_once("\nNext ").context("no command to type next")?.1.lines();
@@ -126,18 +142,7 @@ async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart()
 
     await_recorded_silence(&stage).await?;
     await_event(&stage, "mirror.source_silent").await?;
-    let asked = Instant::now();
-    let before = await_condition(&stage.sites, "source_silent").await?;
-    let restart = Instant::now();
-    stage.berlin.kill(1)?;
-    stage.berlin.restart(1)?;
-    stage.sites.run_until(STATUS, |outcome| outcome.output.contains("2 waiting for the source")).await?;
-    let least_growth = restart.elapsed().as_millis() as i64 - 1_000;
-    let after = await_condition(&stage.sites, "source_silent").await?;
-    let most_growth = asked.elapsed().as_millis() as i64 + 2_000;
-    let growth =
-        after["behind_ms"].as_i64().zip(before["behind_ms"].as_i64()).map(|(after, before)| after - before);
-    assert!(growth >= Some(least_growth) && growth <= Some(most_growth), "{before} {after}");
+    age_grows_through_a_restart(&mut stage).await?;
     let (_, rows) = stage.sites.json("mirror describe --cluster berlin").await?;
     json_schema::check("mirror describe", &rows);
     assert!(
@@ -161,6 +166,24 @@ async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart()
     stage.paris.restart(1)?;
     stage.sites.kagami(WAIT).await?;
     await_event(&stage, "mirror.source_back").await
+}
+
+#[tokio::test]
+async fn case_36_the_time_of_a_source_that_hangs_survives_a_restart() -> Result<()> {
+    let mut stage = steady_stage().await?;
+    stage.mirror(&[("orders", 2)]).await?;
+    // The leader stores the time when its fetch times out.
+    stage.sites.kagami("mirror alter --cluster berlin --config request.timeout.ms=6000").await?;
+    for partition in [0, 1] {
+        stage.paris.write("orders", partition, batch(&["last"])).await?;
+        stage.caught_up("orders", partition).await?;
+    }
+    stage.sites.kagami(WAIT).await?;
+    stage.paris.pause(1)?;
+    await_recorded_silence(&stage).await?;
+    age_grows_through_a_restart(&mut stage).await?;
+    stage.paris.resume(1)?;
+    stage.sites.kagami(WAIT).await.map(drop)
 }
 
 #[tokio::test]

@@ -231,7 +231,7 @@ async fn case_53_and_threat_a_stored_secret_cannot_be_led_to_another_machine() -
         [("a", Protocol::SaslSsl, "sasl.jaas.config"), ("b", Protocol::Ssl, "ssl.keystore.key")]
     {
         let mirror = SecuredMirror { source: &access, here: &access, name };
-        mirror.create(protocol, SCRAM_512).await?;
+        mirror.create_at("127.0.0.1:1", protocol, SCRAM_512).await?;
         for (key, value) in [
             ("bootstrap.servers", "thief.example:9092"),
             ("security.protocol", "SASL_PLAINTEXT"),

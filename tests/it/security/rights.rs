@@ -79,7 +79,7 @@ async fn case_39_every_api_needs_exactly_its_rights() -> Result<()> {
     let table = Table::complete()?;
     let _slots = slots::take(&[&table.spec().cluster]).await?;
     let secured = Secured::start(table.spec()).await?;
-    table.run(&secured, Some(&secured.cluster.bootstrap_controller())).await.map(drop)
+    table.run(&secured).await.map(drop)
 }
 
 #[tokio::test]
@@ -198,6 +198,17 @@ async fn case_44_authorized_operations_are_the_rights_of_the_client() -> Result<
             );
         }
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn failing_coordinator_partitions_need_describe_on_the_cluster() -> Result<()> {
+    let Scene { secured, alice, .. } = &mut Scene::start(&[(All, Mirror(BACKUP))]).await?;
+    let told = alice.ask(DescribeMirrorsRequest::default()).await?;
+    assert_eq!(told.failing_coordinator_partitions, None);
+    grant(secured, &[Acl::allow("User:alice", Describe, Cluster)]).await?;
+    let told = alice.ask(DescribeMirrorsRequest::default()).await?;
+    assert_eq!(told.failing_coordinator_partitions, Some(Vec::new()));
     Ok(())
 }
 

@@ -1,16 +1,18 @@
 //! One batch of a closed segment has rotted. A client that reads this batch gets CORRUPT_MESSAGE, or bytes that fail
-//! their CRC. The broker serves all other batches.
+//! their CRC. The broker serves all other batches. A coordinator refuses its whole partition, and `status` says so.
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::client::error_name;
 use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::segments;
 use protocol::ErrorCode;
 use protocol::record_batch::{BatchBuilder, batches, check_crc};
 
-use crate::support::{Side, now_ms, values};
+use crate::support::{LIMIT, Side, now_ms, values};
 
 const BATCHES: i64 = 12;
 const IN_HEADER: usize = 3;
@@ -56,5 +58,36 @@ async fn d03_a_damaged_batch_is_answered_with_corrupt_message_and_the_others_are
     ensure!(!side.cluster.log(1).contains("directory failed"), "one batch is no disk");
     ensure!(!side.lines(1, &["cannot be read", "00000000000000000000.log", "at byte"]).is_empty());
     ensure!(side.write("orders", 0, crate::support::batch(&values("after", 2))).await? == BATCHES);
+    Ok(())
+}
+
+#[tokio::test]
+async fn d03_status_names_a_partition_that_a_coordinator_cannot_load() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 1).with("offsets.topic.num.partitions", "1")).await?;
+    side.client.create_topic("orders", 1, 1, &[]).await?;
+    let server = side.bootstrap();
+    GroupOffset { group: "readers", topic: "orders" }.commit(&server, 7, -1).await?;
+    let status = ["status", "--bootstrap-server", server.as_str()];
+    let (_, page, _) = side.run_kagami(&status).await?;
+    ensure!(!page.contains("CANNOT LOAD") && !page.contains("whether the coordinators work"), "{page}");
+
+    // After a clean stop the log checks no CRC, so the coordinator is the first to find the damage.
+    side.stop(1)?;
+    let directory = segments::partition_directory(&side.cluster.data_directory(1), "__consumer_offsets", 0);
+    let files = segments::files(&directory, "log")?;
+    let first = files.first().context("a segment")?;
+    let mut bytes = fs::read(first)?;
+    let in_value = batches(&bytes).next().context("a batch")??.header.size_bytes() - 2;
+    bytes[in_value] ^= 1;
+    fs::write(first, bytes)?;
+    side.restart(1)?;
+
+    let probe = || async {
+        let (code, page, _) = side.run_kagami(&status).await?;
+        ensure!(page.contains("broker 1 CANNOT LOAD __consumer_offsets-0."), "{page}");
+        Ok(Some((code, page)))
+    };
+    let (code, page) = eventually("status names the partition", LIMIT, probe).await?;
+    ensure!(code == 1 && page.contains("kagami runbook disk-full"), "{code}: {page}");
     Ok(())
 }

@@ -104,7 +104,7 @@ async fn behind_ms(sites: &Sites) -> Result<u128> {
     Ok(status["mirrors"][0]["behind_ms"].as_u64().context("the age is not known")?.into())
 }
 
-async fn times_of_a_disaster(sites: &Sites, paris: &mut Cluster) -> Result<()> {
+async fn times_of_a_disaster(sites: &Sites, paris: &mut Cluster, berlin: &mut Cluster) -> Result<()> {
     sleep(Duration::from_secs(1)).await;
     below("age under load", behind_ms(sites).await?, 100)?;
     paris.pause(1)?;
@@ -117,7 +117,22 @@ async fn times_of_a_disaster(sites: &Sites, paris: &mut Cluster) -> Result<()> {
     paris.kill(1)?;
     let silent = await_condition(sites, "source_silent").await?;
     below("until SILENT", killed.elapsed().as_millis(), 10_000)?;
-    below("error of \"since\"", time_ms(&silent["silent_since"])?.abs_diff(killed_ms).into(), 1_000)
+    below("error of \"since\"", time_ms(&silent["silent_since"])?.abs_diff(killed_ms).into(), 1_000)?;
+    error_of_the_age("before the restart", sites, killed).await?;
+    berlin.kill(1)?;
+    berlin.start_node(1)?;
+    error_of_the_age("after the restart", sites, killed).await?;
+    sleep(Duration::from_secs(3)).await;
+    error_of_the_age("3 s later", sites, killed).await
+}
+
+/// The age must be the time since the kill of the source.
+async fn error_of_the_age(when: &str, sites: &Sites, killed: Instant) -> Result<()> {
+    let age_ms = eventually("the age is known", LIMIT, || async {
+        Ok(await_condition(sites, "source_silent").await?["behind_ms"].as_u64())
+    })
+    .await?;
+    below(&format!("error of the age {when}"), killed.elapsed().as_millis().abs_diff(age_ms.into()), 1_000)
 }
 
 async fn time_of_a_pattern(sites: &Sites, paris: &Cluster) -> Result<()> {
@@ -155,13 +170,17 @@ async fn times_of_the_verbs() -> Result<()> {
     below("error of took_ms", outside_ms.abs_diff(took_ms.into()), 50)
 }
 
-/// Two failovers cut the same records. For the second, a file stands where the salvage directory belongs.
+/// All failovers cut the same records. For every second topic, a file stands where the salvage directory belongs.
 async fn time_of_a_failover_that_cannot_save() -> Result<()> {
     let (sites, paris, berlin) = mirrored(ClusterSpec::new(1, 1), 1).await?;
-    add(&sites, &paris, "full", 1).await?;
-    std::fs::write(salvage_directory(&berlin, 1).join("full-0"), "")?;
-    let mut times_ms = Vec::new();
-    for (topic, is_saved) in [(TOPIC, true), ("full", false)] {
+    let pairs = [["a", "full-a"], ["b", "full-b"], ["c", "full-c"], ["d", "full-d"], ["e", "full-e"]];
+    for [saved, full] in pairs {
+        add(&sites, &paris, saved, 1).await?;
+        add(&sites, &paris, full, 1).await?;
+        std::fs::write(salvage_directory(&berlin, 1).join(format!("{full}-0")), "")?;
+    }
+    let mut times_ms = [Vec::new(), Vec::new()];
+    for (topic, is_saved) in pairs.into_iter().flat_map(|[saved, full]| [(saved, true), (full, false)]) {
         commit_behind_an_open_transaction(&paris.bootstrap(), topic, &vec!["open".to_owned(); 31]).await?;
         eventually("the copy has the transaction", LIMIT, || async {
             let end = Client::new(&berlin.bootstrap()).end_offset(topic, 0, false).await?;
@@ -171,9 +190,13 @@ async fn time_of_a_failover_that_cannot_save() -> Result<()> {
         let (code, done) = sites.json(&format!("mirror failover --cluster berlin --topic {topic}")).await?;
         let cut = &done["cut"]["partitions"][0];
         ensure!(code == 0 && cut.is_object() && cut["not_saved"].is_null() == is_saved, "{done}");
-        times_ms.push(done["took_ms"].as_u64().context("no took_ms")?);
+        times_ms[usize::from(is_saved)].push(done["took_ms"].as_u64().context("no took_ms")?);
     }
-    below("delay of a failover that cannot save", times_ms[1].saturating_sub(times_ms[0]).into(), 250)
+    let [full_ms, saved_ms] = times_ms.map(|mut times| {
+        times.sort_unstable();
+        times[times.len() / 2]
+    });
+    below("median delay of a failover that cannot save", full_ms.saturating_sub(saved_ms).into(), 50)
 }
 
 /// Returns the moment at which a write first gets this answer.
@@ -209,8 +232,8 @@ pub async fn cases_04_05_07_12_15_24_26_36_commands_are_in_time() -> Result<()> 
     Box::pin(times_of_the_verbs()).await?;
     Box::pin(time_of_a_failover_that_cannot_save()).await?;
     Box::pin(time_of_a_fence()).await?;
-    let (sites, mut paris, _berlin) = mirrored(ClusterSpec::new(1, 1), 1_000).await?;
-    under_load(&paris.bootstrap(), times_of_a_disaster(&sites, &mut paris)).await?;
+    let (sites, mut paris, mut berlin) = mirrored(ClusterSpec::new(1, 1), 1_000).await?;
+    under_load(&paris.bootstrap(), times_of_a_disaster(&sites, &mut paris, &mut berlin)).await?;
     paris.start_node(1)?;
     await_condition(&sites, "copying").await?;
     for number in 1..10 {

@@ -96,7 +96,7 @@ pub fn scenarios() -> Vec<Scenario> {
 pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
         "mirror-kafka-3.9.1", 420, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
-        "security-sasl-kafka", 300, security::sasl::beside_kafka, "Kafka 4.4 answers scripted logins as our tests expect of Kagami";
+        "security-sasl-kafka", 300, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
         "security-sasl-renewals", 300, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
         "security-strict", 500, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
         "security-lenient", 400, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
@@ -105,7 +105,8 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "switchover-pause", 400, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
         "status-times", 400, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
         "console-times", 420, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
-        "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections; then 100 beside 10,000";
+        "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
+        "tls-silence", 400, security::tls::threat_ten_thousand_silent_connections, "10,000 connections send nothing or a byte each second, beside a producer and 100 new clients";
         "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
         "suite-librdkafka", 6600, tools::librdkafka, "the tests of librdkafka, built from its sources";
     }

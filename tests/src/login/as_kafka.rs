@@ -1,5 +1,5 @@
 //! Conversations that must end in the same way at Kagami and at Kafka. `cargo test` holds them with Kagami, and the
-//! scenario `security-sasl-kafka` holds them with Kafka.
+//! scenario `security-sasl-kafka` holds them with both.
 //!
 //! `address` is the SASL_PLAINTEXT listener of a cluster from `spec`.
 

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use self::requests::Form;
 use self::stage::{AWAITED, LOGIN, ORDERS};
-use crate::secured::{Access, SecuredSpec, USERS, jaas, password};
+use crate::secured::{Access, Secured, SecuredKafka, SecuredSpec, USERS, jaas, password};
 
 type Right = (Operation, Resource<'static>);
 /// The denials, by the names of their trials.
@@ -185,9 +185,17 @@ impl Table {
         spec
     }
 
-    /// `controller` is the address of our controller, or `None` for a real Kafka.
-    pub async fn run(&self, access: &Access, controller: Option<&str>) -> Result<Denials> {
-        let (is_ours, broker) = (controller.is_some(), access.address(LOGIN, 1));
+    pub async fn run(&self, ours: &Secured) -> Result<Denials> {
+        self.run_at(ours, &ours.cluster.bootstrap_controller(), true).await
+    }
+
+    /// Kafka's controller gets only the rows that its broker does not get.
+    pub async fn run_at_kafka(&self, kafka: &SecuredKafka) -> Result<Denials> {
+        self.run_at(kafka, &kafka.kafka.bootstrap_controller(), false).await
+    }
+
+    async fn run_at(&self, access: &Access, controller: &str, is_ours: bool) -> Result<Denials> {
+        let broker = access.address(LOGIN, 1);
         let topic_id = stage::prepare(access).await?;
         if is_ours {
             stage::add_mirror(access, &format!("{}:1", access.host()), AWAITED).await?;
@@ -197,9 +205,9 @@ impl Table {
         for trial in &self.trials {
             let row = &self.rows[trial.row];
             let at_broker = (row.at_broker && (is_ours || !row.is_ours)).then_some(broker.as_str());
-            for (node, address) in
-                [("broker", at_broker), ("controller", controller.filter(|_| row.at_controller))]
-            {
+            let at_controller =
+                (row.at_controller && (is_ours || !(row.is_ours || row.at_broker))).then_some(controller);
+            for (node, address) in [("broker", at_broker), ("controller", at_controller)] {
                 let Some(address) = address else { continue };
                 let about = format!("{} (row {}) at the {node}, {}", row.api.name(), trial.row, trial.about);
                 let answers =

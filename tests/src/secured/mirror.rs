@@ -68,14 +68,19 @@ impl SecuredMirror<'_> {
 
     /// Also where a check fails: some tests need such a mirror.
     pub async fn create(self, protocol: Protocol, mechanism: &str) -> Result<()> {
+        self.create_at(&self.source.bootstrap(protocol), protocol, mechanism).await
+    }
+
+    /// With the login of the source, and another address.
+    pub async fn create_at(self, source: &str, protocol: Protocol, mechanism: &str) -> Result<()> {
         let file = self.file(&self.source.scram_settings(protocol, mechanism, USER)?)?;
-        let (source, often) = (self.source.bootstrap(protocol), "mirror.groups.sync.interval.ms=100");
+        let often = "mirror.groups.sync.interval.ms=100";
         self.command(&[
             "mirror",
             "create",
             "--force",
             "--source",
-            &source,
+            source,
             "--mirror-config",
             &file,
             "--config",

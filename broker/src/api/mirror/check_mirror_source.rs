@@ -28,7 +28,7 @@ use super::{source_code, text};
 use crate::api::{BrokerContext, describe_log_dirs};
 use crate::coordinator::search;
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, survey};
-use crate::mirror::state::SourceFailure;
+use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
 
 /// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
@@ -157,6 +157,8 @@ async fn try_source(
         Ok(listing)
     };
     let listing = steps.await.unwrap_or_else(|failure: SourceFailure| {
+        response.is_own_cluster =
+            matches!(&failure, SourceFailure::Failed(reason) if reason.kind == FailureKind::OwnCluster);
         response.source_error_code = source_code(&failure).code();
         response.source_error_message = Some(text(failure.to_string()));
         SourceMetadata::default()

@@ -41,8 +41,13 @@ pub async fn handle(
     for name in asked {
         response.mirrors.push(describe(mirroring, &image, &name, request.include_led_elsewhere).await);
     }
-    // The texts of ACLs need the same right here as in DescribeAcls.
-    if !call.may_quietly(Operation::Describe, Resource::Cluster) {
+    if call.may_quietly(Operation::Describe, Resource::Cluster) {
+        let failing = broker.failing_coordinator_partitions().into_iter().flat_map(|(topic, partitions)| {
+            partitions.into_iter().map(move |partition| text(format!("{topic}-{partition}")))
+        });
+        response.failing_coordinator_partitions = Some(failing.collect());
+    } else {
+        // The texts of ACLs need the same right here as in DescribeAcls.
         let rounds = response.mirrors.iter_mut().filter_map(|mirror| mirror.acls.as_mut()?.round.as_mut());
         rounds.for_each(|round| round.named_to_delete.clear());
     }

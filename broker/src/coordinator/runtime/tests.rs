@@ -233,18 +233,18 @@ async fn d03_a_value_with_a_flipped_bit_is_not_served() {
     let log = FakeLog::following();
     log.store(batch);
     let (mut cluster, _) = Cluster::with(log);
-    assert_eq!(cluster.runtime.failing(), (TOPIC, 0), "a first load is no failure");
+    assert_eq!(cluster.runtime.failing(), (TOPIC, vec![]), "a first load is no failure");
     let answer = cluster.get("k").await;
     assert!(
         matches!(&answer, Err(CoordinatorError::LoadFailed(why)) if why.contains("is damaged")),
         "{answer:?}"
     );
-    assert_eq!(cluster.runtime.failing(), (TOPIC, 1));
+    assert_eq!(cluster.runtime.failing(), (TOPIC, vec![0]));
 
     // The same leadership finds a sound log at its next attempt.
     cluster.elect(1, &Arc::new(FakeLog::following()), &[(ME, 1)]);
     cluster.runtime.committed_when(0, |_| true).await.unwrap();
-    assert_eq!(cluster.runtime.failing(), (TOPIC, 0));
+    assert_eq!(cluster.runtime.failing(), (TOPIC, vec![]));
 }
 
 /// An operator may set `compression.type` on the topic: the log then packs what the coordinator writes.

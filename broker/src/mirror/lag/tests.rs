@@ -184,6 +184,23 @@ fn an_open_transaction_holds_the_copy_back() {
 }
 
 #[test]
+fn the_age_grows_behind_an_open_transaction() {
+    let (lag, contact) = copying();
+    told(&lag, &contact, 6, 1_000);
+    lag.destination_is_at(Offset(6));
+    for now_ms in [2_000, 30_000, 60_000] {
+        contact.asked(now_ms, 500);
+        lag.source_is_at(1, Offset(10), Offset(6), now_ms);
+        contact.answered(now_ms);
+        let reading = lag.reading(now_ms);
+        assert_eq!((reading.held_back_at(), reading.complete_ms), (Some(Offset(6)), Some(1_000)));
+    }
+    told(&lag, &contact, 11, 61_000);
+    lag.destination_is_at(Offset(11));
+    assert_eq!(lag.reading(61_000).complete_ms, Some(61_000), "the transaction has ended");
+}
+
+#[test]
 fn a_source_is_not_silent_while_its_answer_arrives() {
     let (lag, contact) = (Lag::since(0), Arc::new(Contact::default()));
     lag.joined(1, &contact);

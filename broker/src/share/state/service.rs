@@ -82,7 +82,7 @@ impl ShareCoordinator {
     }
 
     /// See `CoordinatorRuntime::failing`.
-    pub fn failing(&self) -> (&'static str, usize) {
+    pub fn failing(&self) -> (&'static str, Vec<i32>) {
         self.runtime.failing()
     }
 }

@@ -163,6 +163,9 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let unnamed = names.filter(|name| plans.iter().all(|plan| plan.wish.mirror != *name));
     rows.extend(unnamed.map(|name| Row::new(&name, "mirror", &name, LEFT_ALONE)));
     show(&plans, &rows);
+    for plan in &plans {
+        plan.checks.require_other_cluster(&plan.wish.mirror)?;
+    }
     for plan in plans.iter().filter(|_| !arguments.force) {
         let unknown = || Failure::refused("the source could not be checked, nothing was changed");
         let verdict = plan.checks.verdict().and_then(|()| plan.checks.topics.as_ref().ok_or_else(unknown));

@@ -37,6 +37,7 @@ pub struct Checks {
     pub topics: Option<Vec<SurveyedTopic>>,
     /// Whether the mirror has stored the given secrets. `None`: not known.
     pub has_same_login: Option<bool>,
+    is_own_source: bool,
 }
 
 impl Checks {
@@ -63,6 +64,17 @@ impl Checks {
         let Some(Row { check, detail, .. }) = failed.first() else { return Ok(()) };
         let count = words::count(failed.len(), "check");
         Err(Failure::refused(format!("{count} failed, nothing was changed. {check}: {detail}")))
+    }
+
+    /// `--force` passes over a failed `verdict`, because the cause may go away. But no cluster ever copies from itself.
+    pub fn require_other_cluster(&self, mirror: &str) -> Result<(), Failure> {
+        if !self.is_own_source {
+            return Ok(());
+        }
+        Err(Failure::refused(format!(
+            "the source of mirror {mirror} is this cluster, and a cluster cannot copy from itself. Nothing was \
+             changed. Name another cluster as the source"
+        )))
     }
 
     /// The chosen topics that this cluster lacks. A topic that is here may be in production after a failover.
@@ -107,11 +119,13 @@ pub async fn check_source(
         ask_each(session, others, CheckMirrorSourceRequest { with_survey: false, ..request }).await;
     let has_same_login = (!first.nodes.is_empty()).then_some(first.has_same_login);
     answers.insert(first.broker_id, Ok(first));
+    let is_own_source = answers.values().flatten().any(|answer| answer.is_own_cluster);
     let facts = Facts { answers, survey, replicas, has_patterns: !patterns.is_empty() };
     // A broker that hangs must not use up the time of the change that follows.
     session.renew();
     let (rows, remedies) = (facts.rows(), facts.remedies());
-    Ok(Checks { rows, remedies, topics: facts.survey.map(|survey| survey.topics), has_same_login })
+    let topics = facts.survey.map(|survey| survey.topics);
+    Ok(Checks { rows, remedies, topics, has_same_login, is_own_source })
 }
 
 /// Before an `alter` of the address. Refuses only if a wrong cluster answers: the source may not be at its new address

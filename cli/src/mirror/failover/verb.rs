@@ -119,7 +119,7 @@ fn number_in_drill(preview: &Preview) -> Option<i64> {
 }
 
 fn has_drill_ended(entries: &[Entry], seen: i64) -> bool {
-    entries.iter().any(|entry| entry.number > seen && entry.told.detail.ends_with("ends the drill"))
+    entries.iter().any(|entry| entry.number > seen && entry.told.ends_drill)
 }
 
 /// The end of a drill does not stop a failover (ADR 43), so that end can come between the look and the request.
@@ -196,8 +196,9 @@ mod tests {
 
     #[test]
     fn only_a_later_end_of_a_drill_counts() {
-        let detail = "2 topics, may cut records, ends the drill".into();
-        let entries = [Entry::from(HistoryEntry { number: 5, detail, ..Default::default() })];
+        let entries = [(5, true), (6, false)].map(|(number, ends_drill)| {
+            Entry::from(HistoryEntry { number, ends_drill, ..Default::default() })
+        });
         assert!(has_drill_ended(&entries, 4));
         assert!(!has_drill_ended(&entries, 5));
     }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::change::{check_topics, text};
 use super::cuts::Cuts;
-use super::gather::{DescribedPartition, look_at};
+use super::gather::{DescribedPartition, MirrorLook, look_at};
 use super::history::Command;
 use super::older::OlderConsent;
 use super::reverse::Filters;
@@ -94,7 +94,10 @@ impl Rejoin {
     }
 
     async fn undo(session: &mut Session, mirror: &str, selection: &Selection) -> Result<Rejoin, Failure> {
-        let look = look_at(session, mirror, NO_CUTS).await?;
+        Rejoin::undo_of(&look_at(session, mirror, NO_CUTS).await?, mirror, selection)
+    }
+
+    fn undo_of(look: &MirrorLook, mirror: &str, selection: &Selection) -> Result<Rejoin, Failure> {
         let names = look.partitions.iter().map(|one| &*one.topic);
         selection.require_matches(names, &format!("of mirror {mirror}"))?;
         // Other topics than those of the drill may have had a real failover.
@@ -210,4 +213,33 @@ pub async fn fail_back(
     let rejoin = Rejoin { older, no_salvage, ..Rejoin::new(mirror, topics.to_vec(), MayCut::Nothing) };
     rejoin.plan(session).await?;
     rejoin.carry_out(session, command, progress).await
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::describe_mirrors::DescribedMirror;
+
+    use super::*;
+
+    #[test]
+    fn an_undo_counts_only_its_own_topics_whose_failover_has_not_ended() {
+        let rows = [
+            ("copied", 0, false, false),
+            ("half", 0, true, true),
+            ("half", 1, true, false),
+            ("over", 0, true, true),
+            ("other", 0, true, false),
+        ];
+        let partitions = rows.map(|(topic, partition, failover_accepted, writable)| DescribedPartition {
+            topic: topic.to_owned(),
+            partition,
+            failover_accepted,
+            writable,
+            ..Default::default()
+        });
+        let look = MirrorLook { head: DescribedMirror::default(), partitions: partitions.into(), at_ms: 0 };
+        let selection = Selection::new(&["copied", "half", "over"].map(str::to_owned)).unwrap();
+        let rejoin = Rejoin::undo_of(&look, "m", &selection).unwrap();
+        assert_eq!(Vec::from_iter(rejoin.unfinished), ["half"]);
+    }
 }

@@ -1,7 +1,7 @@
 //! ControlMirror and DescribeMirrorHistory.
 
 use common::ids::TopicId;
-use common::metadata::commands::MirrorCommand;
+use common::metadata::commands::{Effect, MirrorCommand};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
@@ -86,9 +86,10 @@ pub async fn control(
                 return Err(ControlError::new(ErrorCode::InvalidRequest, format!("{other} is no action")));
             }
         };
-        // A repeated pause leaves an entry, and changes nothing.
+        // A repeated pause or resume leaves an entry, and changes nothing.
         let is_entry = |record: &MetadataRecord| matches!(record, MetadataRecord::MirrorCommand { .. });
-        response.changed = records.iter().any(|record| request.action != action::PAUSE || !is_entry(record));
+        let sets_mode = matches!(request.action, action::PAUSE | action::RESUME);
+        response.changed = records.iter().any(|record| !sets_mode || !is_entry(record));
         Ok(ControllerResult::new(if request.validate_only { Vec::new() } else { records }, response))
     });
     written.await.map(|committed| committed.response).unwrap_or_else(|error| {
@@ -158,5 +159,6 @@ fn entry(call: &Call, image: &MetadataImage, command: &MirrorCommand) -> History
         report: text(&command.report),
         released: command.released.as_ref().map(|ids| ids.iter().filter_map(seen_name).collect()),
         peer_cluster_id: text(&command.peer_cluster_id),
+        ends_drill: command.effect == Effect::EndsDrill,
     }
 }

@@ -55,7 +55,7 @@ pub async fn handle(
             describe(context, &image, &name)
         })
         .collect();
-    shown(call, &request, DescribeMirrorsResponse { throttle_time_ms: 0, mirrors })
+    shown(call, &request, DescribeMirrorsResponse { mirrors, ..Default::default() })
 }
 
 fn refused(name: String, code: ErrorCode, message: String) -> DescribedMirror {

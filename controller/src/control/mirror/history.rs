@@ -14,8 +14,6 @@ use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 use crate::control::result::{ControlError, refuse};
 
 pub(super) const NAMED_TOPICS: usize = 10;
-/// The principal of the resume that ends a pause in time.
-pub(super) const TIMER: &str = "(timer)";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -82,16 +80,17 @@ pub fn done(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
-/// A repeated pause leaves an entry too, which stops a resume that is still on its way.
-pub fn paused(
+/// The entry of a pause, or of its end. A repeated pause leaves an entry too, which stops a late resume.
+pub fn of_pause(
     image: &MetadataImage,
     asker: &Asker,
     at_ms: i64,
     mirror: &str,
+    verb: &str,
     detail: String,
     effect: Effect,
 ) -> Option<MetadataRecord> {
-    let entry = entry(image, asker, at_ms, mirror, "pause")?;
+    let entry = entry(image, asker, at_ms, mirror, verb)?;
     let command = MirrorCommand { detail, effect, result: CommandResult::Done, ..entry };
     Some(MetadataRecord::MirrorCommand { command })
 }

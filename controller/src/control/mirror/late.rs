@@ -7,7 +7,7 @@ use common::metadata::MetadataImage;
 use common::metadata::commands::{Effect, MirrorCommand, UNFENCE, is_failover, is_release};
 use protocol::ErrorCode;
 
-use super::history::{Asker, NAMED_TOPICS, TIMER};
+use super::history::{Asker, NAMED_TOPICS};
 use super::topics::TopicState;
 use crate::control::result::{ControlError, refuse};
 
@@ -88,9 +88,9 @@ pub fn require_unopposed(
         }
         Change::Resume(mirror) => others.find(|entry| entry.mirror == mirror && entry.verb == "pause"),
         // The timer makes no decision against a new pause.
-        Change::Pause(mirror) => {
-            others.find(|entry| entry.mirror == mirror && entry.verb == "resume" && entry.principal != TIMER)
-        }
+        Change::Pause(mirror) => others.find(|entry| {
+            entry.mirror == mirror && entry.verb == "resume" && entry.effect != Effect::EndsPause
+        }),
         Change::Delete(mirror) => others.find(|entry| {
             entry.mirror == mirror && (copies_again(entry) || matches!(entry.verb.as_str(), "create" | "add"))
         }),

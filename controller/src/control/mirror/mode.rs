@@ -19,6 +19,8 @@ use super::validate_mirror_name;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
 const LONGEST_MS: i64 = 366 * 24 * 3_600_000;
+/// People see this principal in the entry of a pause that has ended in time.
+const TIMER: &str = "(timer)";
 
 fn known<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a MirrorImage, ControlError> {
     match image.mirrors.get(validate_mirror_name(Some(name))?) {
@@ -119,10 +121,19 @@ pub fn pause(
         Vec::from_iter(changed(mirror, MirrorMode { pause: Some(pause), ..mirror.mode.clone() }));
     let effect = if mirror.mode.pause.is_some() { Effect::Confirms } else { Effect::Plain };
     let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
-    records.extend(history::paused(image, asker, now_ms, name, length.unwrap_or_default(), effect));
+    records.extend(history::of_pause(
+        image,
+        asker,
+        now_ms,
+        name,
+        "pause",
+        length.unwrap_or_default(),
+        effect,
+    ));
     Ok(ControllerResult::new(records, pause))
 }
 
+/// If the mirror is not paused, the resume still leaves an entry, which stops a pause that is still on its way.
 pub fn resume(
     image: &MetadataImage,
     asker: &Asker,
@@ -130,12 +141,26 @@ pub fn resume(
     name: &str,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     let mirror = known(image, name)?;
-    let mut records = Vec::from_iter(changed(mirror, MirrorMode { pause: None, ..mirror.mode.clone() }));
-    if !records.is_empty() {
+    if mirror.mode.pause.is_some() {
         require_unopposed(image, asker, Change::Resume(name))?;
-        records.extend(history::done(image, asker, now_ms, name, "resume", ""));
+        return Ok(end_pause(image, asker, now_ms, mirror, Effect::Plain));
     }
-    Ok(records)
+    if is_retry(image, asker) {
+        return Ok(Vec::new());
+    }
+    Ok(Vec::from_iter(history::confirmed(image, asker, now_ms, name, "resume", &[])))
+}
+
+fn end_pause(
+    image: &MetadataImage,
+    asker: &Asker,
+    now_ms: i64,
+    mirror: &MirrorImage,
+    effect: Effect,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::from_iter(changed(mirror, MirrorMode { pause: None, ..mirror.mode.clone() }));
+    records.extend(history::of_pause(image, asker, now_ms, &mirror.name, "resume", String::new(), effect));
+    records
 }
 
 /// If the clock was set back by more than the length of a pause, that pause ends too (rules.md#steady-time).
@@ -145,8 +170,8 @@ pub fn resume_lapsed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> 
     };
     let mut records = Vec::new();
     for mirror in image.mirrors.values().filter(|mirror| mirror.mode.pause.is_some_and(is_over)) {
-        let timer = Asker { principal: history::TIMER.to_owned(), ..Asker::default() };
-        records.extend(resume(image, &timer, now_ms, &mirror.name).unwrap_or_default());
+        let timer = Asker { principal: TIMER.to_owned(), ..Asker::default() };
+        records.extend(end_pause(image, &timer, now_ms, mirror, Effect::EndsPause));
     }
     history::renumber(image, &mut records);
     records

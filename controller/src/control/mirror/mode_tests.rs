@@ -140,12 +140,36 @@ fn only_the_resume_of_an_operator_stops_a_late_pause() {
         replay(&mut image, records);
         let records = match by_timer {
             true => resume_lapsed(&image, 6),
-            false => resume(&image, &Asker::default(), 6, "m").unwrap(),
+            // The name of a principal proves nothing.
+            false => resume(&image, &Asker { principal: TIMER.into(), ..Asker::default() }, 6, "m").unwrap(),
         };
         replay(&mut image, records);
         assert_eq!(pause(&image, &late, 7, "m", None).is_ok(), by_timer);
         assert!(pause(&image, &having_seen(image.commands.newest_number()), 7, "m", None).is_ok());
     }
+}
+
+#[test]
+fn a_resume_with_nothing_to_do_stops_a_late_pause() {
+    let mut image = mirrored(2);
+    let (late, asker) = (having_seen(image.commands.newest_number()), anna(0, Uuid::nil()));
+    let records = resume(&image, &asker, 6, "m").unwrap();
+    replay(&mut image, records);
+    assert!(pause(&image, &late, 7, "m", None).is_err());
+    assert!(pause(&image, &having_seen(image.commands.newest_number()), 7, "m", None).is_ok());
+    assert!(resume(&image, &asker, 8, "m").unwrap().is_empty(), "a retry leaves no entry");
+    assert!(resume(&mirrored(1), &asker, 6, "m").unwrap().is_empty());
+}
+
+#[test]
+fn repeated_resumes_do_not_push_a_failover_out_of_the_history() {
+    let mut image = mirrored(2);
+    fail_over(&mut image, "a", 0).unwrap();
+    for now_ms in (10..).take(KEPT_COMMANDS) {
+        let records = resume(&image, &Asker::default(), now_ms, "m").unwrap();
+        replay(&mut image, records);
+    }
+    assert_eq!(Vec::from_iter(image.commands.iter().map(|entry| entry.verb.as_str())), ["remove", "resume"]);
 }
 
 fn having_seen(history_seen: i64) -> Asker {

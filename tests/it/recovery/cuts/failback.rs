@@ -105,6 +105,29 @@ async fn cases_18_19_20_21_a_failback_counts_saves_and_cuts_what_only_the_old_so
 }
 
 #[tokio::test]
+async fn on_a_terminal_a_failback_cuts_only_after_the_name_of_the_cluster() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&["shared"])).await?;
+    stage.caught_up("orders", 0).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    stage.paris.write("orders", 0, batch(&["late"])).await?;
+    for (keys, code, end, mirrors) in [("berlin\n", 1, 2, 0), ("paris\n", 0, 1, 1)] {
+        let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {FAILBACK}"))?;
+        asking.await_text("this cluster's name to go on").await?;
+        asking.type_keys(keys).await?;
+        let outcome = asking.finish().await?;
+        ensure!(outcome.code == code, "{keys:?}: {outcome:?}");
+        assert_eq!(outcome.output.contains("the answer was not paris"), code == 1, "{outcome:?}");
+        stage.paris.await_end("orders", 0, end).await?;
+        let (_, listed) = stage.sites.json("mirror list --cluster paris").await?;
+        assert_eq!(listed.as_array().map(Vec::len), Some(mirrors), "{listed}");
+    }
+    assert_eq!(values_of(&saved(&stage.paris, 1, "orders", 0)?)?, ["late"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_failback_tells_a_partition_that_was_always_empty_from_a_lost_log() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[("sparse", 2), ("lost", 1)]).await?;

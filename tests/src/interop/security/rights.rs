@@ -23,8 +23,7 @@ const WITHOUT_TOPIC_ID: [&str; 2] = ["AlterShareGroupOffsets ", "CreateTopics "]
 pub async fn run() -> Result<()> {
     let table = Table::complete()?;
     let (kafka, ours) = tokio::try_join!(SecuredKafka::start(table.spec()), Secured::start(table.spec()))?;
-    let controller = ours.cluster.bootstrap_controller();
-    let (there, here) = tokio::join!(table.run(&kafka, None), table.run(&ours, Some(&controller)));
+    let (there, here) = tokio::join!(table.run_at_kafka(&kafka), table.run(&ours));
     case_39_denials_are_those_of_kafka(&there.context("Kafka")?, &here.context("Kagami")?)?;
     case_40_42_44_stock_clients_understand_denials([&kafka, &ours]).await
 }

@@ -1,4 +1,4 @@
-//! Stock clients log in at Kagami, and Kafka confirms what `login::as_kafka` expects of a broker.
+//! Stock clients log in at Kagami, and both Kafka and Kagami hold the conversations of `login::as_kafka`.
 
 use std::time::Duration;
 
@@ -166,8 +166,16 @@ async fn carol_hears(here: &Access, code: i16) -> Result<()> {
 
 pub async fn beside_kafka() -> Result<()> {
     let issuer = &Issuer::new()?;
-    let kafka = SecuredKafka::start(issuer.trusted_by(as_kafka::spec())).await?;
-    let address = &kafka.address(Protocol::SaslPlaintext, 1);
+    let spec = issuer.trusted_by(as_kafka::spec());
+    let (kafka, ours) = tokio::try_join!(SecuredKafka::start(spec.clone()), Secured::start(spec))?;
+    let found = [surprises("Kafka", &kafka, issuer).await, surprises("Kagami", &ours, issuer).await].concat();
+    ensure!(found.is_empty(), "the answers differ from what the tests expect:{found}");
+    Ok(())
+}
+
+/// One line for each conversation that fails.
+async fn surprises(side: &str, access: &Access, issuer: &Issuer) -> String {
+    let address = &access.address(Protocol::SaslPlaintext, 1);
     let conversations: [(&str, futures::future::BoxFuture<'_, Result<()>>); 12] = [
         ("case 15", Box::pin(as_kafka::case_15_wrong_password(address))),
         ("case 16", Box::pin(as_kafka::case_16_other_mechanism(address))),
@@ -179,15 +187,14 @@ pub async fn beside_kafka() -> Result<()> {
         ("case 25", Box::pin(as_kafka::case_25_renewals(address))),
         ("case 27", Box::pin(as_kafka::case_27_bad_changes(address))),
         ("replay", Box::pin(as_kafka::replayed_scram(address))),
-        ("delegation tokens", Box::pin(as_kafka::no_delegation_tokens(&kafka))),
+        ("delegation tokens", Box::pin(as_kafka::no_delegation_tokens(access))),
         ("bearer tokens", Box::pin(as_kafka::bearer_tokens(address, issuer))),
     ];
     let mut surprises = String::new();
     for (name, conversation) in conversations {
         if let Err(error) = conversation.await {
-            surprises += &format!("\n{name}: {error:#}");
+            surprises += &format!("\n{side}, {name}: {error:#}");
         }
     }
-    ensure!(surprises.is_empty(), "Kafka differs from what the tests expect:{surprises}");
-    Ok(())
+    surprises
 }

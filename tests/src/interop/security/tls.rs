@@ -16,7 +16,7 @@ use crate::interop::mirroring::caught_up;
 use crate::interop::note;
 use crate::process;
 use crate::secured::mirror::{SecuredMirror, admin};
-use crate::secured::storm::storm;
+use crate::secured::storm::{silence, storm};
 use crate::secured::tls::{self, KEYSTORE, LIMIT, showing};
 use crate::secured::{Access, Protocol, Secured, SecuredKafka, SecuredSpec};
 use crate::transactional::batch_of;
@@ -217,10 +217,16 @@ pub async fn case_60_ten_thousand_clients_reconnect() -> Result<()> {
     ensure!(figures.all_back < Duration::from_secs(30), "the clients came back too slowly");
     ensure!(figures.produce_p99 < Duration::from_millis(50), "the storm slowed a connected producer");
     ensure!(figures.broker_grew_kib < 10_000 * 48, "a connection costs more than 48 KiB");
+    Ok(())
+}
 
-    // The threat of 10,000 silent connections. New clients wait behind them, so their time has no target.
-    let figures = storm(&mut Secured::start(SecuredSpec::new(1, 1)).await?, 100, 10_000).await?;
-    note(&format!("beside 10,000 silent connections: {figures:?}"));
-    ensure!(figures.produce_p99 < Duration::from_millis(50), "silent connections slowed a producer");
+/// Needs the same as case 60. New clients wait behind the strangers, so their time has no target.
+pub async fn threat_ten_thousand_silent_connections() -> Result<()> {
+    common::process::descriptors::raise_limit();
+    let figures = silence(&mut Secured::start(SecuredSpec::new(1, 1)).await?, 100, 10_000).await?;
+    note(&format!("{figures:?}"));
+    // The p99 must stay unchanged. The margin is for the noise of a machine that also runs the strangers.
+    let limit = (2 * figures.quiet_p99 + Duration::from_millis(5)).min(Duration::from_millis(50));
+    ensure!(figures.produce_p99 < limit, "silent connections slowed a producer");
     Ok(())
 }
