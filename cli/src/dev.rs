@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use common::process::daemon::SHUTDOWN_DEADLINE;
 
 use crate::embedded::{Embedded, Ports};
 use crate::failure::Failure;
@@ -46,9 +47,15 @@ pub async fn run(command: DevCommand) -> Result<(), Failure> {
             "cluster_id": cluster.cluster_id, "directory": directory.to_string_lossy(),
         }))?;
     }
-    wait_for_signal().await?;
-    cluster.shutdown().await;
-    Ok(())
+    let ended = tokio::select! {
+        signalled = wait_for_signal() => signalled,
+        why = cluster.failed() => Err(Failure::refused(why)),
+    };
+    // After a failure, one node may wait in vain for the other node.
+    if tokio::time::timeout(SHUTDOWN_DEADLINE, Box::pin(cluster.shutdown())).await.is_err() {
+        eprintln!("warning: the shutdown took longer than {SHUTDOWN_DEADLINE:?}, and was cut short");
+    }
+    ended
 }
 
 async fn wait_for_signal() -> Result<(), Failure> {

@@ -112,6 +112,14 @@ impl Embedded {
         Ok(Embedded { cluster_id, bootstrap, bootstrap_controller, data, controller, broker })
     }
 
+    /// Resolves with the reason when one of the two nodes cannot go on.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            why = self.controller.failed() => format!("the controller cannot go on: {why}"),
+            why = self.broker.failed() => format!("the broker cannot go on: {why}"),
+        }
+    }
+
     pub async fn shutdown(self) {
         self.broker.shutdown().await;
         self.controller.shutdown().await;

@@ -107,7 +107,7 @@ impl Session {
 
     /// For `map_err` on a change and on its answer. A time-out then says that the change may still happen.
     pub fn open_end(&self) -> impl Fn(Failure) -> Failure + Send + Sync + use<> {
-        let flags = self.site.flags();
+        let flags = self.site.broker_flags();
         move |failure: Failure| failure.may_still_happen(&flags)
     }
 

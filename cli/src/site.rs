@@ -102,6 +102,19 @@ impl Site {
         flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
+    /// As `flags`, for a verb that lacks `--bootstrap-controller`, such as `status`. If only controllers are known, the
+    /// operator must fill in a broker.
+    pub fn broker_flags(&self) -> String {
+        if !self.addresses.are_controllers {
+            return self.flags();
+        }
+        let rest = Site { are_given: false, ..self.clone() }.flags();
+        if self.named.is_some() {
+            return rest;
+        }
+        format!("--bootstrap-server HOST:PORT {rest}").trim_end().to_owned()
+    }
+
     /// The text from which `parse` finds this cluster again: its name, or else all its addresses.
     pub fn reference(&self) -> String {
         self.named.as_ref().map_or_else(|| self.bootstrap(), |(name, _)| name.clone())
@@ -189,4 +202,20 @@ fn unknown(name: &str) -> Failure {
         "this user finds no file {name}.properties in {}. {advice}",
         searched.join(" or ")
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hint_for_a_verb_that_needs_brokers_names_no_controller() {
+        let at = |are_controllers| Site::at(target::parse("a:1", "-", are_controllers).unwrap());
+        assert_eq!(at(false).broker_flags(), at(false).flags());
+        assert_eq!(at(true).broker_flags(), "--bootstrap-server HOST:PORT");
+        let with_file = at(true).with_client_file(Some(Path::new("f")));
+        assert_eq!(with_file.broker_flags(), "--bootstrap-server HOST:PORT --command-config f");
+        let named = Site { named: Some(("berlin".to_owned(), PathBuf::new())), ..at(true) };
+        assert_eq!(named.broker_flags(), "--cluster berlin");
+    }
 }

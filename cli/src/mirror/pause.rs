@@ -274,13 +274,18 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
     } else if !arguments.dry_run {
         confirm_resume(&mut session, &mirror, &command).await?;
     }
-    let does = match (changed, arguments.dry_run) {
-        (false, _) => "is not paused",
-        (true, true) => "would copy again",
-        (true, false) => "copies again",
-    };
-    let next = output::next(format!("kagami status {}", session.site().flags()));
+    let does = after_resume(changed, arguments.dry_run);
+    let next = output::next(format!("kagami status {}", session.site().broker_flags()));
     output::done(&format!("Mirror {mirror} {does}. Look: {next}"), json!({ "changed": changed }))
+}
+
+/// A resume does not prove that the mirror copies: its topics may be failed over.
+fn after_resume(changed: bool, dry_run: bool) -> &'static str {
+    match (changed, dry_run) {
+        (false, _) => "is not paused",
+        (true, true) => "would no longer be paused",
+        (true, false) => "is no longer paused",
+    }
 }
 
 #[cfg(test)]
@@ -305,6 +310,12 @@ mod tests {
         assert!(!judged(&[true, true], true));
         assert!(!judged(&[true, false], false));
         assert!(!judged(&[], false));
+    }
+
+    #[test]
+    fn a_resume_does_not_claim_that_the_mirror_copies() {
+        assert_eq!(after_resume(true, false), "is no longer paused");
+        assert_eq!(after_resume(true, true), "would no longer be paused");
     }
 
     #[test]

@@ -212,7 +212,7 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
         next.push(Next::runbook("drill"));
     }
     if mirror.described.pause.is_some() {
-        next.push(verb("resume", "", "copies again"));
+        next.push(verb("resume", "", "the mirror is then no longer paused"));
     }
     // One topic stands for all: the next status names the next topic.
     let deleted = mirror.deleted().find_map(|group| Some((group, group.names.first()?.rsplit_once('-')?.0)));

@@ -3,6 +3,8 @@
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
 
+#[cfg(feature = "embedded")]
+mod dev;
 mod files;
 #[cfg(feature = "embedded")]
 mod lost_answers;

@@ -347,6 +347,16 @@ fn the_bytes_of_every_file_can_be_read_and_written_again() {
     }
 }
 
+/// The sample of a command can hold only one effect.
+#[test]
+fn every_effect_keeps_its_code() {
+    let mut out = Writer::new(2);
+    for effect in [Effect::Plain, Effect::Confirms, Effect::MayCut, Effect::EndsDrill, Effect::EndsPause] {
+        super::fields::Field::put(&effect, &mut out);
+    }
+    check("effects.hex", &out.allowed().unwrap());
+}
+
 #[test]
 fn a_batch_and_a_snapshot_keep_their_bytes() {
     let restated = |record: &MetadataRecord| {

@@ -21,7 +21,7 @@ use crate::process::properties_file::PropertiesFileError;
 use crate::process::telemetry::{LogFormat, init_logging, reason};
 use crate::process::{descriptors, properties_file};
 
-const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(10);
+pub const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(10);
 const READINESS_INTERVAL: Duration = Duration::from_millis(20);
 const NEEDS_OPERATOR: u8 = 2;
 

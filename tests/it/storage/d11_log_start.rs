@@ -31,6 +31,7 @@ async fn begins_at(side: &mut Side, start: i64, value: &str) -> Result<()> {
     }
 }
 
+/// Mirror case 22.
 #[tokio::test]
 async fn d11_a_copy_follows_the_log_start_of_its_source() -> Result<()> {
     let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 2)).await?;

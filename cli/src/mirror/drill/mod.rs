@@ -249,7 +249,7 @@ impl Run {
         drop(interrupts);
         interrupt::last_line(format!(
             "The drill may not be over. Look: kagami status {}",
-            self.session.site().flags()
+            self.session.site().broker_flags()
         ));
         self.report.tested = Some(positive(now_ms().saturating_sub(self.report.began_ms)));
 

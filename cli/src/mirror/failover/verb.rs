@@ -85,7 +85,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         session.renew();
         began = Instant::now();
     }
-    let flags = session.site().flags();
+    let flags = session.site().broker_flags();
     interrupt::last_line(format!(
         "If the cluster has accepted the failover, it goes on. Look: kagami status {flags}"
     ));
@@ -154,12 +154,12 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
     output::fields(json!({ "left": standing.left }));
     let flags = session.site().flags();
     if before.topics.is_empty() && standing.left.is_empty() {
-        let status = output::next(format!("kagami status {flags}"));
+        let status = output::next(format!("kagami status {}", session.site().broker_flags()));
         return println!("This command shows how to start the patterns again: {status}");
     }
     println!("{}", lines(&before.cuts.rows(before.look.at_ms)));
     if !standing.left.is_empty() {
-        let status = output::next(format!("kagami status {flags}"));
+        let status = output::next(format!("kagami status {}", session.site().broker_flags()));
         return println!("{} writable. The failover goes on. Look: {status}", standing.share());
     }
     if before.is_done() {

@@ -29,8 +29,10 @@ pub struct Plan(pub(super) Vec<PlannedTopic>);
 impl Rejoin {
     pub(super) async fn plan(&self, session: &mut Session) -> Result<Plan, Failure> {
         let (plan, obstacles) = self.survey(session).await?;
-        let flags = session.site().flags();
-        obstacles.require_none(self, &flags).map_err(|failure| self.too_early(&flags).unwrap_or(failure))?;
+        let site = session.site();
+        obstacles
+            .require_none(self, &site.flags())
+            .map_err(|failure| self.too_early(&site.broker_flags()).unwrap_or(failure))?;
         Ok(plan)
     }
 

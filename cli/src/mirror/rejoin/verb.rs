@@ -29,8 +29,11 @@ pub async fn undo(
     rejoin.failed_over_ms = Box::pin(failed_over_ms(session, mirror, &rejoin.topics)).await;
     rejoin.run(session, "undo", consent, ("the mirror's name", mirror)).await?;
     if !consent.dry_run {
-        let verify =
-            format!("kagami mirror verify {} --mirror {}", session.site().flags(), words::quoted(mirror));
+        let verify = format!(
+            "kagami mirror verify {} --mirror {}",
+            session.site().broker_flags(),
+            words::quoted(mirror)
+        );
         println!("The topics are read-only copies again. Compare both sides: {}", output::next(verify));
     }
     Ok(())
@@ -75,7 +78,7 @@ impl Rejoin {
             "took_ms": null, "left": [], "cut": seen.as_value(), "older": older.as_value(),
         }));
         older.check(session.site().name(), self.older)?;
-        if let Some(warning) = tombstones::warning(&self, &plan.0, &session.site().flags(), now_ms) {
+        if let Some(warning) = tombstones::warning(&self, &plan.0, &session.site().broker_flags(), now_ms) {
             eprintln!("{warning}");
         }
         if let Some(warning) = plan.uncopied_warning() {
@@ -90,7 +93,7 @@ impl Rejoin {
             self.plan(session).await
         };
         let plan = consent.ask(session, question, plan, look_again).await?;
-        let status = format!("kagami status {}", session.site().flags());
+        let status = format!("kagami status {}", session.site().broker_flags());
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
         let command = match &self.drill {
             Some(drill) if drill.is_all => Command::end_of_drill("undo", drill.id),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use common::config::mirror::WAITS_FOR_RECORDS;
 use common::mirror_state::MirrorState;
 use common::switchover::Side;
 use protocol::mirror::alter_fence::TopicStanding;
@@ -19,6 +20,7 @@ use crate::mirror::check::check_source;
 use crate::mirror::choice::list_mirrors;
 use crate::mirror::describe_all;
 use crate::mirror::gather::{DescribedPartition, describe_with_reports};
+use crate::mirror::group_offsets::printable;
 use crate::mirror::reverse::Filters;
 use crate::session::Session;
 use crate::{output, words};
@@ -158,19 +160,21 @@ pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Resul
         let mut patience = SETTLES_WITHIN;
         let why = match partitions.iter().find_map(trouble) {
             None if led < partition_count(topics) => {
-                "some partitions of the copy have too few replicas in sync".to_owned()
+                Some("some partitions of the copy have too few replicas in sync".to_owned())
             }
             None if has_offsets => break words::total(partitions.iter().map(|partition| partition.lag)),
             None => {
                 // A round waits for open transactions, and `--max-pause` covers the longest transaction.
                 patience = patience.max(max_pause);
-                "no full round of group offsets ends. If a transaction at the source is still open, give a longer \
-                 --max-pause"
-                    .to_owned()
+                None
             }
-            Some(why) => why,
+            Some(why) => Some(why),
         };
         if began.elapsed() > patience || partitions.iter().any(|partition| partition.writable) {
+            let why = match why {
+                Some(why) => why,
+                None => no_full_round(Box::pin(obstacle_of_offsets(pair)).await.as_deref()),
+            };
             let flags = pair.copy.site().flags();
             let next = output::next(format!("kagami mirror describe {flags} --mirror {}", pair.mirror));
             return Err(Failure::refused(format!("{why}. Nothing was changed. Look: {next}")));
@@ -183,6 +187,23 @@ pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Resul
     pair.renew();
     warn_of_what_stays(pair, &names).await?;
     Ok(lag)
+}
+
+/// DescribeDrain hides the obstacle, because it can name a group. If the copy does not answer, the refusal still holds.
+async fn obstacle_of_offsets(pair: &mut Pair) -> Option<String> {
+    let (_, reports) = describe_with_reports(&mut pair.copy, Some(&pair.mirror)).await.ok()?;
+    reports.group_offsets.get(&pair.mirror)?.obstacle.as_deref().map(str::to_owned)
+}
+
+/// A longer `--max-pause` helps only a round that waits.
+fn no_full_round(obstacle: Option<&str>) -> String {
+    let cause = obstacle.map(|why| format!(": {}", printable(why))).unwrap_or_default();
+    let advice = if obstacle.is_none_or(|why| why.starts_with(WAITS_FOR_RECORDS)) {
+        ". If a transaction at the source is still open, give a longer --max-pause"
+    } else {
+        ""
+    };
+    format!("no full round of group offsets ends{cause}{advice}")
 }
 
 fn trouble(told: &DescribedPartition) -> Option<String> {
@@ -266,6 +287,17 @@ pub fn show_steps(pair: &Pair, progress: Progress, topics: &[TopicStanding]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_round_that_does_not_end_names_its_obstacle() {
+        let waits = format!("{WAITS_FOR_RECORDS} a-0");
+        let loads = "group g: the offsets could not be stored here: COORDINATOR_LOAD_IN_PROGRESS";
+        for (obstacle, advises) in [(None, true), (Some(waits.as_str()), true), (Some(loads), false)] {
+            let told = no_full_round(obstacle);
+            assert!(told.contains(obstacle.unwrap_or_default()), "{told}");
+            assert_eq!(told.contains("--max-pause"), advises, "{told}");
+        }
+    }
 
     #[test]
     fn a_topic_that_was_failed_over_gets_its_own_warning() {

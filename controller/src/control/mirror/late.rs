@@ -8,6 +8,7 @@ use common::metadata::commands::{Effect, MirrorCommand, UNFENCE, is_failover, is
 use protocol::ErrorCode;
 
 use super::history::{Asker, NAMED_TOPICS};
+use super::mode::copied;
 use super::topics::TopicState;
 use crate::control::result::{ControlError, refuse};
 
@@ -87,10 +88,15 @@ pub fn require_unopposed(
                 .find(|entry| entry.mirror == mirror && copies_again(entry) && may_name(entry, topics))
         }
         Change::Resume(mirror) => others.find(|entry| entry.mirror == mirror && entry.verb == "pause"),
-        // The timer makes no decision against a new pause.
-        Change::Pause(mirror) => others.find(|entry| {
-            entry.mirror == mirror && entry.verb == "resume" && entry.effect != Effect::EndsPause
-        }),
+        Change::Pause(mirror) => {
+            // The release of the last copied topic ends a pause, as a resume does.
+            let copies_nothing = copied(image, mirror).next().is_none();
+            others.filter(|entry| entry.mirror == mirror).find(|entry| {
+                // The timer makes no decision against a new pause.
+                let resumes = entry.verb == "resume" && entry.effect != Effect::EndsPause;
+                resumes || (copies_nothing && releases(entry))
+            })
+        }
         Change::Delete(mirror) => others.find(|entry| {
             entry.mirror == mirror && (copies_again(entry) || matches!(entry.verb.as_str(), "create" | "add"))
         }),

@@ -150,6 +150,24 @@ fn only_the_resume_of_an_operator_stops_a_late_pause() {
 }
 
 #[test]
+fn the_release_of_the_last_copied_topic_stops_a_late_pause() {
+    for verb in ["failover", "remove", "switchover"] {
+        let mut image = mirrored(2);
+        let late = having_seen(image.commands.newest_number());
+        let asker =
+            Asker { note: CommandNote { verb: verb.into(), ..Default::default() }, ..Asker::default() };
+        for (name, passes) in [("a", true), ("b", false)] {
+            let topics = named(name);
+            let decided = remove_topics(&image, "m", &topics).unwrap();
+            let records = after_removal(&image, &asker, 5, ("m", &topics, false), decided).unwrap().records;
+            replay(&mut image, records);
+            assert_eq!(pause(&image, &late, 7, "m", None).is_ok(), passes, "{verb} of {name}");
+        }
+        assert!(pause(&image, &having_seen(image.commands.newest_number()), 7, "m", None).is_ok());
+    }
+}
+
+#[test]
 fn a_resume_with_nothing_to_do_stops_a_late_pause() {
     let mut image = mirrored(2);
     let (late, asker) = (having_seen(image.commands.newest_number()), anna(0, Uuid::nil()));

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::config::mirror::MirrorGroups;
+use common::config::mirror::{MirrorGroups, WAITS_FOR_RECORDS};
 use common::ids::{BrokerId, Offset};
 use common::metadata::MetadataImage;
 use common::process::clock::Clock;
@@ -196,7 +196,7 @@ impl OffsetSync {
                     return Err(format!("{} lags longer than mirror.groups.wait.max.ms", awaited.shown(id)));
                 }
                 Verdict::WaitsFor(id) if pause == LONGEST_PAUSE => {
-                    let why = format!("newer offsets wait for the records of {}", awaited.shown(id));
+                    let why = format!("{WAITS_FOR_RECORDS} {}", awaited.shown(id));
                     let has_coming = ends.keys().any(|id| !present.by_id.contains_key(&id.topic_id));
                     if has_coming && now_ms - began_ms >= COMING_TOPIC_MS {
                         return Err(why);

@@ -1,0 +1,50 @@
+//! `kagami dev` ends as the daemons do.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use super::kagami;
+
+#[test]
+fn dev_ends_with_the_reason_if_its_broker_cannot_go_on() {
+    let port = common::network::ports::unused_ports(3).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kagami"));
+    command.args(["dev", "--port", &port.to_string(), "--directory"]).arg(directory.path());
+    command.stdout(Stdio::piped()).stderr(File::create(path("errors")).unwrap());
+    let mut process = command.spawn().expect("the program starts");
+    // It names its address as soon as it serves.
+    let (mut output, mut first_line) = (BufReader::new(process.stdout.take().unwrap()), String::new());
+    output.read_line(&mut first_line).unwrap();
+    let address = first_line.split_whitespace().last().expect("an address");
+
+    // The broker loses its only log directory, and notices that at the next new log.
+    let broken = fs::rename(path("broker"), path("gone")).and_then(|()| fs::write(path("broker"), ""));
+    kagami(&[
+        "topic",
+        "create",
+        "--bootstrap-server",
+        address,
+        "--topic",
+        "t",
+        "--partitions",
+        "1",
+        "--timeout",
+        "10",
+    ]);
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while process.try_wait().unwrap().is_none() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    // Nothing is left to do if it has ended already.
+    let _ = process.kill();
+    let code = process.wait().unwrap().code();
+    broken.unwrap();
+    let errors = fs::read_to_string(path("errors")).unwrap();
+    assert_eq!(code, Some(1), "{errors}");
+    let reason = errors.lines().find(|line| line.contains("the broker cannot go on"));
+    assert!(reason.is_some_and(|line| line.contains("no log directory is left")), "{errors}");
+}
