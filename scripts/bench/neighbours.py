@@ -140,6 +140,19 @@ def fetch_and_drop(connection, topic, partition, offset):
         left -= dropped
 
 
+def report_change(name, pairs):
+    """The p99 of a round scatters more than the goal allows. So rounds drawn at random give an interval."""
+
+    def change(pairs):
+        without, found = map(statistics.median, zip(*pairs))
+        return 100 * (found / without - 1), found, without
+
+    drawn = sorted(change(random.choices(pairs, k=len(pairs)))[0] for _ in range(2000))
+    percent, found, without = change(pairs)
+    print(f"latency: the source {name}: p99 {found:.2f} ms, without {without:.2f} ms: {percent:+.0f} % "
+          f"(95 % interval: {drawn[50]:+.0f} to {drawn[-50]:+.0f}; goal: 10)")
+
+
 def latency(stack):
     source, here = Cluster(stack, 0), Cluster(stack, 1, brokers=3)
     bench.fresh_topic(here.address, "local", 3, 3)
@@ -188,10 +201,8 @@ def latency(stack):
         rounds.append((quiet, p99()))
         source.signal(signal.SIGCONT)
     rounds = [(*calm, p99_beside_flood("unmirrored"), p99_beside_flood("flood")) for calm in rounds]
-    quiet, hung, busy, flooding = map(statistics.median, zip(*rounds))
-    for name, without, found in (("hangs", quiet, hung), (f"sends {options.flood_mb} MB/s", busy, flooding)):
-        change = 100 * (found / without - 1)
-        print(f"latency: the source {name}: p99 {found:.2f} ms, without {without:.2f} ms: {change:+.0f} % (goal: 10)")
+    report_change("hangs", [each[:2] for each in rounds])
+    report_change(f"sends {options.flood_mb} MB/s", [each[2:] for each in rounds])
     print(f"latency: each round (quiet, hung, not mirrored, mirrored): {rounds}")
     calm, loaded = stolen_ms[:2 * len(rounds)], stolen_ms[2 * len(rounds):]
     withheld = list(zip(calm[::2], calm[1::2], loaded[::2], loaded[1::2]))
