@@ -300,7 +300,7 @@ def lossy(stack):
     source.fill("far", partitions, megabytes)
     control = open("/proc/sys/net/ipv4/tcp_congestion_control").read().strip()
     print(f"lossy: plain TCP ({control}) on a link of 5 MB/s: {with_spread(*plain)}")
-    for fetchers in (1, 4):
+    for fetchers in (1, 2, 4):
         with contextlib.ExitStack() as one_copy:
             here = Cluster(one_copy, fetchers, properties=f"mirror.num.replica.fetchers={fetchers}")
             here.mirror("far", f"{FAR}:{port}")

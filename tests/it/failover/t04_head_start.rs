@@ -18,7 +18,15 @@ async fn opens_while_another_is_held(held: i32, open: i32) -> Result<()> {
     let faults = pair.here.faults(1);
     faults.hold(&stopping)?;
     assert_eq!(pair.here.refusal("orders", WANTED, batch(&["early"])).await?, ErrorCode::ReadOnlyTopic);
-    pair.here.remove(MIRROR, "orders").await?;
+    // On a busy machine, the leader could forget a single refusal before the failover begins.
+    let mut producer = pair.here.client.another();
+    let producing = async {
+        while !faults.is_reached(&stopping) {
+            producer.produce("orders", WANTED, batch(&["early"])).await?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(pair.here.remove(MIRROR, "orders"), producing, faults.reached(&stopping))?;
 
     let is_open = |partition: &Partition| partition.index == open && partition.writable;
     pair.here.await_described(MIRROR, "a writable partition", |all| all.iter().any(is_open)).await?;

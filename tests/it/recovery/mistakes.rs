@@ -107,8 +107,13 @@ async fn a_failover_takes_the_topic_that_a_pattern_brings_at_the_last_moment() -
 #[tokio::test]
 async fn no_flag_makes_a_cluster_its_own_source() -> Result<()> {
     let stage = Stage::small().await?;
-    for flag in ["", " --force"] {
-        let line = format!("mirror create --cluster berlin --mirror dr --source berlin{flag}");
+    std::fs::write(
+        stage.sites.directory().join("mirrors.toml"),
+        "[dr]\nsource = 'berlin'\ntopics = ['orders']",
+    )?;
+    let (create, apply) = ("create --mirror dr --source berlin", "apply -f mirrors.toml");
+    for (verb, flag) in [(create, ""), (create, " --force"), (apply, ""), (apply, " --force")] {
+        let line = format!("mirror {verb} --cluster berlin{flag}");
         let told = stage.sites.run(&line).await?;
         ensure!(told.code == 1 && told.errors.contains("cannot copy from itself"), "{told:?}");
         ensure!(!told.errors.contains("--force"), "{told:?}");
