@@ -62,10 +62,10 @@ impl Failure {
     }
 
     /// For a request that changes something: a time-out does not take the request back.
-    pub fn may_still_happen(self, site_flags: &str) -> Failure {
+    pub fn may_still_happen(self, status_command: &str) -> Failure {
         match self {
             Failure::TimedOut(why) => Failure::TimedOut(format!(
-                "{why}. The cluster may still carry this out. Look: kagami status {site_flags}"
+                "{why}. The cluster may still carry this out. Look: {status_command}"
             )),
             other => other,
         }
@@ -111,9 +111,9 @@ mod tests {
 
     #[test]
     fn only_a_change_that_timed_out_may_still_happen() {
-        let told = Failure::timed_out("no answer").may_still_happen("--cluster b").to_string();
+        let told = Failure::timed_out("no answer").may_still_happen("kagami status --cluster b").to_string();
         assert!(told.ends_with("may still carry this out. Look: kagami status --cluster b"), "{told}");
-        assert_eq!(Failure::refused("no").may_still_happen("--cluster b").to_string(), "no");
+        assert_eq!(Failure::refused("no").may_still_happen("kagami status --cluster b").to_string(), "no");
     }
 
     #[test]

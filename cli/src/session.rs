@@ -107,8 +107,8 @@ impl Session {
 
     /// For `map_err` on a change and on its answer. A time-out then says that the change may still happen.
     pub fn open_end(&self) -> impl Fn(Failure) -> Failure + Send + Sync + use<> {
-        let flags = self.site.broker_flags();
-        move |failure: Failure| failure.may_still_happen(&flags)
+        let status = self.site.status_command();
+        move |failure: Failure| failure.may_still_happen(&status)
     }
 
     /// One request to the node at `address`.

@@ -115,6 +115,11 @@ impl Site {
         format!("--bootstrap-server HOST:PORT {rest}").trim_end().to_owned()
     }
 
+    /// The command that shows how this cluster stands, for a hint.
+    pub fn status_command(&self) -> String {
+        format!("kagami status {}", self.broker_flags())
+    }
+
     /// The text from which `parse` finds this cluster again: its name, or else all its addresses.
     pub fn reference(&self) -> String {
         self.named.as_ref().map_or_else(|| self.bootstrap(), |(name, _)| name.clone())
@@ -217,5 +222,6 @@ mod tests {
         assert_eq!(with_file.broker_flags(), "--bootstrap-server HOST:PORT --command-config f");
         let named = Site { named: Some(("berlin".to_owned(), PathBuf::new())), ..at(true) };
         assert_eq!(named.broker_flags(), "--cluster berlin");
+        assert_eq!(at(true).status_command(), "kagami status --bootstrap-server HOST:PORT");
     }
 }

@@ -10,10 +10,17 @@ pub const OWN_CLUSTER: &str = "source is this cluster";
 pub const SOURCE_DELETED: &str = "source topic was deleted";
 /// The detail of [`SOURCE_DELETED`] if the source has a new topic of that name.
 pub const MADE_ANEW: &str = "the source made a new one with the same name";
+/// Stands before the cause if a leader could not read or write its record in `__mirror_state`.
+pub const COORDINATOR: &str = "mirror coordinator: ";
 
 /// Whether the partition's leader has heard of a pause.
 pub fn tells_of_pause(reason: &str) -> bool {
     reason.starts_with(PAUSED)
+}
+
+/// Whether the partition's leader waits for `__mirror_state`. Such a leader does not fetch.
+pub fn tells_of_coordinator(reason: &str) -> bool {
+    reason.split(SEPARATOR).any(|part| part.starts_with(COORDINATOR))
 }
 
 /// Whether the mirror's address leads to a wrong cluster. Then the name of that address is not the name of the source.

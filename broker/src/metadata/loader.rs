@@ -4,6 +4,7 @@
 //! of the broker that acted on an older image would act on leaderships of an earlier process.
 
 use std::collections::HashSet;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +12,11 @@ use bytes::{Bytes, BytesMut};
 use common::ids::{BrokerEpoch, BrokerId, MetadataOffset};
 use common::metadata::codec::CodecError;
 use common::metadata::{
-    History, MetadataBatch, MetadataDelta, MetadataImage, SUBSCRIPTION_MESSAGE_BYTES, codec, snapshot,
+    History, MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord, SUBSCRIPTION_MESSAGE_BYTES, codec,
+    snapshot,
 };
+use futures::stream::Peekable;
+use futures::{FutureExt, Stream, StreamExt};
 use protocol::proto::metadata::metadata_client::MetadataClient;
 use protocol::proto::metadata::{SubscribeRequest, SubscribeResponse};
 use thiserror::Error;
@@ -30,6 +34,8 @@ use super::store::MetadataStore;
 
 /// Far above any cluster's image; a bound, so that a broken peer cannot fill the memory.
 const MAX_SNAPSHOT_BYTES: usize = 1 << 30;
+/// Of one step, so that the parts of the broker get news while the controller keeps sending.
+const MOST_MESSAGES: usize = 256;
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -207,7 +213,7 @@ impl MetadataLoader {
             term: progress.image.term.0,
         };
         let mut stream = match timeout(SUBSCRIBE_TIMEOUT, client.subscribe(request)).await {
-            Ok(Ok(response)) => response.into_inner(),
+            Ok(Ok(response)) => response.into_inner().peekable(),
             Ok(Err(status)) => return ended(&status),
             Err(_) => return Ended::Retry("no answer in time".to_owned()),
         };
@@ -223,11 +229,11 @@ impl MetadataLoader {
 
     async fn next_step(
         &mut self,
-        stream: &mut Streaming<SubscribeResponse>,
+        stream: &mut Peekable<Streaming<SubscribeResponse>>,
         progress: &mut Progress,
     ) -> Result<(), Ended> {
         let message = tokio::select! {
-            message = stream.message() => message,
+            message = stream.next() => message,
             // The registration may become known after the image has come to hold it.
             changed = self.registered.changed(), if progress.published.is_none() => {
                 if changed.is_err() {
@@ -237,9 +243,9 @@ impl MetadataLoader {
             }
         };
         let response = match message {
-            Ok(Some(response)) => response,
-            Ok(None) => return Err(Ended::Retry("the controller ended it".to_owned())),
-            Err(status) => return Err(broken_off(&status)),
+            Some(Ok(response)) => with_arrived_batches(response, stream),
+            None => return Err(Ended::Retry("the controller ended it".to_owned())),
+            Some(Err(status)) => return Err(broken_off(&status)),
         };
         let mut delta = MetadataDelta::default();
         if !response.snapshot.is_empty() || response.snapshot_last {
@@ -330,6 +336,35 @@ impl MetadataLoader {
     }
 }
 
+/// If `first` has a cut, adds the batches that have arrived behind it. A step that cuts logs syncs several checkpoints,
+/// however few logs it cuts. A release ends the step, so that no producer waits for the cuts behind that release.
+fn with_arrived_batches(
+    mut first: SubscribeResponse,
+    stream: &mut Peekable<impl Stream<Item = Result<SubscribeResponse, tonic::Status>> + Unpin>,
+) -> SubscribeResponse {
+    let releases = |response: &_| has(response, |record| matches!(record, MetadataRecord::Release { .. }));
+    if !has(&first, |record| matches!(record, MetadataRecord::Cut { .. })) || releases(&first) {
+        return first;
+    }
+    let is_batches = |response: &SubscribeResponse| response.snapshot.is_empty() && !response.snapshot_last;
+    for _ in 1..MOST_MESSAGES {
+        let next = Pin::new(&mut *stream).next_if(|message| message.as_ref().is_ok_and(is_batches));
+        let Some(Some(Ok(next))) = next.now_or_never() else { break };
+        let is_last = releases(&next);
+        first.batches.extend(next.batches);
+        if is_last {
+            break;
+        }
+    }
+    first
+}
+
+/// `replay` tells of a batch that cannot be read.
+fn has(response: &SubscribeResponse, is_wanted: fn(&MetadataRecord) -> bool) -> bool {
+    let mut batches = response.batches.iter().flat_map(codec::decode).flatten();
+    batches.any(|batch| batch.records.iter().any(is_wanted))
+}
+
 fn ended(status: &tonic::Status) -> Ended {
     let reason = status.message().to_owned();
     if status.code() == Code::OutOfRange { Ended::Ahead(reason) } else { Ended::Retry(reason) }
@@ -376,7 +411,59 @@ fn replay_batch(
 
 #[cfg(test)]
 mod tests {
+    use common::ids::{Association, DirectoryId, LeaderEpoch, Offset, Term, TopicId};
+    use common::metadata::record::CutKind;
+    use futures::stream;
+
     use super::*;
+
+    #[test]
+    fn a_step_with_a_cut_takes_what_has_arrived_up_to_a_release() {
+        let message = |record| {
+            let (term, offset) = (Term(1), MetadataOffset(1));
+            let batch = MetadataBatch {
+                term,
+                offset,
+                predecessor_term: term,
+                timestamp_ms: 0,
+                records: vec![record],
+            };
+            SubscribeResponse {
+                batches: vec![codec::encode(&batch, i16::MAX).unwrap()],
+                ..Default::default()
+            }
+        };
+        let cut = message(MetadataRecord::Cut {
+            topic_id: TopicId::ZERO,
+            partition: 0,
+            kind: CutKind::Preparing,
+            association: Some(Association(1)),
+            offset: Offset(5),
+            leader_epoch: LeaderEpoch(1),
+            broker_id: BrokerId(1),
+            directory: DirectoryId::ZERO,
+            log_end: None,
+        });
+        let other = message(MetadataRecord::Mirror { name: "m".into() });
+        let release = message(MetadataRecord::Release {
+            topic_id: TopicId::ZERO,
+            partition: 0,
+            association: Association(1),
+            offset: Offset(5),
+            source_cluster_id: "source".to_owned(),
+            checked_cut_id: -1,
+        });
+        let snapshot = SubscribeResponse { snapshot_last: true, ..Default::default() };
+        let sent = [&other, &cut, &other, &cut, &release, &cut, &snapshot, &cut]
+            .map(|response| Ok(response.clone()));
+        let broken = [Err(tonic::Status::aborted("")), Ok(cut)];
+        let mut stream = stream::iter(sent).chain(stream::iter(broken)).chain(stream::pending()).peekable();
+        let mut steps = Vec::new();
+        while let Some(Some(first)) = stream.next().now_or_never() {
+            steps.push(first.ok().map(|first| with_arrived_batches(first, &mut stream).batches.len()));
+        }
+        assert_eq!(steps, [Some(1), Some(4), Some(1), Some(0), Some(1), None, Some(1)]);
+    }
 
     #[test]
     fn a_message_above_the_limit_does_not_mean_that_the_broker_is_ahead() {

@@ -58,6 +58,8 @@ struct Known {
     step: u32,
     /// When an answer is overdue, while no connection is followed. A new connection does not put it off.
     overdue_ms: i64,
+    /// When the source last answered the broker while this partition waited for `__mirror_state`.
+    reachable_ms: i64,
 }
 
 /// What slows the copy on purpose.
@@ -74,6 +76,8 @@ pub enum Silence {
     Source,
     /// This broker has not asked: it still appends what came before, or has no memory for more.
     Here,
+    /// The source answers, but the leader does not fetch: it waits for `__mirror_state`.
+    Coordinator,
     /// The answer arrives slowly.
     Line,
     /// A quota at the source makes this broker wait.
@@ -128,6 +132,12 @@ impl Known {
         }
     }
 
+    fn heard(&self, now: Now) -> Option<Heard> {
+        let wall = |at_ms: i64| now.wall_ms - (now.steady_ms - at_ms);
+        let complete_ms = self.complete_ms().map(wall);
+        Some(Heard { answered_ms: wall(self.answered_ms()?), complete_ms, source_end: self.source? })
+    }
+
     fn vouched_ms(&self) -> i64 {
         let by_connection = self.follows.as_ref().map(|contact| contact.vouched_ms.load(Ordering::Acquire));
         self.vouched_ms.max(by_connection.unwrap_or(i64::MIN))
@@ -172,7 +182,8 @@ impl Known {
             return Some(Silence::Line);
         }
         if now_ms > overdue_ms && !throttled {
-            return Some(Silence::Source);
+            let is_reachable = now_ms <= self.reachable_ms + PATIENCE_MS;
+            return Some(if is_reachable { Silence::Coordinator } else { Silence::Source });
         }
         let heard_ms = self.answered_ms().unwrap_or(self.told_ms).max(self.begun_ms);
         (now_ms > heard_ms + FRESH_MS).then_some(if throttled { Silence::Throttled } else { Silence::Here })
@@ -196,6 +207,7 @@ impl Lag {
             fetcher: None,
             step: 0,
             overdue_ms: now_ms + PATIENCE_MS,
+            reachable_ms: i64::MIN,
         };
         Lag { known: Mutex::new(known), fetched_bytes: AtomicU64::new(0) }
     }
@@ -245,11 +257,18 @@ impl Lag {
     /// The source's last answer, if the answer has that age and was not taken before.
     pub fn take_unrecorded(&self, least_age_ms: i64, now: Now) -> Option<Heard> {
         let mut known = self.known.lock();
-        let answered_ms = known.answered_ms().filter(|at_ms| now.steady_ms - at_ms >= least_age_ms)?;
-        let wall = |at_ms: i64| now.wall_ms - (now.steady_ms - at_ms);
-        let complete_ms = known.complete_ms().map(wall);
-        let heard = Heard { answered_ms: wall(answered_ms), complete_ms, source_end: known.source? };
+        let heard = known.heard(now).filter(|heard| now.wall_ms - heard.answered_ms >= least_age_ms)?;
         std::mem::take(&mut known.is_unrecorded).then_some(heard)
+    }
+
+    /// The record has refused what was taken.
+    pub fn mark_unrecorded(&self) {
+        self.known.lock().is_unrecorded = true;
+    }
+
+    /// The source's last answer; `None`: the source never answered.
+    pub fn heard(&self, now: Now) -> Option<Heard> {
+        self.known.lock().heard(now)
     }
 
     /// What an earlier leader has heard counts until the source answers this leader.
@@ -264,6 +283,11 @@ impl Lag {
             known.complete_ms = heard.complete_ms.map(steady);
             known.vouched_ms = known.complete_ms.unwrap_or(known.told_ms);
         }
+    }
+
+    /// The partition waits for `__mirror_state`, and the source has answered another question of this broker.
+    pub fn source_is_reachable(&self, now_ms: i64) {
+        self.known.lock().reachable_ms = now_ms;
     }
 
     /// The source answered with an error for this partition.

@@ -26,6 +26,7 @@ use common::process::clock::{Clock, utc};
 use common::process::task::spawn_on;
 use common::security::MasterKeys;
 use common::security::reach::AllowedHosts;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
@@ -44,6 +45,7 @@ use super::local::{MirrorController, random};
 use super::metrics::MirrorMetrics;
 use super::salvage::{Salvage, SalvageConfig};
 use super::source::SourceClient;
+use super::stalled::watch_stalled;
 use super::state::{MirrorEffect, MirrorEvent, MirrorFacts, MirrorPartition, Moment, RetryPolicy};
 use super::view::{MirrorView, Now};
 use crate::coordinator::{Peers, Timers};
@@ -196,6 +198,8 @@ impl MirrorManager {
         let done = Mutex::new(Some(spawn_on(runtime, "mirror-manager", task.run())));
         let watching = watch_leaders(mirrors.clone(), fetchers.clone(), stop.clone());
         spawn_on(runtime, "mirror-source-leaders", watching);
+        let watching = watch_stalled(mirrors.clone(), view.clone(), clock.clone());
+        spawn_on(runtime, "mirror-stalled", stop.clone().run_until_cancelled_owned(watching).map(drop));
         Arc::new(MirrorManager { config, clock, noted, wake, stop, view, metrics, fetchers, mirrors, done })
     }
 
@@ -206,7 +210,7 @@ impl MirrorManager {
         for id in &delta.partitions {
             noted.touched.insert(*id);
             let leader = after.partition(*id).and_then(|partition| partition.registration.leader);
-            if leader != Some(me) {
+            if leader != Some(me) || delta.leaders_changed.contains(id) {
                 noted.lost.insert(*id);
             }
         }
@@ -223,6 +227,13 @@ impl MirrorManager {
             let partitions = i32::try_from(partitions).unwrap_or(i32::MAX);
             let id = topic.map(|topic| topic.id).unwrap_or(TopicId::ZERO);
             noted.touched.extend((0..partitions).map(|partition| TopicIdPartition::new(id, partition)));
+        }
+        if delta.everything {
+            // A snapshot does not tell who has led in between.
+            let epoch = |id| after.partition(id).map(|partition| partition.registration.leader_epoch);
+            self.view.for_each(|id, entry| {
+                noted.lost.extend((epoch(id) != Some(entry.leader_epoch)).then_some(id));
+            });
         }
         noted.everything |= delta.everything || delta.brokers.contains(&me);
         noted.mirrors |= noted.everything

@@ -14,6 +14,7 @@ pub mod manager;
 pub mod metrics;
 pub mod salvage;
 pub mod source;
+mod stalled;
 pub mod state;
 pub mod subsystem;
 pub mod sync;

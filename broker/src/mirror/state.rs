@@ -17,6 +17,7 @@ mod effect;
 mod event;
 mod facts;
 mod failure;
+mod hanging;
 mod mirroring;
 mod preparing;
 mod saving;
@@ -26,6 +27,7 @@ mod stopping;
 mod tests;
 
 use common::ids::*;
+use common::mirror_reason::COORDINATOR;
 use common::mirror_state::MirrorState;
 
 use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
@@ -65,6 +67,8 @@ pub struct MirrorPartition {
     comparison_wanted: bool,
     /// As the last comparison found it.
     source_compacts: bool,
+    /// A write beside a fetch has had no good answer, so the durable record may have another `heard` than `record`.
+    heard_is_doubtful: bool,
     shown: MirrorReport,
 }
 
@@ -86,6 +90,8 @@ enum Phase {
     Fetching {
         source: SourceLeader,
         fetched: bool,
+        /// The record of a write that is under way beside the fetch.
+        writing: Option<Box<StateRecord>>,
     },
     /// MIRRORING, but an operator has paused the mirror: the source is not asked.
     Held,
@@ -175,6 +181,7 @@ impl MirrorPartition {
             bounds_wanted: false,
             comparison_wanted: false,
             source_compacts: false,
+            heard_is_doubtful: false,
             shown,
         };
         let mut out = Effects::new();
@@ -233,6 +240,12 @@ impl MirrorPartition {
             (MirrorEvent::FactsChanged(facts), _) => self.facts_changed(facts, at, out),
             (MirrorEvent::SettingsChanged, phase) => self.settings_changed(phase, at, out),
             (MirrorEvent::FellSilent(heard), _) if self.can_record_heard() => self.record_heard(heard, out),
+            (MirrorEvent::Hearing(heard), _) if self.wants_hearing(heard.is_some()) => {
+                self.write_beside_fetch(heard, out);
+            }
+            (MirrorEvent::StateWritten { result, .. }, Phase::Fetching { writing: Some(record), .. }) => {
+                self.written_beside_fetch(*record, result, out);
+            }
             (MirrorEvent::Tick, phase) => self.tick(phase, at, out),
             (MirrorEvent::StateRead { result, .. }, Phase::Doing(Action::Read)) => {
                 self.state_read(result, at, out);
@@ -271,14 +284,14 @@ impl MirrorPartition {
                     Err(_) => self.pause(Action::CheckSource, LEADERSHIP_MOVES.to_owned(), at, out),
                 }
             }
-            (MirrorEvent::FetchSucceeded { .. }, Phase::Fetching { source, .. }) => {
+            (MirrorEvent::FetchSucceeded { .. }, Phase::Fetching { source, writing, .. }) => {
                 self.attempt = 0;
                 self.pauses = 0;
                 self.comparison_wanted = false;
-                self.phase = Phase::Fetching { source, fetched: true };
+                self.phase = Phase::Fetching { source, fetched: true, writing };
                 self.show_record(out);
             }
-            (MirrorEvent::FetchStopped { why, .. }, Phase::Fetching { source, fetched }) => {
+            (MirrorEvent::FetchStopped { why, .. }, Phase::Fetching { source, fetched, .. }) => {
                 self.fetch_stopped(why, source, fetched, at, out);
             }
             _ => out.push(MirrorEffect::Ignore { event: name, why: "not what this phase waits for" }),
@@ -449,10 +462,10 @@ impl MirrorPartition {
 
 fn describe(error: &StoreError) -> String {
     match error {
-        StoreError::Unavailable(why) => format!("mirror coordinator: {why}"),
-        StoreError::FencedLeaderEpoch => "mirror coordinator: a later leader has written".to_owned(),
-        StoreError::FencedStateEpoch => "mirror coordinator: the record has changed".to_owned(),
-        StoreError::FencedAssociation => "mirror coordinator: a newer association is recorded".to_owned(),
-        StoreError::Unreadable(why) => format!("mirror coordinator: the record cannot be read: {why}"),
+        StoreError::Unavailable(why) => format!("{COORDINATOR}{why}"),
+        StoreError::FencedLeaderEpoch => format!("{COORDINATOR}a later leader has written"),
+        StoreError::FencedStateEpoch => format!("{COORDINATOR}the record has changed"),
+        StoreError::FencedAssociation => format!("{COORDINATOR}a newer association is recorded"),
+        StoreError::Unreadable(why) => format!("{COORDINATOR}the record cannot be read: {why}"),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
-use common::mirror_reason::{PAUSED, SEPARATOR};
+use common::mirror_reason::{PAUSED, SEPARATOR, tells_of_coordinator};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, utc};
 use parking_lot::RwLock;
@@ -82,6 +82,9 @@ fn hindrance(reading: &LagReading, now: Now) -> Option<String> {
     let since = || utc(now.wall_ms - (now.steady_ms - reading.quiet_since_ms));
     match reading.silence {
         Some(Silence::Source) => Some(format!("the source has not answered since {}", since())),
+        Some(Silence::Coordinator) => {
+            Some("this broker copies nothing until it can use __mirror_state".to_owned())
+        }
         Some(Silence::Line) => {
             Some(format!("the line is slow: one answer has been arriving since {}", since()))
         }
@@ -153,6 +156,18 @@ pub struct MirrorView {
 }
 
 impl MirrorView {
+    /// By mirror, the lags of the partitions that copy nothing until they can use `__mirror_state`.
+    pub(super) fn waiting_for_coordinator(&self) -> HashMap<Arc<str>, Vec<Arc<Lag>>> {
+        let mut waiting: HashMap<_, Vec<_>> = HashMap::new();
+        for entry in self.partitions.read().values() {
+            let copies = entry.report.state == MirrorState::Mirroring && !entry.paused;
+            if copies && tells_of_coordinator(&entry.report.reason) {
+                waiting.entry(entry.mirror.clone()).or_default().push(entry.lag.clone());
+            }
+        }
+        waiting
+    }
+
     pub fn set(&self, id: TopicIdPartition, facts: &MirrorFacts, report: &MirrorReport, lag: &Arc<Lag>) {
         let entry = ViewEntry {
             topic: facts.topic.clone(),
@@ -256,6 +271,23 @@ mod tests {
         assert_eq!((seen.lag, seen.source, seen.answered_ms_ago), (None, Some(Offset(9)), Some(10_000)));
         let expected = "the source has not answered since 2026-12-17T08:44:15Z; \
                         could not ask the source: time-out";
+        assert_eq!(seen.reason, expected);
+    }
+
+    #[test]
+    fn a_leader_that_waits_for_its_coordinator_does_not_blame_a_source_that_answers() {
+        let (entry, _) = entry(MirrorState::Mirroring, "mirror coordinator: too few replicas");
+        entry.lag.left(1);
+        let (other, _) = self::entry(MirrorState::Mirroring, "could not ask the source: time-out");
+        let waiting = view(vec![entry.clone(), other]).waiting_for_coordinator();
+        assert_eq!(waiting["m"].len(), 1);
+        waiting["m"][0].source_is_reachable(59_000);
+        assert_eq!(entry.seen(after(65_000)).silence, Some(Silence::Source), "no further answer came");
+        let seen = entry.seen(after(60_000));
+        assert_eq!((seen.lag, seen.silence), (None, Some(Silence::Coordinator)));
+        assert_eq!(seen.complete_ms_ago, Some(60_000));
+        let expected = "this broker copies nothing until it can use __mirror_state; \
+                        mirror coordinator: too few replicas";
         assert_eq!(seen.reason, expected);
     }
 

@@ -111,10 +111,7 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
     let began = Instant::now();
     add_topics(&mut session, mirror, &chosen, AddTopicsToMirrorRequest { command: command.note(), ..flags })
         .await?;
-    interrupt::last_line(format!(
-        "The copying goes on. Look: kagami status {}",
-        session.site().broker_flags()
-    ));
+    interrupt::last_line(format!("The copying goes on. Look: {}", session.site().status_command()));
     let partitions = chosen.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect();
     let names: Vec<String> = chosen.into_iter().map(|topic| topic.name).collect();
     let waited = match arguments.wait {

@@ -120,7 +120,7 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     }
     let added = add_new_topics(&mut session, mirror, &checks).await;
     added.map_err(|failure| if created { after_creation(failure) } else { failure })?;
-    let look = output::next(format!("kagami status {}", session.site().broker_flags()));
+    let look = output::next(session.site().status_command());
     let later = if stopped.is_some() { "" } else { " The brokers add each new topic that matches." };
     output::done(&format!("Added {topics}.{later} Look: {look}"), json!({ "added": names }))
 }

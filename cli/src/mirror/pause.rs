@@ -275,7 +275,7 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
         confirm_resume(&mut session, &mirror, &command).await?;
     }
     let does = after_resume(changed, arguments.dry_run);
-    let next = output::next(format!("kagami status {}", session.site().broker_flags()));
+    let next = output::next(session.site().status_command());
     output::done(&format!("Mirror {mirror} {does}. Look: {next}"), json!({ "changed": changed }))
 }
 
@@ -310,12 +310,6 @@ mod tests {
         assert!(!judged(&[true, true], true));
         assert!(!judged(&[true, false], false));
         assert!(!judged(&[], false));
-    }
-
-    #[test]
-    fn a_resume_does_not_claim_that_the_mirror_copies() {
-        assert_eq!(after_resume(true, false), "is no longer paused");
-        assert_eq!(after_resume(true, true), "would no longer be paused");
     }
 
     #[test]

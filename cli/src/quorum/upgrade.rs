@@ -93,7 +93,7 @@ async fn update(session: &mut Session, raises: &[Raise], validate_only: bool) ->
     let response = session.change("feature levels", request).await?.response;
     let mut message = response.error_message.map(|message| message.to_string());
     if response.error_code == protocol::ErrorCode::InvalidUpdateVersion.code() {
-        let next = output::next(format!("kagami status {}", session.site().broker_flags()));
+        let next = output::next(session.site().status_command());
         *message.get_or_insert_default() +=
             &format!(" Start all nodes with the new program first. Look: {next}");
     }

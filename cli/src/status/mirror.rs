@@ -1,7 +1,7 @@
 //! PURE: one mirror, put together from the summaries of all brokers that answered.
 
 use common::config::mirror::COPIES_NO_GROUPS;
-use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED, tells_of_wrong_cluster};
+use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED, tells_of_coordinator, tells_of_wrong_cluster};
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{self, NAMED};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
@@ -351,6 +351,8 @@ impl MirrorStatus {
     pub fn remarkable(&self) -> Vec<Group> {
         let is_told = |group: &Group| match group.kind {
             Kind::Paused => true,
+            // A failover needs `__mirror_state`, so that trouble is never left out.
+            Kind::Silent if group.reason.as_deref().is_some_and(tells_of_coordinator) => false,
             Kind::Silent => {
                 !self.hears_source() && self.deaf_brokers.iter().any(|(_, error)| error.is_some())
             }

@@ -1,5 +1,7 @@
 //! The connection against a peer that answers what the test says, byte by byte.
 
+mod ahead;
+
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -8,7 +10,7 @@ use protocol::messages::api_versions_response::ApiVersion;
 use protocol::messages::{ApiVersionsResponse, MetadataRequest, MetadataResponse};
 use protocol::mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 use protocol::{ErrorCode, Request, Response};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{CallError, ClientError, Cluster, Dialer, NodeIdentity, NodeKind, Timeouts};
@@ -25,11 +27,11 @@ struct Received {
     correlation_id: i32,
 }
 
-struct Peer {
-    stream: TcpStream,
+struct Peer<S = TcpStream> {
+    stream: S,
 }
 
-impl Peer {
+impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
     async fn receive(&mut self) -> Received {
         let length = self.stream.read_i32().await.expect("length");
         let mut frame = vec![0; length as usize];
@@ -44,6 +46,7 @@ impl Peer {
         out.put_i32(frame.len() as i32);
         out.put_slice(&frame);
         self.stream.write_all(&out).await.expect("written");
+        self.stream.flush().await.expect("flushed");
     }
 
     async fn negotiate(&mut self) {

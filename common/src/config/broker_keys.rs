@@ -434,7 +434,7 @@ const KEYS: &[ConfigDef] = &[
         "num.replica.fetchers",
         types::POSITIVE_INT,
         Some("1"),
-        "Connections to each other broker that replication uses.",
+        "Connections to each other broker that replication uses. Mirror partitions have as many again.",
     ),
     ConfigDef::new(
         "offset.metadata.max.bytes",

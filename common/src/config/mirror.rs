@@ -96,7 +96,8 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         "mirror.groups.sync.interval.ms",
         types::int_from(50),
         Some("1000"),
-        "Greatest age of the copied group offsets. Each round begins early, so that it ends within this time.",
+        "Greatest age of the copied group offsets, while the rounds are full and keep their pace. Each round begins \
+         early, so that it ends within this time.",
     ),
     ConfigDef::new(
         "mirror.groups.wait.max.ms",

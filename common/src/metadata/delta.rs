@@ -17,6 +17,8 @@ pub struct MetadataDelta {
     pub topics_deleted: Vec<Arc<TopicImage>>,
     /// Registration, cut or release touched; partitions of a created topic included.
     pub partitions: BTreeSet<TopicIdPartition>,
+    /// Of these, the partitions whose leader has changed, even if the first leader leads again.
+    pub leaders_changed: BTreeSet<TopicIdPartition>,
     /// `mirror.name` or its recopy mark touched.
     pub topics_mirror: BTreeSet<TopicId>,
     pub configs: BTreeSet<ConfigResource>,
@@ -39,6 +41,7 @@ impl MetadataDelta {
             topics_created,
             topics_deleted,
             partitions,
+            leaders_changed,
             topics_mirror,
             configs,
             mirrors,
@@ -50,6 +53,7 @@ impl MetadataDelta {
             && topics_created.is_empty()
             && topics_deleted.is_empty()
             && partitions.is_empty()
+            && leaders_changed.is_empty()
             && topics_mirror.is_empty()
             && configs.is_empty()
             && mirrors.is_empty()
@@ -63,6 +67,7 @@ impl MetadataDelta {
             topics_created,
             topics_deleted,
             partitions,
+            leaders_changed,
             topics_mirror,
             configs,
             mirrors,
@@ -74,6 +79,7 @@ impl MetadataDelta {
         self.topics_created.extend(topics_created);
         self.topics_deleted.extend(topics_deleted);
         self.partitions.extend(partitions);
+        self.leaders_changed.extend(leaders_changed);
         self.topics_mirror.extend(topics_mirror);
         self.configs.extend(configs);
         self.mirrors.extend(mirrors);

@@ -80,7 +80,11 @@ fn deleted_topics(
     after: &MetadataImage,
 ) -> Vec<Arc<TopicImage>> {
     if !delta.everything {
-        return delta.topics_deleted.clone();
+        // The delta has a topic as it was at its deletion. A replica may have left this broker earlier in the same delta.
+        let known = |gone: &Arc<TopicImage>| {
+            before.topic_by_id(gone.id).filter(|topic| topic.created_at == gone.created_at).cloned()
+        };
+        return delta.topics_deleted.iter().filter_map(known).collect();
     }
     let is_gone = |topic: &Arc<TopicImage>| {
         after.topic_by_id(topic.id).is_none_or(|now| now.created_at != topic.created_at)

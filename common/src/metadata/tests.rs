@@ -374,6 +374,50 @@ fn local_changes_tell_leaders_followers_and_what_left() {
     assert_eq!(changes.leaders.len(), 1, "partition 0 of the new one");
 }
 
+/// Applies each record as a batch of its own, all in one delta.
+fn in_one_delta(before: &MetadataImage, records: Vec<MetadataRecord>) -> (MetadataDelta, MetadataImage) {
+    let (mut delta, mut after) = (MetadataDelta::default(), before.clone());
+    for record in records {
+        let batch = next(&after, vec![record]);
+        after.apply(&batch, &mut delta).unwrap();
+    }
+    (delta, after)
+}
+
+fn move_to(broker: BrokerId, partition: i32) -> MetadataRecord {
+    let change = PartitionChange {
+        replicas: Some(vec![broker]),
+        directories: Some(vec![DirectoryId::ZERO]),
+        isr: Some(vec![broker]),
+        leader: Some(Some(broker)),
+        ..Default::default()
+    };
+    MetadataRecord::PartitionChange { topic_id: topic_id(1), partition, change }
+}
+
+#[test]
+fn a_delta_tells_of_a_leader_that_left_and_came_back() {
+    let mut before = MetadataImage::default();
+    create(&mut before, 1, 2);
+    let records = vec![move_to(BrokerId(2), 1), move_to(BROKER, 1), cut(1, CutKind::Loss, -1, 0)];
+    let (delta, after) = in_one_delta(&before, records);
+    assert_eq!(partition(&after, 1, 1).registration.leader, Some(BROKER));
+    assert_eq!(delta.partitions.len(), 2);
+    let changed: Vec<_> = delta.leaders_changed.iter().map(|id| id.partition).collect();
+    assert_eq!(changed, [1], "a cut keeps the leader");
+}
+
+#[test]
+fn a_replica_that_moves_away_before_its_topic_is_deleted_in_the_same_delta_is_removed() {
+    let mut before = MetadataImage::default();
+    create(&mut before, 1, 1);
+    let records = vec![move_to(BrokerId(2), 0), MetadataRecord::RemoveTopic { topic_id: topic_id(1) }];
+    let (delta, after) = in_one_delta(&before, records);
+    let removed = |broker| LocalChanges::new(&before, &delta, &after, broker).removed.len();
+    assert_eq!(removed(BROKER), 1);
+    assert_eq!(removed(BrokerId(2)), 0, "this broker never made the log");
+}
+
 /// One random request, in terms that mostly fit the image.
 fn records_strategy() -> impl Strategy<Value = Vec<(u8, u8, i64)>> {
     prop::collection::vec((0u8..12, 0u8..4, 0i64..300), 1..80)

@@ -281,7 +281,9 @@ impl MetadataImage {
         self.change_topic(id.topic_id, |topic| {
             let index = usize::try_from(id.partition).unwrap_or(usize::MAX);
             let partition = topic.partitions.get_mut(index).ok_or_else(|| format!("no partition {id}"))?;
+            let leader = partition.registration.leader;
             change(Arc::make_mut(partition));
+            delta.leaders_changed.extend((partition.registration.leader != leader).then_some(id));
             Ok(())
         })?;
         delta.partitions.insert(id);

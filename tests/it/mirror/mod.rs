@@ -24,6 +24,7 @@ mod t58_rehearsal;
 mod t59_both_directions;
 mod t60_silent_source;
 mod t61_overlapping_transactions;
+mod t62_distant_source;
 mod table;
 
 use std::time::{Duration, Instant};

@@ -10,6 +10,7 @@ use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::{ErrorCode, Request, Response};
 use tokio::time::{Instant, sleep};
 
+use crate::recovery::status::next_commands;
 use crate::support::{LIMIT, MIRROR, Pair, Partition, Side, Wanted, batch, values_of};
 
 async fn grow(side: &mut Side, topic: &str, partitions: i32) -> Result<i16> {
@@ -110,5 +111,33 @@ async fn case_27_a_topic_recreated_at_the_source_is_not_merged() -> Result<()> {
     pair.here.kagami(&["mirror", "failover", "--bootstrap-server", &here, "--all"]).await?;
     // After a lapsed session the helper writes the batch again.
     assert!(pair.here.write("orders", 0, batch(&["here"])).await? >= 2);
-    Ok(())
+    Box::pin(the_advice_copies_the_new_topic(&mut pair)).await
+}
+
+/// Product case 6: each line under "Next" runs. The advice deletes the copy, so this check has its own topic.
+async fn the_advice_copies_the_new_topic(pair: &mut Pair) -> Result<()> {
+    let (topic, here) = ("again", pair.here.bootstrap());
+    pair.source.client.create_topic(topic, 1, 1, &[]).await?;
+    pair.mirror(topic, 1).await?;
+    pair.source.delete_topic(topic).await?;
+    pair.source.client.create_topic(topic, 1, 1, &[]).await?;
+    pair.source.write(topic, 0, batch(&["new"])).await?;
+    let is_add = |line: &str| line.starts_with("mirror add") && line.contains("--topic again");
+    let page = kagami_tests::eventually::eventually("status advises the add", LIMIT, || async {
+        let (_, page, _) = pair.here.run_kagami(&["status", "--bootstrap-server", &here]).await?;
+        let advises_add = next_commands(&page)?.into_iter().any(is_add);
+        Ok(advises_add.then_some(page))
+    })
+    .await?;
+    for line in next_commands(&page)? {
+        // The two ways out are only dry runs. The add belongs after a real deletion.
+        if is_add(line) {
+            pair.here.delete_topic(topic).await?;
+        }
+        let words = line.split_whitespace().take_while(|word| *word != "#");
+        let arguments: Vec<&str> = words.map(|word| word.trim_matches('\'')).collect();
+        pair.here.kagami(&arguments).await?;
+    }
+    pair.here.await_partitions(MIRROR, topic, 1, Wanted::State("MIRRORING")).await?;
+    pair.here.await_end(topic, 0, 1).await
 }

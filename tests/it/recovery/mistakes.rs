@@ -7,6 +7,7 @@ use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::salvage;
 use kagami_tests::transactional::{Producer, Version};
 
+use super::status::run_next_commands;
 use super::{DR, Stage};
 use crate::support::{LIMIT, MIRROR_RESOURCE, Wanted, batch, values, values_of};
 
@@ -146,12 +147,14 @@ async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> R
     stage.sites.run_until(&format!("{failover} --dry-run"), |told| tells_stop(&told.output)).await?;
     let page = stage.sites.kagami(failover).await?;
     ensure!(tells_stop(&page) && !page.contains("Clients"), "{page}");
-    stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("NEW TOPICS")).await?;
+    let stopped =
+        stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("NEW TOPICS")).await?;
     let page = stage.sites.kagami(create).await?;
     ensure!(page.contains("stopped the patterns") && !page.contains("add each new topic"), "{page}");
-    for command in page.lines().filter_map(|line| line.strip_prefix("  kagami ")?.split(" #").next()) {
-        stage.sites.kagami(command).await?;
-    }
+    // Case 6. The lines change the mirror, and `create` advises the same lines. So they run only once.
+    let advised = page.lines().filter_map(|line| line.strip_prefix("  kagami ")?.split(" #").next());
+    assert_eq!(advised.filter(|command| stopped.output.contains(command.trim())).count(), 2, "{page}");
+    run_next_commands(&stage.sites, &stopped.output).await?;
     stage.paris.client.create_topic("orders", 1, 1, &[]).await?;
     stage.berlin.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
 

@@ -9,7 +9,7 @@ mod operations;
 mod restore;
 mod runbooks;
 mod setup;
-mod status;
+pub mod status;
 mod switchover;
 mod verbs;
 

@@ -312,3 +312,20 @@ async fn the_history_names_the_user_behind_a_broker_and_a_pattern_needs_the_righ
     ensure!(!hidden.contains("alice"), "{hidden}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_resume_tells_what_it_did_to_the_pause_and_promises_no_copying() -> Result<()> {
+    let stage = copied().await?;
+    mirror(&stage, 0, "pause").await?;
+    // Each answer also proves what the command before it has left.
+    for (line, does) in [
+        ("resume --dry-run", "would no longer be paused"),
+        ("resume", "is no longer paused"),
+        ("resume --dry-run", "is not paused"),
+        ("resume", "is not paused"),
+    ] {
+        let page = stage.sites.kagami(&format!("mirror {line} --cluster berlin --mirror dr")).await?;
+        ensure!(page.contains(&format!("Mirror dr {does}. Look: kagami status ")), "{line}: {page}");
+    }
+    Ok(())
+}

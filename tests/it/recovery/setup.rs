@@ -9,19 +9,30 @@ use protocol::record_batch::BatchBuilder;
 use serde_json::{Value, json};
 
 use super::{DR, Stage};
+use crate::failover::t02_documented::words;
 use crate::support::{MIRROR_RESOURCE, Wanted, batch, now_ms};
 
 const CREATE: &str = "mirror create --cluster berlin --mirror dr";
 const APPLY: &str = "mirror apply --cluster berlin -f mirrors.toml";
 
 /// Repeats a command that changes nothing, until the brokers have heard what the test has done before.
-async fn comes_to(stage: &Stage, line: &str, code: i32, words: &[&str]) -> Result<()> {
+async fn comes_to(stage: &Stage, line: &str, code: i32, wanted: &[&str]) -> Result<()> {
     let outcome = stage.sites.run_until(line, |outcome| {
-        let said =
-            [&*outcome.output, &outcome.errors].concat().split_whitespace().collect::<Vec<_>>().join(" ");
-        outcome.code == code && words.iter().all(|word| said.contains(word))
+        let said = words(&format!("{} {}", outcome.output, outcome.errors));
+        outcome.code == code && wanted.iter().all(|word| said.contains(word))
     });
     outcome.await.map(drop)
+}
+
+/// Only a silent link can tell the brokers here apart. The check waits 8 s for that link, so it runs only once.
+async fn one_broken_pair_is_named(stage: &Stage, dry_run: &str) -> Result<()> {
+    stage.sites.set_link_to(PARIS, 2, Link::SilentFor { pid: stage.berlin.cluster.pid(2)? });
+    let told = stage.sites.run(dry_run).await?;
+    let said = words(&format!("{} {}", told.output, told.errors));
+    let names_the_pair = said.contains("reachable FAILED broker 2 here does not reach broker 2 there");
+    let names_another = said.contains("broker 1 here does not reach") || said.contains("broker 1 there");
+    ensure!(told.code == 1 && names_the_pair && !names_another, "{told:?}");
+    Ok(())
 }
 
 #[tokio::test]
@@ -51,6 +62,7 @@ async fn cases_01_03_create_checks_the_source_and_may_be_repeated() -> Result<()
     comes_to(&stage, &format!("{CREATE} --source 169.254.169.254:80"), 1, &["mirror.source.allowed.hosts"])
         .await?;
 
+    one_broken_pair_is_named(&stage, &dry_run).await?;
     stage.sites.set_link_to(PARIS, 2, Link::Refused);
     let broken =
         ["reachable FAILED broker 1 here does not reach broker 2", "broker 2 here does not reach broker 2"];

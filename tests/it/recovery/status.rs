@@ -4,18 +4,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use common::client::{Dialer, NodeIdentity};
+use common::mirror_reason::tells_of_coordinator;
+use common::mirror_state::MIRROR_STATE_TOPIC;
 use kagami_tests::client::topic_name;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::json_schema;
 use kagami_tests::process::Outcome;
+use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, Sites};
 use kagami_tests::status::{STATUS, await_condition, time_ms};
 use protocol::mirror::read_mirror_states::{PartitionState, ReadMirrorStatesRequest, TopicState};
 use tokio::time::sleep;
 
 use super::{DR, Stage};
-use crate::support::{LIMIT, batch, now_ms};
+use crate::support::{LIMIT, Partition, batch, now_ms};
 
 const WAIT: &str = "status --cluster berlin --wait";
 
@@ -172,8 +175,8 @@ async fn cases_05_06_36_a_lost_source_is_named_and_its_time_survives_a_restart()
 async fn case_36_the_time_of_a_source_that_hangs_survives_a_restart() -> Result<()> {
     let mut stage = steady_stage().await?;
     stage.mirror(&[("orders", 2)]).await?;
-    // The leader stores the time when its fetch times out.
-    stage.sites.kagami("mirror alter --cluster berlin --config request.timeout.ms=6000").await?;
+    // The leader must store the time while its fetch still hangs.
+    stage.sites.kagami("mirror alter --cluster berlin --config request.timeout.ms=600000").await?;
     for partition in [0, 1] {
         stage.paris.write("orders", partition, batch(&["last"])).await?;
         stage.caught_up("orders", partition).await?;
@@ -184,6 +187,49 @@ async fn case_36_the_time_of_a_source_that_hangs_survives_a_restart() -> Result<
     age_grows_through_a_restart(&mut stage).await?;
     stage.paris.resume(1)?;
     stage.sites.kagami(WAIT).await.map(drop)
+}
+
+/// ADR 35. The test uses no fault point: a write that is held never fails, so the leader would name no obstacle.
+#[tokio::test]
+async fn a_leader_that_cannot_write_its_state_blames_the_source_only_while_the_source_is_gone() -> Result<()>
+{
+    let needs_both = ClusterSpec::new(1, 2)
+        .with("mirror.state.topic.min.isr", "2")
+        .with("broker.session.timeout.ms", "9000");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), needs_both).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&["before"])).await?;
+    stage.caught_up("orders", 0).await?;
+    stage.berlin.client.await_isr(MIRROR_STATE_TOPIC, 2, LIMIT).await?;
+
+    // The leader must stay, because only the leader has an answer to store.
+    let leader = stage.berlin.leader("orders", 0).await?;
+    let other = if leader == 1 { 2 } else { 1 };
+    stage.berlin.stop(other)?;
+    stage.berlin.ignore(other);
+    stage.berlin.client.await_isr(MIRROR_STATE_TOPIC, 1, LIMIT).await?;
+    stage.sites.set_link(Link::Refused);
+    let write_has_failed =
+        |all: &[Partition]| all.iter().any(|one| one.reason.as_deref().is_some_and(tells_of_coordinator));
+    stage.berlin.await_described(DR, "the leader cannot store the last answer", write_has_failed).await?;
+
+    stage.sites.set_link(Link::Open);
+    stage.paris.write("orders", 0, batch(&["meanwhile"])).await?;
+    // The leader says these words only when the source's answer is overdue. An earlier page would prove nothing.
+    let names_the_topic = |told: &Outcome| {
+        let page = told.output.split_whitespace().collect::<Vec<_>>().join(" ");
+        page.contains("copies nothing until it can use __mirror_state") && !page.contains("SOURCE SILENT")
+    };
+    let told = stage.sites.run_until(STATUS, names_the_topic).await?;
+    assert!(told.code == 1 && told.output.contains("NOT KNOWN"), "{told:?}");
+
+    stage.sites.set_link(Link::Refused);
+    stage.sites.run_until(STATUS, |told| told.output.contains("SOURCE SILENT")).await?;
+
+    stage.sites.set_link(Link::Open);
+    stage.berlin.restart(other)?;
+    assert_eq!(stage.caught_up("orders", 0).await?, 2);
+    await_condition(&stage.sites, "copying").await.map(drop)
 }
 
 #[tokio::test]

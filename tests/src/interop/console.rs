@@ -104,6 +104,16 @@ async fn behind_ms(sites: &Sites) -> Result<u128> {
     Ok(status["mirrors"][0]["behind_ms"].as_u64().context("the age is not known")?.into())
 }
 
+/// A source that hangs closes no connection, so only the time tells that this source is gone.
+async fn time_of_a_source_that_hangs(sites: &Sites, paris: &Cluster) -> Result<()> {
+    let paused = Instant::now();
+    paris.pause(1)?;
+    await_condition(sites, "source_silent").await?;
+    below("until a source that hangs is SILENT", paused.elapsed().as_millis(), 10_000)?;
+    paris.resume(1)?;
+    await_condition(sites, "copying").await.map(drop)
+}
+
 async fn times_of_a_disaster(sites: &Sites, paris: &mut Cluster, berlin: &mut Cluster) -> Result<()> {
     sleep(Duration::from_secs(1)).await;
     below("age under load", behind_ms(sites).await?, 100)?;
@@ -236,6 +246,7 @@ pub async fn cases_04_05_07_12_15_24_26_36_commands_are_in_time() -> Result<()> 
     under_load(&paris.bootstrap(), times_of_a_disaster(&sites, &mut paris, &mut berlin)).await?;
     paris.start_node(1)?;
     await_condition(&sites, "copying").await?;
+    under_load(&paris.bootstrap(), time_of_a_source_that_hangs(&sites, &paris)).await?;
     for number in 1..10 {
         add(&sites, &paris, &format!("more-{number}"), 1_000).await?;
     }

@@ -39,6 +39,9 @@ pub struct SourceSession {
     /// 0: the next request is a full one and opens a session.
     epoch: i32,
     wanted: BTreeMap<TopicIdPartition, Wanted>,
+    /// The number of the request before which each partition last moved on.
+    moved_at: HashMap<TopicIdPartition, u64>,
+    requests: u64,
     /// Since the last request.
     changed: BTreeSet<TopicIdPartition>,
     forgotten: BTreeMap<TopicIdPartition, Wanted>,
@@ -48,10 +51,12 @@ impl SourceSession {
     pub fn want(&mut self, wanted: Wanted) {
         self.forgotten.remove(&wanted.id);
         self.changed.insert(wanted.id);
+        self.moved_at.insert(wanted.id, self.requests);
         self.wanted.insert(wanted.id, wanted);
     }
 
     pub fn forget(&mut self, id: TopicIdPartition) {
+        self.moved_at.remove(&id);
         self.forgotten.extend(self.wanted.remove_entry(&id));
     }
 
@@ -73,11 +78,16 @@ impl SourceSession {
             request.session_epoch = -1;
         }
         if full {
-            request.topics = topics(self.wanted.values(), version);
+            // A source without a session fills its answer in the order of the request. If the same partitions always
+            // came first, the last partitions would get nothing.
+            let mut in_turn: Vec<&Wanted> = self.wanted.values().collect();
+            in_turn.sort_by_key(|wanted| self.moved_at.get(&wanted.id));
+            request.topics = topics(in_turn.into_iter(), version);
         } else {
             request.topics = topics(self.changed.iter().filter_map(|id| self.wanted.get(id)), version);
             request.forgotten_topics_data = forgotten(self.forgotten.values(), version);
         }
+        self.requests += 1;
         self.changed.clear();
         self.forgotten.clear();
         request
@@ -104,19 +114,20 @@ fn named(topic: &str, version: i16) -> TopicName {
     TopicName(StrBytes::from_string(text.to_owned()))
 }
 
+/// Keeps the order of the partitions, so a topic can come several times.
 fn topics<'a>(wanted: impl Iterator<Item = &'a Wanted>, version: i16) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    let mut places: HashMap<TopicId, usize> = HashMap::new();
+    let mut last_topic = None;
     for wanted in wanted {
-        let place = *places.entry(wanted.id.topic_id).or_insert_with(|| {
+        if last_topic.replace(wanted.id.topic_id) != Some(wanted.id.topic_id) {
             let mut topic = FetchTopic::default();
             topic.topic = named(&wanted.topic, version);
             if version >= FIRST_VERSION_WITH_TOPIC_ID {
                 topic.topic_id = wanted.id.topic_id.0;
             }
             topics.push(topic);
-            topics.len() - 1
-        });
+        }
+        let place = topics.len() - 1;
         let mut partition = FetchPartition::default();
         partition.partition = wanted.id.partition;
         partition.current_leader_epoch = wanted.source_epoch.0;
@@ -209,6 +220,23 @@ mod tests {
         assert_eq!(named_partitions(&again), [0]);
         session.answered(0);
         assert_eq!(named_partitions(&session.request(LIMITS, 13)), [0]);
+    }
+
+    #[test]
+    fn without_a_session_the_partitions_that_brought_records_go_last() {
+        let of_other_topic = Wanted { id: TopicIdPartition::new(TopicId::ZERO, 9), ..wanted(9, 5) };
+        let mut session = of_one_partition();
+        session.want(wanted(1, 5));
+        session.want(of_other_topic.clone());
+        let mut after = |moved: Option<Wanted>| {
+            moved.into_iter().for_each(|moved| session.want(moved));
+            let request = session.request(LIMITS, 13);
+            session.answered(0);
+            named_partitions(&request)
+        };
+        assert_eq!(after(None), [9, 0, 1]);
+        assert_eq!(after(Some(Wanted { offset: Offset(6), ..of_other_topic })), [0, 1, 9]);
+        assert_eq!(after(Some(wanted(0, 6))), [1, 9, 0]);
     }
 
     #[test]

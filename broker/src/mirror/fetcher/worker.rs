@@ -5,6 +5,7 @@
 //! It keeps no knowledge of leaders: whatever it cannot go on with is handed back to the partition's
 //! state machine, which asks the source and starts it again where it belongs.
 
+mod lanes;
 mod receiving;
 mod taking;
 mod throttled;
@@ -21,24 +22,25 @@ use common::process::fault;
 use common::process::task::{catch_panic, spawn_on};
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
-use protocol::{ErrorCode, Request, Response};
+use protocol::messages::FetchResponse;
+use protocol::{ErrorCode, Response};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, error};
 
-use crate::mirror::deps::SourceConnection;
 use crate::mirror::lag::Contact;
 use crate::mirror::local::random;
 use crate::mirror::metrics::MirrorCounters;
 use crate::mirror::source::SourceClient;
+use crate::mirror::source::client::unexpected;
 use crate::mirror::state::{FetchStop, SourceFailure};
 
+use self::lanes::{Asked, Lane, Line};
 use super::budget::{FetchBudget, Reserved};
 use super::joint::Joint;
 use super::named::NamedSource;
-use super::session::{Limits, SourceSession, Wanted};
-use super::size::{Answered, FetchSize};
+use super::size::Answered;
 use super::slot::FetchSlot;
 use super::throttle::SharedRate;
 
@@ -48,6 +50,7 @@ const ANSWER_OVERHEAD_BYTES: usize = 1024 * 1024;
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A longer throttle time must not hide a source that has died meanwhile.
 const LONGEST_THROTTLE_MS: i32 = 600_000;
+const LEAST_RESPONSE: usize = 64 * 1024;
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
 /// For a while after a partition came, since more may be on their way: an answer that waits for data
 /// must not hold them up.
@@ -100,6 +103,9 @@ struct Fetching {
     resume_at: Option<Instant>,
     /// In a row.
     refusals: u32,
+    lane: Lane,
+    /// The source had more records than it sent.
+    is_behind: bool,
 }
 
 type Parts = Vec<(Arc<FetchSlot>, Offset, Bytes)>;
@@ -118,12 +124,6 @@ struct Taken {
     largest_behind_bytes: usize,
 }
 
-enum Ended {
-    /// Nobody needs it any more.
-    Idle,
-    Failed(SourceFailure),
-}
-
 impl Worker {
     /// Runs until it has no partitions left and no one can add any.
     pub async fn run(mut self) {
@@ -133,22 +133,18 @@ impl Worker {
             let ended = catch_panic(self.serve(&mut partitions)).await.unwrap_or_else(|panic| {
                 // The partitions are handed back as after any other failure: none stays without a fetcher.
                 error!(mirror = %self.client.mirror, source = self.address, "a mirror fetcher panicked: {panic}");
-                Ended::Failed(SourceFailure::CouldNotAsk("the fetcher panicked".to_owned()))
+                Err(SourceFailure::CouldNotAsk("the fetcher panicked".to_owned()))
             });
-            match ended {
-                Ended::Idle => {}
-                Ended::Failed(why) => {
-                    debug!(mirror = %self.client.mirror, source = self.address, %why, "mirror fetcher stops");
-                    self.metrics.connection_errors.fetch_add(1, Ordering::Relaxed);
-                    self.take_added(&mut partitions);
-                    for (_, fetching) in partitions.drain() {
-                        let stop = match &why {
-                            SourceFailure::CouldNotAsk(_) => FetchStop::SourceMoved { epoch: None },
-                            SourceFailure::Failed(reason) => FetchStop::Failed(reason.clone()),
-                        };
-                        fetching.slot.stop(stop);
-                    }
-                }
+            let Err(why) = ended else { continue };
+            debug!(mirror = %self.client.mirror, source = self.address, %why, "mirror fetcher stops");
+            self.metrics.connection_errors.fetch_add(1, Ordering::Relaxed);
+            self.take_added(&mut partitions);
+            for (_, fetching) in partitions.drain() {
+                let stop = match &why {
+                    SourceFailure::CouldNotAsk(_) => FetchStop::SourceMoved { epoch: None },
+                    SourceFailure::Failed(reason) => FetchStop::Failed(reason.clone()),
+                };
+                fetching.slot.stop(stop);
             }
         }
     }
@@ -158,6 +154,8 @@ impl Worker {
         let next = joint.map_or_else(|| slot.start_offset(), |joint| joint.begin());
         self.last_added = Instant::now();
         slot.joined(&self.contact);
+        // The session of that lane still has the partition.
+        let lane = partitions.get(&slot.id).map(|earlier| earlier.lane).unwrap_or_default();
         let fetching = Fetching {
             slot,
             next,
@@ -167,6 +165,8 @@ impl Worker {
             high_watermark: None,
             resume_at: None,
             refusals: 0,
+            lane,
+            is_behind: false,
         };
         self.touched.insert(fetching.slot.id);
         partitions.insert(fetching.slot.id, fetching);
@@ -178,18 +178,17 @@ impl Worker {
         }
     }
 
-    async fn serve(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>) -> Ended {
+    async fn serve(
+        &mut self,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+    ) -> Result<(), SourceFailure> {
         let largest = self.budget.total_bytes() + ANSWER_OVERHEAD_BYTES;
         self.contact.asked(self.clock.steady_ms(), 0);
-        let opened = self.client.open(&self.address, &self.client_id, largest).await;
-        let mut connection = match opened {
-            Ok(checked) => checked.connection,
-            Err(why) => return Ended::Failed(why),
-        };
+        let mut connection = self.client.open(&self.address, &self.client_id, largest).await?.connection;
         let Some(version) = connection.version_of(ApiKey::Fetch) else {
-            return Ended::Failed(SourceFailure::CouldNotAsk("no common version of Fetch".to_owned()));
+            return Err(SourceFailure::CouldNotAsk("no common version of Fetch".to_owned()));
         };
-        // Room for one: the next answer is fetched while this one is appended, and no further ahead.
+        // Room for one: the fetcher goes on while an answer is appended, but a slow disk soon holds it up.
         let (deliver, mut delivered) = mpsc::channel::<Delivery>(1);
         let named = (version < FIRST_VERSION_WITH_TOPIC_ID)
             .then(|| NamedSource { client: self.client.clone(), address: self.address.clone() });
@@ -211,123 +210,138 @@ impl Worker {
                 }
             }
         });
-        let ended = self.fetch_loop(&mut *connection, version, partitions, deliver).await;
+        let ended = self.fetch_loop(Line::new(&mut *connection, version), partitions, deliver).await;
         // The sender is gone with the loop: what was delivered is still appended.
         let _ = appender.await;
         ended
     }
 
+    /// Returns `Ok` when nobody needs the connection any more.
     async fn fetch_loop(
         &mut self,
-        connection: &mut dyn SourceConnection,
-        version: i16,
+        mut line: Line<'_>,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
         deliver: mpsc::Sender<Delivery>,
-    ) -> Ended {
-        let mut session = SourceSession::default();
-        let mut refused_sessions = 0;
-        let mut size = FetchSize::default();
-        let mut still_muted = Duration::ZERO;
+    ) -> Result<(), SourceFailure> {
         loop {
-            let allowed_bytes = match self.await_turn(connection, partitions, still_muted).await {
-                Ok(bytes) => bytes,
-                Err(why) => return Ended::Failed(why),
-            };
-            self.take_added(partitions);
-            self.sweep(partitions, &mut session);
-            if partitions.is_empty() {
-                return Ended::Idle;
+            if let Some(asked) = line.asked.pop_front() {
+                let lane = asked.lane;
+                if self.take_answer(&mut line, asked, partitions, &deliver).await? {
+                    line.has_backlog = true;
+                    self.ask_ahead(&mut line, partitions, lane).await?;
+                }
+                continue;
             }
-            let settings = self.client.settings();
+            let allowed_bytes = self.await_turn(line.connection, partitions, line.still_muted).await?;
+            self.take_added(partitions);
+            self.sweep(partitions, &mut line);
+            if partitions.is_empty() {
+                return Ok(());
+            }
             let now = Instant::now();
             if partitions.values().all(|fetching| fetching.resume_at.is_some_and(|at| at > now)) {
                 self.pause(partitions).await;
-                continue;
+            } else if !self.ask_anew(&mut line, partitions, allowed_bytes).await? {
+                return Ok(());
             }
-            let response_max = usize::try_from(settings.fetch_response_max_bytes).unwrap_or(LEAST_RESPONSE);
-            let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
-            let room = self.budget.reserve(size.answer_bytes(response_max.min(allowed_bytes))).await;
-            let Some(room) = room else { return Ended::Idle };
-            let max_bytes = size.partition_bytes(room.bytes, partition_max);
-            self.want(partitions, &mut session, i32::try_from(max_bytes).unwrap_or(i32::MAX), now);
-            let wait_max_ms = i32::try_from(settings.fetch_wait_max.as_millis()).unwrap_or(i32::MAX);
-            let settling = self.last_added.elapsed() < SETTLING;
-            let limits = Limits {
-                max_wait_ms: if settling { wait_max_ms.min(SETTLING_WAIT_MS) } else { wait_max_ms },
-                min_bytes: settings.fetch_min_bytes,
-                max_bytes: i32::try_from(room.bytes.min(allowed_bytes)).unwrap_or(i32::MAX),
-            };
-            let request = session.request(limits, version);
-            let timeout = settings.request_timeout + settings.fetch_wait_max + still_muted;
-            fault::point("mirror.fetch", &self.client.mirror).await;
-            let asked_at = Instant::now();
-            self.contact.asked(self.clock.steady_ms(), i64::from(limits.max_wait_ms));
-            let response = match self.receive(connection, Request::Fetch(request), version, timeout).await {
-                Ok(Response::Fetch(response)) => response,
-                Ok(_) => return Ended::Failed(crate::mirror::source::client::unexpected("Fetch")),
-                Err(error) => return Ended::Failed(SourceFailure::CouldNotAsk(error.0)),
-            };
-            let took = asked_at.elapsed();
-            self.metrics.requests.fetch_add(1, Ordering::Relaxed);
-            match ErrorCode::from_code(response.error_code) {
-                Some(ErrorCode::None) => {
-                    refused_sessions = 0;
-                    session.answered(response.session_id);
+        }
+    }
+
+    /// Waits for an answer and hands its records to the appender. True if the answer has left a partition behind.
+    async fn take_answer(
+        &mut self,
+        line: &mut Line<'_>,
+        asked: Asked,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+        deliver: &mpsc::Sender<Delivery>,
+    ) -> Result<bool, SourceFailure> {
+        let settings = self.client.settings();
+        let patience = settings.request_timeout + settings.fetch_wait_max + line.still_muted;
+        let waiting_since = Instant::now();
+        self.contact.awaits(line.vouches_for(&asked), self.clock.steady_ms(), i64::from(asked.max_wait_ms));
+        let response = match self.receive(line.connection, patience).await {
+            Ok(Response::Fetch(response)) => response,
+            Ok(_) => return Err(unexpected("Fetch")),
+            Err(error) => return Err(SourceFailure::CouldNotAsk(error.0)),
+        };
+        let took = waiting_since.elapsed();
+        self.metrics.requests.fetch_add(1, Ordering::Relaxed);
+        if !self.keeps_session(line, asked.lane, &response).await? {
+            return Ok(false);
+        }
+        let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
+        line.is_throttled = throttle_ms > 0;
+        // Such an answer does not say that the source has nothing new.
+        let withheld = line.is_throttled && response.responses.is_empty();
+        let Taken { parts, behind, largest_behind_bytes } =
+            self.take_parts(response, line.version, asked.lane, partitions);
+        if line.is_throttled {
+            self.contact.throttled(self.clock.steady_ms() + i64::from(throttle_ms));
+        }
+        if !withheld {
+            line.answered(&asked);
+            self.contact.answered(self.clock.steady_ms());
+        }
+        let bytes: usize = parts.iter().map(|(_, _, records)| records.len()).sum();
+        if let Some(rate) = &self.rate {
+            rate.lock().fetched(bytes, self.clock.monotonic_ms());
+        }
+        let round_trip = line.connection.round_trip();
+        let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
+        line.size.answered(Answered { took, round_trip, bytes, behind, largest_behind_bytes }, partition_max);
+        if parts.is_empty() {
+            drop(asked.room);
+        } else if deliver.send(Delivery { parts, _room: asked.room }).await.is_err() {
+            return Err(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
+        }
+        let gathering = if (1..TRICKLE_BYTES).contains(&bytes) { GATHERING } else { Duration::ZERO };
+        let throttle = Duration::from_millis(throttle_ms.into());
+        let pause = throttle.min(LONGEST_PAUSE).max(gathering);
+        line.still_muted = throttle.saturating_sub(pause);
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        Ok(behind > 0)
+    }
+
+    /// False if the source has refused the lane's session. Such an answer tells nothing of the partitions.
+    async fn keeps_session(
+        &self,
+        line: &mut Line<'_>,
+        lane: Lane,
+        response: &FetchResponse,
+    ) -> Result<bool, SourceFailure> {
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => {
+                line.refused_sessions[lane as usize] = 0;
+                line.session(lane).answered(response.session_id);
+                Ok(true)
+            }
+            Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
+                line.session(lane).reset();
+                line.refused_sessions[lane as usize] += 1;
+                let refusals = line.refused_sessions[lane as usize];
+                if refusals >= MOST_REFUSALS {
+                    return Err(SourceFailure::CouldNotAsk(
+                        "Fetch: it refuses every fetch session".to_owned(),
+                    ));
                 }
-                Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
-                    session.reset();
-                    refused_sessions += 1;
-                    if refused_sessions >= MOST_REFUSALS {
-                        let why = "Fetch: it refuses every fetch session".to_owned();
-                        return Ended::Failed(SourceFailure::CouldNotAsk(why));
-                    }
-                    // A session that the source has forgotten is opened anew at once. Where the new session is
-                    // refused as well, asking on without a pause would only load the source.
-                    if refused_sessions > 1 {
-                        sleep(self.backoff()).await;
-                    }
-                    continue;
+                // A session that the source has forgotten is opened anew at once. Where the new session is
+                // refused as well, asking on without a pause would only load the source.
+                if refusals > 1 {
+                    sleep(self.backoff()).await;
                 }
-                code => {
-                    let code = code.map_or("an unknown error code", ErrorCode::name);
-                    return Ended::Failed(SourceFailure::CouldNotAsk(format!("Fetch: {code}")));
-                }
+                Ok(false)
             }
-            let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
-            // Such an answer does not say that the source has nothing new.
-            let withheld = throttle_ms > 0 && response.responses.is_empty();
-            let Taken { parts, behind, largest_behind_bytes } =
-                self.take_parts(response, version, partitions);
-            if throttle_ms > 0 {
-                self.contact.throttled(self.clock.steady_ms() + i64::from(throttle_ms));
-            }
-            if !withheld {
-                self.contact.answered(self.clock.steady_ms());
-            }
-            let bytes: usize = parts.iter().map(|(_, _, records)| records.len()).sum();
-            if let Some(rate) = &self.rate {
-                rate.lock().fetched(bytes, self.clock.monotonic_ms());
-            }
-            let round_trip = connection.round_trip();
-            size.answered(Answered { took, round_trip, bytes, behind, largest_behind_bytes }, partition_max);
-            let is_trickle = (1..TRICKLE_BYTES).contains(&bytes);
-            if parts.is_empty() {
-                drop(room);
-            } else if deliver.send(Delivery { parts, _room: room }).await.is_err() {
-                return Ended::Failed(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
-            }
-            let gathering = if is_trickle { GATHERING } else { Duration::ZERO };
-            let throttle = Duration::from_millis(throttle_ms.into());
-            let pause = throttle.min(LONGEST_PAUSE).max(gathering);
-            still_muted = throttle.saturating_sub(pause);
-            if !pause.is_zero() {
-                sleep(pause).await;
+            code => {
+                let code = code.map_or("an unknown error code", ErrorCode::name);
+                Err(SourceFailure::CouldNotAsk(format!("Fetch: {code}")))
             }
         }
     }
 
     /// Lets go of closed partitions. An idle partition is in no answer, so from time to time all are looked at.
-    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, session: &mut SourceSession) {
+    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, line: &mut Line<'_>) {
         let pause = SWEEP_PAUSE_PER_PARTITION * u32::try_from(partitions.len()).unwrap_or(u32::MAX);
         if self.last_sweep.elapsed() >= pause || self.added.is_closed() {
             self.last_sweep = Instant::now();
@@ -337,35 +351,11 @@ impl Worker {
             }
         }
         for id in &self.touched {
-            if partitions.get(id).is_some_and(|fetching| !fetching.slot.is_open()) {
+            if let Some(closed) = partitions.get(id).filter(|fetching| !fetching.slot.is_open()) {
+                line.session(closed.lane).forget(*id);
                 partitions.remove(id);
-                session.forget(*id);
             }
         }
-    }
-
-    /// Tells the session what has changed. A partition that waits stays touched.
-    fn want(
-        &mut self,
-        partitions: &mut HashMap<TopicIdPartition, Fetching>,
-        session: &mut SourceSession,
-        max_bytes: i32,
-        now: Instant,
-    ) {
-        self.touched.retain(|id| {
-            let Some(fetching) = partitions.get_mut(id) else { return false };
-            fetching.resume_at.take_if(|at| *at <= now);
-            if fetching.resume_at.is_some() {
-                fetching.asked = None;
-                session.forget(*id);
-                return true;
-            }
-            if fetching.asked.replace(fetching.next) != Some(fetching.next) {
-                let (topic, source_epoch) = (fetching.slot.topic.clone(), fetching.slot.source_epoch);
-                session.want(Wanted { id: *id, topic, offset: fetching.next, source_epoch, max_bytes });
-            }
-            false
-        });
     }
 
     /// `mirror.fetch.backoff.ms`, 20 % more or less.
@@ -386,5 +376,3 @@ impl Worker {
         }
     }
 }
-
-const LEAST_RESPONSE: usize = 64 * 1024;

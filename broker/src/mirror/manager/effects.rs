@@ -291,10 +291,11 @@ impl ManagerTask {
 
     /// Sends what was gathered.
     pub(super) fn flush(&mut self) {
+        // The look at all partitions can cause writes.
+        self.flush_reports();
         self.flush_reads();
         self.flush_writes();
         self.flush_proposals();
-        self.flush_reports();
     }
 
     fn flush_reads(&mut self) {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use common::mirror_state::MirrorState;
 use tracing::{info, warn};
 
-use crate::mirror::lag::Lag;
-use crate::mirror::state::{self, MirrorEffect, MirrorEvent, MirrorPartition, Moment};
-use crate::mirror::view::{MirrorView, Now};
+use crate::mirror::lag::{Lag, Silence};
+use crate::mirror::state::{self, MirrorEffect, MirrorEvent, MirrorPartition, Moment, StoreError};
+use crate::mirror::view::{MirrorView, Now, Seen};
 
 /// A leader change at the source takes less time, and should cost no write.
 const RECORD_AFTER_MS: i64 = 1_000;
@@ -24,6 +24,9 @@ pub(super) fn step(
         && *token == machine.current_token()
     {
         lag.source_was_seen_at(position.log_end);
+    }
+    if matches!(event, MirrorEvent::StateWritten { result: Err(StoreError::FencedStateEpoch), .. }) {
+        lag.mark_unrecorded();
     }
     let was_paused = machine.facts().paused;
     let (machine, mut effects) = state::step(machine, event, at);
@@ -42,6 +45,20 @@ pub(super) fn step(
     let (machine, more) = state::step(machine, MirrorEvent::FellSilent(heard), at);
     effects.extend(more);
     (machine, effects)
+}
+
+/// The event, if the record of a partition that is being fetched does not fit what the partition hears.
+pub(super) fn beside_fetch(
+    machine: &MirrorPartition,
+    seen: &Seen,
+    lag: &Lag,
+    now: Now,
+) -> Option<MirrorEvent> {
+    let is_silent = seen.silence == Some(Silence::Source);
+    if !(is_silent || seen.lag.is_some()) || !machine.wants_hearing(is_silent) {
+        return None;
+    }
+    Some(MirrorEvent::Hearing(if is_silent { Some(lag.heard(now)?) } else { None }))
 }
 
 /// The mirrors of which the log says that their source is silent.

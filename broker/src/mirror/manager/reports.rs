@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::mirror::lag::Silence;
 use crate::mirror::view::{Now, Seen, ViewEntry};
 
-use super::hearing::SilentSources;
+use super::hearing::{SilentSources, beside_fetch};
 use super::proposals::topic_bytes;
 use super::{ManagerTask, Message};
 
@@ -103,15 +103,22 @@ impl ManagerTask {
             let everything = self.reports.rounds == 0;
             let now = Now::of(&*self.deps.clock);
             let mut is_any_silent = false;
-            let mut changed = Vec::new();
+            let (mut changed, mut hearings) = (Vec::new(), Vec::new());
             self.view.for_each(|id, entry| {
-                let told = Told::of(&self.seen(id, entry, now));
+                let seen = self.seen(id, entry, now);
+                let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
+                if let Some(event) = machine.and_then(|machine| beside_fetch(machine, &seen, &entry.lag, now))
+                {
+                    hearings.push((id, event));
+                }
+                let told = Told::of(&seen);
                 is_any_silent |= told.silence == Some(Silence::Source);
                 if everything || self.reports.told.get(&id) != Some(&told) {
                     changed.push(id);
                 }
             });
             self.reports.changed.extend(changed);
+            hearings.into_iter().for_each(|(id, event)| self.event(id, event));
             self.reports.silent.look(is_any_silent, &self.view, now);
         }
         if !self.reports.may_send() {

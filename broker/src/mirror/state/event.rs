@@ -230,6 +230,8 @@ pub enum MirrorEvent {
     SettingsChanged,
     /// Nothing is fetched any more. The next leader should know what the source told last.
     FellSilent(Heard),
+    /// While a fetcher runs: the source is silent since this answer. `None`: the source answers.
+    Hearing(Option<Heard>),
     /// A time asked for with `WakeAt` may have come.
     Tick,
 }
@@ -253,6 +255,7 @@ impl MirrorEvent {
             MirrorEvent::FetchStopped { .. } => "FetchStopped",
             MirrorEvent::SettingsChanged => "SettingsChanged",
             MirrorEvent::FellSilent(_) => "FellSilent",
+            MirrorEvent::Hearing(_) => "Hearing",
             MirrorEvent::Tick => "Tick",
         }
     }
@@ -262,6 +265,7 @@ impl MirrorEvent {
             MirrorEvent::FactsChanged(_)
             | MirrorEvent::SettingsChanged
             | MirrorEvent::FellSilent(_)
+            | MirrorEvent::Hearing(_)
             | MirrorEvent::Tick => None,
             MirrorEvent::StateRead { token, .. }
             | MirrorEvent::StateWritten { token, .. }

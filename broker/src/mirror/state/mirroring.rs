@@ -198,7 +198,7 @@ impl MirrorPartition {
             leader_epoch: self.facts.leader_epoch,
             source_compacts: self.source_compacts,
         });
-        self.phase = Phase::Fetching { source, fetched: false };
+        self.phase = Phase::Fetching { source, fetched: false, writing: None };
     }
 
     pub(super) fn fetch_stopped(

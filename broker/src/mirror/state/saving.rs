@@ -21,10 +21,18 @@ impl MirrorPartition {
         match result {
             // The outcome is unknown. The same write again is either the first, or refused because
             // the first was done; then the record is read.
-            Err(StoreError::Unavailable(why)) => self.pause(Action::Save(save), why, at, out),
+            Err(error @ StoreError::Unavailable(_)) => {
+                self.pause(Action::Save(save), describe(&error), at, out)
+            }
+            // A write beside the last fetch has arrived. A failover must not pause for that.
+            Err(StoreError::FencedStateEpoch) if self.heard_is_doubtful => {
+                self.heard_is_doubtful = false;
+                self.begin(Action::Read, out);
+            }
             Err(error) => self.pause(Action::Read, describe(&error), at, out),
             Ok(state_epoch) => {
                 self.pauses = 0;
+                self.heard_is_doubtful = false;
                 self.record = Some(StateRecord { state_epoch, ..save.record });
                 self.show_record(out);
                 let stopping = matches!(self.recorded_state(), MirrorState::Stopping | MirrorState::Stopped);

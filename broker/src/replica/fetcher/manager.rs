@@ -1,4 +1,5 @@
-//! Desired and running fetchers: one task for each (leader, fetcher id) that has partitions.
+//! Desired and running fetchers: one task for each (leader, fetcher id) that has partitions. Read-only mirror
+//! partitions have fetchers of their own, so that a source's flood never stands before local records in an answer.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -65,6 +66,7 @@ impl FetcherContext {
 struct FetcherKey {
     leader: BrokerId,
     fetcher_id: usize,
+    is_copy: bool,
 }
 
 struct Running {
@@ -153,13 +155,16 @@ impl FetcherManager {
         let mut hasher = DefaultHasher::new();
         id.hash(&mut hasher);
         let fetchers = self.context.config.num_fetchers.max(1) as u64;
-        FetcherKey { leader, fetcher_id: (hasher.finish() % fetchers) as usize }
+        let image = self.context.image.load();
+        let is_copy = image.topic_by_id(id.topic_id).is_some_and(|topic| !topic.is_writable(id.partition));
+        FetcherKey { leader, fetcher_id: (hasher.finish() % fetchers) as usize, is_copy }
     }
 
     fn start(&self, key: FetcherKey) -> Running {
         let inbox = Arc::new(Inbox::new(self.tasks.shutdown_token().child_token()));
         let fetcher = Fetcher::new(key.leader, self.context.clone(), inbox.clone());
-        let name = format!("replica-fetcher-{}-{}", key.leader, key.fetcher_id);
+        let kind = if key.is_copy { "-mirror" } else { "" };
+        let name = format!("replica-fetcher-{}-{}{kind}", key.leader, key.fetcher_id);
         self.tasks.spawn(name, fetcher.run());
         Running { inbox, partitions: 0 }
     }

@@ -45,6 +45,21 @@ async fn a_cut_is_applied_by_every_replica_before_it_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_fetches_copies_apart_from_local_records() {
+    let cluster = Cluster::start(2, 2).await;
+    cluster.create_topic(2);
+    let fetchers = || cluster.broker(2).replicas.fetchers.running();
+    assert_eq!(fetchers(), 1);
+    // A follower chooses the fetcher with each leader epoch, and only partition 0 gets a new epoch.
+    cluster.add_to_mirror();
+    cluster.commit(vec![cluster.cut(CutKind::Preparing, 1, 0, 4)]);
+    assert_eq!(fetchers(), 2);
+    let leader = cluster.partition(1, 0);
+    leader.append_mirrored(LeaderEpoch(4), &mirrored(0, 3, 5)).expect("mirrored");
+    until(&leader, "high watermark", |status| status.high_watermark == Offset(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_of_a_copy_sends_no_producer_elsewhere_while_it_applies_a_cut() {
     use ErrorCode::{NotLeaderOrFollower, ReadOnlyTopic};
     for (is_copy, of_leader) in [(true, ReadOnlyTopic), (false, NotLeaderOrFollower)] {

@@ -248,8 +248,8 @@ impl Run {
         }
         drop(interrupts);
         interrupt::last_line(format!(
-            "The drill may not be over. Look: kagami status {}",
-            self.session.site().broker_flags()
+            "The drill may not be over. Look: {}",
+            self.session.site().status_command()
         ));
         self.report.tested = Some(positive(now_ms().saturating_sub(self.report.began_ms)));
 

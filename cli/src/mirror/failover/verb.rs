@@ -85,16 +85,14 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         session.renew();
         began = Instant::now();
     }
-    let flags = session.site().broker_flags();
-    interrupt::last_line(format!(
-        "If the cluster has accepted the failover, it goes on. Look: kagami status {flags}"
-    ));
+    let status = session.site().status_command();
+    interrupt::last_line(format!("If the cluster has accepted the failover, it goes on. Look: {status}"));
     let mut before = match confirmed {
         Some(before) => before,
         None => Preview::last(&mut session, &mirror, &selection, &command).await?,
     };
     submit(&mut session, &mirror, &before, &command).await?;
-    interrupt::last_line(format!("The failover goes on. Look: kagami status {flags}"));
+    interrupt::last_line(format!("The failover goes on. Look: {status}"));
     if let Some(seen) = drill_seen.or(number_in_drill(&before)) {
         Box::pin(tell_end_of_drill(&mut session, &mirror, seen, &mut before)).await;
     }
@@ -154,12 +152,12 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
     output::fields(json!({ "left": standing.left }));
     let flags = session.site().flags();
     if before.topics.is_empty() && standing.left.is_empty() {
-        let status = output::next(format!("kagami status {}", session.site().broker_flags()));
+        let status = output::next(session.site().status_command());
         return println!("This command shows how to start the patterns again: {status}");
     }
     println!("{}", lines(&before.cuts.rows(before.look.at_ms)));
     if !standing.left.is_empty() {
-        let status = output::next(format!("kagami status {}", session.site().broker_flags()));
+        let status = output::next(session.site().status_command());
         return println!("{} writable. The failover goes on. Look: {status}", standing.share());
     }
     if before.is_done() {

@@ -286,7 +286,7 @@ pub fn check_failback(
 ) -> Result<(), Failure> {
     let (name, other) = (here.site().name(), there.site().name());
     if theirs.is_in_drill(topics) {
-        let status = output::next(format!("kagami status {}", there.site().broker_flags()));
+        let status = output::next(there.site().status_command());
         return Err(Failure::refused(format!(
             "{other} is only in a drill, so a failback would cut the records of production at {name}. Nothing was \
              changed. End the drill, or make its failover final. Look: {status}"

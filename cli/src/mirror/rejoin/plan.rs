@@ -32,16 +32,16 @@ impl Rejoin {
         let site = session.site();
         obstacles
             .require_none(self, &site.flags())
-            .map_err(|failure| self.too_early(&site.broker_flags()).unwrap_or(failure))?;
+            .map_err(|failure| self.too_early(&site.status_command()).unwrap_or(failure))?;
         Ok(plan)
     }
 
     /// Before its release a leader knows of no failover, so its own reason would advise a copy made anew.
-    fn too_early(&self, flags: &str) -> Option<Failure> {
+    fn too_early(&self, status_command: &str) -> Option<Failure> {
         (!self.unfinished.is_empty()).then(|| {
             Failure::refused(format!(
                 "the failover of these topics has not ended: {}. Nothing was changed. Wait until they are writable, \
-                 then repeat the undo. Look: kagami status {flags}",
+                 then repeat the undo. Look: {status_command}",
                 words::some_of(&self.unfinished)
             ))
         })

@@ -93,7 +93,7 @@ impl Rejoin {
             self.plan(session).await
         };
         let plan = consent.ask(session, question, plan, look_again).await?;
-        let status = format!("kagami status {}", session.site().broker_flags());
+        let status = session.site().status_command();
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
         let command = match &self.drill {
             Some(drill) if drill.is_all => Command::end_of_drill("undo", drill.id),

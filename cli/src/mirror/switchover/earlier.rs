@@ -50,7 +50,7 @@ async fn unless_copy_took_over_last(
         (Err(failure), _) | (_, Err(failure)) => return Some(not_known(&failure.to_string())),
     };
     if at_source.is_in_drill(topics) {
-        let status = output::next(format!("kagami status {}", pair.source.site().broker_flags()));
+        let status = output::next(pair.source.site().status_command());
         return Some(format!(
             "{source} is only in a drill. End the drill, or make its failover final. Look: {status}"
         ));

@@ -118,7 +118,7 @@ impl Obstacle {
             Obstacle::FenceAtCopy { .. } => format!(
                 "{copy} refuses writes, because a switchover to a third cluster has not ended. Nothing was changed. \
                  Look: {}",
-                output::next(format!("kagami status {}", pair.copy.site().broker_flags()))
+                output::next(pair.copy.site().status_command())
             ),
             Obstacle::PartlyFailedOver => format!(
                 "a failover has taken a part of the fenced topics. Fail over the other topics too, then: {}",

@@ -8,10 +8,12 @@ use anyhow::{Context, Result, bail, ensure};
 use kagami_tests::cluster::{ClusterSpec, binary};
 use kagami_tests::eventually::eventually;
 use kagami_tests::sites::{BERLIN, PARIS, salvage_directory};
+use kagami_tests::status::STATUS;
 use kagami_tests::{http, json_schema, process};
 use tokio::process::Command;
 
 use super::Stage;
+use super::status::run_next_commands;
 use crate::failover::t02_documented::{Entry, entries, words};
 use crate::storage::d01_full_disk::Mounted;
 use crate::support::{LIMIT, Side, batch, values};
@@ -163,7 +165,16 @@ async fn case_40_runbook_node_down() -> Result<()> {
 
 #[tokio::test]
 async fn case_40_runbook_quorum_lost() -> Result<()> {
-    Operator::with_mirror(ClusterSpec::new(3, 1)).await?.follow("quorum-lost").await
+    let mut operator = Operator::with_mirror(ClusterSpec::new(3, 1)).await?;
+    operator.follow("quorum-lost").await?;
+
+    // Case 6. The runbook has left two voters, so the quorum needs both.
+    let Stage { sites, berlin, .. } = &mut operator.stage;
+    berlin.cluster.kill(102)?;
+    let page = sites.run_until(STATUS, |told| told.output.contains("runbook quorum-lost")).await?.output;
+    // Without a quorum, the advised `quorum describe` would wait for its whole time limit.
+    berlin.cluster.start_node(102)?;
+    eventually("the advice runs", LIMIT, || async { run_next_commands(sites, &page).await.map(Some) }).await
 }
 
 #[tokio::test]

@@ -3,7 +3,9 @@
 
 mod answers;
 mod copying;
+mod far_source;
 mod frames;
+mod lanes;
 mod refusing;
 
 use std::sync::Arc;

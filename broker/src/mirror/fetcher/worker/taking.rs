@@ -9,7 +9,7 @@ use protocol::messages::FetchResponse;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, MOST_REFUSALS, Taken, Worker};
+use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, Lane, MOST_REFUSALS, Taken, Worker};
 use crate::mirror::fetcher::answer::{Outcome, interpret};
 use crate::mirror::state::FetchStop;
 
@@ -19,6 +19,7 @@ impl Worker {
         &mut self,
         response: FetchResponse,
         version: i16,
+        lane: Lane,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
     ) -> Taken {
         let mut taken = Taken::default();
@@ -45,7 +46,7 @@ impl Worker {
                 let id = TopicIdPartition::new(topic_id, answer.partition_index);
                 // What was not asked for, or comes twice, is not looked at.
                 let Some(fetching) = partitions.get_mut(&id) else { continue };
-                if !answered.insert(id) {
+                if fetching.lane != lane || !answered.insert(id) {
                     continue;
                 }
                 self.touched.insert(id);
@@ -73,7 +74,8 @@ impl Worker {
                         fetching.refusals = 0;
                         fetching.slot.succeeded(source, now_ms);
                         self.metrics.bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
-                        if next < source.last_stable {
+                        fetching.is_behind = next < source.last_stable;
+                        if fetching.is_behind {
                             taken.behind += 1;
                             taken.largest_behind_bytes = taken.largest_behind_bytes.max(records.len());
                         }
@@ -83,6 +85,7 @@ impl Worker {
                         }
                     }
                     Outcome::Empty { source } => {
+                        fetching.is_behind = fetching.next < source.last_stable;
                         fetching.refusals = 0;
                         fetching.slot.succeeded(source, now_ms);
                     }

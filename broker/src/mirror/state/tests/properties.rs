@@ -13,6 +13,11 @@ enum Move {
     /// An answer of some earlier question.
     Late(u8),
     Time(i64),
+    /// The manager tells whether the source answers the fetcher.
+    Hearing {
+        is_silent: bool,
+        write_ends_first: bool,
+    },
 }
 
 fn moves() -> impl Strategy<Value = Vec<Move>> {
@@ -21,6 +26,8 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
         2 => any::<u8>().prop_map(Move::Image),
         1 => any::<u8>().prop_map(Move::Late),
         3 => (0i64..400_000).prop_map(Move::Time),
+        2 => any::<(bool, bool)>()
+            .prop_map(|(is_silent, write_ends_first)| Move::Hearing { is_silent, write_ends_first }),
     ];
     proptest::collection::vec(one, 1..120)
 }
@@ -232,61 +239,91 @@ fn is_alive(machine: &Machine, last: &[MirrorEffect]) -> bool {
     }
 }
 
+fn hearing(is_silent: bool) -> MirrorEvent {
+    MirrorEvent::Hearing(is_silent.then_some(super::heard::HEARD))
+}
+
+fn play(mut world: World, mut machine: Machine, moves: Vec<Move>) -> Result<(), TestCaseError> {
+    let mut open: Vec<MirrorEffect> = machine.effects.clone();
+    for next in moves {
+        let event = match next {
+            Move::Time(ms) => {
+                machine.now_ms += ms;
+                MirrorEvent::Tick
+            }
+            Move::Hearing { is_silent, .. } => hearing(is_silent),
+            Move::Image(choice) => {
+                world.facts = world.facts_after(choice);
+                MirrorEvent::FactsChanged(world.facts.clone())
+            }
+            Move::Late(choice) => {
+                let Some(token) = world.seen.get(usize::from(choice) % world.seen.len().max(1)) else {
+                    continue;
+                };
+                if *token == machine.token() {
+                    continue;
+                }
+                MirrorEvent::ReplicasAligned { token: *token, log_end: Offset(3) }
+            }
+            Move::Answer(choice) => {
+                let Some(effect) = open.last().cloned() else { continue };
+                let Some(event) = world.answer(&effect, choice) else {
+                    open.pop();
+                    continue;
+                };
+                if !matches!(event, MirrorEvent::FetchSucceeded { .. }) {
+                    open.pop();
+                }
+                event
+            }
+        };
+        let late = matches!(next, Move::Late(_));
+        machine.send(event);
+        if late {
+            let ignored = matches!(machine.effects[..], [MirrorEffect::Ignore { .. }]);
+            prop_assert!(ignored);
+        }
+        world.allowed(&machine)?;
+        let questions = machine.effects.iter().filter(|effect| {
+            !matches!(
+                effect,
+                MirrorEffect::Report(_)
+                    | MirrorEffect::Ignore { .. }
+                    | MirrorEffect::WakeAt { .. }
+                    | MirrorEffect::StopFetcher
+                    | MirrorEffect::AppendUnder { .. }
+            )
+        });
+        let questions: Vec<MirrorEffect> = questions.cloned().collect();
+        if !questions.is_empty() {
+            prop_assert_eq!(questions.len(), 1, "one thing at a time");
+            match next {
+                // The fetch stays open beside the write.
+                Move::Hearing { write_ends_first: true, .. } => open.extend(questions),
+                Move::Hearing { .. } => open = [questions, open].concat(),
+                _ => open = questions,
+            }
+        }
+        prop_assert!(is_alive(&machine, &open), "{:?}", machine.state());
+    }
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
     fn whatever_happens_the_rules_hold(log_end in 0i64..20, moves in moves()) {
-        let mut world = World { facts: added(), durable: None, seen: Vec::new(), log_end };
-        let mut machine = Machine::lead(added());
-        let mut open: Vec<MirrorEffect> = machine.effects.clone();
-        for next in moves {
-            let event = match next {
-                Move::Time(ms) => {
-                    machine.now_ms += ms;
-                    MirrorEvent::Tick
-                }
-                Move::Image(choice) => {
-                    world.facts = world.facts_after(choice);
-                    MirrorEvent::FactsChanged(world.facts.clone())
-                }
-                Move::Late(choice) => {
-                    let Some(token) = world.seen.get(usize::from(choice) % world.seen.len().max(1)) else { continue };
-                    if *token == machine.token() {
-                        continue;
-                    }
-                    MirrorEvent::ReplicasAligned { token: *token, log_end: Offset(3) }
-                }
-                Move::Answer(choice) => {
-                    let Some(effect) = open.last().cloned() else { continue };
-                    let Some(event) = world.answer(&effect, choice) else {
-                        open.pop();
-                        continue;
-                    };
-                    if !matches!(event, MirrorEvent::FetchSucceeded { .. }) {
-                        open.pop();
-                    }
-                    event
-                }
-            };
-            let late = matches!(next, Move::Late(_));
-            machine.send(event);
-            if late {
-                let ignored = matches!(machine.effects[..], [MirrorEffect::Ignore { .. }]);
-                prop_assert!(ignored);
-            }
-            world.allowed(&machine)?;
-            let questions = machine.effects.iter().filter(|effect| {
-                !matches!(effect, MirrorEffect::Report(_) | MirrorEffect::Ignore { .. } | MirrorEffect::WakeAt { .. }
-                    | MirrorEffect::StopFetcher | MirrorEffect::AppendUnder { .. })
-            });
-            let questions: Vec<MirrorEffect> = questions.cloned().collect();
-            if !questions.is_empty() {
-                prop_assert_eq!(questions.len(), 1, "one thing at a time");
-                open = questions;
-            }
-            prop_assert!(is_alive(&machine, &open), "{:?}", machine.state());
-        }
+        let world = World { facts: added(), durable: None, seen: Vec::new(), log_end };
+        play(world, Machine::lead(added()), moves)?;
+    }
+
+    /// Few runs from the beginning get as far as a fetch.
+    #[test]
+    fn whatever_happens_to_a_fetch_the_rules_hold(moves in moves()) {
+        let machine = Machine::mirroring();
+        let world = World { facts: cut(), durable: machine.state().record.clone(), seen: Vec::new(), log_end: 0 };
+        play(world, machine, moves)?;
     }
 
     /// With an outside that answers well, a removed topic ends released from wherever it stood.
@@ -305,6 +342,7 @@ proptest! {
                     machine.now_ms += ms;
                     MirrorEvent::Tick
                 }
+                Move::Hearing { is_silent, .. } => hearing(is_silent),
                 _ => continue,
             };
             machine.send(event);

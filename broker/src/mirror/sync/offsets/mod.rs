@@ -62,8 +62,6 @@ pub struct Memory {
     sight: source::Sight,
     renewals: Renewals,
     pace: Pace,
-    /// The log has told that rounds fail.
-    is_failing: bool,
 }
 
 impl SyncJob for OffsetSync {
@@ -77,7 +75,6 @@ impl SyncJob for OffsetSync {
         let began_ms = self.clock.steady_ms();
         let round = self.round(memory).await;
         let ended_ms = self.clock.steady_ms();
-        memory.pace.round_took(Duration::from_millis(ended_ms.abs_diff(began_ms)));
         let mut report = self.report.lock();
         match round {
             Ok(Some(round)) => report.round_ended(round, began_ms, ended_ms),
@@ -85,12 +82,14 @@ impl SyncJob for OffsetSync {
             Err(why) => report.obstacle = Some(why),
         }
         let mirror = &self.client.mirror;
-        match (&report.obstacle, memory.is_failing) {
+        match (&report.obstacle, memory.pace.is_failing()) {
             (Some(why), false) => warn!(%mirror, %why, "not all group offsets are copied"),
             (None, true) => info!(%mirror, "group offsets are copied again"),
             _ => {}
         }
-        memory.is_failing = report.obstacle.is_some();
+        memory
+            .pace
+            .round_ended(Duration::from_millis(ended_ms.abs_diff(began_ms)), report.obstacle.is_some());
         Ok(())
     }
 

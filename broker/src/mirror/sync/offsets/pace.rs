@@ -2,6 +2,9 @@
 //!
 //! The offsets here are as old as the beginning of the round that wrote them. If the source dies or a failover begins,
 //! the present round may write nothing. So the next round must end within one interval of the last round's beginning.
+//!
+//! Haste does not help if rounds fail, and it burdens a source in trouble. So the pause then grows up to the interval.
+//! The runner ends each pause when a command asks for a round.
 
 use std::time::Duration;
 
@@ -12,12 +15,18 @@ const REMEMBERED_ROUNDS: usize = 8;
 pub struct Pace {
     /// The newest comes first. A duration includes the wait for records, and the writes.
     durations: [Duration; REMEMBERED_ROUNDS],
+    failures_in_a_row: u32,
 }
 
 impl Pace {
-    pub fn round_took(&mut self, duration: Duration) {
+    pub fn round_ended(&mut self, duration: Duration, has_failed: bool) {
         self.durations.rotate_right(1);
         self.durations[0] = duration;
+        self.failures_in_a_row = if has_failed { self.failures_in_a_row.saturating_add(1) } else { 0 };
+    }
+
+    pub fn is_failing(&self) -> bool {
+        self.failures_in_a_row > 0
     }
 
     /// From the end of the newest round to the beginning of the next round.
@@ -27,7 +36,17 @@ impl Pace {
         let margin = longest.saturating_add(longest / 2).max(interval / 10);
         // A slow source gets at most two rounds in an interval.
         let period = interval - margin.min(interval / 2);
-        period.saturating_sub(self.durations[0])
+        period.saturating_sub(self.durations[0]).max(self.back_off(interval))
+    }
+
+    fn back_off(&self, interval: Duration) -> Duration {
+        match self.failures_in_a_row {
+            // A new leader makes a single round fail. The next round can still keep the pace.
+            0 | 1 => Duration::ZERO,
+            2 => interval / 4,
+            3 => interval / 2,
+            _ => interval,
+        }
     }
 }
 
@@ -40,7 +59,7 @@ mod tests {
     fn pause_after(durations_ms: &[u64]) -> Duration {
         let mut pace = Pace::default();
         for &duration_ms in durations_ms {
-            pace.round_took(Duration::from_millis(duration_ms));
+            pace.round_ended(Duration::from_millis(duration_ms), false);
         }
         pace.pause(INTERVAL)
     }
@@ -60,6 +79,30 @@ mod tests {
         ];
         for (what, durations_ms, pause_ms) in table {
             assert_eq!(pause_after(durations_ms), Duration::from_millis(pause_ms), "{what}");
+        }
+    }
+
+    #[test]
+    fn failed_rounds_back_off_up_to_the_interval() {
+        // In a row of rounds, `x` has failed and `.` has not.
+        let table = [
+            ("a single failure keeps the pace", 500, "x", 0),
+            ("the second failure", 500, "xx", 250),
+            ("the third failure", 500, "xxx", 500),
+            ("the fourth failure", 500, "xxxx", 1_000),
+            ("the interval is the limit", 500, "xxxxxxxxxx", 1_000),
+            ("a time-out does not count as a pause", 30_000, "xxxx", 1_000),
+            ("a failure never shortens the pause", 0, "xx", 900),
+            ("a good round restores the pace", 500, "xxxx.", 0),
+            ("only failures in a row count", 500, "xxx.x", 0),
+        ];
+        for (what, duration_ms, rounds, pause_ms) in table {
+            let mut pace = Pace::default();
+            for round in rounds.chars() {
+                pace.round_ended(Duration::from_millis(duration_ms), round == 'x');
+            }
+            assert_eq!(pace.pause(INTERVAL), Duration::from_millis(pause_ms), "{what}");
+            assert_eq!(pace.is_failing(), rounds.ends_with('x'), "{what}");
         }
     }
 
