@@ -1,10 +1,14 @@
 """The measurements of neighbours.sh."""
 import argparse
+import bisect
 import collections
+import concurrent.futures
 import contextlib
 import fcntl
 import glob
+import itertools
 import json
+import math
 import multiprocessing
 import os
 import random
@@ -27,6 +31,8 @@ import kprobe
 PROGRAMS = os.environ.get("KAGAMI_BIN", os.path.join(HERE, "..", "..", "target", "release"))
 CLUSTER = os.path.join(HERE, "..", "cluster.sh")
 RECORD_BYTES = 100_000
+# Records a second of the local topic.
+RATE = 1000
 UNUSED_BUFFER = bytearray(1 << 20)
 NEAR, FAR = "10.77.0.1", "10.77.0.2"
 
@@ -140,35 +146,88 @@ def fetch_and_drop(connection, topic, partition, offset):
         left -= dropped
 
 
-def report_change(name, pairs):
-    """The p99 of a round scatters more than the goal allows. So rounds drawn at random give an interval."""
+def p99(latencies):
+    return sorted(latencies)[int(0.99 * (len(latencies) - 1))]
 
-    def change(pairs):
-        without, found = map(statistics.median, zip(*pairs))
+
+def report_change(name, rounds):
+    """A round has the latencies of a turn without the mirror's trouble, and of a turn with it.
+
+    The host of a virtual machine stops a core now and then, and one such stop sets the p99 of a whole turn. So the
+    figure is the median of the p99 of all half seconds. Rounds drawn at random give its interval.
+    """
+
+    def change(rounds):
+        without, found = (statistics.median(itertools.chain(*turns)) for turns in zip(*rounds))
         return 100 * (found / without - 1), found, without
 
-    drawn = sorted(change(random.choices(pairs, k=len(pairs)))[0] for _ in range(2000))
-    percent, found, without = change(pairs)
-    print(f"latency: the source {name}: p99 {found:.2f} ms, without {without:.2f} ms: {percent:+.0f} % "
-          f"(95 % interval: {drawn[50]:+.0f} to {drawn[-50]:+.0f}; goal: 10)")
+    def halves(turn):
+        return [p99(turn[first:first + RATE // 2]) for first in range(0, len(turn) - RATE // 4, RATE // 2)]
+
+    by_halves = [tuple(map(halves, turns)) for turns in rounds]
+    drawn = sorted(change(random.choices(by_halves, k=len(rounds)))[0] for _ in range(2000))
+    percent, found, without = change(by_halves)
+    all_without, all_found = (p99(list(itertools.chain(*turns))) for turns in zip(*rounds))
+    print(f"{name}: p99 {found:.2f} ms, without {without:.2f} ms: {percent:+.0f} % "
+          f"(95 % interval: {drawn[50]:+.0f} to {drawn[-50]:+.0f}; goal: 10); "
+          f"p99 of all records together {all_found:.2f} ms, without {all_without:.2f} ms")
 
 
-def latency(stack):
+def latencies_in_turns(address, seconds, *conditions):
+    """One producer and one consumer run while the conditions take turns. Returns the latencies by round and turn."""
+    rounds, settling, spans = sized(options.rounds, 1), 0.25, []
+    whole = math.ceil(rounds * len(conditions) * (seconds + settling)) + 3
+    with tempfile.NamedTemporaryFile("r", dir=options.work) as file:
+        load = f"e2e -b {address} -t local -r {RATE} -d {whole} -w 1 -s 1000 -P acks=all -P linger.ms=0 -o {file.name}"
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            clients = pool.submit(bench.run_json, [bench.rkperf(), *load.split()], whole + 60)
+            time.sleep(3)
+            end = time.monotonic()
+            for condition in conditions * rounds:
+                with condition():
+                    end += settling + seconds
+                    time.sleep(max(0, end - time.monotonic()))
+                    spans.append((end - seconds, end))
+            assert clients.result()["measured"] >= clients.result()["expected"], clients.result()
+        samples = sorted((int(sent) / 1e9, int(took) / 1e6) for sent, took in map(str.split, file))
+    turns = [samples[bisect.bisect(samples, (begin,)):bisect.bisect(samples, (end,))] for begin, end in spans]
+    turns = [[took for _, took in turn] for turn in turns]
+    return [turns[first:first + len(conditions)] for first in range(0, len(turns), len(conditions))]
+
+
+def mirror_beside_local_topic(stack):
     source, here = Cluster(stack, 0), Cluster(stack, 1, brokers=3)
     bench.fresh_topic(here.address, "local", 3, 3)
     bench.fresh_topic(source.address, "flood", 3, 1)
     here.mirror("flood", source.address, "--wait")
+    return source, here
+
+
+def hung(stack):
+    source, here = mirror_beside_local_topic(stack)
+
+    @contextlib.contextmanager
+    def stopped():
+        source.signal(signal.SIGSTOP)
+        yield
+        source.signal(signal.SIGCONT)
+
+    rounds = latencies_in_turns(here.address, sized(3, 1), contextlib.nullcontext, stopped)
+    report_change("hung: the source hangs", rounds)
+
+
+def flood(stack):
+    """The source shares this machine. So the flood is compared with the same writes and reads of a topic that nobody
+    mirrors. All work of the copy counts against the mirror, also the replication of the flood to three brokers.
+
+    A third turn adds only what no copy can avoid: it writes the bytes to three files.
+    """
+    source, here = mirror_beside_local_topic(stack)
+    bench.fresh_topic(source.address, "unmirrored", 3, 1)
     batch = kprobe.record_batch([os.urandom(RECORD_BYTES)] * 5)
-    stolen_ms = []
+    bare_files = [stack.enter_context(tempfile.TemporaryFile(buffering=0, dir=options.work)) for _ in range(3)]
 
-    def p99():
-        load = f"e2e -b {here.address} -t local -r 1000 -d {sized(3, 1)} -w 1 -s 1000 -P acks=all -P linger.ms=0"
-        _, before = bench.machine()
-        found = bench.run_json([bench.rkperf(), *load.split()])["lat_ms"]["p99"]
-        stolen_ms.append(round(1000 * (bench.machine()[1] - before)))
-        return found
-
-    def flood(topic, ended):
+    def write(topic, files, ended):
         with kprobe.first_up(source.address, 30) as connection:
             due = time.monotonic()
             while not ended.wait(max(0, due - time.monotonic())):
@@ -177,36 +236,25 @@ def latency(stack):
                 assert not error, f"the source refused the flood with error {error}"
                 if topic == "unmirrored":
                     fetch_and_drop(connection, topic, partition, offset)
+                for file in files:
+                    file.write(batch)
                 due += len(batch) / (options.flood_mb * 10**6)
 
-    def p99_beside_flood(topic):
+    @contextlib.contextmanager
+    def flooded(topic, files=()):
         ended = threading.Event()
-        writer = threading.Thread(target=flood, args=(topic, ended), daemon=True)
+        writer = threading.Thread(target=write, args=(topic, files, ended), daemon=True)
         writer.start()
-        found = p99()
+        yield
         assert writer.is_alive(), "the flood has ended early"
         ended.set()
         writer.join()
-        return found
 
-    # The source shares this machine. So the flood is compared with the same writes and reads of a topic that nobody
-    # mirrors. All work of the copy counts against the mirror, also the replication of the flood to three brokers.
-    bench.fresh_topic(source.address, "unmirrored", 3, 1)
-    # The floods come last, because the kernel still writes their bytes afterwards.
-    rounds = []
-    for _ in range(sized(options.rounds, 1)):
-        here.kagami("mirror", "add", "--mirror", "flood", "--topic", "flood", "--wait")
-        quiet = p99()
-        source.signal(signal.SIGSTOP)
-        rounds.append((quiet, p99()))
-        source.signal(signal.SIGCONT)
-    rounds = [(*calm, p99_beside_flood("unmirrored"), p99_beside_flood("flood")) for calm in rounds]
-    report_change("hangs", [each[:2] for each in rounds])
-    report_change(f"sends {options.flood_mb} MB/s", [each[2:] for each in rounds])
-    print(f"latency: each round (quiet, hung, not mirrored, mirrored): {rounds}")
-    calm, loaded = stolen_ms[:2 * len(rounds)], stolen_ms[2 * len(rounds):]
-    withheld = list(zip(calm[::2], calm[1::2], loaded[::2], loaded[1::2]))
-    print(f"latency: CPU time that the host withheld meanwhile, ms: {withheld}")
+    turns = (lambda: flooded("unmirrored"), lambda: flooded("flood"), lambda: flooded("unmirrored", bare_files))
+    rounds = latencies_in_turns(here.address, sized(2, 1), *turns)
+    assert all(row["lag"] is not None and row["lag"] < 100 for row in here.described("flood")), "the mirror fell behind"
+    report_change(f"flood: the mirror copies {options.flood_mb} MB/s", [(alone, copied) for alone, copied, _ in rounds])
+    report_change("flood: no mirror, but three bare files", [(alone, bare) for alone, _, bare in rounds])
 
 
 def reflect(tun, one_way_seconds=0.05, loss=0.01, bytes_per_second=5e6, longest_queue_seconds=0.1):
@@ -311,13 +359,13 @@ def lossy(stack):
             print(f"lossy: fetchers: {fetchers}: {with_spread(*rates)}, {share:.1f} % of TCP (goal: 100)")
 
 
-PARTS = {part.__name__: part for part in (idle, memory, latency, lossy)}
+PARTS = {part.__name__: part for part in (idle, memory, hung, flood, lossy)}
 parser = argparse.ArgumentParser(prog="neighbours.sh")
 parser.add_argument("--smoke", action="store_true")
 parser.add_argument("--work", default=tempfile.gettempdir())
 parser.add_argument("--port-base", type=int, default=23600)
 parser.add_argument("--flood-mb", type=int, default=30, help="megabytes a second that the flooding source sends")
-parser.add_argument("--rounds", type=int, default=5, help="of each latency (%(default)s)")
+parser.add_argument("--rounds", type=int, default=30, help="of each latency (%(default)s)")
 parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
 parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
 options = parser.parse_args()

@@ -3,7 +3,8 @@
 #
 #   idle      CPU of 10,000 idle mirrored partitions, here and at the source
 #   memory    resident memory for ten sources with 1,000 partitions each
-#   latency   p99 from producer to consumer of a replicated topic, while a source hangs and while it floods
+#   hung      p99 from producer to consumer of a replicated topic, while a source hangs
+#   flood     the same while a source floods
 #   lossy     a mirror beside plain TCP on one link with 100 ms round trip and 1 % loss in each direction;
 #             needs `unshare`, `ip` and /dev/net/tun
 #
