@@ -66,6 +66,10 @@ impl CutCheckpoint {
 
     /// The replica is gone. If a replica comes back under the same id, it has applied no cut.
     pub fn forget(&mut self, id: TopicIdPartition) -> Result<(), LogError> {
+        // Each new log comes here, and must not cost a copy of the whole map.
+        if !self.applied.contains_key(&id) {
+            return Ok(());
+        }
         let mut changed = self.applied.clone();
         changed.remove(&id);
         self.replace(changed)

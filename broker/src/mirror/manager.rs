@@ -310,7 +310,8 @@ struct ManagerTask {
     queue: mpsc::UnboundedReceiver<Message>,
     messages: mpsc::UnboundedSender<Message>,
     image: Arc<MetadataImage>,
-    machines: HashMap<TopicIdPartition, Entry>,
+    /// An entry is large, and the table has up to twice as many places as entries.
+    machines: HashMap<TopicIdPartition, Box<Entry>>,
     /// When which machine wants to be woken, by the steady clock.
     timers: Timers<TopicIdPartition>,
     batches: Batches,
@@ -436,7 +437,7 @@ impl ManagerTask {
         let (machine, effects) = MirrorPartition::lead(id, facts, self.moment());
         self.view.set(id, machine.facts(), machine.shown(), &lag);
         self.reports.changed(id);
-        self.machines.insert(id, Entry { machine: Some(machine), lag, watcher: None });
+        self.machines.insert(id, Box::new(Entry { machine: Some(machine), lag, watcher: None }));
         self.run_effects(id, effects);
     }
 

@@ -35,7 +35,7 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(acls: &Acls, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(acls: &Acls, out: &mut impl Extend<MetadataRecord>) {
     out.extend(
         acls.iter().map(|(acl, origin)| MetadataRecord::Acl { acl: acl.clone(), origin: origin.clone() }),
     );

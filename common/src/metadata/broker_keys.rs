@@ -43,7 +43,7 @@ impl BrokerKeys {
         }
     }
 
-    pub(super) fn restate(&self, out: &mut Vec<MetadataRecord>) {
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
         for (&broker_id, keys) in &self.0 {
             for (list, barred) in [(&keys.in_use, false), (&keys.barred, true)] {
                 out.extend(list.iter().map(|&key| MetadataRecord::BrokerKey { broker_id, key, barred }));

@@ -134,7 +134,7 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(brokers: &Brokers, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(brokers: &Brokers, out: &mut impl Extend<MetadataRecord>) {
     out.extend(brokers.iter().map(|(broker_id, registration)| MetadataRecord::BrokerSnapshot {
         broker_id: *broker_id,
         registration: (**registration).clone(),

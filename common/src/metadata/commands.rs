@@ -186,7 +186,7 @@ impl Commands {
         }
     }
 
-    pub(super) fn restate(&self, out: &mut Vec<MetadataRecord>) {
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
         out.extend(self.iter().map(|command| MetadataRecord::MirrorCommand { command: command.clone() }));
     }
 }

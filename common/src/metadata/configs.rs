@@ -113,7 +113,7 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(configs: &Configs, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(configs: &Configs, out: &mut impl Extend<MetadataRecord>) {
     out.extend(configs.iter().map(|(resource, configs)| MetadataRecord::ConfigSnapshot {
         resource: resource.clone(),
         configs: (**configs).clone(),

@@ -100,7 +100,7 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(features: &FeatureLevels, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(features: &FeatureLevels, out: &mut impl Extend<MetadataRecord>) {
     let records = features.iter();
     out.extend(
         records.map(|(name, level)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level }),

@@ -106,7 +106,7 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(fences: &Fences, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(fences: &Fences, out: &mut impl Extend<MetadataRecord>) {
     out.extend(
         fences.iter().map(|(id, fence)| MetadataRecord::Fence { topic_id: *id, fence: Some(fence.clone()) }),
     );

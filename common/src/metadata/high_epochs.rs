@@ -32,7 +32,7 @@ impl HighEpochs {
         self.by_id.remove(&lowest)
     }
 
-    pub(super) fn restate(&self, out: &mut Vec<MetadataRecord>) {
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
         let kept = self.lowest_first.iter().copied();
         out.extend(kept.map(|(leader_epoch, topic_id)| MetadataRecord::HighEpoch { topic_id, leader_epoch }));
     }

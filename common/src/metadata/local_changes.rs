@@ -80,7 +80,7 @@ fn deleted_topics(
     after: &MetadataImage,
 ) -> Vec<Arc<TopicImage>> {
     if !delta.everything {
-        // The delta has a topic as it was at its deletion. A replica may have left this broker earlier in the same delta.
+        // The delta has a topic as it was at its deletion. A replica may have left this broker earlier in that delta.
         let known = |gone: &Arc<TopicImage>| {
             before.topic_by_id(gone.id).filter(|topic| topic.created_at == gone.created_at).cloned()
         };

@@ -99,7 +99,7 @@ impl DeletedTopics {
         }
     }
 
-    pub(super) fn restate(&self, out: &mut Vec<MetadataRecord>) {
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
         out.extend(self.oldest_first.iter().map(|id| MetadataRecord::DeletedTopic { topic_id: *id }));
     }
 }

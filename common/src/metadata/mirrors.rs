@@ -172,6 +172,8 @@ impl PartitionMirror {
             CutKind::Stopping => self.stopping_cut = Some(cut.clone()),
             CutKind::Loss | CutKind::Source => {}
         }
+        // Most partitions have one cut, and `push` alone would make room for four.
+        self.cuts.reserve_exact(1);
         self.cuts.push(cut);
     }
 
@@ -439,12 +441,12 @@ pub(super) fn restate(
     mirrors: &Mirrors,
     pending: &PendingMirrorTopics,
     topics: &TopicsImage,
-    out: &mut Vec<MetadataRecord>,
+    out: &mut impl Extend<MetadataRecord>,
 ) {
     for mirror in mirrors.values() {
         let MirrorImage { name, created_at, source_cluster_id, mode } = (**mirror).clone();
         let mirror = CreatedMirror { name: name.clone(), created_at, source_cluster_id };
-        out.push(MetadataRecord::MirrorSnapshot { mirror });
+        out.extend([MetadataRecord::MirrorSnapshot { mirror }]);
         out.extend((mode != MirrorMode::default()).then_some(MetadataRecord::MirrorMode { name, mode }));
     }
     out.extend(pending.iter().map(|(topic, mirror)| MetadataRecord::PendingMirrorTopic {

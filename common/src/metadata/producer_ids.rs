@@ -11,6 +11,6 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(next: Option<ProducerId>, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(next: Option<ProducerId>, out: &mut impl Extend<MetadataRecord>) {
     out.extend(next.map(|next_producer_id| MetadataRecord::NextProducerId { next_producer_id }));
 }

@@ -153,7 +153,7 @@ impl MetadataImage {
     }
 }
 
-pub(super) fn restate(quotas: &QuotaLimits, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(quotas: &QuotaLimits, out: &mut impl Extend<MetadataRecord>) {
     for (entity, limits) in quotas {
         out.extend(limits.iter().map(|(quota, per_second)| MetadataRecord::ClientQuota {
             entity: entity.clone(),

@@ -109,7 +109,7 @@ impl ScramUsers {
     }
 }
 
-pub fn restate(users: &ScramUsers, out: &mut Vec<MetadataRecord>) {
+pub fn restate(users: &ScramUsers, out: &mut impl Extend<MetadataRecord>) {
     out.extend(users.decoy_key.map(|key| MetadataRecord::ScramDecoyKey { key }));
     out.extend(users.iter().map(|(hash, user, credential)| MetadataRecord::ScramUser {
         user: user.clone(),

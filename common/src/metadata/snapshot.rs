@@ -27,26 +27,36 @@ fields!(Header { offset, term, lineage, records });
 
 /// The image as bytes, for programs that know the cluster's level.
 pub fn write(image: &MetadataImage) -> Vec<u8> {
-    let records = restate(image);
-    let header = Header {
-        offset: image.offset,
-        term: image.term,
-        lineage: image.lineage.clone(),
-        records: records.len() as u64,
-    };
-    let mut out = Writer::new(image.metadata_level());
-    put_frame(&mut out, |out| out.field(&header));
-    for chunk in records.chunks(RECORDS_PER_FRAME) {
-        put_frame(&mut out, |out| chunk.iter().for_each(|record| record.put(out)));
+    let mut frames = Writer::new(image.metadata_level());
+    let (mut waiting, mut records) = (Vec::new(), 0_u64);
+    restate(image, |record| {
+        records += 1;
+        waiting.push(record);
+        if waiting.len() == RECORDS_PER_FRAME {
+            put_records(&mut frames, &mut waiting);
+        }
+    });
+    if !waiting.is_empty() {
+        put_records(&mut frames, &mut waiting);
     }
+    let header = Header { offset: image.offset, term: image.term, lineage: image.lineage.clone(), records };
+    let mut head = Writer::new(image.metadata_level());
+    put_frame(&mut head, |out| out.field(&header));
     // What the image holds was allowed when it was committed.
-    out.into_bytes()
+    let mut bytes = frames.into_bytes();
+    bytes.splice(..0, head.into_bytes());
+    bytes
+}
+
+/// Moves the records into one frame.
+fn put_records(out: &mut Writer, records: &mut Vec<MetadataRecord>) {
+    put_frame(out, |out| records.drain(..).for_each(|record| record.put(out)));
 }
 
 /// Whether a program that knows only this level of `kagami.metadata.version` can read the image.
 pub fn fits_level(image: &MetadataImage, level: i16) -> bool {
     let mut out = Writer::new(level);
-    restate(image).iter().for_each(|record| record.put(&mut out));
+    restate(image, |record| record.put(&mut out));
     out.allowed().is_ok()
 }
 
@@ -102,8 +112,17 @@ impl MetadataImage {
     }
 }
 
+/// Hands each record to a function. A list of all records would take almost as much memory as the image.
+struct Each<F>(F);
+
+impl<F: FnMut(MetadataRecord)> Extend<MetadataRecord> for Each<F> {
+    fn extend<I: IntoIterator<Item = MetadataRecord>>(&mut self, records: I) {
+        records.into_iter().for_each(&mut self.0);
+    }
+}
+
 /// The records that give this image, in an order that does not depend on how it came about.
-fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
+fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     let MetadataImage {
         offset: _,
         term: _,
@@ -124,7 +143,7 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
         deleted_topics,
         next_producer_id,
     } = image;
-    let mut out = Vec::new();
+    let mut out = Each(take);
     out.extend(cluster_id.clone().map(|cluster_id| MetadataRecord::Cluster { cluster_id }));
     features::restate(features, &mut out);
     brokers::restate(brokers, &mut out);
@@ -139,5 +158,4 @@ fn restate(image: &MetadataImage) -> Vec<MetadataRecord> {
     deleted_topics.restate(&mut out);
     fences::restate(fences, &mut out);
     producer_ids::restate(*next_producer_id, &mut out);
-    out
 }

@@ -273,6 +273,16 @@ fn counterexample_21_partitions_added_to_a_released_topic_are_born_released() {
     assert!(topic.is_writable(1) && topic.is_writable(2));
 }
 
+/// One of these sizes fills the last frame exactly.
+#[test]
+fn a_snapshot_of_several_frames_gives_the_same_image() {
+    for partitions in 1_021..=1_024 {
+        let mut image = MetadataImage::default();
+        create(&mut image, 1, partitions);
+        assert_eq!(snapshot::read(&snapshot::write(&image)).unwrap(), image);
+    }
+}
+
 /// Of deleted topics only the highest epochs are kept.
 #[test]
 fn topics_that_come_and_go_leave_nothing() {

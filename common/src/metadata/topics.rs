@@ -292,12 +292,12 @@ impl MetadataImage {
 }
 
 /// Mirror facts of the topics are restated by `mirrors.rs`, after this.
-pub(super) fn restate(topics: &TopicsImage, out: &mut Vec<MetadataRecord>) {
+pub(super) fn restate(topics: &TopicsImage, out: &mut impl Extend<MetadataRecord>) {
     let TopicsImage { by_id, by_name, deleted_epochs, high_epochs } = topics;
     for topic in by_name.values().filter_map(|id| by_id.get(id)) {
         let TopicImage { id: topic_id, name, created_at, partitions, mirror: _ } = &**topic;
         let (topic_id, name, created_at) = (*topic_id, name.clone(), *created_at);
-        out.push(MetadataRecord::TopicSnapshot { topic_id, name, created_at });
+        out.extend([MetadataRecord::TopicSnapshot { topic_id, name, created_at }]);
         out.extend((0..).zip(partitions).map(|(partition, image)| {
             let PartitionImage { registration, mirror: _ } = &**image;
             MetadataRecord::Partition { topic_id, partition, registration: registration.clone() }

@@ -443,6 +443,9 @@ impl Writer {
                 waiting.lines.iter().for_each(narrate::Line::log);
                 (waiting.reply)(Ok(waiting.offset));
             }
+            if let Some(draft) = &mut self.draft {
+                draft.share(&self.listener.image());
+            }
             return;
         }
         for waiting in replies {

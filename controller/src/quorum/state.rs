@@ -45,10 +45,22 @@ impl Draft {
     pub fn replay(&mut self, batch: &MetadataBatch) -> Result<(), ApplyError> {
         self.image.apply(batch, &mut MetadataDelta::default())
     }
+
+    /// If all batches of the draft are committed, the two images are equal. Then the draft takes the committed image,
+    /// so that the controller does not keep each partition twice.
+    pub fn share(&mut self, committed: &MetadataImage) {
+        if (self.image.offset, self.image.term) == (committed.offset, committed.term) {
+            self.image = committed.clone();
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use common::ids::BrokerId;
+
     use super::*;
     use crate::control::testing::*;
 
@@ -67,6 +79,19 @@ mod tests {
         let mut other = committed;
         assert!(other.apply(&two, &mut MetadataDelta::default()).is_err());
         assert_eq!(other.offset, MetadataOffset(2));
+    }
+
+    #[test]
+    fn the_draft_shares_the_committed_image_only_if_nothing_is_in_flight() {
+        let mut committed = MetadataImage::default();
+        let mut draft = Draft::new(Term(1), committed.clone());
+        let batch = draft.batch(vec![register(1, None)], 0);
+        draft.replay(&batch).unwrap();
+        draft.share(&committed);
+        assert_eq!(draft.offset(), batch.offset);
+        committed.apply(&batch, &mut MetadataDelta::default()).unwrap();
+        draft.share(&committed);
+        assert!(Arc::ptr_eq(&draft.image().brokers[&BrokerId(1)], &committed.brokers[&BrokerId(1)]));
     }
 
     #[test]
