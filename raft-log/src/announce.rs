@@ -9,10 +9,11 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use protocol::proto::raft as wire;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::VoterId;
 use crate::contact::Contact;
+use crate::identity::PATIENCE;
 use crate::leadership::elect_if_alone;
 use crate::membership::Changer;
 use crate::network::admission::{Admission, NOT_FOUND};
@@ -39,6 +40,8 @@ pub(crate) struct Announcer {
     pub silence: Duration,
     /// The last reason in the log why no leader accepts this controller.
     pub told: Mutex<String>,
+    /// When the original of this copy last answered.
+    pub original_seen: Mutex<Option<Instant>>,
 }
 
 impl Announcer {
@@ -79,13 +82,17 @@ impl Announcer {
         let is_copy = match self.changer.address_of(self.me) {
             Some(recorded) if recorded != self.address => {
                 let found = self.peers.probe(&recorded, probe::TIMEOUT / 2).await;
-                found.is_ok_and(|found| {
+                let lives = found.is_ok_and(|found| {
                     found.voter == self.me && found.incarnation != self.peers.me().incarnation
-                })
+                });
+                let mut seen = self.original_seen.lock();
+                *seen = lives.then(Instant::now).or(*seen);
+                // An original that does not answer may be restarting, or slow.
+                seen.is_some_and(|at| at.elapsed() < PATIENCE)
             }
             _ => false,
         };
-        self.peers.set_copy(is_copy);
+        self.peers.settle_copy(is_copy);
         self.raft.runtime_config().elect(!is_copy);
     }
 

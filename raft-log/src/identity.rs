@@ -77,6 +77,11 @@ impl Processes {
         }
     }
 
+    /// The accepted process of that voter, and when that process called last.
+    pub fn last_caller(&self, voter: VoterId) -> Option<(Incarnation, Duration)> {
+        self.known.get(&voter).copied()
+    }
+
     /// `answered`: the processes that answered as this voter, the address that counts most first. `heard`: the process
     /// that has answered calls from here last, and when.
     pub fn decide(

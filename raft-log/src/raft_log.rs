@@ -99,7 +99,18 @@ impl RaftLog {
         self.inner.incarnation.0
     }
 
-    /// The number of the process that answers as that controller. `None`: it has not answered for a while.
+    /// Whether this process runs on a copy of a directory, and the original lives. `None`: the process has just
+    /// started, and has not looked for an original yet.
+    pub fn is_copy(&self) -> Option<bool> {
+        self.inner.peers.copy_verdict()
+    }
+
+    /// Whether a quorum has accepted this process: a leader has called it since its start, or a majority follows it.
+    pub fn is_accepted(&self) -> bool {
+        !self.inner.peers.is_copy() && (self.inner.contact.within(Duration::MAX) || self.has_contact())
+    }
+
+    /// The number of the process that runs as that controller. `None`: no such process was heard for a while.
     pub fn incarnation_of(&self, voter: VoterId) -> Option<u64> {
         if voter == self.inner.me {
             return Some(self.incarnation());

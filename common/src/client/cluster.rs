@@ -242,8 +242,7 @@ impl Cluster {
             let reason = match self.try_call(&address, request.clone()).await {
                 Ok(response) => match first_error(&response) {
                     Some((code, _)) if is_elsewhere(code) => {
-                        self.look_elsewhere().await;
-                        elsewhere(&address, code)
+                        self.look_elsewhere().await.unwrap_or_else(|| elsewhere(&address, code))
                     }
                     _ => return Ok(response),
                 },
@@ -362,20 +361,25 @@ impl Cluster {
     }
 
     /// The active controller need not be among the given addresses: each controller knows them all. Brokers forward
-    /// what they are asked.
-    async fn look_elsewhere(&mut self) {
+    /// what they are asked. Returns the reason of a controller that refuses to name the others, as a copy does.
+    async fn look_elsewhere(&mut self) -> Option<String> {
+        let mut refusal = None;
         if self.kind == NodeKind::Controller {
             let request = DescribeClusterRequest::default().with_endpoint_type(ENDPOINT_TYPE_CONTROLLER);
             let address = self.address();
-            if let Ok(Response::DescribeCluster(response)) = self.try_call(&address, request.into()).await
-                && let Some(active) = learn(&mut self.addresses, &response)
-            {
-                self.connection = None;
-                self.next_address = active;
-                return;
+            if let Ok(Response::DescribeCluster(response)) = self.try_call(&address, request.into()).await {
+                if is_elsewhere(response.error_code) {
+                    refusal =
+                        response.error_message.as_deref().map(|message| format!("{address}: {message}"));
+                } else if let Some(active) = learn(&mut self.addresses, &response) {
+                    self.connection = None;
+                    self.next_address = active;
+                    return None;
+                }
             }
         }
         self.move_on();
+        refusal
     }
 
     fn move_on(&mut self) {

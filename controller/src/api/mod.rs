@@ -81,9 +81,16 @@ impl ApiContext {
             .collect()
     }
 
-    /// Where the controllers listen for Kafka's protocol, as far as it is known.
+    /// The membership of a copy has the addresses of the original cluster. A client or a broker that followed them
+    /// would act on the original. A copy cannot always tell that it is a copy, so the quorum's acceptance decides.
+    fn may_name_others(&self) -> bool {
+        self.raft.is_accepted()
+    }
+
+    /// Where the controllers listen for Kafka's protocol, as far as it is known and may be told.
     pub async fn controller_endpoints(&self) -> BTreeMap<i32, Vec<Endpoint>> {
-        let peers = self.peers.ask(&self.members()).await;
+        let members = if self.may_name_others() { self.members() } else { Vec::new() };
+        let peers = self.peers.ask(&members).await;
         let mut endpoints: BTreeMap<i32, Vec<Endpoint>> =
             peers.into_iter().map(|(id, peer)| (id, peer.endpoints)).collect();
         endpoints.insert(self.node.id, self.endpoints.clone());
@@ -108,6 +115,9 @@ impl ApiContext {
         let leader = leader.map_or("-1".to_owned(), |leader| leader.to_string());
         if let Ok(value) = leader.parse() {
             status.metadata_mut().insert(LEADER_KEY, value);
+        }
+        if !self.may_name_others() {
+            return status;
         }
         let voters = self.raft.status().voters.into_iter();
         let voters: Vec<_> = voters

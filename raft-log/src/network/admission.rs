@@ -68,10 +68,13 @@ impl Admission {
         }
     }
 
-    /// The process that answers this one as that voter.
+    /// The process that was last heard as that voter. A leader hears answers. A follower hears only the leader's calls.
     pub fn process_of(&self, voter: VoterId) -> Option<Incarnation> {
-        let answered = self.0.peers.who_answered(voter).filter(|(_, ago)| *ago < PATIENCE);
-        answered.map(|(incarnation, _)| incarnation)
+        let called = self.0.processes.lock().last_caller(voter);
+        let called = called.map(|(incarnation, at)| (incarnation, self.0.begin.elapsed().saturating_sub(at)));
+        let signs = self.0.peers.who_answered(voter).into_iter().chain(called);
+        let newest = signs.min_by_key(|(_, ago)| *ago).filter(|(_, ago)| *ago < PATIENCE);
+        newest.map(|(incarnation, _)| incarnation)
     }
 
     /// A copy of a living controller has no say: with its vote, a copy of the quorum would get a leader.

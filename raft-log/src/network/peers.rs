@@ -38,6 +38,8 @@ pub(crate) struct Peers {
     /// Those of the members that vote.
     voters: Mutex<BTreeSet<VoterId>>,
     is_copy: AtomicBool,
+    /// Until this process has looked for an original, `is_copy` is only a precaution.
+    has_looked: AtomicBool,
     /// When a log line has told of another process with this identity.
     duplicate_told: Mutex<Option<Instant>>,
     message_limit_bytes: usize,
@@ -69,6 +71,7 @@ impl Peers {
             addresses: Mutex::new(Addresses::new(voters)),
             voters: Mutex::default(),
             is_copy: AtomicBool::new(false),
+            has_looked: AtomicBool::new(false),
             duplicate_told: Mutex::default(),
             message_limit_bytes: message_limit_bytes(max_payload_bytes),
             channels: Mutex::default(),
@@ -166,6 +169,19 @@ impl Peers {
 
     pub fn set_copy(&self, is_copy: bool) {
         self.is_copy.store(is_copy, Ordering::Relaxed);
+    }
+
+    /// The result of a look for the original.
+    pub fn settle_copy(&self, is_copy: bool) {
+        self.set_copy(is_copy);
+        self.has_looked.store(true, Ordering::Release);
+    }
+
+    /// As `is_copy`, but `None` while that is only a precaution.
+    pub fn copy_verdict(&self) -> Option<bool> {
+        let has_looked = self.has_looked.load(Ordering::Acquire);
+        let is_copy = self.is_copy();
+        (has_looked || !is_copy).then_some(is_copy)
     }
 }
 

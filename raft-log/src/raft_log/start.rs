@@ -116,6 +116,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
             contact: contact.clone(),
             silence,
             told: Mutex::default(),
+            original_seen: Mutex::default(),
         };
         tasks.push(start("quorum-announcer", Box::pin(announcer.run())));
     }

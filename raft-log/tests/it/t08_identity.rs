@@ -104,14 +104,33 @@ async fn a_clone_of_the_quorum_is_refused_and_the_original_keeps_its_leader() {
     quorum.stop((before.0 + 2) % 3).await;
     quorum.append_all(payloads("d", 3)).await;
     quorum.all_saw(&["a", "b", "c", "d"].map(|prefix| payloads(prefix, 3)).concat()).await;
-    // Nobody refuses the copy of the one that is down: the copies of the living ones must not vote with it.
-    let refused = tokio::time::timeout(Duration::from_secs(3), clone.leader()).await;
+    // After ten seconds, nobody refuses the copy of the original that is down. The other copies must not vote with it.
+    let refused = tokio::time::timeout(Duration::from_secs(13), clone.leader()).await;
     assert!(refused.is_err(), "the clone has a leader while one of the originals is down");
     for voter in clone.running() {
         assert!(voter.recorder.seen().len() <= 3, "a clone was given what came after the copy");
     }
     clone.stop_all().await;
     quorum.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_elects_no_leader_while_the_originals_restart() {
+    let mut quorum = Quorum::started_steady(3).await;
+    quorum.append_all(payloads("a", 3)).await;
+    quorum.stop_all().await;
+    let copies: Vec<TempDir> = quorum.directories.iter().map(|directory| copy(directory.path())).collect();
+    quorum.start_all().await;
+    quorum.leader().await;
+    let mut clone = Quorum::new(3);
+    (clone.ids, clone.directories) = (quorum.ids.clone(), copies);
+    clone.start_all().await;
+    let beside = tokio::time::timeout(Duration::from_secs(2), clone.leader()).await;
+    assert!(beside.is_err(), "the clone has a leader beside the original");
+    quorum.stop_all().await;
+    let meanwhile = tokio::time::timeout(Duration::from_secs(3), clone.leader()).await;
+    assert!(meanwhile.is_err(), "the clone has not waited for the originals");
+    clone.stop_all().await;
 }
 
 /// Offsets and the numbers of terms come again, and the entries are others.

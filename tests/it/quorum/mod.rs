@@ -11,3 +11,4 @@ mod t01_fast_detection;
 mod t02_voters;
 mod t03_no_quorum;
 mod t04_recover;
+mod t05_one_known_controller;

@@ -1,5 +1,5 @@
 //! DescribeCluster on a controller's listener (KIP-919): the controllers, and which one is active. A
-//! client that asks for brokers here (as version 0 does) is told so.
+//! client that asks for brokers here (as version 0 does) is told so. A copy of a living controller names nobody.
 
 use common::security::acl::Resource;
 use common::service::Call;
@@ -27,6 +27,15 @@ pub async fn handle(
             .with_error_message(Some(text(denied.to_string())));
     }
     let refused = match request.endpoint_type {
+        // Clients retry after this code. A controller that has just moved counts as a copy for some seconds.
+        ENDPOINT_TYPE_CONTROLLER if context.raft.is_copy() == Some(true) => Some((
+            ErrorCode::NotController,
+            format!(
+                "this process runs on a copy of controller {}, and has found the original running: stop the copy, \
+                 or make it a cluster of its own with `kagami storage separate`",
+                context.node.id
+            ),
+        )),
         ENDPOINT_TYPE_CONTROLLER => None,
         ENDPOINT_TYPE_BROKER => Some((
             ErrorCode::MismatchedEndpointType,
