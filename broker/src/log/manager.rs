@@ -175,7 +175,7 @@ impl LogManager {
                     "stray log could not be renamed");
             } else {
                 tracing::warn!(topic = %found.topic, partition = found.id.partition, id = %found.id.topic_id,
-                    "log belongs to no topic and is set aside");
+                    "log belongs to no replica of this broker and is set aside");
             }
             strays.push(found);
         }

@@ -91,7 +91,7 @@ impl ReplicaManager {
             is_topic && is_replica
         };
         for stray in self.log_manager.quarantine_strays(&is_live) {
-            warn!(topic = %stray.topic, id = %stray.id, "the directory belongs to no topic here: set aside");
+            warn!(topic = %stray.topic, id = %stray.id, "the topic is gone, or the replica has moved away: set aside");
         }
     }
 

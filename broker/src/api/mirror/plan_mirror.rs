@@ -204,7 +204,7 @@ impl Plan {
         let until = Instant::now() + COUNTING;
         for one in asked {
             let index = one.id.partition;
-            let mut planned = match positions.remove(&one.id) {
+            let planned = match positions.remove(&one.id) {
                 Some(Ok(position)) => {
                     let source = SourceBounds { log_start: position.log_start, log_end: position.log_end };
                     let planned = planned(index, &position, &one.facts);
@@ -216,17 +216,26 @@ impl Plan {
                     unknown(index, ErrorCode::NetworkException, "the source could not be asked".to_owned())
                 }
             };
-            if self.request.include_cuts
-                && planned.records_to_delete > 0
-                && let Some(partition) = self.mirroring.replicas.partition(one.id)
-            {
-                let tail = Tail::behind(&partition.shared_log(), Offset(planned.keeps_up_to));
-                let salvage = self.mirroring.salvage.clone();
-                planned.cut = tokio::task::spawn_blocking(move || salvage.preview(&tail, until)).await.ok();
-            }
+            let planned = self.with_cut(one.id, until, planned).await;
             found.entry(one.id.topic_id).or_default().insert(index, planned);
         }
         found
+    }
+
+    async fn with_cut(
+        &self,
+        id: TopicIdPartition,
+        until: Instant,
+        planned: PlannedPartition,
+    ) -> PlannedPartition {
+        if !self.request.include_cuts || planned.records_to_delete <= 0 {
+            return planned;
+        }
+        let Some(partition) = self.mirroring.replicas.partition(id) else { return gone(id) };
+        let tail = Tail::behind(&partition.shared_log(), Offset(planned.keeps_up_to));
+        let salvage = self.mirroring.salvage.clone();
+        let cut = tokio::task::spawn_blocking(move || salvage.preview(&tail, until)).await.ok();
+        PlannedPartition { cut, ..planned }
     }
 
     /// From the leaders of the other partitions.
@@ -318,6 +327,12 @@ fn unknown(index: i32, code: ErrorCode, why: String) -> PlannedPartition {
         error_message: Some(text(why)),
         ..Default::default()
     }
+}
+
+/// The replica has left this broker while the plan waited. Half a plan would pass for a whole one, so the client must
+/// ask again.
+fn gone(id: TopicIdPartition) -> PlannedPartition {
+    unknown(id.partition, ErrorCode::NotLeaderOrFollower, "its leader has just changed".to_owned())
 }
 
 fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> PlannedPartition {

@@ -9,7 +9,7 @@ use common::metadata::record::ConfigResourceType;
 use protocol::mirror::plan_mirror::PlannedPartition;
 
 use super::configs::SourceConfigs;
-use super::{Plan, source_code, unknown};
+use super::{Plan, gone, source_code, unknown};
 use crate::mirror::manager::{Planned, Positions};
 use crate::mirror::source::comparing::{Compared, Gap};
 use crate::mirror::source::lineage::At;
@@ -45,7 +45,7 @@ impl Plan {
         {
             return planned;
         }
-        let Some(partition) = self.mirroring.replicas.partition(one.id) else { return planned };
+        let Some(partition) = self.mirroring.replicas.partition(one.id) else { return gone(one.id) };
         let (here, was_compacted) = partition.cleaning();
         // If the source does not tell its configs, those that the mirror has copied are the best guess.
         let source = told.of(&one.facts.topic).ok().and_then(policy::of_answer);

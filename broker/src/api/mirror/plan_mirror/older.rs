@@ -8,7 +8,7 @@ use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::PlannedPartition;
 
-use super::{Partitions, Plan, keeps, source_code, unknown};
+use super::{Partitions, Plan, gone, keeps, source_code, unknown};
 use crate::log::LogRange;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::source::lineage::{self, At};
@@ -26,9 +26,8 @@ impl Plan {
     ) -> PlannedPartition {
         let older = planned.older_records;
         let mut retained = None;
-        if older > 0
-            && let Some(partition) = self.mirroring.replicas.partition(id)
-        {
+        if older > 0 {
+            let Some(partition) = self.mirroring.replicas.partition(id) else { return gone(id) };
             let below = local_start.plus(older);
             // The copy will hold as many offsets from there on as the source holds now.
             let end = below.plus(source.log_end.0 - source.log_start.0);
