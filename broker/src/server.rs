@@ -27,7 +27,6 @@ use common::ids::{BrokerEpoch, BrokerId, IncarnationId};
 use common::network::Entrances;
 use common::network::grpc::{Transport, TransportError};
 use common::process::clock::SystemClock;
-use common::process::runtime::SideRuntime;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
 use common::process::telemetry::{Metrics, Status};
@@ -120,7 +119,7 @@ pub struct BrokerServer {
     groups: Arc<GroupCoordinator>,
     transactions: Arc<TransactionCoordinator>,
     share_coordinator: Arc<ShareCoordinator>,
-    _mirror_runtime: SideRuntime,
+    _runtimes: mirroring::Runtimes,
     listeners: TaskGroup,
     control: TaskGroup,
     http: TaskGroup,
@@ -162,11 +161,12 @@ impl BrokerServer {
             entrances.tls(&config.inter_broker_listener_name).cloned(),
             config.security.outgoing.inter_broker_login.clone(),
         );
-        let replicas = start_replicas(&config, &logs.manager, &channel, &between_brokers, &control);
+        let runtimes = mirroring::Runtimes::start().map_err(StartError::Threads)?;
+        let replicas =
+            start_replicas(&config, &logs.manager, &channel, &between_brokers, &control, &runtimes);
         let own_rights = OwnRights::of(&config, entrances.tls(&config.inter_broker_listener_name));
-        let mirror_runtime = mirroring::runtime().map_err(StartError::Threads)?;
         let mirroring = mirroring::start(
-            &mirror_runtime,
+            &runtimes,
             &config,
             &storage.cluster_id,
             &cache,
@@ -321,7 +321,7 @@ impl BrokerServer {
             groups,
             transactions,
             share_coordinator,
-            _mirror_runtime: mirror_runtime,
+            _runtimes: runtimes,
             listeners,
             control,
             http,
@@ -415,6 +415,7 @@ fn start_replicas(
     channel: &Arc<ControllerChannel>,
     security: &Security,
     control: &TaskGroup,
+    runtimes: &mirroring::Runtimes,
 ) -> Arc<ReplicaManager> {
     let fetcher = FetcherConfig {
         broker_id: config.node_id,
@@ -446,6 +447,7 @@ fn start_replicas(
         replica_lag_time_max_ms: config.replica_lag_time_max_ms,
         relaxed_validation: config.produce_validation == common::config::broker::ProduceValidation::Relaxed,
         fetcher,
+        copy_runtime: runtimes.replication.handle().clone(),
         max_fetch_sessions: usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0),
         fetch_session_eviction_ms: FETCH_SESSION_EVICTION_MS,
         checkpoint_interval: Duration::from_millis(

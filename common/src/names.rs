@@ -29,6 +29,9 @@ pub fn follower_client_id(broker: i32) -> String {
     format!("broker-{broker}-fetcher")
 }
 
+/// Ends the client id of a follower's connection that carries mirror partitions.
+pub const COPY_FOLLOWER_SUFFIX: &str = "-of-copies";
+
 /// The client id with which a broker calls coordinators and leaders of its own cluster.
 pub fn peer_client_id(broker: i32) -> String {
     format!("broker-{broker}-coordinator")

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
-use common::names::MAX_TOPIC_NAME_LENGTH;
+use common::names::{COPY_FOLLOWER_SUFFIX, MAX_TOPIC_NAME_LENGTH};
 use common::network::{Chunk, Share};
 use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
@@ -64,6 +64,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
         // would count as that of a replica here.
         let response = FetchResponse::default().with_error_code(ErrorCode::RebootstrapRequired.code());
         return splice(&response, version, call.header.correlation_id, Vec::new());
+    }
+    if is_follower && call.header.client_id.as_deref().is_some_and(|id| id.ends_with(COPY_FOLLOWER_SUFFIX)) {
+        call.session.move_to(replicas.copy_runtime());
     }
     let quotas = &broker.node.quotas;
     if let Some(allowance) = quotas.fetch_allowance(call) {

@@ -53,6 +53,9 @@ impl Log {
         let segment_bytes = u64::from(self.config.segment_bytes);
         let (segment_ms, index_bytes) = (self.roll_after_ms(), self.config.segment_index_bytes);
         let active = self.active_mut();
+        if active.was_cut() {
+            return Ok(true);
+        }
         if active.size_bytes() == 0 {
             // An empty segment that begins too far below what comes is of no use: the relative offset would not fit.
             return Ok(header.last_offset() - active.base_offset() > MAX_RELATIVE

@@ -60,6 +60,9 @@ pub(crate) struct Segment {
     created_ms: i64,
     /// The start has found it, so that a read need not look at the last batch.
     readable_end: Option<ReadableEnd>,
+    /// An answer that is under way may still refer to the bytes that were cut off. So no other batch may take their
+    /// place in this file (rules.md#answers-can-be-overwritten).
+    was_cut: bool,
 }
 
 /// All that an append can change in a segment, as it was before.
@@ -92,6 +95,7 @@ impl Segment {
             first_timestamp_ms: None,
             created_ms: now_ms,
             readable_end: None,
+            was_cut: false,
         }
     }
 
@@ -463,11 +467,16 @@ impl Segment {
         self.file().map(|_| ())
     }
 
+    pub fn was_cut(&self) -> bool {
+        self.was_cut
+    }
+
     /// Drops the batches from `position` on; `end_offset` is the first offset that goes.
     pub fn truncate(&mut self, position: u64, end_offset: i64) -> Result<i64, LogError> {
         let path = self.path(LOG);
         disk::set_length(&*self.file()?, &path, position)?;
         self.size_bytes = position;
+        self.was_cut = true;
         self.readable_end = self.readable_end.filter(|end| end.position < position);
         let relative = (end_offset - self.base_offset).clamp(0, MAX_RELATIVE) as u32;
         let Segment { directory, base_offset, offsets, times, .. } = self;

@@ -9,7 +9,7 @@ use super::partition::{Inner, Partition};
 use super::state::{ReplicaEvent, Role};
 use crate::log::{AppendError, LogError, Unended};
 use crate::replica::fetcher::fetch_state::{
-    DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, truncation_offset,
+    DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, epoch_above, truncation_offset,
 };
 use crate::replica::fetcher::session::PartitionRequest;
 
@@ -48,6 +48,12 @@ impl Partition {
         }
         if inner.state.log_end_offset() != fetched_from {
             return FollowerOutcome::Continue(request(&inner));
+        }
+        if let Some(batch_epoch) = epoch_above(records, under) {
+            // rules.md#answers-can-be-overwritten
+            warn!(partition = %self, %batch_epoch, leader_epoch = %under,
+                "drops an answer of the leader that has a batch of a newer leader epoch");
+            return FollowerOutcome::Pause(request(&inner));
         }
         let local = local_log(&inner);
         let applied = match action(answer, &local) {

@@ -11,6 +11,7 @@ use common::process::clock::Clock;
 use common::process::task::TaskGroup;
 use parking_lot::{Mutex, RwLock};
 use protocol::ErrorCode;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::alter_partition::{IsrQueue, isr_outcome};
@@ -69,6 +70,8 @@ pub struct ReplicaManagerConfig {
     /// `produce.validation=relaxed`
     pub relaxed_validation: bool,
     pub fetcher: FetcherConfig,
+    /// Replicates read-only mirror partitions, at leaders and at followers (rules.md#mirror-runtime).
+    pub copy_runtime: Handle,
     /// `max.incremental.fetch.session.cache.slots`
     pub max_fetch_sessions: usize,
     /// `min.incremental.fetch.session.eviction.ms`
@@ -265,7 +268,13 @@ impl ReplicaManager {
             max_partitions: MAX_SESSION_PARTITIONS,
             eviction_ms: config.fetch_session_eviction_ms,
         };
-        let fetchers = FetcherManager::new(config.fetcher, connector, log_manager.clone(), tasks.clone());
+        let fetchers = FetcherManager::new(
+            config.fetcher,
+            connector,
+            log_manager.clone(),
+            tasks.clone(),
+            config.copy_runtime.clone(),
+        );
         let context = Arc::new(Context {
             local: config.broker_id,
             config,
@@ -291,6 +300,10 @@ impl ReplicaManager {
             unhosted: Mutex::default(),
             leaving: RwLock::default(),
         })
+    }
+
+    pub fn copy_runtime(&self) -> &Handle {
+        &self.context.config.copy_runtime
     }
 
     pub fn broker_id(&self) -> BrokerId {

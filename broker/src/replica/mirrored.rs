@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use common::ids::*;
 use protocol::mirror::describe_drain::PartitionEnd;
-use protocol::record_batch;
 
 use super::error::{MirrorAppendError, PartitionError};
+use super::fetcher::fetch_state::epoch_above;
 use super::partition::{Inner, Partition};
 use super::state::ReplicaEvent;
 use crate::log::{AppendError, AppendInfo, BatchMark, LogConfig, LogError, LogRange, SharedLog};
@@ -73,7 +73,7 @@ impl Partition {
     ) -> Result<AppendInfo, MirrorAppendError> {
         let mut inner = self.lock();
         check_mirror_leader(&inner, under)?;
-        if let Some(batch) = highest_epoch(records).filter(|batch| *batch > under) {
+        if let Some(batch) = epoch_above(records, under) {
             return Err(MirrorAppendError::EpochAboveOwn { batch, own: under });
         }
         let now_ms = self.context.clock.now_ms();
@@ -153,10 +153,4 @@ fn check_mirror_leader(inner: &Inner, under: LeaderEpoch) -> Result<(), MirrorAp
         ) if inner.state.is_leader() => Err(MirrorAppendError::FencedEpoch { asked, current }),
         Err(_) => Err(MirrorAppendError::NotLeader),
     }
-}
-
-/// The newest epoch among the batches, as far as they can be read; the append looks closer.
-fn highest_epoch(records: &[u8]) -> Option<LeaderEpoch> {
-    let batches = record_batch::batches(records).map_while(Result::ok);
-    batches.map(|batch| LeaderEpoch(batch.header.leader_epoch)).max()
 }

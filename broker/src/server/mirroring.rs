@@ -1,4 +1,4 @@
-//! Mirroring on a runtime of its own: a hung or flooding source never slows local replication
+//! Mirroring on runtimes of its own: a hung or flooding source never slows local replication
 //! (rules.md#mirror-runtime).
 
 use std::io;
@@ -22,8 +22,22 @@ use crate::replica::ReplicaManager;
 /// Fetching from a source is I/O and a checksum; two threads take more than one network brings.
 const THREADS: usize = 2;
 
-pub fn runtime() -> io::Result<SideRuntime> {
-    SideRuntime::new("mirror", THREADS)
+pub struct Runtimes {
+    /// Fetches from sources, and manages the mirrors.
+    sources: SideRuntime,
+    /// Takes the copied records from leaders to followers.
+    pub replication: SideRuntime,
+}
+
+impl Runtimes {
+    pub fn start() -> io::Result<Runtimes> {
+        // A standby cluster may replicate nothing but copies.
+        let cores = std::thread::available_parallelism().map_or(THREADS, usize::from);
+        Ok(Runtimes {
+            sources: SideRuntime::new("mirror", THREADS)?,
+            replication: SideRuntime::new("mirror-replica", cores)?,
+        })
+    }
 }
 
 /// Directly in a log directory, the files would lie among the segments, and the next start would refuse that log.
@@ -35,7 +49,7 @@ pub(super) fn salvage_directory(config: &BrokerConfig) -> PathBuf {
 }
 
 pub fn start(
-    runtime: &SideRuntime,
+    runtimes: &Runtimes,
     config: &BrokerConfig,
     cluster_id: &str,
     cache: &Arc<MetadataCache>,
@@ -69,7 +83,7 @@ pub fn start(
     };
     let clock = Arc::new(SystemClock::new());
     Mirroring::start(
-        runtime.handle(),
+        runtimes.sources.handle(),
         manager_config,
         cache.clone(),
         channel.clone(),

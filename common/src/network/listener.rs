@@ -14,6 +14,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::connection::Connection;
@@ -23,6 +24,7 @@ use super::stream::Stream;
 use super::{ConnectionInfo, Entrance, Handler};
 use crate::config::SecurityProtocol;
 use crate::process::descriptors::{self, Caller};
+use crate::process::task::spawn_on;
 use crate::process::telemetry::LineLimit;
 use crate::rate::Bucket;
 use crate::security::tls::{HandshakeError, TlsContext};
@@ -242,8 +244,8 @@ async fn connection<H: Handler>(accepted: Accepted, door: Arc<Door>, handler: Ar
     let context = Arc::new(handler.connected(info));
     let _open = Open::new(&*handler, &context, &door.limits);
     let (limits, shutdown) = (door.limits.clone(), door.shutdown.clone());
-    let mut running = pin!(
-        Connection::new(stream, handler.clone(), context.clone(), limits, shutdown).run().instrument(span)
+    let mut running = Box::pin(
+        Connection::new(stream, handler.clone(), context.clone(), limits, shutdown).run().instrument(span),
     );
     // A login moves on only while its connection runs, so one look after each poll is enough.
     let logged_in = poll_fn(|task| match running.as_mut().poll(task) {
@@ -251,9 +253,19 @@ async fn connection<H: Handler>(accepted: Accepted, door: Arc<Door>, handler: Ar
         Poll::Pending if handler.is_logged_in(&context) => Poll::Ready(true),
         Poll::Pending => Poll::Pending,
     });
-    if door.in_time(place.as_ref(), logged_in).await == Some(true) {
-        drop(place);
-        running.await;
+    if door.in_time(place.as_ref(), logged_in).await != Some(true) {
+        return;
+    }
+    drop(place);
+    let moved = poll_fn(|task| match running.as_mut().poll(task) {
+        Poll::Ready(()) => Poll::Ready(None),
+        Poll::Pending => {
+            handler.moves_to(&context).map_or(Poll::Pending, |runtime| Poll::Ready(Some(runtime)))
+        }
+    });
+    if let Some(runtime) = moved.await {
+        // This task stays the owner, so the connection keeps its slot and ends with its listener.
+        let _ = AbortOnDropHandle::new(spawn_on(&runtime, "connection", running)).await;
     }
 }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::runtime::Handle;
 
 use crate::config::SecurityProtocol;
 
@@ -97,6 +98,11 @@ pub trait Handler: Send + Sync + 'static {
     /// Stays `true` during a renewal of the login.
     fn is_logged_in(&self, _connection: &Self::Connection) -> bool {
         true
+    }
+
+    /// `Some`: the connection runs on that runtime from now on, and does not come back.
+    fn moves_to(&self, _connection: &Self::Connection) -> Option<Handle> {
+        None
     }
 
     /// Whether a request may begin while earlier requests with the same API key have no answer yet.

@@ -14,6 +14,7 @@ use protocol::api::ApiKey;
 use protocol::frame::{MAX_REQUEST_BYTES, peek_request_header};
 use protocol::outcome::{first_error, refuse};
 use protocol::{ErrorCode, Request, Response, encode_response_frame};
+use tokio::runtime::Handle;
 use tracing::{error, info};
 
 use super::login::Login;
@@ -79,6 +80,10 @@ impl<S: Service> Handler for Dispatcher<S> {
 
     fn is_logged_in(&self, client: &Client) -> bool {
         client.login().is_none_or(|login| login.has_user())
+    }
+
+    fn moves_to(&self, client: &Client) -> Option<Handle> {
+        client.session().runtime().cloned()
     }
 
     /// Kafka handles the requests of a connection one after the other, and clients rely on that. Produces keep their

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::ids::BrokerId;
@@ -78,6 +79,7 @@ pub struct Session {
     /// Microseconds after `began`. 0: no quota has ever muted the client.
     muted_until_us: AtomicU64,
     appending: tokio::sync::Mutex<()>,
+    runtime: OnceLock<Handle>,
 }
 
 impl Session {
@@ -91,6 +93,7 @@ impl Session {
             began: Instant::now(),
             muted_until_us: AtomicU64::new(0),
             appending: tokio::sync::Mutex::default(),
+            runtime: OnceLock::new(),
         }
     }
 
@@ -126,6 +129,15 @@ impl Session {
     pub async fn turn_to_append(&self) -> tokio::sync::MutexGuard<'_, ()> {
         // A task that has used up its time would otherwise yield before the request has its place in the queue.
         tokio::task::unconstrained(self.appending.lock()).await
+    }
+
+    /// The connection goes on with the threads of `runtime`. Only the first move counts.
+    pub fn move_to(&self, runtime: &Handle) {
+        self.runtime.get_or_init(|| runtime.clone());
+    }
+
+    pub(super) fn runtime(&self) -> Option<&Handle> {
+        self.runtime.get()
     }
 
     pub fn software(&self) -> Option<&ClientSoftware> {

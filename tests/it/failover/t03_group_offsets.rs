@@ -59,7 +59,7 @@ fn left_alone(told: &Value) -> Value {
     groups.map(|left| json!([left["group"], left["cause"]])).collect()
 }
 
-/// Mirror cases 32 and 33.
+/// Mirror case 32.
 #[tokio::test]
 async fn case_57_58_offsets_follow_a_failover_and_a_failback() -> Result<()> {
     let (mut pair, source, here) = mirrored(1).await?;
@@ -95,6 +95,27 @@ async fn case_57_58_offsets_follow_a_failover_and_a_failback() -> Result<()> {
     pair.source.add("back", TOPIC).await?;
     excluded.becomes(&source, 80).await?;
     READERS.becomes(&source, 95).await
+}
+
+/// Mirror case 33.
+#[tokio::test]
+async fn the_offsets_of_a_stopped_topic_stay_while_the_group_goes_on_at_the_source() -> Result<()> {
+    let (mut pair, source, here) = mirrored(1).await?;
+    let witness = GroupOffset { group: READERS.group, topic: "payments" };
+    pair.source.client.create_topic(witness.topic, 1, 1, &[]).await?;
+    pair.source.write(witness.topic, 0, batch(&values("payment", 10))).await?;
+    pair.mirror(witness.topic, 1).await?;
+    READERS.commit(&source, 70, 0).await?;
+    READERS.becomes(&here, 70).await?;
+
+    pair.here.remove(MIRROR, TOPIC).await?;
+    pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
+    READERS.commit(&source, 75, 0).await?;
+    // The round that copies this later commit of the group could also have copied the commit before it.
+    witness.commit(&source, 5, 0).await?;
+    witness.becomes(&here, 5).await?;
+    assert_eq!(READERS.read(&here).await?, (70, -1));
+    Ok(())
 }
 
 /// Mirror case 31.

@@ -109,11 +109,21 @@ async fn case_37_a_star_holds_all_partitions_and_local_replication_has_other_thr
     for kind in ["leader", "follower"] {
         set(&mut pair.here, BROKER_RESOURCE, "", &format!("{kind}.replication.throttled.rate"), "0").await?;
     }
+    // The rate of one broker opens only the partition that this broker leads.
+    let opened = pair.here.leader("orders", 0).await?;
+    ensure!(pair.here.leader("orders", 1).await? != opened, "broker {opened} leads both partitions");
+    // `set` would read the rate back, perhaps from the other broker.
+    let (code, message) = pair.here.set_config(BROKER_RESOURCE, &opened.to_string(), RATE, "1000000").await?;
+    ensure!(code == ErrorCode::None, "{RATE}: {message:?}");
+    pair.caught_up("orders", 0).await?;
+    pair.source.write("orders", 0, batch(&["free"])).await?;
+    pair.caught_up("orders", 0).await?;
+    let other_is_held = |all: &[Partition]| all.iter().any(|one| one.index == 1 && says(one, RATE));
+    pair.here.await_described(MIRROR, "the other broker's throttle", other_is_held).await?;
+    assert_eq!(pair.here.end("orders", 1).await?, 0, "the other broker copies nothing");
+
     set(&mut pair.here, BROKER_RESOURCE, "", RATE, "1000000").await?;
-    for partition in 0..2 {
-        pair.caught_up("orders", partition).await?;
-    }
-    Ok(())
+    pair.caught_up("orders", 1).await.map(drop)
 }
 
 #[tokio::test]

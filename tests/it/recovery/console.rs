@@ -3,8 +3,10 @@
 use anyhow::{Context, Result};
 use kagami_tests::eventually::eventually;
 use kagami_tests::http::{self, Answer};
+use kagami_tests::json_schema;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::Running;
+use serde_json::Value;
 
 use super::Stage;
 use super::status::steady_stage;
@@ -55,6 +57,16 @@ impl Visitor {
     }
 }
 
+/// The console prints its object when it serves, and no text beside it.
+async fn json_fits_the_schema(stage: &Stage) -> Result<()> {
+    let mut console = stage.sites.spawn("console --cluster berlin --listen 127.0.0.1:0 -o json")?;
+    console.await_text("\n}").await?;
+    let told: Value = serde_json::from_str(&console.output())?;
+    json_schema::check("console", &told);
+    assert!(told["address"].as_str().is_some_and(|url| url.starts_with("http://127.0.0.1:")), "{told}");
+    Ok(())
+}
+
 async fn strangers_change_nothing(stage: &Stage, visitor: &Visitor, token: &str) -> Result<()> {
     let (host, cookie) = (visitor.host.as_str(), visitor.cookie.as_str());
     let right = format!("verb=failover&typed=dr&token={token}");
@@ -93,6 +105,7 @@ async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript(
     assert!(page.contains(r#"<noscript><meta http-equiv="refresh" content="5">"#), "{page}");
     let token = between(&page, r#"name="token" value=""#, "\"")?;
     strangers_change_nothing(&stage, &visitor, token).await?;
+    json_fits_the_schema(&stage).await?;
 
     assert_eq!(visitor.post(&format!("verb=pause&minutes=15&token={token}")).await?, 303);
     visitor.await_page("/", "PAUSED").await?;

@@ -20,6 +20,7 @@ mod p14_memory;
 mod reassignment;
 mod stale_broker_commands;
 mod stale_source_broker;
+mod stalled_follower;
 mod unreplicated;
 
 use anyhow::{Context, Result, bail};
@@ -31,6 +32,7 @@ use protocol::{Request, Response};
 
 /// The last version that names topics.
 const PRODUCE_BY_NAME: i16 = 12;
+const ACKS_ALL: i16 = -1;
 
 /// One batch with acks=all to exactly this broker, even if another broker leads by now.
 async fn produce_at(
@@ -40,10 +42,21 @@ async fn produce_at(
     batch: Bytes,
     timeout_ms: i32,
 ) -> Result<Produced> {
+    produce_with_acks(client, address, topic, batch, ACKS_ALL, timeout_ms).await
+}
+
+async fn produce_with_acks(
+    client: &mut Client,
+    address: &str,
+    topic: &str,
+    batch: Bytes,
+    acks: i16,
+    timeout_ms: i32,
+) -> Result<Produced> {
     let data = PartitionProduceData::default().with_index(0).with_records(Some(batch));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
     let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(timeout_ms).with_topic_data(vec![topic]);
+        ProduceRequest::default().with_acks(acks).with_timeout_ms(timeout_ms).with_topic_data(vec![topic]);
     match client.call_at(address, Request::Produce(request), PRODUCE_BY_NAME).await? {
         Response::Produce(response) => {
             let mut results = response.responses.into_iter().flat_map(|topic| topic.partition_responses);

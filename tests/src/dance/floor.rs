@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
+use protocol::record_batch::batches;
 use tokio::time::sleep;
 
 use super::LIMIT;
@@ -217,9 +218,16 @@ impl Floor {
         eventually("the newest records", LIMIT, || async {
             let mut found = Vec::new();
             for (partition, (topic, index)) in PARTITIONS.into_iter().enumerate() {
-                if ends[partition] > offsets[partition] {
-                    let fetched = self.client(site).fetch(topic, index, offsets[partition], false).await?;
+                let mut offset = offsets[partition];
+                // A fetch reads only one segment.
+                while offset < ends[partition] {
+                    let fetched = self.client(site).fetch(topic, index, offset, false).await?;
                     ensure!(fetched.error_code == 0, "{fetched:?}");
+                    let last = batches(&fetched.records).map_while(Result::ok).last();
+                    offset = last
+                        .with_context(|| format!("{topic}-{index} gives nothing at {offset}"))?
+                        .header
+                        .next_offset();
                     found.extend(records(partition, &fetched.records)?);
                 }
             }

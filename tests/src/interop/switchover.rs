@@ -26,11 +26,15 @@ const LIMIT: Duration = Duration::from_secs(90);
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: TOPIC };
 
 pub async fn cases_22_23_java_producers_move_without_a_restart() -> Result<()> {
-    ensure_below(&there_and_back(1, 2).await?, 5_000)
+    let (pauses, _) = there_and_back(1, 2).await?;
+    ensure_below(&pauses, 5_000)
 }
 
 pub async fn case_22_the_pause_is_below_a_second() -> Result<()> {
-    ensure_below(&there_and_back(3, 6).await?, 1_000)
+    let (pauses, rates) = there_and_back(3, 6).await?;
+    // Each sample lasts one second, so a busy machine can spoil some of them.
+    ensure!(rates.iter().any(|rate| *rate >= 1_900.0), "too little load, in records/s: {rates:.0?}");
+    ensure_below(&pauses, 1_000)
 }
 
 fn ensure_below(pauses: &[u64], limit_ms: u64) -> Result<()> {
@@ -43,8 +47,8 @@ fn spec(brokers: u8) -> ClusterSpec {
     ClusterSpec::new(1, brokers.into()).with("broker.session.timeout.ms", "30000")
 }
 
-/// Gives the pauses in milliseconds.
-async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
+/// Gives the pauses in milliseconds, as the command tells them, and the records a second before each pause.
+async fn there_and_back(brokers: u8, rounds: i64) -> Result<(Vec<u64>, Vec<f64>)> {
     let (sites, paris, berlin) = Box::pin(Sites::start(spec(brokers), spec(brokers))).await?;
     Client::new(&paris.bootstrap()).create_topic(TOPIC, PARTITIONS, brokers.into(), &[]).await?;
     mirror(&sites, PARIS).await?;
@@ -70,6 +74,7 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
     }
 
     let (mut old, mut new, mut pauses) = ((PARIS, &paris), (BERLIN, &berlin), Vec::new());
+    let mut rates = Vec::new();
     for round in 1..=rounds {
         let rate = rate_at(old.1).await?;
         BILLING.commit(&old.1.bootstrap(), round, -1).await?;
@@ -88,6 +93,7 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
             new.0
         ));
         pauses.push(pause_ms);
+        rates.push(rate);
         std::mem::swap(&mut old, &mut new);
     }
     for producer in 0..PRODUCERS {
@@ -96,7 +102,7 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
     // If the old side had acknowledged a record after a hand-over, that record would be missing here.
     note(&format!("{} acknowledged records, each once and in order", java.ask("verify 0", LIMIT).await?));
     sites.run_until(&format!("mirror verify --cluster {}", new.0), |outcome| outcome.code == 0).await?;
-    Ok(pauses)
+    Ok((pauses, rates))
 }
 
 async fn rate_at(cluster: &Cluster) -> Result<f64> {

@@ -46,6 +46,25 @@ fn truncation_takes_batches_epochs_and_producers() {
     }
 }
 
+/// The batches have one size, so in the same file a new batch would lie exactly where the old batch did.
+#[test]
+fn an_answer_that_is_under_way_never_gets_the_batches_that_follow_a_truncation() {
+    for kept in 0..12 {
+        let mut test = TestLog::new(config());
+        for number in 0..12 {
+            test.append(idempotent(4, 0, 3 * number, 3), AppendOrigin::Client, 0).unwrap();
+        }
+        let target = Offset(3 * i64::from(kept));
+        let answer = test.log.read(target, 1, Offset(36), true).unwrap().unwrap();
+        let old = answer.read().unwrap();
+        test.log.truncate_to(target).unwrap();
+        test.append(idempotent(5, 0, 0, 3), AppendOrigin::Client, 0).unwrap();
+        assert!(answer.read().ok().is_none_or(|now| now == old), "{kept} batches were kept");
+        test.crash();
+        assert_eq!(test.log.log_end_offset(), target.plus(3));
+    }
+}
+
 /// Either nothing was begun, or the log is offline until a restart completes the cut.
 #[test]
 fn no_descriptors_for_a_truncation_leave_no_half_cut_log() {

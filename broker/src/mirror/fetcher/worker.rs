@@ -106,6 +106,8 @@ struct Fetching {
     lane: Lane,
     /// The source had more records than it sent.
     is_behind: bool,
+    /// An answer had a batch of a newer epoch than the fetch, and was dropped.
+    was_doubted: bool,
 }
 
 type Parts = Vec<(Arc<FetchSlot>, Offset, Bytes)>;
@@ -167,6 +169,7 @@ impl Worker {
             refusals: 0,
             lane,
             is_behind: false,
+            was_doubted: false,
         };
         self.touched.insert(fetching.slot.id);
         partitions.insert(fetching.slot.id, fetching);

@@ -87,6 +87,12 @@ pub fn truncation_offset(
     target.min(local.log_end_offset)
 }
 
+/// The newest epoch among the batches, if that epoch is above `limit`. The append looks at batches that cannot be read.
+pub fn epoch_above(records: &[u8], limit: LeaderEpoch) -> Option<LeaderEpoch> {
+    let batches = protocol::record_batch::batches(records).map_while(Result::ok);
+    batches.map(|batch| LeaderEpoch(batch.header.leader_epoch)).max().filter(|highest| *highest > limit)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -70,6 +70,8 @@ pub(super) struct Followed {
 
 pub(super) struct Fetcher {
     leader: BrokerId,
+    /// The fetcher is for read-only mirror partitions.
+    is_copy: bool,
     pub(super) context: Arc<FetcherContext>,
     inbox: Arc<Inbox>,
     session: LeaderSession,
@@ -86,9 +88,15 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(super) fn new(leader: BrokerId, context: Arc<FetcherContext>, inbox: Arc<Inbox>) -> Fetcher {
+    pub(super) fn new(
+        leader: BrokerId,
+        is_copy: bool,
+        context: Arc<FetcherContext>,
+        inbox: Arc<Inbox>,
+    ) -> Fetcher {
         Fetcher {
             leader,
+            is_copy,
             context,
             inbox,
             session: LeaderSession::default(),
@@ -260,7 +268,7 @@ impl Fetcher {
     pub(super) async fn endpoint(&mut self) -> Result<&mut dyn LeaderEndpoint, EndpointError> {
         if self.endpoint.is_none() {
             let address = self.context.address(self.leader).ok_or(EndpointError::NoAddress)?;
-            self.endpoint = Some(self.context.connector.connect(self.leader, address).await?);
+            self.endpoint = Some(self.context.connector.connect(self.leader, address, self.is_copy).await?);
         }
         match &mut self.endpoint {
             Some(endpoint) => Ok(&mut **endpoint),

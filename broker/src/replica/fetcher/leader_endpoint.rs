@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::*;
+use common::names::COPY_FOLLOWER_SUFFIX;
 use futures::future::BoxFuture;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use protocol::messages::{BrokerId as WireBrokerId, FetchRequest, FetchResponse};
@@ -85,11 +86,13 @@ pub trait LeaderEndpoint: Send {
 }
 
 pub trait LeaderConnector: Send + Sync + 'static {
-    /// Connects to the broker at `address`, its `host:port` on the inter-broker listener.
+    /// Connects to the broker at `address`, its `host:port` on the inter-broker listener. With `is_copy`, the
+    /// leader learns that the connection carries mirror partitions.
     fn connect(
         &self,
         leader: BrokerId,
         address: String,
+        is_copy: bool,
     ) -> BoxFuture<'static, Result<Box<dyn LeaderEndpoint>, EndpointError>>;
 }
 
@@ -108,8 +111,12 @@ impl LeaderConnector for BrokerConnector {
         &self,
         leader: BrokerId,
         address: String,
+        is_copy: bool,
     ) -> BoxFuture<'static, Result<Box<dyn LeaderEndpoint>, EndpointError>> {
-        let dialer = self.dialer.clone();
+        let mut dialer = self.dialer.clone();
+        if is_copy {
+            dialer.client_id = format!("{}{COPY_FOLLOWER_SUFFIX}", dialer.client_id).into();
+        }
         let node = NodeIdentity { cluster_id: self.cluster_id.clone(), node_id: leader.0 };
         Box::pin(async move {
             let timeout = dialer.timeouts.request;

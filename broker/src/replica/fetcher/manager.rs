@@ -1,5 +1,5 @@
 //! Desired and running fetchers: one task for each (leader, fetcher id) that has partitions. Read-only mirror
-//! partitions have fetchers of their own, so that a source's flood never stands before local records in an answer.
+//! partitions have fetchers and threads of their own, so that local records never wait behind a source's flood.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,6 +10,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::process::task::TaskGroup;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 use super::fetcher::{Command, Fetcher, Inbox};
 use super::leader_endpoint::{FollowerIdentity, LeaderConnector};
@@ -90,6 +91,7 @@ pub struct FetchAssignment {
 pub struct FetcherManager {
     context: Arc<FetcherContext>,
     tasks: TaskGroup,
+    copy_runtime: Handle,
     state: Mutex<State>,
 }
 
@@ -99,11 +101,13 @@ impl FetcherManager {
         connector: Arc<dyn LeaderConnector>,
         log_manager: Arc<LogManager>,
         tasks: TaskGroup,
+        copy_runtime: Handle,
     ) -> FetcherManager {
         let image = ArcSwap::from_pointee(MetadataImage::default());
         FetcherManager {
             context: Arc::new(FetcherContext { config, connector, log_manager, image }),
             tasks,
+            copy_runtime,
             state: Mutex::new(State::default()),
         }
     }
@@ -162,9 +166,10 @@ impl FetcherManager {
 
     fn start(&self, key: FetcherKey) -> Running {
         let inbox = Arc::new(Inbox::new(self.tasks.shutdown_token().child_token()));
-        let fetcher = Fetcher::new(key.leader, self.context.clone(), inbox.clone());
+        let fetcher = Fetcher::new(key.leader, key.is_copy, self.context.clone(), inbox.clone());
         let kind = if key.is_copy { "-mirror" } else { "" };
         let name = format!("replica-fetcher-{}-{}{kind}", key.leader, key.fetcher_id);
+        let _entered = key.is_copy.then(|| self.copy_runtime.enter());
         self.tasks.spawn(name, fetcher.run());
         Running { inbox, partitions: 0 }
     }

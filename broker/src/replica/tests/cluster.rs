@@ -10,6 +10,7 @@ use common::metadata::record::*;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::network::{Limits, serve};
 use common::process::clock::SystemClock;
+use common::process::runtime::SideRuntime;
 use common::service::Dispatcher;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
@@ -51,6 +52,7 @@ pub struct Broker {
     applied: Mutex<Arc<MetadataImage>>,
     server: CancellationToken,
     disk: TempDir,
+    _copies: SideRuntime,
 }
 
 impl Broker {
@@ -416,13 +418,16 @@ pub fn mirrored(base_offset: i64, leader_epoch: i32, count: i32) -> Bytes {
 
 /// All bytes of a replica's log.
 pub fn bytes_of(partition: &Partition) -> Vec<u8> {
-    use std::os::unix::fs::FileExt;
     let inner = partition.lock();
     let log = inner.log.read();
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
-    let Some(slice) = log.read(start, usize::MAX >> 1, end, true).expect("read") else { return Vec::new() };
-    let mut bytes = vec![0; slice.length];
-    slice.file.read_exact_at(&mut bytes, slice.position).expect("bytes");
+    let (mut next, end, mut bytes) = (log.log_start_offset(), log.log_end_offset(), Vec::new());
+    // One read ends with its segment.
+    while let Some(slice) = log.read(next, usize::MAX >> 1, end, true).expect("read") {
+        let read = slice.read().expect("bytes");
+        let last = protocol::record_batch::batches(&read).map_while(Result::ok).last().expect("a batch");
+        next = Offset(last.header.next_offset());
+        bytes.extend_from_slice(&read);
+    }
     bytes
 }
 
@@ -461,7 +466,9 @@ async fn start_broker(
         0,
     )
     .expect("log manager");
+    let copies = SideRuntime::new("copies", 1).expect("runtime");
     let config = ReplicaManagerConfig {
+        copy_runtime: copies.handle().clone(),
         broker_id: id,
         replica_lag_time_max_ms: 30_000,
         relaxed_validation: false,
@@ -530,5 +537,15 @@ async fn start_broker(
         Limits::default(),
         server.clone(),
     ));
-    Broker { id, directory, address, replicas, context, applied: Mutex::default(), server, disk }
+    Broker {
+        id,
+        directory,
+        address,
+        replicas,
+        context,
+        applied: Mutex::default(),
+        server,
+        disk,
+        _copies: copies,
+    }
 }

@@ -1,10 +1,13 @@
 //! Mirror partitions: read-only, cut by committed records, fed with batches of another cluster.
 
+use std::time::Duration;
+
 use common::ids::*;
 use common::metadata::MetadataRecord;
 use common::metadata::record::{CutKind, PartitionChange};
+use common::process::task::spawn_on;
 use protocol::ErrorCode;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::cluster::*;
 use crate::replica::state::ReplicaEvent;
@@ -57,6 +60,36 @@ async fn a_follower_fetches_copies_apart_from_local_records() {
     let leader = cluster.partition(1, 0);
     leader.append_mirrored(LeaderEpoch(4), &mirrored(0, 3, 5)).expect("mirrored");
     until(&leader, "high watermark", |status| status.high_watermark == Offset(5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_and_followers_replicate_copies_on_threads_of_their_own() {
+    for (stalled, role) in [(1, "leader"), (2, "follower")] {
+        let cluster = Cluster::start(2, 2).await;
+        cluster.create_topic(1);
+        cluster.add_to_mirror();
+        cluster.commit(vec![cluster.cut(CutKind::Preparing, 1, 0, 4)]);
+        let leader = cluster.partition(1, 0);
+        // A connection moves when its request first waits, which may be after an answer with records.
+        for (from, end) in [(0, 5), (5, 10)] {
+            leader.append_mirrored(LeaderEpoch(4), &mirrored(from, 3, 5)).expect("mirrored");
+            until(&leader, "high watermark", |status| status.high_watermark == Offset(end)).await;
+        }
+        // The runtime of the test has one thread, and this task keeps that thread as a slow disk would.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let (taken, is_taken) = tokio::sync::oneshot::channel();
+        spawn_on(cluster.broker(stalled).replicas.copy_runtime(), "slow disk", async move {
+            let _ = taken.send(());
+            let _ = released.recv();
+        });
+        is_taken.await.expect("the task runs");
+        leader.append_mirrored(LeaderEpoch(4), &mirrored(10, 3, 5)).expect("mirrored");
+        let replicated = || until(&leader, "high watermark", |status| status.high_watermark == Offset(15));
+        let meanwhile = timeout(Duration::from_millis(300), replicated()).await;
+        assert!(meanwhile.is_err(), "the {role} has used a thread of local replication");
+        drop(release);
+        replicated().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -257,6 +257,26 @@ async fn a_follower_saves_committed_records_before_it_truncates_and_goes_on_if_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_drops_an_answer_with_a_batch_of_a_newer_epoch() {
+    let cluster = Cluster::start(2, 1).await;
+    cluster.create_topic(1);
+    cluster.broker(2).replicas.fetchers.remove([id(0)]);
+    let follower = cluster.partition(2, 0);
+    let answer = LeaderAnswer {
+        error: ErrorCode::None,
+        high_watermark: Offset(0),
+        log_start_offset: Offset(0),
+        diverging: None,
+        has_records: true,
+    };
+    for (second_epoch, log_end) in [(1, 0), (0, 10)] {
+        let records = [&mirrored(0, 0, 5)[..], &mirrored(5, second_epoch, 5)[..]].concat();
+        follower.apply_fetched(LeaderEpoch(0), Offset(0), &answer, &records);
+        assert_eq!(follower.status().log_end_offset, Offset(log_end));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_raise_is_fetched_under_without_waiting_for_a_long_poll() {
     let cluster = Cluster::start(3, 3).await;
     cluster.create_topic(2);

@@ -56,6 +56,20 @@ async fn a_cut_off_last_batch_is_dropped_and_fetched_again() {
     fixture.manager.shutdown();
 }
 
+/// The source leads under epoch 3, and the copy under epoch 5. So the append alone would take a batch of epoch 4.
+#[tokio::test]
+async fn an_answer_with_a_batch_of_a_newer_epoch_is_dropped_and_asked_for_again() {
+    let fixture = Fixture::new(FakeSource::new(log()));
+    fixture.source.script(|_, source| {
+        let answer = source.partition_answer(batch(0, 3, 4));
+        Ok(Response::Fetch(source.response(42, answer)))
+    });
+    fixture.start();
+    fixture.copied_to(9).await;
+    assert_eq!(fixture.log(), log().concat());
+    fixture.manager.shutdown();
+}
+
 #[tokio::test]
 async fn sources_without_topic_ids_in_fetch_are_read_by_name() {
     let source = FakeSource { fetch_version: 12, ..FakeSource::new(log()) };

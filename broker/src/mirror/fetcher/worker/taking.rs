@@ -12,6 +12,22 @@ use tracing::warn;
 use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, Lane, MOST_REFUSALS, Taken, Worker};
 use crate::mirror::fetcher::answer::{Outcome, interpret};
 use crate::mirror::state::FetchStop;
+use crate::replica::fetcher::fetch_state::epoch_above;
+
+impl Fetching {
+    /// rules.md#answers-can-be-overwritten. A source that has overwritten an answer refuses the next fetch. So if the
+    /// source sends such batches again, its log really has them.
+    fn unless_overwritten(&mut self, outcome: Outcome) -> Outcome {
+        let is_newer = |records: &[u8]| epoch_above(records, self.slot.source_epoch).is_some();
+        match outcome {
+            Outcome::Data { records, .. } if !self.was_doubted && is_newer(&records) => {
+                self.was_doubted = true;
+                Outcome::Retry("a batch has a newer leader epoch than the fetch")
+            }
+            outcome => outcome,
+        }
+    }
+}
 
 impl Worker {
     /// Sorts an answer into what is appended, what waits and what is handed back.
@@ -51,7 +67,7 @@ impl Worker {
                 }
                 self.touched.insert(id);
                 fetching.high_watermark = (answer.error_code == 0).then_some(Offset(answer.high_watermark));
-                let outcome = interpret(&answer, fetching.next);
+                let outcome = fetching.unless_overwritten(interpret(&answer, fetching.next));
                 if let Outcome::Data { source, .. } | Outcome::Empty { source } = &outcome
                     && fetching.out_of_range.take().is_some_and(|begin| source.log_start <= begin)
                 {
