@@ -59,10 +59,11 @@ impl Log {
 
     /// No CRC covers a base offset. But if the last batch of a closed segment exactly fills the room between its
     /// predecessor and the next segment, it can have no other place. This comes before anything else reads the batches.
-    pub(super) fn restore_closed_offsets(&self) -> Result<Tails, LogError> {
+    pub(super) fn restore_closed_offsets(&mut self) -> Result<Tails, LogError> {
         let mut tails = Tails::new();
-        for (index, segment) in self.segments.iter().enumerate().take(self.segments.len() - 1) {
-            let ((end, damage), next) = (segment.end_of_batches()?, self.segment_end(index));
+        for index in 0..self.segments.len() - 1 {
+            let (end, damage) = self.segments[index].end_of_batches()?;
+            let (segment, next) = (&self.segments[index], self.segment_end(index));
             if (end > next || (end < next && !self.may_end_early(index)))
                 && let Some(last) = LastBatch::of(segment)?
                 && last.base_offset_to_end_at(next) == last.previous_end

@@ -276,7 +276,7 @@ impl Segment {
 
     /// Where the batches of a closed segment end, and what is wrong behind them. Only what follows the last index
     /// entry is read, unless that is damaged.
-    pub fn end_of_batches(&self) -> Result<(i64, Option<String>), LogError> {
+    pub fn end_of_batches(&mut self) -> Result<(i64, Option<String>), LogError> {
         let entry = match self.offsets.last(|| self.path(OFFSET_INDEX)) {
             Err(LogError::Corrupt { .. }) => None,
             other => other?,
@@ -288,15 +288,30 @@ impl Segment {
         }
     }
 
-    fn end_from(&self, start: u64) -> Result<(i64, Option<String>), LogError> {
+    fn end_from(&mut self, start: u64) -> Result<(i64, Option<String>), LogError> {
         let mut end = self.base_offset;
         if self.size_bytes == 0 {
             return Ok((end, None));
         }
+        // If the records were flushed before the roll, nothing syncs the last entry of the time index. Without that
+        // entry, retention would take the segment for older than it is. A damaged index is built anew.
+        let mut newest = match self.max_timestamp() {
+            Err(LogError::Corrupt { .. }) => None,
+            other => other?,
+        };
         let mut scanner = self.scanner(start, LOOKUP_BYTES)?;
         loop {
             match scanner.next() {
-                Ok(Some((_, header))) => end = header.next_offset(),
+                Ok(Some((_, header))) => {
+                    end = header.next_offset();
+                    if newest.is_some_and(|newest| header.max_timestamp > newest.timestamp_ms) {
+                        newest = Some(MaxTimestamp {
+                            timestamp_ms: header.max_timestamp,
+                            offset: header.last_offset(),
+                        });
+                        self.max_timestamp = newest;
+                    }
+                }
                 Ok(None) => return Ok((end, None)),
                 Err(LogError::Corrupt { reason, .. }) => return Ok((end, Some(reason))),
                 Err(error) => return Err(error),

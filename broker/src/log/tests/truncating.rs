@@ -2,7 +2,8 @@ use common::ids::{LeaderEpoch, Offset};
 
 use super::support::*;
 use crate::log::disk::faults::Faults;
-use crate::log::{AppendOrigin, LogConfig};
+use crate::log::segment::{TIME_INDEX, segment_path};
+use crate::log::{AppendOrigin, LogConfig, OpenState};
 
 #[test]
 fn truncation_takes_batches_epochs_and_producers() {
@@ -63,6 +64,24 @@ fn an_answer_that_is_under_way_never_gets_the_batches_that_follow_a_truncation()
         test.crash();
         assert_eq!(test.log.log_end_offset(), target.plus(3));
     }
+}
+
+/// The cut was flushed before the roll, so a power cut can take the entry with which the roll ends the time index.
+#[test]
+fn a_cut_segment_knows_its_newest_record_without_the_last_entry_of_its_time_index() {
+    let mut test = TestLog::new(LogConfig { segment_bytes: 1 << 20, ..config() });
+    test.fill(10);
+    let end = test.log.log_end_offset();
+    test.produce(plain(1, 10)).unwrap();
+    test.log.truncate_to(end).unwrap();
+    let newest = with_greatest_time(&test.log).unwrap();
+    test.produce(plain(1, 11)).unwrap();
+    test.log.flush().unwrap();
+    let times = segment_path(test.directory.path(), 0, TIME_INDEX);
+    let times = std::fs::OpenOptions::new().write(true).open(times).unwrap();
+    times.set_len(times.metadata().unwrap().len() - 12).unwrap();
+    test.reopen(OpenState { recovery_point: end.plus(1), ..crashed() });
+    assert_eq!(first_since(&test.log, newest.timestamp_ms), Some(newest));
 }
 
 /// Either nothing was begun, or the log is offline until a restart completes the cut.
