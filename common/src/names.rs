@@ -37,8 +37,9 @@ pub fn peer_client_id(broker: i32) -> String {
     format!("broker-{broker}-coordinator")
 }
 
-/// Whether one of the two functions above has made the id.
+/// Whether one of the two functions above has made the id, with or without the suffix for copies.
 pub fn is_client_id_of_a_broker(client_id: &str) -> bool {
+    let client_id = client_id.strip_suffix(COPY_FOLLOWER_SUFFIX).unwrap_or(client_id);
     let parts = client_id.strip_prefix("broker-").and_then(|rest| rest.split_once('-'));
     matches!(parts, Some((broker, "fetcher" | "coordinator")) if broker.parse::<u32>().is_ok())
 }
@@ -46,6 +47,16 @@ pub fn is_client_id_of_a_broker(client_id: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Quotas must not slow down the requests with these ids.
+    #[test]
+    fn each_client_id_of_a_broker_is_recognised() {
+        let of_copies = follower_client_id(3) + COPY_FOLLOWER_SUFFIX;
+        for id in [follower_client_id(3), of_copies, peer_client_id(3)] {
+            assert!(is_client_id_of_a_broker(&id), "{id}");
+        }
+        assert!(!is_client_id_of_a_broker("app-of-copies"));
+    }
 
     #[test]
     fn names_as_kafka_takes_them() {
