@@ -21,8 +21,15 @@ async fn committed(side: &Side, stable: i64) -> Result<Vec<String>> {
         let mut client = Client::new(&side.bootstrap());
         let found = client.end_offset(TOPIC, 0, true).await?;
         anyhow::ensure!(found == stable, "the last stable offset is {found}");
-        let records = read_committed(&mut client, TOPIC, 0, 0).await?.values;
-        Ok(Some(records.into_iter().map(|(_, value)| value).collect()))
+        let (mut values, mut offset) = (Vec::new(), 0);
+        // A fetch reads only one segment, and a log begins a new segment after a cut.
+        while offset < stable {
+            let read = read_committed(&mut client, TOPIC, 0, offset).await?;
+            anyhow::ensure!(read.next_offset > offset, "a fetch at {offset} gives nothing");
+            values.extend(read.values.into_iter().map(|(_, value)| value));
+            offset = read.next_offset;
+        }
+        Ok(Some(values))
     })
     .await
 }
