@@ -1,4 +1,4 @@
-//! Mirroring on runtimes of its own: a hung or flooding source never slows local replication
+//! Mirroring on runtimes of its own: a hung or flooding source takes no thread of local replication
 //! (rules.md#mirror-runtime).
 
 use std::io;

@@ -1,5 +1,5 @@
 //! Desired and running fetchers: one task for each (leader, fetcher id) that has partitions. Read-only mirror
-//! partitions have fetchers and threads of their own, so that local records never wait behind a source's flood.
+//! partitions have fetchers and threads of their own, so that a source's flood takes none from local records.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
