@@ -118,6 +118,10 @@ impl Log {
         let was_empty = self.active().size_bytes() == 0;
         if !was_empty {
             self.active_mut().finish()?;
+            // No later flush or start would look at this segment again.
+            if self.active().was_rebuilt() && self.recovery_point >= self.end_of_batches() {
+                self.sync_segment(self.segments.len() - 1)?;
+            }
         }
         let end_offset = std::mem::replace(&mut self.producers.end_offset, Offset(base_offset));
         if let Err(error) = self.write_producer_snapshot(Durability::Process) {
@@ -125,14 +129,42 @@ impl Log {
             self.producers.end_offset = end_offset;
             return Err(error);
         }
+        let next = Segment::new(self.directory.clone(), base_offset, now_ms);
         if was_empty {
-            self.active().delete()?;
+            if self.segments.len() == 1 {
+                self.active().give_way_to(&next)?;
+            } else {
+                self.active().delete()?;
+            }
             self.segments.pop();
         }
-        self.segments.push(Segment::new(self.directory.clone(), base_offset, now_ms));
+        self.segments.push(next);
         self.recent.clear();
         self.directory_changed = true;
         Ok(())
+    }
+
+    /// A cut has changed files of the active segment that were on disk. If the recovery point stayed at the segment's
+    /// end, the next append would leave the segment behind: no flush would sync it, and no start would check it.
+    pub(super) fn note_active_cut(&mut self) -> Result<(), LogError> {
+        self.directory_changed = true;
+        let inside = (self.end_of_batches() - 1).max(self.active().base_offset());
+        if inside < self.compacted_end {
+            // A start takes no recovery point below what was compacted.
+            return self.sync_segment(self.segments.len() - 1);
+        }
+        self.recovery_point = self.recovery_point.min(inside);
+        Ok(())
+    }
+
+    /// For a changed segment that stays below the recovery point.
+    pub(super) fn sync_segment(&self, index: usize) -> Result<(), LogError> {
+        disk::sync_directory(&self.directory)?;
+        match self.segments[index].files() {
+            // A broker must start on a full disk too. The next start rebuilds an index that has got no file.
+            Err(error) if error.is_exhausted() => Ok(()),
+            files => files?.iter().try_for_each(|(path, file)| disk::sync(file, path)),
+        }
     }
 
     pub(super) fn write_producer_snapshot(&mut self, durability: Durability) -> Result<(), LogError> {
@@ -192,6 +224,8 @@ impl Log {
         durability: Durability,
     ) -> Result<FlushJob, LogError> {
         let (mut files, mut file_system) = (Vec::new(), None);
+        // The recovery point tells nothing of rebuilt indexes, or of a segment that a cut has emptied.
+        let forced = forced || self.active().was_cut() || self.active().was_rebuilt();
         if forced || up_to > self.recovery_point {
             // Epochs first: recovery reads batches from the recovery point on only.
             self.epochs.save(&self.directory, durability)?;

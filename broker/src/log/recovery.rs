@@ -163,11 +163,15 @@ impl Log {
                 if !self.recover_segment(index, index >= tail, &mut report)? {
                     break;
                 }
+                if index < tail {
+                    self.sync_segment(index)?;
+                }
             }
             index += 1;
         }
         self.producers = self.producer_state_at(self.log_end)?;
         self.recovery_point = self.recovery_point.min(self.log_end);
+        self.directory_changed = true;
         Ok(report)
     }
 
@@ -252,6 +256,12 @@ impl Log {
             return Ok(true);
         }
         let position = self.segments[index].size_bytes();
+        if !last && next_offset == limit {
+            // A power cut has brought back what was cut off before the roll. No batch is missing.
+            report.truncated_bytes += file_bytes - position;
+            self.segments[index].cut_file_to_size()?;
+            return Ok(true);
+        }
         let path = self.segments[index].path(LOG);
         let later: Vec<Segment> = self.segments.drain(index + 1..).collect();
         report.truncated_bytes += file_bytes - position + later.iter().map(Segment::size_bytes).sum::<u64>();

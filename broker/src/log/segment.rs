@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use protocol::record_batch::BatchHeader;
 
+use super::checkpoint::{Durability, replace_file};
 use super::disk::{self, remove};
 use super::error::LogError;
 use super::lazy_file::LazyFile;
@@ -63,6 +64,8 @@ pub(crate) struct Segment {
     /// An answer that is under way may still refer to the bytes that were cut off. So no other batch may take their
     /// place in this file (rules.md#answers-can-be-overwritten).
     was_cut: bool,
+    /// Recovery has written the indexes again, so the recovery point does not tell whether they are on disk.
+    was_rebuilt: bool,
 }
 
 /// All that an append can change in a segment, as it was before.
@@ -96,6 +99,7 @@ impl Segment {
             created_ms: now_ms,
             readable_end: None,
             was_cut: false,
+            was_rebuilt: false,
         }
     }
 
@@ -462,19 +466,20 @@ impl Segment {
 
     /// The files to be synced to make the segment durable; the transaction index is synced here.
     pub fn files(&self) -> Result<Vec<(PathBuf, Arc<File>)>, LogError> {
-        if self.size_bytes == 0 {
-            // Either it never had a batch, or it was cut down to nothing.
-            let path = self.path(LOG);
-            return if path.exists() { Ok(vec![(path, self.file()?)]) } else { Ok(Vec::new()) };
-        }
         self.transactions.sync(&self.path(TRANSACTION_INDEX))?;
-        let offsets = self.path(OFFSET_INDEX);
-        let times = self.path(TIME_INDEX);
-        Ok(vec![
-            (self.path(LOG), self.file()?),
-            (offsets.clone(), self.offsets.file().get(|| offsets)?),
-            (times.clone(), self.times.file().get(|| times)?),
-        ])
+        // An empty segment has files only if they were made for it, or if it was cut down to nothing.
+        let existing =
+            |extension| Some(self.path(extension)).filter(|path| self.size_bytes > 0 || path.exists());
+        let mut files = Vec::new();
+        if let Some(path) = existing(LOG) {
+            files.push((path, self.file()?));
+        }
+        for (extension, file) in [(OFFSET_INDEX, self.offsets.file()), (TIME_INDEX, self.times.file())] {
+            if let Some(path) = existing(extension) {
+                files.push((path.clone(), file.get(|| path)?));
+            }
+        }
+        Ok(files)
     }
 
     /// Makes the log file exist: a log that begins above 0 must be found so again.
@@ -484,6 +489,10 @@ impl Segment {
 
     pub fn was_cut(&self) -> bool {
         self.was_cut
+    }
+
+    pub fn was_rebuilt(&self) -> bool {
+        self.was_rebuilt
     }
 
     /// Drops the batches from `position` on; `end_offset` is the first offset that goes.
@@ -505,6 +514,7 @@ impl Segment {
 
     /// Empties the indexes, before they are built anew from the batches.
     pub fn clear_indexes(&mut self) -> Result<(), LogError> {
+        self.was_rebuilt = true;
         let Segment { directory, base_offset, offsets, times, .. } = self;
         offsets.keep(0, || segment_path(directory, *base_offset, OFFSET_INDEX))?;
         times.keep(0, || segment_path(directory, *base_offset, TIME_INDEX))?;
@@ -570,6 +580,18 @@ impl Segment {
             remove(&self.path(extension))?;
         }
         Ok(())
+    }
+
+    /// Deletes the only segment of a log, which is empty. The file of `next` comes first, and may take this segment's
+    /// name: if a start finds no file, it takes the log for lost.
+    pub fn give_way_to(&self, next: &Segment) -> Result<(), LogError> {
+        replace_file(&next.path(LOG), &[], Durability::Process)?;
+        if next.base_offset != self.base_offset {
+            return self.delete();
+        }
+        [OFFSET_INDEX, TIME_INDEX, TRANSACTION_INDEX]
+            .into_iter()
+            .try_for_each(|extension| remove(&self.path(extension)))
     }
 
     pub fn close_idle_files(&self) {

@@ -90,7 +90,7 @@ impl Log {
         let finished = self.save_epochs_after_cut().and_then(|()| {
             self.drop_snapshots_above(end)?;
             self.producers = self.producer_state_at(end)?;
-            Ok(())
+            self.note_active_cut()
         });
         self.failed |= finished.is_err();
         finished

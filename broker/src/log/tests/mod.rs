@@ -17,6 +17,7 @@ mod model;
 mod moving;
 mod moving_faults;
 mod moving_support;
+mod power_cuts;
 mod reading;
 mod recompressing;
 mod recovering;

@@ -1,7 +1,7 @@
 use common::ids::{LeaderEpoch, Offset};
 
 use super::support::*;
-use crate::log::disk::faults::Faults;
+use crate::log::disk::faults::{Fault, Faults};
 use crate::log::segment::{TIME_INDEX, segment_path};
 use crate::log::{AppendOrigin, LogConfig, OpenState};
 
@@ -64,6 +64,34 @@ fn an_answer_that_is_under_way_never_gets_the_batches_that_follow_a_truncation()
         test.crash();
         assert_eq!(test.log.log_end_offset(), target.plus(3));
     }
+}
+
+/// Retention has left only the segment that a cut has emptied, and the checkpoints have the old log start.
+#[test]
+fn a_crash_while_the_only_segment_is_replaced_leaves_a_log() {
+    for step in 0..100 {
+        let mut test = TestLog::new(config());
+        test.fill(10);
+        let end = Offset(test.log.active().base_offset());
+        let answer = test.log.read(end, 1, Offset(30), true).unwrap().unwrap();
+        let old = answer.read().unwrap();
+        test.log.truncate_to(end).unwrap();
+        test.log.increase_log_start_offset(end);
+        test.log.delete_old_segments(NOW, end).unwrap();
+        assert_eq!(test.log.segment_count(), 1);
+        let faults = Faults::watch(test.directory.path());
+        faults.at(step, Fault::Died);
+        let is_appended = test.produce(plain(3, 99)).is_ok();
+        drop(faults);
+        assert!(answer.read().ok().is_none_or(|now| now == old), "died at step {step}");
+        test.reopen(OpenState { recovery_point: end, ..crashed() });
+        assert_eq!(test.log.log_start_offset(), end, "died at step {step}");
+        if is_appended {
+            assert_eq!(test.log.log_end_offset(), end.plus(3));
+            return;
+        }
+    }
+    panic!("the append never succeeded");
 }
 
 /// The cut was flushed before the roll, so a power cut can take the entry with which the roll ends the time index.

@@ -84,7 +84,8 @@ async fn a_truncation_below_the_recovery_point_lowers_it_on_disk_before_records_
     cluster.produce(2, 3, 1).expect("the new leader appends");
     cluster.catch_up(1);
     until(&cluster.partition(1, 0), "the leader's end", |status| status.log_end_offset == Offset(13)).await;
-    assert!(noted().ends_with("orders 0 10\n"), "{}", noted());
+    // Below the cut at 10, so that a start checks the segment that was cut.
+    assert!(noted().ends_with("orders 0 9\n"), "{}", noted());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
