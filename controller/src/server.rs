@@ -24,7 +24,7 @@ use protocol::frame::MAX_REQUEST_BYTES;
 use protocol::proto::controller::controller_server::ControllerServer as ControllerService;
 use protocol::proto::controller::peers_server::PeersServer;
 use protocol::proto::metadata::metadata_server::MetadataServer;
-use raft_log::{OpenError, RaftLog, RaftLogConfig, VoterId};
+use raft_log::{OpenError, RaftLog, RaftLogConfig, RaftLogError, VoterId};
 use thiserror::Error;
 use tokio::net::TcpListener;
 
@@ -265,19 +265,27 @@ impl ControllerServer {
             return;
         }
         let me = raft.voter().node_id;
-        // The most advanced of the others that answers.
-        let next = status
-            .voters
-            .iter()
-            .filter(|replica| replica.voter.node_id != me && replica.log_end_index.is_some())
-            .max_by_key(|replica| (replica.last_caught_up_ms, replica.log_end_index));
-        if let Some(next) = next {
-            let transfer = raft.transfer_leader(next.voter.node_id);
-            match tokio::time::timeout(TRANSFER_DEADLINE, transfer).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::info!("leadership not handed over: {error}"),
-                Err(_) => tracing::info!("leadership not handed over in time"),
+        let mut others = Vec::from_iter(
+            status
+                .voters
+                .iter()
+                .filter(|replica| replica.voter.node_id != me && replica.log_end_index.is_some()),
+        );
+        others.sort_by_key(|replica| (replica.last_caught_up_ms, replica.log_end_index));
+        // The most advanced voter may have died a moment ago.
+        let transfer = async {
+            for next in others.iter().rev() {
+                match raft.transfer_leader(next.voter.node_id).await {
+                    Ok(()) => return,
+                    Err(RaftLogError::Silent(node) | RaftLogError::Behind(node)) => {
+                        tracing::info!(node, "this voter is silent or behind, and gets no leadership");
+                    }
+                    Err(error) => return tracing::info!("leadership not handed over: {error}"),
+                }
             }
+        };
+        if tokio::time::timeout(TRANSFER_DEADLINE, transfer).await.is_err() {
+            tracing::info!("leadership not handed over in time");
         }
     }
 }

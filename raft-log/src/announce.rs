@@ -10,13 +10,14 @@ use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use protocol::proto::raft as wire;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::metadata::MetadataValue;
 
 use crate::config::VoterId;
 use crate::contact::Contact;
 use crate::identity::PATIENCE;
 use crate::leadership::elect_if_alone;
 use crate::membership::Changer;
-use crate::network::admission::{Admission, NOT_FOUND};
+use crate::network::admission::{Admission, MOVED_KEY, NOT_FOUND, ONLY_VOTERS_MOVE};
 use crate::network::peers::{Peers, Use};
 use crate::network::{probe, to_wire};
 use crate::term::Term;
@@ -135,14 +136,17 @@ impl Announcer {
                 continue;
             }
             let Ok(mut client) = self.peers.client(&address, Use::Messages) else { continue };
-            let request = wire::AnnounceRequest {
+            let mut request = tonic::Request::new(wire::AnnounceRequest {
                 cluster_id: self.peers.cluster_id().to_owned(),
                 sender: Some(to_wire(self.me)),
                 address: self.address.clone(),
                 has_log: self.peers.lineage().has_log(),
                 recovery: self.peers.lineage().number(),
                 incarnation: self.peers.me().incarnation.0,
-            };
+            });
+            if self.changer.address_of(self.me).is_some_and(|recorded| recorded != self.address) {
+                request.metadata_mut().insert(MOVED_KEY, MetadataValue::from_static("1"));
+            }
             match timeout(TIMEOUT, client.announce(request)).await {
                 Ok(Ok(answer)) => {
                     let leader = answer.into_inner().leader_address;
@@ -160,12 +164,12 @@ impl Announcer {
         }
     }
 
-    /// If this controller is not found at the address that it announces, a person must correct the address.
+    /// If this controller is not found at the address that it announces, or may not move there, a person must act.
     fn tell(&self, status: &tonic::Status) {
         let reason = status.message();
         tracing::debug!(reason, "not announced");
         let mut told = self.told.lock();
-        if reason.contains(NOT_FOUND) && *told != reason {
+        if (reason.contains(NOT_FOUND) || reason.contains(ONLY_VOTERS_MOVE)) && *told != reason {
             reason.clone_into(&mut told);
             tracing::warn!("this controller is not taken in: {reason}");
         }

@@ -116,6 +116,15 @@ pub enum MembershipError {
 pub enum RaftLogError {
     #[error("node {0} is not a voter")]
     NotAVoter(u64),
+    #[error(
+        "controller {0} does not answer, so the leader stays: start that controller, or name another voter"
+    )]
+    Silent(u64),
+    #[error(
+        "controller {0} lacks entries of the log, so the leader stays: try again when that controller has caught \
+         up, or name another voter"
+    )]
+    Behind(u64),
     #[error("not the leader of the quorum")]
     NotLeader,
     #[error("timed out")]

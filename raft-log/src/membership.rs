@@ -15,7 +15,7 @@ use openraft::{ChangeMembers, LogIdOptionExt as _, RaftMetrics, ServerState, ali
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::config::VoterId;
-use crate::error::MembershipError;
+use crate::error::{MembershipError, RaftLogError};
 use crate::type_config::{Raft, TypeConfig, Types};
 
 /// An observer that lacks no more entries than this can become a voter. It gets the rest with the next appends.
@@ -52,6 +52,8 @@ struct View {
     nodes: BTreeMap<VoterId, String>,
     silent_for: BTreeMap<VoterId, Option<Duration>>,
     lag: BTreeMap<VoterId, u64>,
+    /// First index that the leader's log does not have.
+    end_index: u64,
 }
 
 impl View {
@@ -67,6 +69,7 @@ impl View {
             nodes: membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect(),
             silent_for: heard.iter().map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
             lag: matched.iter().map(|(id, at)| (*id, end.saturating_sub(at.next_index()))).collect(),
+            end_index: end,
         }
     }
 
@@ -91,6 +94,33 @@ impl View {
 
     fn has_caught_up(&self, voter: VoterId) -> bool {
         self.lag.get(&voter).is_some_and(|lag| *lag <= CAUGHT_UP_ENTRIES)
+    }
+
+    /// The request to hand over is `age` old, and the log then ended at `end_index`. The next leader must have answered
+    /// since then, because a voter that died a moment ago seems to answer still.
+    fn check_successor(
+        &self,
+        next: VoterId,
+        me: VoterId,
+        age: Duration,
+        end_index: u64,
+    ) -> Result<(), RaftLogError> {
+        if !self.answers(next, me, age) {
+            return Err(RaftLogError::Silent(next.node_id));
+        }
+        let appended = self.end_index.saturating_sub(end_index);
+        if self.has_caught_up(next) && self.lag.get(&next).is_some_and(|lag| *lag <= appended) {
+            return Ok(());
+        }
+        Err(RaftLogError::Behind(next.node_id))
+    }
+
+    /// Whether an observer is gone: silent for long, or silent while its node answers with another directory.
+    fn is_gone(&self, observer: VoterId, me: VoterId, silence: Duration) -> bool {
+        let is_replaced =
+            self.nodes.keys().any(|id| id.node_id == observer.node_id && self.answers(*id, me, silence));
+        let limit = if is_replaced { silence } else { OBSERVER_TIMEOUT };
+        self.silent_for.get(&observer).copied().flatten().is_some_and(|for_| for_ > limit)
     }
 }
 
@@ -211,6 +241,30 @@ impl<C: Types> Changer<C> {
         self.change((turn, Some(operation)), ChangeMembers::ReplaceAllVoters(left), deadline).await
     }
 
+    /// Waits until another voter shows that it can lead at once. A hand-over cannot be taken back: if that voter does
+    /// not take over, nobody leads until the next election.
+    pub async fn await_successor(&self, next: VoterId) -> Result<(), RaftLogError> {
+        if next == self.me {
+            return Ok(());
+        }
+        let look = || {
+            self.view().map_err(|error| match error {
+                MembershipError::Shutdown => RaftLogError::Shutdown,
+                _ => RaftLogError::NotLeader,
+            })
+        };
+        let (begin, end_index) = (C::now(), look()?.end_index);
+        self.raft.trigger().heartbeat().await.map_err(|_| RaftLogError::Shutdown)?;
+        loop {
+            C::sleep(POLL).await;
+            let age = C::now().saturating_duration_since(begin);
+            let checked = look()?.check_successor(next, self.me, age, end_index);
+            if checked.is_ok() || age >= self.silence {
+                return checked;
+            }
+        }
+    }
+
     /// Asks another voter to lead. Never this one: openraft would then refuse all writes until the next leader is
     /// there, and nobody would become the next leader.
     pub async fn begin_hand_over(&self, next: VoterId) -> Result<(), MembershipError> {
@@ -229,6 +283,11 @@ impl<C: Types> Changer<C> {
         let answering = left.iter().filter(|voter| view.answers(**voter, self.me, self.silence));
         let next = answering.min_by_key(|voter| view.lag.get(voter).copied().unwrap_or(u64::MAX));
         let next = *next.ok_or(MembershipError::NotHandedOver)?;
+        self.await_successor(next).await.map_err(|error| match error {
+            RaftLogError::NotLeader => MembershipError::NotLeader,
+            RaftLogError::Shutdown => MembershipError::Shutdown,
+            _ => MembershipError::NotHandedOver,
+        })?;
         tracing::info!(to = %next, "the leader is to be removed: leadership is handed over");
         self.begin_hand_over(next).await?;
         let limit = deadline.min(C::now() + self.silence * 2);
@@ -294,9 +353,12 @@ impl<C: Types> Changer<C> {
         }
         let turn = self.take_turn()?;
         let observers = || view.nodes.keys().filter(|id| !view.voters.contains(id));
-        // Observers of the same node with earlier directories, which are gone.
-        let former: BTreeSet<VoterId> =
-            observers().filter(|id| id.node_id == member.node_id).copied().collect();
+        // Observers of the same node with earlier directories, which are gone. An observer that answers stays: else
+        // the two would displace each other in turn, and an operator would add the one that came last.
+        let former: BTreeSet<VoterId> = observers()
+            .filter(|id| id.node_id == member.node_id && !view.answers(**id, self.me, self.silence))
+            .copied()
+            .collect();
         if observers().count() - former.len() >= MAX_OBSERVERS {
             return Err(MembershipError::Refused(format!("there are {MAX_OBSERVERS} observers already")));
         }
@@ -352,9 +414,8 @@ impl<C: Types> Changer<C> {
                 tracing::info!("a change of the voters that was begun is finished");
                 ChangeMembers::AddVoterIds(BTreeSet::new())
             } else {
-                let gone = view.nodes.keys().filter(|id| !view.voters.contains(id)).filter(|id| {
-                    view.silent_for.get(id).copied().flatten().is_some_and(|for_| for_ > OBSERVER_TIMEOUT)
-                });
+                let observers = view.nodes.keys().filter(|id| !view.voters.contains(id));
+                let gone = observers.filter(|id| view.is_gone(**id, self.me, self.silence));
                 let gone: BTreeSet<VoterId> = gone.copied().collect();
                 if gone.is_empty() {
                     continue;
@@ -392,6 +453,7 @@ mod tests {
                 (voter(4), None),
             ]),
             lag: BTreeMap::from([(voter(2), CAUGHT_UP_ENTRIES), (voter(3), CAUGHT_UP_ENTRIES + 1)]),
+            end_index: 1_000,
         };
         let check =
             |ids: &[u64]| view.check_majority(&ids.iter().copied().map(voter).collect(), voter(1), silence);
@@ -401,5 +463,26 @@ mod tests {
         assert_eq!(check(&[1, 2, 3, 4]), Err(MembershipError::NoMajority { answering: 2, voters: 4 }));
         assert!(view.has_caught_up(voter(2)));
         assert!(!view.has_caught_up(voter(3)) && !view.has_caught_up(voter(4)));
+    }
+
+    #[test]
+    fn a_successor_has_answered_since_the_request_and_has_the_log_of_that_moment() {
+        let heard = Some(Duration::from_millis(10));
+        let view = View {
+            voters: (1..=4).map(voter).collect(),
+            joint: false,
+            nodes: BTreeMap::new(),
+            silent_for: BTreeMap::from([(voter(2), heard), (voter(3), heard), (voter(4), None)]),
+            lag: BTreeMap::from([(voter(2), 5), (voter(3), CAUGHT_UP_ENTRIES + 1), (voter(4), 0)]),
+            end_index: 1_000,
+        };
+        let check = |next, age_ms, end_index| {
+            view.check_successor(voter(next), voter(1), Duration::from_millis(age_ms), end_index)
+        };
+        assert_eq!(check(2, 20, 995), Ok(()));
+        assert_eq!(check(2, 5, 995), Err(RaftLogError::Silent(2)));
+        assert_eq!(check(2, 20, 996), Err(RaftLogError::Behind(2)));
+        assert_eq!(check(3, 20, 0), Err(RaftLogError::Behind(3)));
+        assert_eq!(check(4, 20, 995), Err(RaftLogError::Silent(4)));
     }
 }

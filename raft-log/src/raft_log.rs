@@ -210,7 +210,8 @@ impl RaftLog {
         Box::pin(compaction::snapshot(&self.inner.raft))
     }
 
-    /// Hands leadership to another voter, as before a controlled shutdown.
+    /// Hands leadership to another voter, as before a controlled shutdown. If that voter does not answer or is behind,
+    /// this node refuses and stays the leader.
     pub fn transfer_leader(&self, node_id: u64) -> BoxFuture<'_, Result<(), RaftLogError>> {
         Box::pin(async move {
             let raft = &self.inner.raft;
@@ -219,6 +220,7 @@ impl RaftLog {
             }
             let target = raft.voter_ids().find(|voter| voter.node_id == node_id);
             let target = target.ok_or(RaftLogError::NotAVoter(node_id))?;
+            self.inner.changer.await_successor(target).await?;
             self.inner.changer.begin_hand_over(target).await.map_err(|_| RaftLogError::Shutdown)?;
             // The consensus knows it earlier, but the caller would then still see this node as the leader.
             let mut leadership = self.leadership();

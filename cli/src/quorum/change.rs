@@ -16,9 +16,9 @@ use uuid::Uuid;
 use super::preview::{self, Change};
 use super::{Controller, describe};
 use crate::failure::Failure;
-use crate::output;
 use crate::session::Session;
 use crate::target::AnyTarget;
+use crate::{output, words};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 /// Of one request to add a voter; a broker that sends it on waits little longer. It is repeated.
@@ -74,8 +74,8 @@ async fn observer(session: &mut Session, node_id: i32) -> Result<Uuid, Failure> 
     loop {
         let quorum = describe::ask(session).await?;
         let of_node = |replica: &&ReplicaState| replica.replica_id.0 == node_id;
-        if let Some(found) = quorum.observers.iter().find(of_node) {
-            return Ok(found.replica_directory_id);
+        if let Some(found) = only_directory(&quorum.observers, node_id)? {
+            return Ok(found);
         }
         if let Some(voter) = quorum.current_voters.iter().find(of_node) {
             let directory = DirectoryId(voter.replica_directory_id);
@@ -96,6 +96,22 @@ async fn observer(session: &mut Session, node_id: i32) -> Result<Uuid, Failure> 
         session.tell(&message);
         sleep(LOOK_AGAIN).await;
     }
+}
+
+/// Of several directories only the operator knows the right one: another may be a copy, or a controller that was
+/// removed.
+fn only_directory(observers: &[ReplicaState], node_id: i32) -> Result<Option<Uuid>, Failure> {
+    let of_node = observers.iter().filter(|observer| observer.replica_id.0 == node_id);
+    let directories: Vec<Uuid> = of_node.map(|observer| observer.replica_directory_id).collect();
+    if directories.len() <= 1 {
+        return Ok(directories.first().copied());
+    }
+    Err(Failure::refused(format!(
+        "several controllers observe the quorum as node {node_id}, with the directories {}. Stop those that you do \
+         not want, such as a copy or a removed controller. Or give --directory-id with the directory.id from the \
+         meta.properties of the right controller",
+        words::some_of(directories.into_iter().map(DirectoryId))
+    )))
 }
 
 pub async fn remove(controller: Controller, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
@@ -161,4 +177,23 @@ fn tell_done(done: &str) -> Result<(), Failure> {
 
 fn left_ms(session: &Session) -> i32 {
     i32::try_from(session.time_left().as_millis()).unwrap_or(i32::MAX).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_does_not_choose_between_two_directories_of_a_node() {
+        let observers = [(4, 1), (5, 2), (5, 3)].map(|(node_id, directory)| {
+            ReplicaState::default()
+                .with_replica_id(BrokerId(node_id))
+                .with_replica_directory_id(Uuid::from_u128(directory))
+        });
+        assert_eq!(only_directory(&observers, 4).unwrap(), Some(Uuid::from_u128(1)));
+        assert_eq!(only_directory(&observers, 6).unwrap(), None);
+        let told = only_directory(&observers, 5).unwrap_err().to_string();
+        let names = |directory| told.contains(&DirectoryId(Uuid::from_u128(directory)).to_string());
+        assert!(names(2) && names(3) && told.contains("--directory-id"), "{told}");
+    }
 }

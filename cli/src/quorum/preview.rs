@@ -11,6 +11,8 @@ use crate::{dry_run, words};
 
 /// A controller counts as silent if the leader has not heard it for so long.
 const SILENCE_MS: i64 = 3_000;
+/// The leader hands over to no voter that lacks more entries.
+const CAUGHT_UP_ENTRIES: i64 = 256;
 
 #[derive(Clone, Copy)]
 pub enum Change {
@@ -45,8 +47,13 @@ fn judge(quorum: &PartitionData, node_id: i32, change: Change) -> Result<String,
     let mut voters: Vec<&ReplicaState> =
         quorum.current_voters.iter().filter(|voter| !is_named(voter)).collect();
     let done = match (change, quorum.current_voters.iter().find(is_named)) {
-        (Change::Lead, Some(voter)) if answers(voter) => return Ok("would lead".to_owned()),
-        (Change::Lead, Some(_)) => return Err("does not answer".to_owned()),
+        (Change::Lead, Some(voter)) if !answers(voter) => return Err("does not answer".to_owned()),
+        (Change::Lead, Some(voter))
+            if quorum.high_watermark.saturating_sub(voter.log_end_offset) > CAUGHT_UP_ENTRIES =>
+        {
+            return Err("has not caught up".to_owned());
+        }
+        (Change::Lead, Some(_)) => return Ok("would lead".to_owned()),
         (Change::Remove(_), Some(_)) if voters.is_empty() => return Err("is the last voter".to_owned()),
         (Change::Remove(directory), Some(voter)) if voter.replica_directory_id == directory => "removed",
         (Change::Lead | Change::Remove(_), _) => return Err("is not a voter".to_owned()),
@@ -103,5 +110,7 @@ mod tests {
         assert_eq!(possible(Change::Remove(Uuid::nil())), [3]);
         assert_eq!(possible(Change::Add(Uuid::nil())), [4]);
         assert_eq!(possible(Change::Lead), [1, 2]);
+        let behind = quorum.with_high_watermark(CAUGHT_UP_ENTRIES + 1);
+        assert_eq!(judge(&behind, 2, Change::Lead), Err("has not caught up".to_owned()));
     }
 }

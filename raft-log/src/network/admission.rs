@@ -22,6 +22,13 @@ pub(crate) const DUPLICATE_KEY: &str = "kagami-duplicate";
 /// Part of the reason why an announced address does not count.
 pub(crate) const NOT_FOUND: &str = "is not found at";
 
+/// With an announcement: the caller's own log records another address for the caller. So the caller has moved, or
+/// runs on a copy of a directory.
+pub(crate) const MOVED_KEY: &str = "kagami-moved";
+
+/// Part of the reason why such a caller does not count.
+pub(crate) const ONLY_VOTERS_MOVE: &str = "only a voter may take its directory to another address";
+
 /// Between two log lines about the same refused process.
 pub(crate) const TELL_AGAIN: Duration = Duration::from_secs(60);
 

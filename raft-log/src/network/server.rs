@@ -25,7 +25,7 @@ use crate::history::History;
 use crate::identity::Incarnation;
 use crate::lineage::Lineage;
 use crate::membership::Changer;
-use crate::network::admission::{Admission, Process};
+use crate::network::admission::{Admission, MOVED_KEY, ONLY_VOTERS_MOVE, Process};
 use crate::network::{check_entries, decode, encode, from_wire, message_limit_bytes, to_wire};
 use crate::snapshot::{SnapshotFile, Snapshots};
 use crate::store::Store;
@@ -149,6 +149,28 @@ impl QuorumService {
         let membership = metrics.borrow_watched().membership_config.clone();
         check_directory(caller.process.voter, membership.membership().voter_ids())
     }
+
+    /// Empty: not known.
+    fn leader_address(&self) -> String {
+        let leader = self.raft.server_metrics().borrow_watched().current_leader;
+        leader.and_then(|leader| self.changer.address_of(leader)).unwrap_or_default()
+    }
+
+    /// Nothing tells a copy of a removed controller from an observer that has moved, and a new directory costs an
+    /// observer nothing. So the quorum takes neither. Only the leader says so, because the membership of another
+    /// controller may be old.
+    fn turn_away(&self, caller: &Process) -> Result<wire::AnnounceResponse, Status> {
+        let leader = self.raft.server_metrics().borrow_watched().current_leader;
+        if leader != Some(self.identity.voter) {
+            return Ok(wire::AnnounceResponse { leader_address: self.leader_address() });
+        }
+        let Process { voter, address, .. } = caller;
+        Err(Status::failed_precondition(format!(
+            "controller {voter} at {address:?} is no voter, and {ONLY_VOTERS_MOVE}. If this process runs on a copy of \
+             a directory, stop it. If the controller has moved, put its directory aside and `kagami storage format` \
+             a new one"
+        )))
+    }
 }
 
 /// By the header of a call.
@@ -252,6 +274,7 @@ impl RaftService for QuorumService {
         &self,
         request: Request<wire::AnnounceRequest>,
     ) -> Result<Response<wire::AnnounceResponse>, Status> {
+        let has_moved = request.metadata().contains_key(MOVED_KEY);
         let (peer, request) = (peer_of(&request), request.into_inner());
         self.check_cluster(&request.cluster_id)?;
         let sender = request.sender.as_ref().and_then(from_wire).ok_or_else(|| malformed("no sender"))?;
@@ -267,18 +290,14 @@ impl RaftService for QuorumService {
         self.admission.check(&caller).await?;
         if self.changer.address_of(sender).as_ref() != Some(&caller.address) {
             let found = self.admission.prove(&caller).await?;
+            if has_moved && !self.raft.voter_ids().any(|voter| voter == sender) {
+                return self.turn_away(&caller).map(Response::new);
+            }
             self.changer.check_log_end(sender, found.end_index).map_err(refuse)?;
             self.admission.keep_address(&caller);
         }
         let leader_address = match self.changer.announced(sender, &caller.address).await {
-            Err(MembershipError::NotLeader) => {
-                let metrics = self.raft.server_metrics();
-                let metrics = metrics.borrow_watched();
-                let leader = metrics.current_leader.and_then(|leader| {
-                    metrics.membership_config.get_node(&leader).map(|node| node.addr.clone())
-                });
-                leader.unwrap_or_default()
-            }
+            Err(MembershipError::NotLeader) => self.leader_address(),
             Err(error) => return Err(unavailable(error)),
             Ok(()) => String::new(),
         };

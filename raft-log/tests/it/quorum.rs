@@ -241,6 +241,8 @@ impl Quorum {
             assert!(Instant::now() < deadline, "waited in vain for {target} to lead");
             match self.voter(leader).log.transfer_leader(self.id(target).node_id).await {
                 Ok(()) | Err(RaftLogError::NotLeader | RaftLogError::TimedOut) => {}
+                // The leader has waited for the target already.
+                Err(RaftLogError::Silent(_) | RaftLogError::Behind(_)) => {}
                 Err(error) => panic!("{error}"),
             }
         }

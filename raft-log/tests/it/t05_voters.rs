@@ -1,8 +1,9 @@
 //! Voters come and go at run time.
 
-use raft_log::MembershipError;
+use raft_log::{MembershipError, RaftLogError};
+use uuid::Uuid;
 
-use crate::quorum::{PATIENCE, Quorum, eventually, payloads};
+use crate::quorum::{PATIENCE, Quorum, Voter, eventually, free_addresses, payloads};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_observer_joins_becomes_a_voter_and_another_leaves() {
@@ -146,5 +147,43 @@ async fn q08_one_change_at_a_time() {
     assert_eq!(quorum.voter_ids().await, [1, 2, 3, 4, 5]);
     quorum.append_all(payloads("b", 3)).await;
     quorum.all_saw(&[payloads("a", 3), payloads("b", 3)].concat()).await;
+    quorum.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_does_not_hand_over_to_a_voter_that_has_just_died() {
+    let mut quorum = Quorum::started_steady(3).await;
+    quorum.append_all(payloads("a", 3)).await;
+    quorum.all_saw(&payloads("a", 3)).await;
+    let (leader, term) = quorum.leader().await;
+    let dead = (leader + 1) % 3;
+    quorum.stop(dead).await;
+    let (log, node_id) = (quorum.voter(leader).log.clone(), quorum.id(dead).node_id);
+    assert_eq!(log.transfer_leader(node_id).await, Err(RaftLogError::Silent(node_id)));
+    log.append(term, "in the same term".into()).await.unwrap();
+    quorum.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_directories_of_a_node_are_both_shown_until_one_is_silent() {
+    let mut quorum = Quorum::new(2);
+    quorum.listed = 1;
+    quorum.start_all().await;
+    let (directory, address) = (tempfile::tempdir().unwrap(), free_addresses(1)[0]);
+    let mut config = quorum.config_in(1, directory.path());
+    config.voter.directory_id = Uuid::new_v4();
+    config.address = Some(address.to_string());
+    let rival = Voter::start(config, address).await;
+    let observers = || {
+        let observers = quorum.voter(0).log.status().observers;
+        observers.iter().map(|observer| observer.voter).collect::<Vec<_>>()
+    };
+    let both_answer = || {
+        let observers = quorum.voter(0).log.status().observers;
+        (observers.iter().filter(|observer| observer.last_fetch_ms.is_some()).count() == 2).then_some(())
+    };
+    eventually("both directories", both_answer).await;
+    rival.stop().await;
+    eventually("only the living one", || (observers() == [quorum.id(1)]).then_some(())).await;
     quorum.stop_all().await;
 }

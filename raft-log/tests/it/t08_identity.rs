@@ -133,6 +133,35 @@ async fn a_clone_elects_no_leader_while_the_originals_restart() {
     clone.stop_all().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_removed_controller_does_not_observe_beside_its_replacement() {
+    let mut quorum = Quorum::steady(3);
+    // Without a configured address for the third, the others have no original to wait for.
+    quorum.listed = 2;
+    quorum.start_all().await;
+    quorum.add(2).await.unwrap();
+    quorum.append_all(payloads("a", 3)).await;
+    quorum.all_saw(&payloads("a", 3)).await;
+    quorum.stop(2).await;
+    quorum.remove(quorum.id(2)).await.unwrap();
+    quorum.append_all(payloads("b", 3)).await;
+
+    let (directory, address) = (copy(quorum.directories[2].path()), free_addresses(1)[0]);
+    let mut config = quorum.config_in(2, directory.path());
+    config.address = Some(address.to_string());
+    let clone = Voter::start(config, address).await;
+    quorum.wipe(2);
+    quorum.start(2).await;
+    quorum.add(2).await.unwrap();
+    quorum.all_saw(&[payloads("a", 3), payloads("b", 3)].concat()).await;
+    let (leader, _) = quorum.leader().await;
+    let observers = quorum.voter(leader).log.status().observers;
+    assert!(observers.is_empty(), "{observers:?}");
+    assert!(!clone.log.is_accepted(), "the copy would lead clients to the original");
+    clone.stop().await;
+    quorum.stop_all().await;
+}
+
 /// Offsets and the numbers of terms come again, and the entries are others.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_is_newer_than_a_restored_quorum_stops_and_keeps_its_log() {

@@ -102,6 +102,9 @@ pub async fn transfer(
         context.raft.transfer_leader(node_id).await.map_err(|error| match error {
             RaftLogError::NotAVoter(_) => unknown(),
             RaftLogError::NotLeader | RaftLogError::Shutdown => refusal(MembershipError::NotLeader),
+            RaftLogError::Silent(_) | RaftLogError::Behind(_) => {
+                (ErrorCode::InvalidRequest, error.to_string())
+            }
             RaftLogError::TimedOut => {
                 (ErrorCode::RequestTimedOut, format!("controller {node_id} has not taken the leadership"))
             }
