@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use common::config::topic::deleting;
+use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::{Request, Response, StrBytes};
 
 use super::configs;
 use super::topics::{self, Gone};
-use crate::mirror::source::{SourceClient, SourceMetadata, metadata};
+use crate::mirror::source::{SourceClient, SourceMetadata, SourceTopic, metadata};
 
 pub type Configs = HashMap<Arc<str>, BTreeMap<String, String>>;
 
@@ -19,17 +20,22 @@ pub type Configs = HashMap<Arc<str>, BTreeMap<String, String>>;
 pub async fn gone(client: &SourceClient, image: &MetadataImage, mut gone: Vec<Gone>) -> Vec<Gone> {
     let name_of = |one: &Gone| Some(image.topic_by_id(one.id)?.name.clone());
     let names: Vec<Arc<str>> = gone.iter().filter_map(name_of).collect();
+    let views = views_of(client, &names).await;
+    gone.retain(|one| name_of(one).is_some_and(|name| is_gone_for_all(one, &name, &views)));
+    gone
+}
+
+/// What each broker tells about these topics. Empty if too few brokers answer.
+async fn views_of(client: &SourceClient, names: &[Arc<str>]) -> Vec<SourceMetadata> {
     if names.is_empty() {
         return Vec::new();
     }
-    let answers = client.call_all(Request::Metadata(metadata::request(Some(&names)))).await;
+    let answers = client.call_all(Request::Metadata(metadata::request(Some(names)))).await;
     let parse = |(response, version): &(Response, i16)| match response {
         Response::Metadata(response) => metadata::parse(response, *version).unwrap_or_default(),
         _ => SourceMetadata::default(),
     };
-    let views: Vec<SourceMetadata> = answers.iter().flatten().map(parse).collect();
-    gone.retain(|one| name_of(one).is_some_and(|name| is_gone_for_all(one, &name, &views)));
-    gone
+    answers.iter().flatten().map(parse).collect()
 }
 
 fn is_gone_for_all(gone: &Gone, name: &str, views: &[SourceMetadata]) -> bool {
@@ -39,14 +45,50 @@ fn is_gone_for_all(gone: &Gone, name: &str, views: &[SourceMetadata]) -> bool {
     !views.is_empty() && views.iter().all(agrees)
 }
 
-/// The topics that have a config that deletes.
-pub fn deleting_topics(found: &Configs) -> Vec<Arc<str>> {
+fn is_same_for_all(id: TopicId, name: &str, views: &[SourceMetadata]) -> bool {
+    let is_same = |topic: &SourceTopic| topic.error.is_none() && topic.check_id(id).is_ok();
+    !views.is_empty() && views.iter().all(|view| view.topics.get(name).is_some_and(is_same))
+}
+
+/// What it means if a broker answers a question for a topic's configs with an error.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnError {
+    /// For a new topic: a broker that does not know the topic yet has no newer configs.
+    Agree,
+    /// For a copy: the topic may be deleted. With ZooKeeper, a broker that still lists it then tells no configs.
+    Dispute,
+}
+
+/// The new topics that have to wait. They have no records to lose, so they do not wait for brokers that are silent.
+pub async fn disputed_creations(client: &SourceClient, found: &Configs) -> Vec<Arc<str>> {
     let topics = found.iter().filter(|(_, set)| deleting::keys().any(|key| set.contains_key(key)));
-    topics.map(|(name, _)| name.clone()).collect()
+    let names: Vec<Arc<str>> = topics.map(|(name, _)| name.clone()).collect();
+    disputed(client, &names, found, OnError::Agree).await.unwrap_or_default()
+}
+
+/// Takes the copies that would delete more with the configs in `found`. Returns the copies that have to wait.
+pub async fn disputed_changes(
+    client: &SourceClient,
+    copies: &[(Arc<str>, TopicId)],
+    found: &Configs,
+) -> Vec<Arc<str>> {
+    let names: Vec<Arc<str>> = copies.iter().map(|(name, _)| name.clone()).collect();
+    let Some(other_configs) = disputed(client, &names, found, OnError::Dispute).await else { return names };
+    // DescribeConfigs knows only names. So only a later answer with the same id shows whose configs these were.
+    let views = views_of(client, &names).await;
+    let waiting = copies
+        .iter()
+        .filter(|(name, id)| other_configs.contains(name) || !is_same_for_all(*id, name, &views));
+    waiting.map(|(name, _)| name.clone()).collect()
 }
 
 /// Those of `names` for which a broker tells other deleting configs than `found`. `None`: too few brokers answer.
-pub async fn disputed(client: &SourceClient, names: &[Arc<str>], found: &Configs) -> Option<Vec<Arc<str>>> {
+async fn disputed(
+    client: &SourceClient,
+    names: &[Arc<str>],
+    found: &Configs,
+    on_error: OnError,
+) -> Option<Vec<Arc<str>>> {
     if names.is_empty() {
         return Some(Vec::new());
     }
@@ -63,31 +105,136 @@ pub async fn disputed(client: &SourceClient, names: &[Arc<str>], found: &Configs
     let is_disputed = |name: &&Arc<str>| {
         let mut of_topic = told.iter().filter(|result| result.resource_name.as_str() == &***name);
         let is_excluded = |key: &str| settings.excludes(key);
-        found.get(*name).is_some_and(|wanted| of_topic.any(|result| differs(wanted, result, is_excluded)))
+        found
+            .get(*name)
+            .is_some_and(|wanted| of_topic.any(|result| differs(wanted, result, on_error, is_excluded)))
     };
     Some(names.iter().filter(is_disputed).cloned().collect())
 }
 
-/// A broker that does not know the topic yet has no newer configs.
 fn differs(
     wanted: &BTreeMap<String, String>,
     told: &DescribeConfigsResult,
+    on_error: OnError,
     is_excluded: impl Fn(&str) -> bool,
 ) -> bool {
+    if configs::refusal(told).is_some() {
+        return on_error == OnError::Dispute;
+    }
     let theirs = configs::wanted(told, is_excluded);
-    configs::refusal(told).is_none() && deleting::keys().any(|key| theirs.get(key) != wanted.get(key))
+    deleting::keys().any(|key| theirs.get(key) != wanted.get(key))
 }
 
 #[cfg(test)]
 mod tests {
-    use common::ids::{Association, TopicId};
+    use std::time::Duration;
+
+    use common::ids::{Association, BrokerId};
     use common::mirror_state::SourceGone;
-    use protocol::ErrorCode;
+    use futures::future::BoxFuture;
+    use protocol::messages::DescribeConfigsResponse;
+    use protocol::{ApiKey, ErrorCode};
     use uuid::Uuid;
 
     use super::*;
-    use crate::mirror::source::SourceTopic;
+    use crate::mirror::deps::{
+        ConnectFailure, ConnectSettings, SourceCallError, SourceConnection, SourceConnector,
+    };
     use crate::mirror::sync::configs::tests::source;
+    use crate::mirror::testing::{FakeSource, TOPIC, topic_id};
+
+    /// Tells no configs of its topic. With that answer the topic gets `next_id`.
+    #[derive(Clone)]
+    struct WithoutConfigs {
+        source: FakeSource,
+        error: ErrorCode,
+        next_id: TopicId,
+    }
+
+    impl SourceConnector for WithoutConfigs {
+        fn connect<'a>(
+            &'a self,
+            _: &'a str,
+            _: &'a str,
+            _: ConnectSettings,
+        ) -> BoxFuture<'a, Result<Box<dyn SourceConnection>, ConnectFailure>> {
+            let connection: Box<dyn SourceConnection> = Box::new(self.clone());
+            Box::pin(async move { Ok(connection) })
+        }
+    }
+
+    impl SourceConnection for WithoutConfigs {
+        fn version_of(&self, key: ApiKey) -> Option<i16> {
+            self.source.version_of(key).or(Some(4))
+        }
+
+        fn round_trip(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn call<'a>(
+            &'a mut self,
+            request: Request,
+            version: i16,
+            timeout: Duration,
+        ) -> BoxFuture<'a, Result<Response, SourceCallError>> {
+            if !matches!(request, Request::DescribeConfigs(_)) {
+                return self.source.call(request, version, timeout);
+            }
+            self.source.state.lock().topic_id.0 = self.next_id;
+            let result = source(&[])
+                .with_resource_name(StrBytes::from_static_str(TOPIC))
+                .with_error_code(self.error.code());
+            let answer = DescribeConfigsResponse::default().with_results(vec![result]);
+            Box::pin(async move { Ok(Response::DescribeConfigs(answer)) })
+        }
+
+        fn queue(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
+            self.source.queue(request, version)
+        }
+
+        fn next_answer(&mut self, timeout: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
+            self.source.next_answer(timeout)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_copy_takes_no_deleting_config_of_a_topic_that_is_gone_or_made_anew() {
+        let found = Configs::from([(Arc::from(TOPIC), BTreeMap::new())]);
+        for (error, next_id, waits) in [
+            (ErrorCode::None, topic_id(), false),
+            (ErrorCode::UnknownTopicOrPartition, topic_id(), true),
+            (ErrorCode::None, TopicId(Uuid::from_u128(2)), true),
+        ] {
+            let broker = WithoutConfigs { source: FakeSource::new(Vec::new()), error, next_id };
+            let plain = broker.source.client();
+            let (settings, identity) = ((*plain.settings()).clone(), (*plain.identity()).clone());
+            let client = SourceClient::new("m".into(), BrokerId(7), Arc::new(broker), settings, identity);
+            client.metadata(None).await.expect("a listing");
+            let waiting = disputed_changes(&client, &[(Arc::from(TOPIC), topic_id())], &found).await;
+            assert_eq!(waiting.len(), usize::from(waits), "{error:?} {next_id:?}");
+        }
+    }
+
+    #[test]
+    fn a_topic_is_the_same_only_if_all_brokers_that_answer_agree() {
+        let view = |id: Option<TopicId>, error: Option<ErrorCode>| {
+            let topic =
+                SourceTopic { name: "t".into(), id, internal: false, error, partitions: HashMap::new() };
+            SourceMetadata { topics: [("t".into(), topic)].into(), ..SourceMetadata::default() }
+        };
+        let same = || view(Some(topic_id()), None);
+        for (views, is_same) in [
+            (vec![same(), same()], true),
+            (vec![view(None, None)], true),
+            (vec![same(), view(Some(TopicId(Uuid::from_u128(2))), None)], false),
+            (vec![same(), view(None, Some(ErrorCode::UnknownTopicOrPartition))], false),
+            (vec![same(), SourceMetadata::default()], false),
+            (Vec::new(), false),
+        ] {
+            assert_eq!(is_same_for_all(topic_id(), "t", &views), is_same, "{views:?}");
+        }
+    }
 
     #[test]
     fn a_topic_is_gone_only_if_all_brokers_that_answer_agree() {
@@ -130,7 +277,7 @@ mod tests {
             (source(&[("retention.ms", "5000", 5)]), true),
             (source(&[]).with_error_code(ErrorCode::UnknownTopicOrPartition.code()), false),
         ] {
-            assert_eq!(differs(&wanted, &told, |_| false), is_disputed, "{told:?}");
+            assert_eq!(differs(&wanted, &told, OnError::Agree, |_| false), is_disputed, "{told:?}");
         }
     }
 }

@@ -203,9 +203,7 @@ impl Refresh {
                 has_configs = false;
                 continue;
             };
-            let deleting = agreement::deleting_topics(&configs);
-            // A new topic has no records to lose, so it does not wait for brokers that are silent.
-            let disputed = agreement::disputed(&self.client, &deleting, &configs).await.unwrap_or_default();
+            let disputed = agreement::disputed_creations(&self.client, &configs).await;
             has_configs &= disputed.is_empty();
             let (mut creates, mut created) = (Vec::new(), Vec::new());
             for (name, topic_id, partitions) in chunk {
@@ -259,11 +257,11 @@ impl Refresh {
                 let Some(change) = change else { continue };
                 let harmless = change.clone().without_retention(current);
                 if !change.stricter(topic_config_sources(&image, self.broker, &self.file, name)).is_empty() {
-                    deleting.push(name.clone());
+                    deleting.push((name.clone(), topic.id));
                 }
                 planned.push((name, topic, change, harmless));
             }
-            let disputed = agreement::disputed(&self.client, &deleting, &found).await.unwrap_or(deleting);
+            let disputed = agreement::disputed_changes(&self.client, &deleting, &found).await;
             let (mut changes, mut changed) = (Vec::new(), Vec::new());
             for (name, topic, change, harmless) in planned {
                 let is_agreed = !disputed.contains(name);
