@@ -8,6 +8,7 @@ pub const SEPARATOR: &str = "; ";
 pub const OTHER_CLUSTER: &str = "source is another cluster";
 pub const OWN_CLUSTER: &str = "source is this cluster";
 pub const SOURCE_DELETED: &str = "source topic was deleted";
+pub const READ_ONLY_SOURCE: &str = "the topic is not writable at the source";
 /// The detail of [`SOURCE_DELETED`] if the source has a new topic of that name.
 pub const MADE_ANEW: &str = "the source made a new one with the same name";
 /// Stands before the cause if a leader could not read or write its record in `__mirror_state`.

@@ -10,7 +10,7 @@ use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use super::add::add_new_topics;
-use super::change::{NOTHING_CHANGED, read_mirror_config, text, visible_configs, wire_configs};
+use super::change::{NOTHING_CHANGED, read_mirror_config, text, visible_configs, was_found, wire_configs};
 use super::check::{Checks, check_source};
 use super::wish::{Stored, Wish};
 use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
@@ -88,14 +88,20 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     let is_decided = stored.as_ref().is_some_and(|stored| {
         !wish.differences(stored, true).is_empty() || (wish.patterns.is_empty() && !wish.has_secrets())
     });
-    let checks =
+    let mut checks =
         if is_decided { Checks::default() } else { checked(&mut session, &wish, &arguments).await? };
     let has_same_login = checks.has_same_login == Some(true);
-    let names: Vec<&str> = checks.new_topics().into_iter().map(|topic| topic.name.as_str()).collect();
-    let topics = words::count(names.len(), "topic");
     let has_patterns = stored.as_ref().is_some_and(|stored| stored.contains_key(INCLUDE));
     let stopped = if has_patterns { Box::pin(stopped_patterns(&mut session, mirror)).await? } else { None };
     output::fields(json!({ "patterns_stopped": stopped.is_some() }));
+    if let Some(stored) = &stored {
+        let absent = words::some_of(checks.leave_to_patterns(stored, stopped.is_some())?);
+        if !absent.is_empty() {
+            println!("These topics are absent here, and the command leaves them to the patterns: {absent}");
+        }
+    }
+    let names: Vec<&str> = checks.new_topics().into_iter().map(|topic| topic.name.as_str()).collect();
+    let topics = words::count(names.len(), "topic");
     let flags = session.site().flags();
     let tell_of_stop = || stopped.iter().for_each(|patterns| print_stop(&flags, mirror, patterns));
     if arguments.dry_run {
@@ -125,11 +131,14 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     output::done(&format!("Added {topics}.{later} Look: {look}"), json!({ "added": names }))
 }
 
-async fn stopped_patterns(session: &mut Session, mirror: &str) -> Result<Option<String>, Failure> {
+pub(super) async fn stopped_patterns(session: &mut Session, mirror: &str) -> Result<Option<String>, Failure> {
     let mirror_names = Some(vec![text(mirror)]);
     let request = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
-    let described = session.call(request).await?.mirrors.pop();
-    Ok(described.and_then(|described| described.stopped_patterns).map(|patterns| patterns.to_string()))
+    let what = format!("mirror {mirror}");
+    let described = session.call(request).await?.mirrors.pop().ok_or_else(|| Failure::not_told(&what))?;
+    // A denial must not pass for patterns that run.
+    was_found(&what, described.error_code, described.error_message.as_deref())?;
+    Ok(described.stopped_patterns.map(|patterns| patterns.to_string()))
 }
 
 /// The command does not start the patterns by itself: a script may repeat the command after a real failover.
@@ -145,7 +154,7 @@ fn after_creation(failure: Failure) -> Failure {
     let Failure::Refused(why) = failure else { return failure };
     let why = why.replacen(NOTHING_CHANGED, "", 1);
     Failure::refused(format!(
-        "the mirror was created, but no topic was added: {why}. When the cause is gone, repeat the command"
+        "the mirror was created, but no topic was added: {why}. When the cause is gone, the brokers add the topics"
     ))
 }
 

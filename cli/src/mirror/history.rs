@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use common::metadata::commands::{self, UNFENCE};
+use common::metadata::commands::{self, DURING_FAILBACK, UNFENCE};
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{
     CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
@@ -89,6 +89,10 @@ impl Command {
         command
     }
 
+    pub(super) fn begins_drill(&self) -> bool {
+        self.note.drill_ms != 0
+    }
+
     pub(super) fn with_report(self, report: String) -> Command {
         Command { report, ..self }
     }
@@ -126,7 +130,7 @@ impl Command {
 
     /// For a failover with nothing to do. Its entry stops an undo or a failback that is still on its way (ADR 43).
     pub(super) async fn confirm_failover(&self, session: &mut Session, mirror: &str) {
-        if self.note.drill_ms != 0 {
+        if self.begins_drill() {
             return;
         }
         let request = ControlMirrorRequest {
@@ -294,6 +298,11 @@ pub(super) fn has_released(told: &HistoryEntry, topic: &str) -> Option<bool> {
     (is_named || told.topics.len() < NAMED_TOPICS).then_some(is_named)
 }
 
+/// Such a release gives up a failback, or is a real failover in the middle of a failback. No cluster knows which.
+pub(super) fn was_during_failback(told: &HistoryEntry) -> bool {
+    told.detail.as_str().ends_with(DURING_FAILBACK)
+}
+
 /// Whether `unfence` has taken the writes back from a copy that may have taken over. No mirror here has a part in that.
 pub(super) fn is_reopening(entry: &Entry) -> bool {
     &*entry.told.verb == UNFENCE && !surely_released(&entry.told).is_empty()
@@ -311,9 +320,14 @@ pub(super) fn last_release<'a>(entries: &'a [Entry], topic: &str) -> Option<&'a 
     last.map(|entry| &entry.told).filter(|told| has_released(told, topic).is_some())
 }
 
-/// When a command last made topics of the mirror writable.
+/// When a command last made topics of the mirror writable. `None` also if that may have been no change of sides.
 pub async fn last_release_ms(session: &mut Session, mirror: &str) -> Result<Option<i64>, Failure> {
-    Ok(read(session, Some(mirror)).await?.into_iter().rfind(is_release).map(|entry| entry.told.at_ms))
+    Ok(last_change_of_sides_ms(read(session, Some(mirror)).await?))
+}
+
+fn last_change_of_sides_ms(entries: Vec<Entry>) -> Option<i64> {
+    let last = entries.into_iter().rfind(is_release)?.told;
+    (!was_during_failback(&last)).then_some(last.at_ms)
 }
 
 /// When `unfence` last took the writes back by force, for each name of a mirror at another cluster.
@@ -364,5 +378,20 @@ mod tests {
             let entry = Entry::from(HistoryEntry { peer_cluster_id: text(peer), ..Default::default() });
             assert_eq!(entry.as_value().get("peer_cluster_id"), Some(&shown));
         }
+    }
+
+    #[test]
+    fn a_failback_that_was_given_up_dates_no_change_of_sides() {
+        let failover = |at_ms, detail: &str| {
+            Entry::from(HistoryEntry {
+                at_ms,
+                verb: text("failover"),
+                detail: text(detail),
+                ..Default::default()
+            })
+        };
+        let (real, given_up) = (failover(5, "1 topic"), failover(7, "1 topic, during a failback"));
+        assert_eq!(last_change_of_sides_ms(vec![real.clone()]), Some(5));
+        assert_eq!(last_change_of_sides_ms(vec![real, given_up]), None);
     }
 }

@@ -14,6 +14,9 @@ pub const KEPT_COMMANDS: usize = 1_000;
 /// The verb of a lifted fence. Its entry names the mirror at the other cluster, and no mirror here.
 pub const UNFENCE: &str = "unfence";
 
+/// Ends the detail of a failover whose topics had a failback that did not end. That failover may only give it up.
+pub const DURING_FAILBACK: &str = ", during a failback";
+
 /// The verbs that make topics writable without a fence at the source.
 pub fn is_failover(verb: &str) -> bool {
     matches!(verb, "failover" | "remove" | "drill")

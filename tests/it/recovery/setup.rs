@@ -125,5 +125,13 @@ async fn case_30_apply_finds_drift_and_leaves_alone_what_the_file_does_not_name(
     comes_to(&stage, dry_run, 0, &["orders-eu writable - left alone"]).await?;
     assert_eq!(apply(&stage).await?, 0);
     stage.sites.kagami(&format!("{CREATE} --source paris --topic 'orders-.*'")).await?;
-    stage.berlin.write("orders-eu", 0, batch(&["written here"])).await.map(drop)
+    stage.berlin.write("orders-eu", 0, batch(&["written here"])).await?;
+
+    // Nor may the job bring back, read-only, a topic that production has deleted.
+    stage.berlin.delete_topic("orders-eu").await?;
+    comes_to(&stage, dry_run, 0, &["orders-eu absent - left alone"]).await?;
+    assert_eq!(apply(&stage).await?, 0);
+    let again = stage.sites.kagami(&format!("{CREATE} --source paris --topic 'orders-.*'")).await?;
+    ensure!(again.contains("Added 0 topics"), "{again}");
+    Ok(())
 }

@@ -81,9 +81,12 @@ impl Dance {
         match round.figure {
             Figure::Failback(disaster) => {
                 let offsets = self.fail_over(disaster, first).await?;
-                self.floor
-                    .command(source, "failback", &format!("--from {} --yes", NAMES[copy]), second)
-                    .await?;
+                let flags = format!("--from {} --yes", NAMES[copy]);
+                self.floor.command(source, "failback", &flags, second).await?;
+                // Trouble can keep the result from the history. The next failback would then need `--force`.
+                if second.is_some() {
+                    self.floor.command(source, "failback", &flags, None).await?;
+                }
                 self.became_copy(source, &offsets);
             }
             Figure::Undo(disaster) => {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::mirror_reason::READ_ONLY_SOURCE;
 
 use super::cutting::PlannedCut;
 use super::event::{LastMirrored, SourceBounds, SourcePosition};
@@ -49,9 +50,10 @@ impl fmt::Display for Waiting {
                 "the source's log is empty and the local one is not, so the source may have lost its log. If that \
                  partition never had a record at the source, write one record there",
             ),
-            Waiting::SourceIsReadOnly => f.write_str(
-                "the topic is not writable at the source: it is being copied or released there. Removed from the \
-                 mirror here, it is writable here again",
+            Waiting::SourceIsReadOnly => write!(
+                f,
+                "{READ_ONLY_SOURCE}: it is being copied or released there. Removed from the mirror here, it is \
+                 writable here again"
             ),
             Waiting::SourceLostRecords { from, released } => write!(
                 f,

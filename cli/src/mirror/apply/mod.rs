@@ -3,7 +3,7 @@
 
 mod file;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -13,7 +13,7 @@ use super::add::add_new_topics;
 use super::change::{alter_mirror, configs_of};
 use super::check::{Checks, check_source};
 use super::choice::list_mirrors;
-use super::create::create_mirror;
+use super::create::{create_mirror, stopped_patterns};
 use super::exclusion::{ConfigConsent, NewlyCopied};
 use super::gather::describe_all;
 use super::selection::Selection;
@@ -81,7 +81,8 @@ struct Plan {
 impl Plan {
     async fn make(session: &mut Session, wish: Wish) -> Result<Plan, Failure> {
         let mirror = &wish.mirror;
-        let checks = check_source(session, mirror, Some(&wish.configs), &wish.patterns).await?;
+        let mut checks = check_source(session, mirror, Some(&wish.configs), &wish.patterns).await?;
+        let mut absent = BTreeSet::new();
         let (mut rows, changes, topics) = match configs_of(session, mirror).await? {
             None => (vec![Row::new(mirror, "mirror", mirror, "create")], None, BTreeMap::new()),
             Some(stored) => {
@@ -90,12 +91,14 @@ impl Plan {
                 if !changes.is_empty() {
                     alter_mirror(session, mirror, &changes, true).await?;
                 }
+                let is_stopped = Box::pin(stopped_patterns(session, mirror)).await?.is_some();
+                absent = checks.leave_to_patterns(&stored, is_stopped)?;
                 let partitions = describe_all(session, Some(mirror)).await?;
                 let topics = partitions.into_iter().map(|partition| (partition.topic, partition.writable));
                 (config_rows(&wish, &stored, differences), Some(changes), topics.collect())
             }
         };
-        rows.extend(topic_rows(&wish, &checks, topics)?);
+        rows.extend(topic_rows(&wish, &checks, topics, &absent)?);
         let newly_copied = match &changes {
             Some(changes) => NewlyCopied::ask(session, mirror, changes).await?,
             None => None,
@@ -133,11 +136,18 @@ fn config_rows(wish: &Wish, stored: &Stored, differences: Vec<Difference>) -> Ve
     set.chain(unnamed.map(|key| Row { in_cluster: in_force(stored, key), ..row(key, LEFT_ALONE) })).collect()
 }
 
-/// `topics` tells of each topic of the mirror whether it takes writes.
-fn topic_rows(wish: &Wish, checks: &Checks, mut topics: BTreeMap<String, bool>) -> Result<Vec<Row>, Failure> {
+/// `topics` tells of each topic of the mirror whether it takes writes. The command does not add the topics `absent`.
+fn topic_rows(
+    wish: &Wish,
+    checks: &Checks,
+    mut topics: BTreeMap<String, bool>,
+    absent: &BTreeSet<String>,
+) -> Result<Vec<Row>, Failure> {
     let row = |name: &str, action| Row::new(&wish.mirror, "topic", name, action);
     let new = checks.new_topics().into_iter().filter(|topic| !topics.contains_key(topic.name.as_str()));
     let mut rows: Vec<Row> = new.map(|topic| row(&topic.name, "add")).collect();
+    let absent = absent.iter().filter(|name| !topics.contains_key(*name));
+    rows.extend(absent.map(|name| Row { in_cluster: Some("absent".to_owned()), ..row(name, LEFT_ALONE) }));
     let writable = checks.topics.iter().flatten().filter(|topic| topic.is_writable_here);
     topics.extend(writable.map(|topic| (topic.name.to_string(), true)));
     if !wish.patterns.is_empty() {

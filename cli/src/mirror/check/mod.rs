@@ -6,10 +6,10 @@ mod rights;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::config::mirror::topics::{EXCLUDE, expressions};
+use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::messages::CreateTopicsRequest;
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use self::judge::{Facts, Grade, Row};
 use super::change::{text, visible_configs, wire_configs};
 use super::selection::Selection;
+use super::wish::Stored;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::{output, topic, words};
@@ -80,6 +81,27 @@ impl Checks {
     /// The chosen topics that this cluster lacks. A topic that is here may be in production after a failover.
     pub fn new_topics(&self) -> Vec<&SurveyedTopic> {
         self.topics.iter().flatten().filter(|topic| judge::is_new(topic)).collect()
+    }
+
+    /// For a mirror that exists: takes out the new topics that a command must not add, and gives their names.
+    /// If a failover has stopped the patterns, this cluster may be production, so it gets no topic. If the stored
+    /// patterns fit a topic, the brokers decide: only they know whether somebody has deleted that topic here.
+    pub fn leave_to_patterns(
+        &mut self,
+        stored: &Stored,
+        is_stopped: bool,
+    ) -> Result<BTreeSet<String>, Failure> {
+        let new = self.new_topics();
+        let names = new.iter().map(|topic| topic.name.as_str());
+        let list = |key: &str| stored.get(key).and_then(Option::as_deref).unwrap_or_default();
+        let left = match is_stopped {
+            true => Selection::all().choose(names),
+            false => &fitting(list(INCLUDE), names.clone())? - &fitting(list(EXCLUDE), names)?,
+        };
+        if let Some(topics) = &mut self.topics {
+            topics.retain(|topic| !left.contains(topic.name.as_str()));
+        }
+        Ok(left)
     }
 }
 
@@ -184,12 +206,18 @@ async fn ask_each(
 }
 
 fn leave_out(survey: &mut SourceSurvey, excluded: &str) -> Result<(), Failure> {
-    let patterns: Vec<String> = expressions(excluded).map(|pattern| format!("(?:{pattern})")).collect();
-    if !patterns.is_empty() {
-        let names = Selection::new(&patterns)?.choose(survey.topics.iter().map(|topic| topic.name.as_str()));
-        survey.topics.retain(|topic| !names.contains(topic.name.as_str()));
-    }
+    let names = fitting(excluded, survey.topics.iter().map(|topic| topic.name.as_str()))?;
+    survey.topics.retain(|topic| !names.contains(topic.name.as_str()));
     Ok(())
+}
+
+/// `list` is the value of `INCLUDE` or `EXCLUDE`.
+fn fitting<'a>(list: &str, names: impl Iterator<Item = &'a str>) -> Result<BTreeSet<String>, Failure> {
+    let patterns: Vec<String> = expressions(list).map(|pattern| format!("(?:{pattern})")).collect();
+    if patterns.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    Ok(Selection::new(&patterns)?.choose(names))
 }
 
 /// The replicas of a new topic. Only the active controller knows its default.

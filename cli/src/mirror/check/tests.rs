@@ -89,3 +89,23 @@ fn a_source_cannot_put_its_own_words_into_a_command() {
         assert!(facts.remedies().is_empty(), "{name}");
     }
 }
+
+#[test]
+fn a_command_adds_no_topic_that_stored_or_stopped_patterns_decide_on() {
+    // The stored patterns, and whether they are stopped. Then the topics that are left alone, and those to add.
+    for (include, exclude, is_stopped, left, added) in [
+        ("", "", false, "", "a1, a2, b"),
+        ("a.", "", false, "a1, a2", "b"),
+        ("a., b", "a2", false, "a1, b", "a2"),
+        ("a.", "", true, "a1, a2, b", ""),
+    ] {
+        let topic = |name| SurveyedTopic { name: TopicName(text(name)), partitions: 1, ..Default::default() };
+        let topics =
+            vec![topic("a1"), topic("a2"), topic("b"), SurveyedTopic { exists_here: true, ..topic("a3") }];
+        let mut checks = Checks { topics: Some(topics), ..Checks::default() };
+        let stored = [(INCLUDE, include), (EXCLUDE, exclude)];
+        let stored = Stored::from(stored.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))));
+        assert_eq!(words::some_of(checks.leave_to_patterns(&stored, is_stopped).unwrap()), left);
+        assert_eq!(words::some_of(checks.new_topics().iter().map(|topic| topic.name.as_str())), added);
+    }
+}

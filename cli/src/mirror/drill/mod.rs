@@ -220,6 +220,16 @@ impl Run {
         format!("kagami mirror {verb} {} --mirror {} {rest}", self.session.site().flags(), self.mirror)
     }
 
+    async fn require_running(&mut self) -> Result<(), Failure> {
+        self.session.renew();
+        if runs(&mut self.session, &self.mirror, self.id).await? {
+            return Ok(());
+        }
+        let why =
+            "another command has ended the drill, or has made its failover final. This command undid nothing";
+        Err(Failure::refused(why))
+    }
+
     async fn steps(&mut self, time: Duration) -> Result<(), Failure> {
         let mut interrupts = interrupt::take_over();
         if let Some(command) = &self.failover {
@@ -231,6 +241,8 @@ impl Run {
             done.standing.check()?;
             self.report.writable_after = Some(done.took);
         }
+        // A real failover may have come during the wait. A test would then write to production.
+        self.require_running().await?;
         eprintln!(
             "The topics are writable: test now. The drill ends in {}, or with Enter or Ctrl-C.",
             words::duration(time)
@@ -253,11 +265,7 @@ impl Run {
         ));
         self.report.tested = Some(positive(now_ms().saturating_sub(self.report.began_ms)));
 
-        self.session.renew();
-        if !runs(&mut self.session, &self.mirror, self.id).await? {
-            let why = "another command has ended the drill, or has made its failover final. This command undid nothing";
-            return Err(Failure::refused(why));
-        }
+        self.require_running().await?;
         let rejoin::DrillEnd { back, stuck } =
             Box::pin(rejoin::end_drill(&mut self.session, &self.mirror, &self.topics, &self.undo)).await?;
         self.is_stuck = stuck.is_some();

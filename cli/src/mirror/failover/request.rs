@@ -29,6 +29,15 @@ fn not_done(look: &MirrorLook) -> Topics {
     left.map(|one| (one.topic.clone(), one.topic_id)).collect()
 }
 
+/// The test of a drill writes to all its topics. So a drill asks for all of them, and the controller refuses the drill
+/// if one topic has had a real failover meanwhile.
+fn to_ask(look: &MirrorLook, command: &Command) -> Topics {
+    match command.begins_drill() {
+        true => look.partitions.iter().map(|one| (one.topic.clone(), one.topic_id)).collect(),
+        false => not_done(look),
+    }
+}
+
 pub async fn remove(
     session: &mut Session,
     mirror: &str,
@@ -38,7 +47,7 @@ pub async fn remove(
 ) -> Result<(), Failure> {
     let what = format!("mirror {mirror}");
     let command = command.having_seen(look.head.newest_number);
-    let mut left = not_done(look);
+    let mut left = to_ask(look, &command);
     let stops_patterns = all && look.head.patterns_active;
     let open_end = session.open_end();
     while !left.is_empty() || stops_patterns {
@@ -51,7 +60,9 @@ pub async fn remove(
         match check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics) {
             // One topic that is stopped already refuses the whole call, and another command, or this one's
             // unanswered first try, may have stopped it: the rest is still to be done.
-            Err(Failure::Refused(why)) => left = fewer(session, mirror, left, why).await?,
+            Err(Failure::Refused(why)) if !command.begins_drill() => {
+                left = fewer(session, mirror, left, why).await?
+            }
             result => return result.map_err(open_end),
         }
     }
@@ -90,5 +101,18 @@ mod tests {
             });
         let look = MirrorLook { partitions: partitions.to_vec(), head: Default::default(), at_ms: 0 };
         assert_eq!(not_done(&look).keys().collect::<Vec<_>>(), ["half"]);
+    }
+
+    #[test]
+    fn a_drill_also_asks_for_a_topic_that_has_become_writable() {
+        let partitions = [("copied", false), ("moved", true)].map(|(topic, writable)| DescribedPartition {
+            topic: topic.to_owned(),
+            writable,
+            ..Default::default()
+        });
+        let look = MirrorLook { partitions: partitions.to_vec(), head: Default::default(), at_ms: 0 };
+        let asked = |command: Command| Vec::from_iter(to_ask(&look, &command).into_keys());
+        assert_eq!(asked(Command::drill(Duration::from_secs(1))), ["copied", "moved"]);
+        assert_eq!(asked(Command::new("failover")), ["copied"]);
     }
 }

@@ -20,6 +20,7 @@ use crate::{output, words};
 pub struct Past {
     other_cluster_id: String,
     pub mirrors: Vec<MirrorLook>,
+    /// Also those of a deleted mirror with the same name, because the new mirror lists the topics of that mirror.
     releases: Vec<HistoryEntry>,
     /// The releases of deleted mirrors. The history does not tell their sources.
     of_deleted: Vec<HistoryEntry>,
@@ -36,7 +37,7 @@ async fn releases(session: &mut Session, mirror: &str) -> Result<Vec<Entry>, Fai
     Ok(entries)
 }
 
-fn unchecked(failure: Failure, cluster: &str) -> Failure {
+pub(super) fn unchecked(failure: Failure, cluster: &str) -> Failure {
     let text = |why| {
         format!(
             "{why}. Without the history of {cluster} the command cannot tell which cluster took over \
@@ -101,8 +102,9 @@ impl Past {
                 self.reopenings.push(entry.told);
             } else if history::is_release(&entry) {
                 if deleted.contains(&mirror) {
-                    self.of_deleted.push(entry.told);
-                } else if self.mirrors.iter().any(|look| *look.head.mirror_name == *mirror) {
+                    self.of_deleted.push(entry.told.clone());
+                }
+                if self.mirrors.iter().any(|look| *look.head.mirror_name == *mirror) {
                     self.releases.push(entry.told);
                 }
             }
@@ -174,6 +176,16 @@ impl Past {
 struct Released {
     surely_ms: Option<i64>,
     perhaps_ms: Option<i64>,
+    /// The last release during a failback.
+    during_failback_ms: Option<i64>,
+}
+
+impl Released {
+    /// Whether the newest release may only have given up a failback. Production would then still run at the `other`
+    /// cluster, which has taken over before.
+    fn may_give_up(&self, other: &Released) -> bool {
+        other.surely_ms.is_some() && self.during_failback_ms >= self.surely_ms.max(other.surely_ms)
+    }
 }
 
 fn released<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &str) -> Released {
@@ -182,6 +194,9 @@ fn released<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &st
         let has = history::has_released(told, topic);
         last.surely_ms = last.surely_ms.max((has == Some(true)).then_some(told.at_ms));
         last.perhaps_ms = last.perhaps_ms.max((has != Some(false)).then_some(told.at_ms));
+        if has == Some(true) && history::was_during_failback(told) {
+            last.during_failback_ms = last.during_failback_ms.max(Some(told.at_ms));
+        }
     }
     last
 }
@@ -198,15 +213,16 @@ pub async fn failed_over_ms(session: &mut Session, mirror: &str, topics: &[Strin
 }
 
 /// The causes of `Objections::doubtful`, for the operator.
-pub const DOUBTS: &str =
-    "a switchover took over after `unfence --force`, or an old entry names only its first topics";
+pub const DOUBTS: &str = "a failover came before a failback had ended, a switchover took over after `unfence \
+                          --force`, or an old entry names only its first topics";
 
 /// The topics that speak against a failback at this cluster.
 #[derive(Default)]
 pub struct Objections<'a> {
     /// This cluster has taken over last.
     pub later_here: Vec<&'a str>,
-    /// The answer depends on a late switchover, or on an entry that cannot tell whether it had the topic.
+    /// The answer depends on a failover during a failback, on a late switchover, or on an entry that cannot tell
+    /// whether it had the topic.
     pub doubtful: Vec<&'a str>,
     /// A history lacks the release.
     pub unknown: Vec<&'a str>,
@@ -241,12 +257,12 @@ pub fn taken_over_here<'a>(
     let copied = theirs.topics();
     let mut objections = Objections::default();
     for topic in candidates {
-        let own = if in_mirrors.contains(topic) { &ours.releases } else { &ours.of_deleted };
-        let here = released(own.iter().chain(&ours.reopenings), topic);
-        let there = match copied.contains(topic) {
-            true => released(theirs.releases.iter().chain(reopenings.iter().copied()), topic),
-            false => released(related.iter().chain(&reopenings).copied(), topic),
-        };
+        // A release counts also if the topic has since moved to a mirror from a third cluster.
+        let of_deleted = ours.of_deleted.iter().filter(|_| !in_mirrors.contains(topic));
+        let here = released(ours.releases.iter().chain(of_deleted).chain(&ours.reopenings), topic);
+        let of_deleted = related.iter().copied().filter(|_| !copied.contains(topic));
+        let there =
+            released(theirs.releases.iter().chain(of_deleted).chain(reopenings.iter().copied()), topic);
         let last = |here_ms: Option<i64>, there_ms: Option<i64>| match (here_ms, there_ms) {
             (None, _) if !in_mirrors.contains(topic) => Last::There,
             (Some(here_ms), Some(there_ms)) if here_ms <= there_ms => Last::There,
@@ -257,8 +273,9 @@ pub fn taken_over_here<'a>(
         let is_sure = at_best == last(here.perhaps_ms, there.surely_ms)
             && at_best == last(here.perhaps_ms, there.perhaps_ms);
         let is_late = ours.was_overtaken(theirs, topic) || theirs.was_overtaken(ours, topic);
+        let may_give_up = here.may_give_up(&there) || there.may_give_up(&here);
         match at_best {
-            _ if is_late || !is_sure => objections.doubtful.push(topic),
+            _ if is_late || may_give_up || !is_sure => objections.doubtful.push(topic),
             Last::Here => objections.later_here.push(topic),
             Last::Unknown => objections.unknown.push(topic),
             Last::There => {}
@@ -350,21 +367,96 @@ mod tests {
     use crate::mirror::change::text;
     use crate::mirror::gather::DescribedPartition;
 
-    /// Each line is `at_ms verb topics...`, of a mirror that does not exist now. With `is_exact`, an entry has the
-    /// list of its releases.
-    fn past(lines: &[&str], is_exact: bool) -> Past {
+    /// Each line is `at_ms verb topics...`. With `is_exact`, an entry has the list of its releases. The verb `give-up`
+    /// stands for a failover during a failback.
+    fn entries(lines: &[&str], is_exact: bool) -> Vec<Entry> {
         let entry = |line: &&str| {
             let words: Vec<&str> = line.split(' ').collect();
             let (at_ms, mut topics) =
                 (words[0].parse().unwrap(), Vec::from_iter(words[2..].iter().map(|name| text(name))));
             let released = is_exact.then(|| topics.clone());
             topics.truncate(10);
-            let (verb, mirror_name) = (text(words[1]), text("dr"));
-            Entry::from(HistoryEntry { at_ms, verb, topics, released, mirror_name, ..Default::default() })
+            let (verb, detail) = match words[1] {
+                "give-up" => (text("failover"), text(common::metadata::commands::DURING_FAILBACK)),
+                verb => (text(verb), text("")),
+            };
+            let mirror_name = text("dr");
+            Entry::from(HistoryEntry {
+                at_ms,
+                verb,
+                detail,
+                topics,
+                released,
+                mirror_name,
+                ..Default::default()
+            })
         };
+        lines.iter().map(entry).collect()
+    }
+
+    /// The mirror of the lines does not exist now.
+    fn past(lines: &[&str], is_exact: bool) -> Past {
         let mut past = Past::default();
-        past.take_history(lines.iter().map(entry).collect());
+        past.take_history(entries(lines, is_exact));
         past
+    }
+
+    /// The mirror of the lines exists, and its topic `t` is writable.
+    fn with_mirror(lines: &[&str]) -> Past {
+        let partition = DescribedPartition { topic: "t".to_owned(), writable: true, ..Default::default() };
+        let mut look = MirrorLook { partitions: vec![partition], head: Default::default(), at_ms: 0 };
+        look.head.mirror_name = text("dr");
+        let mut past = Past { mirrors: vec![look], ..Past::default() };
+        past.take_history(entries(lines, true));
+        past
+    }
+
+    /// What the failback of topic `t` finds at each of the two clusters.
+    fn both_ways(one: &Past, other: &Past) -> [&'static str; 2] {
+        let topics = BTreeSet::from(["t".to_owned()]);
+        [(one, other), (other, one)].map(|(ours, theirs)| {
+            let found = taken_over_here(ours, theirs, &topics, |_| true);
+            let lists =
+                [(found.later_here, "later"), (found.doubtful, "doubtful"), (found.unknown, "unknown")];
+            lists.iter().find(|(list, _)| !list.is_empty()).map_or("passes", |(_, word)| *word)
+        })
+    }
+
+    #[test]
+    fn a_failback_that_was_given_up_does_not_turn_the_direction() {
+        let (berlin, given_up) = (with_mirror(&["5 failover t"]), with_mirror(&["7 give-up t"]));
+        assert_eq!(both_ways(&given_up, &berlin), ["doubtful"; 2]);
+        assert_eq!(both_ways(&past(&["7 give-up t", "8 delete"], true), &berlin), ["doubtful"; 2]);
+        // A later release at either cluster ends the doubt.
+        assert_eq!(both_ways(&with_mirror(&["7 give-up t", "9 failover t"]), &berlin), ["later", "passes"]);
+        assert_eq!(both_ways(&given_up, &with_mirror(&["9 failover t"])), ["passes", "later"]);
+        assert_eq!(both_ways(&with_mirror(&["7 failover t", "7 give-up u"]), &berlin), ["later", "passes"]);
+        // The other cluster has never taken over, so there was no failback to give up.
+        assert_eq!(both_ways(&given_up, &Past::default()), ["later", "passes"]);
+    }
+
+    #[test]
+    fn a_mirror_that_was_made_again_under_its_name_keeps_the_direction() {
+        let again = with_mirror(&["5 failover t", "6 delete", "7 create"]);
+        assert_eq!(both_ways(&again, &with_mirror(&["3 failover t"])), ["later", "passes"]);
+        assert_eq!(both_ways(&again, &with_mirror(&["9 failover t"])), ["passes", "later"]);
+    }
+
+    #[test]
+    fn a_topic_that_moved_to_a_mirror_from_a_third_cluster_keeps_the_direction() {
+        let moved = |line: &str| {
+            let mut past = with_mirror(&[line]);
+            past.mirrors[0].partitions.clear();
+            past
+        };
+        let berlin = moved("5 failover t");
+        for paris in [Past::default(), with_mirror(&["3 switchover t"]), moved("3 switchover t")] {
+            assert_eq!(both_ways(&berlin, &paris), ["later", "passes"]);
+        }
+        for paris in [with_mirror(&["7 switchover t"]), moved("7 switchover t")] {
+            assert_eq!(both_ways(&berlin, &paris), ["passes", "later"]);
+        }
+        assert_eq!(both_ways(&moved("5 failover other"), &Past::default()), ["passes"; 2]);
     }
 
     /// Whether topic `t` was taken over here last, and whether that is in doubt.

@@ -8,8 +8,8 @@ use protocol::messages::MetadataRequest;
 use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
-use super::direction::{Past, check_failback};
-use super::{MayCut, Rejoin};
+use super::direction::{Past, check_failback, unchecked};
+use super::{MayCut, Rejoin, hidden};
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
 use crate::mirror::older::OlderConsent;
@@ -115,6 +115,8 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         topics = their_past.reopened(&our_past);
     }
     if !force {
+        let seen = Box::pin(hidden::require_none(&mut here, &topics, &mirrors)).await;
+        seen.map_err(|failure| unchecked(failure, site.name()))?;
         check_failback((&here, &our_past), (&there, &their_past), &topics, |topic| {
             ours.topics.contains_key(topic)
         })?;

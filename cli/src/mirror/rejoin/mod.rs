@@ -3,6 +3,7 @@
 
 pub(super) mod direction;
 pub mod failback;
+mod hidden;
 mod obstacles;
 mod plan;
 mod tombstones;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use common::mirror_reason::READ_ONLY_SOURCE;
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 
@@ -126,13 +127,32 @@ impl Obstacles {
         let (delete, add) =
             (words::topic_flag([first]), command(rejoin, "add", flags, &words::topic_flag(&stuck)));
         let again = command(rejoin, "failover", flags, "--undo");
+        let chained = self.way_out_of_chain(rejoin, flags, &stuck);
         format!(
             "\nThese topics cannot go back, and stay in the drill: {}. When all other topics are back, choose:\n\
+             {chained}\
              If you can remove the cause, repeat the undo afterwards: {again}\n\
              To keep them writable here, without a copy: {keep}\n\
              If the source has all records that you need, delete each of them here: kagami topic delete {flags} \
              {delete}\nThen copy them anew: {add}",
             words::some_of(&stuck)
+        )
+    }
+
+    /// A source that is itself a copy stays read-only, so no later undo would work.
+    fn way_out_of_chain(&self, rejoin: &Rejoin, flags: &str, stuck: &BTreeSet<&str>) -> String {
+        let read_only = self.0.iter().filter(|obstacle| obstacle.why.contains(READ_ONLY_SOURCE));
+        let topics: BTreeSet<&str> = read_only
+            .map(|obstacle| obstacle.topic.as_str())
+            .filter(|topic| stuck.contains(*topic))
+            .collect();
+        if topics.is_empty() {
+            return String::new();
+        }
+        format!(
+            "If the source is itself a copy of a third cluster, no undo can work. Then save the logs here and copy \
+             them anew: {}\n",
+            recopy(rejoin, flags, &topics)
         )
     }
 
@@ -196,6 +216,26 @@ mod tests {
             let told = Obstacles::of(&topics, may_cut).require_none(&rejoin, "--cluster berlin").err();
             let advice = "mirror add --cluster berlin --mirror dr --topic a --recopy --delete-local-records";
             assert_eq!(told.map(|told| told.to_string().ends_with(advice)), is_refused.then_some(true));
+        }
+    }
+
+    #[test]
+    fn a_drill_whose_source_is_read_only_is_told_to_copy_anew() {
+        let read_only = "the topic is not writable at the source: it is being copied or released there";
+        let empty = "the source's log is empty and the local one is not";
+        for (why, in_drill, advises) in
+            [(read_only, true, true), (read_only, false, false), (empty, true, false)]
+        {
+            let partitions = vec![PlannedPartition { error_message: Some(text(why)), ..Default::default() }];
+            let topics = [PlannedTopic { name: TopicName(text("a")), partitions, ..Default::default() }];
+            let drill =
+                in_drill.then(|| Drilled { id: Uuid::nil(), topics: ["a".to_owned()].into(), is_all: true });
+            let rejoin =
+                Rejoin { drill, ..Rejoin::new("dr", vec!["a".to_owned()], MayCut::SinceTheFailover) };
+            let found = Obstacles::of(&topics, MayCut::SinceTheFailover);
+            let told = found.require_none(&rejoin, "--cluster rome").unwrap_err().to_string();
+            let advice = "mirror add --cluster rome --mirror dr --topic a --recopy --delete-local-records\n";
+            assert_eq!(told.contains(advice), advises, "{told}");
         }
     }
 

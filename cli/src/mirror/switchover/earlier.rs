@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use common::switchover::{Side, named};
+use common::switchover::named;
 use protocol::mirror::alter_fence::TopicStanding;
 
 use super::pair::{Pair, topic_names};
@@ -77,11 +77,7 @@ async fn unless_copy_took_over_last(
 /// records beyond the release that are not its own.
 pub async fn keep_switched(pair: &mut Pair, topics: &mut Vec<TopicStanding>) -> Result<(), Failure> {
     let (source, copy) = pair.names();
-    let there = match pair.look(Side::Source, named(topics)).await {
-        // Apache Kafka has no fences, and copies nothing.
-        Err(Failure::Refused(_)) => Vec::new(),
-        there => there?,
-    };
+    let there = pair.look_at_any_source(named(topics)).await?.unwrap_or_default();
     let entries = history::read(&mut pair.copy, Some(&pair.mirror)).await?;
     let all = BTreeSet::from_iter(topic_names(topics));
     topics.retain(|topic| was_switched(&entries, &topic.name));

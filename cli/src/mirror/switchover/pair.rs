@@ -10,8 +10,8 @@ use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::mirror::alter_fence::{FenceStage, LONGEST_NAME, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
-use protocol::mirror::{AlterFenceRequest, DescribeDrainRequest, DescribeDrainResponse};
-use protocol::{ErrorCode, StrBytes};
+use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, DescribeDrainRequest, DescribeDrainResponse};
+use protocol::{ApiKey, ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
 use super::SwitchoverArguments;
@@ -154,9 +154,14 @@ impl Pair {
         side: Side,
         request: AlterFenceRequest,
     ) -> Result<Vec<TopicStanding>, Stop> {
-        let (session, id, peer, peer_id) = match side {
-            Side::Source => (&mut self.source, &self.source_id, &self.copy, &self.copy_id),
-            Side::Copy => (&mut self.copy, &self.copy_id, &self.source, &self.source_id),
+        let response = self.send(side, request).await?;
+        self.accepted(side, response)
+    }
+
+    async fn send(&mut self, side: Side, request: AlterFenceRequest) -> Result<AlterFenceResponse, Failure> {
+        let (session, peer, peer_id) = match side {
+            Side::Source => (&mut self.source, &self.copy, &self.copy_id),
+            Side::Copy => (&mut self.copy, &self.source, &self.source_id),
         };
         let request = AlterFenceRequest {
             mirror_name: text(&self.mirror),
@@ -166,12 +171,19 @@ impl Pair {
             ..request
         };
         let what = session.site().name().to_owned();
-        let response = Box::pin(session.change(&what, request)).await?.response;
+        Ok(Box::pin(session.change(&what, request)).await?.response)
+    }
+
+    fn accepted(&self, side: Side, response: AlterFenceResponse) -> Result<Vec<TopicStanding>, Stop> {
+        let (what, id) = match side {
+            Side::Source => (self.source.site().name(), &self.source_id),
+            Side::Copy => (self.copy.site().name(), &self.copy_id),
+        };
         let message = response.error_message.as_deref();
         if response.error_code == ErrorCode::InvalidUpdateVersion.code() {
             return Err(Stop::Outdated(format!("{what}: {}", message.unwrap_or_default())));
         }
-        Failure::check(&what, response.error_code, message)?;
+        Failure::check(what, response.error_code, message)?;
         // The DNS name of the clients changes during a switchover.
         if response.cluster_id != *id {
             return Err(
@@ -187,6 +199,18 @@ impl Pair {
         topics: Vec<TopicToFence>,
     ) -> Result<Vec<TopicStanding>, Failure> {
         Ok(self.alter(side, AlterFenceRequest { topics, ..Default::default() }).await?)
+    }
+
+    /// As `look`. `None`: the source cannot have fences.
+    pub async fn look_at_any_source(
+        &mut self,
+        topics: Vec<TopicToFence>,
+    ) -> Result<Option<Vec<TopicStanding>>, Failure> {
+        let answer = self.send(Side::Source, AlterFenceRequest { topics, ..Default::default() }).await;
+        if cannot_have_fences(&answer, self.source.lacks(ApiKey::AlterFence)) {
+            return Ok(None);
+        }
+        Ok(Some(self.accepted(Side::Source, answer?)?))
     }
 
     /// No round of a mirror runs after the take-over, so a wait for a round must look for that.
@@ -234,6 +258,14 @@ impl Pair {
             Failure::check(session.site().name(), answer.error_code, answer.error_message.as_deref())?;
         }
         Ok(answers)
+    }
+}
+
+/// Apache Kafka lacks the API, and metadata level 1 refuses it. Each other refusal, such as a denial, can hide a fence.
+fn cannot_have_fences(answer: &Result<AlterFenceResponse, Failure>, lacks_api: bool) -> bool {
+    match answer {
+        Ok(response) => response.error_code == ErrorCode::UnsupportedVersion.code(),
+        Err(_) => lacks_api,
     }
 }
 
@@ -319,5 +351,21 @@ mod tests {
     fn a_fence_gets_as_many_whole_addresses_as_it_can_hold() {
         assert_eq!(peer_name("a:1,b:2"), "a:1,b:2");
         assert_eq!(peer_name(&["berlin:9092"; 200].join(",")), ["berlin:9092"; 83].join(","));
+    }
+
+    #[test]
+    fn a_denial_is_no_sign_of_a_source_without_fences() {
+        let told = |code: ErrorCode| Ok(AlterFenceResponse { error_code: code.code(), ..Default::default() });
+        for (answer, lacks_api, expected) in [
+            (Err(Failure::refused("no such API")), true, true),
+            (told(ErrorCode::UnsupportedVersion), false, true),
+            (told(ErrorCode::None), false, false),
+            (told(ErrorCode::MirrorAuthorizationFailed), false, false),
+            (told(ErrorCode::TopicAuthorizationFailed), false, false),
+            (Err(Failure::refused("wrong password")), false, false),
+            (Err(Failure::timed_out("no answer")), false, false),
+        ] {
+            assert_eq!(cannot_have_fences(&answer, lacks_api), expected, "{answer:?}");
+        }
     }
 }

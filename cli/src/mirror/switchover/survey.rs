@@ -61,11 +61,7 @@ pub async fn survey(pair: &mut Pair) -> Result<(Progress, Vec<TopicStanding>), F
 /// For `--writers-stopped`. The log ends also stand still if production has moved on to a third cluster, so a source
 /// that can tell its standing must pass the same checks. `here` has only topics that the mirror copies.
 pub async fn require_open_source(pair: &mut Pair, here: &[TopicStanding]) -> Result<(), Failure> {
-    let there = match pair.look(Side::Source, named(here)).await {
-        // Apache Kafka has no fences, and copies nothing.
-        Err(Failure::Refused(_)) => return Ok(()),
-        there => there?,
-    };
+    let Some(there) = pair.look_at_any_source(named(here)).await? else { return Ok(()) };
     match judge(&there, here, &pair.copy_id) {
         Ok((Progress::NotBegun, _)) => return Ok(()),
         Ok(_) => {}

@@ -13,7 +13,7 @@ use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 
 use crate::control::result::{ControlError, refuse};
 
-pub(super) const NAMED_TOPICS: usize = 10;
+const NAMED_TOPICS: usize = 10;
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -107,7 +107,8 @@ pub fn confirmed(
     let command = MirrorCommand {
         detail: "changed nothing".to_owned(),
         topics: topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
-        result: CommandResult::Done,
+        // A repeated failback waits for the first, and tells whether both have ended.
+        result: if verb == "failback" { CommandResult::Accepted } else { CommandResult::Done },
         released: Some(Vec::new()),
         effect: Effect::Confirms,
         ..entry(image, asker, at_ms, mirror, verb)?
@@ -164,6 +165,12 @@ pub fn accepted(
         ..entry(image, asker, at_ms, change.mirror, change.verb)?
     };
     Some(MetadataRecord::MirrorCommand { command })
+}
+
+/// An entry has only its first topics.
+pub fn may_name<'a>(entry: &MirrorCommand, topics: impl IntoIterator<Item = &'a str>) -> bool {
+    entry.topics.len() >= NAMED_TOPICS
+        || topics.into_iter().any(|topic| entry.topics.iter().any(|name| name == topic))
 }
 
 /// One request can change several mirrors. Their entries were all made on the same image.

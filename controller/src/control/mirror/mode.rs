@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
-use common::metadata::commands::Effect;
+use common::metadata::commands::{CommandResult, DURING_FAILBACK, Effect};
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
@@ -53,6 +53,19 @@ pub fn copied_or_pending<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl 
 
 fn is_copied(topic: &TopicImage, mirror: &str) -> bool {
     topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed)
+}
+
+/// Whether the newest failback since the topic's last release has not told of its success. The state of the topic
+/// does not tell: an operator also gives up a failback after some of its topics have begun to copy.
+fn is_in_failback(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> bool {
+    image
+        .commands
+        .iter()
+        .rev()
+        .filter(|entry| entry.mirror == mirror)
+        .take_while(|entry| entry.released.iter().flatten().all(|id| *id != topic.id))
+        .find(|entry| entry.verb == "failback" && history::may_name(entry, [&*topic.name]))
+        .is_some_and(|entry| entry.result != CommandResult::Done)
 }
 
 pub(super) fn require_no_drill(mirror: &MirrorImage) -> Result<(), ControlError> {
@@ -236,13 +249,31 @@ pub fn after_removal(
     }
     decided.records.extend(changed(mirror, mode));
     if !decided.records.is_empty() {
-        // A topic that had a real failover before must keep the time of that failover.
-        let released =
-            existing().filter(|topic| is_copied(topic, name) || image.drilled_by(topic) == Some(name));
-        let released = released.map(|topic| topic.id).collect();
-        let topics = topics.iter().map(|topic| topic.name.as_str()).collect();
-        let change = Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
-        decided.records.extend(history::accepted(image, asker, now_ms, &change));
+        let entry = |topics: Vec<&str>, remark: &str| {
+            // A topic that had a real failover before must keep the time of that failover.
+            let released = topics
+                .iter()
+                .filter_map(|topic| image.topic(topic))
+                .filter(|topic| is_copied(topic, name) || image.drilled_by(topic) == Some(name));
+            let released = released.map(|topic| topic.id).collect();
+            let change =
+                Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
+            history::accepted(image, asker, now_ms, &change)
+        };
+        // Such topics get their own entry, so the doubt about their direction does not spread to the other topics.
+        let (doubtful, others): (Vec<&str>, Vec<&str>) =
+            topics.iter().map(|topic| topic.name.as_str()).partition(|topic| {
+                let topic = image.topic(topic).filter(|topic| is_copied(topic, name));
+                matches!(word, "failover" | "remove")
+                    && topic.is_some_and(|topic| is_in_failback(image, name, topic))
+            });
+        if !others.is_empty() || doubtful.is_empty() {
+            decided.records.extend(entry(others, remark));
+        }
+        if !doubtful.is_empty() {
+            decided.records.extend(entry(doubtful, &format!("{remark}{DURING_FAILBACK}")));
+        }
+        history::renumber(image, &mut decided.records);
     } else if !is_retry(image, asker) {
         // The topics are on their way already. The entry stops a late undo of any topic of the mirror.
         decided.records.extend(confirm_failover(image, asker, now_ms, name)?);

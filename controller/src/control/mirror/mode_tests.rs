@@ -561,3 +561,48 @@ fn a_lifted_fence_is_a_change_of_sides_only_if_the_copy_may_have_taken_over() {
         assert_eq!(image.commands.iter().next_back().unwrap().peer_cluster_id, "source");
     }
 }
+
+#[test]
+fn a_failover_during_a_failback_has_its_own_entry() {
+    // The ends that the failbacks of `a` tell. The second failback finds nothing to do.
+    for (ends, is_doubtful) in [
+        (&[None][..], true),
+        (&[Some("timed out")], true),
+        (&[Some("done")], false),
+        (&[None, Some("done")], false),
+        (&[Some("timed out"), Some("timed out")], true),
+    ] {
+        let mut image = mirrored(2);
+        fail_over(&mut image, "a", 0).unwrap();
+        for (id, end) in (1..).zip(ends) {
+            let note = CommandNote { id: Uuid::from_u128(id), verb: "failback".into(), ..Default::default() };
+            let asker = Asker { note, ..Default::default() };
+            let decided = match id {
+                1 => add_topics(&image, &named("a"), AddPermissions::default()),
+                _ => ControllerResult { records: Vec::new(), response: vec![Ok(topic_id(1))] },
+            };
+            let records = after_addition(&image, &asker, 6, (&named("a"), true), decided).unwrap().records;
+            replay(&mut image, records);
+            if let Some(result) = *end {
+                let end = ControlMirrorRequest {
+                    mirror_name: "m".into(),
+                    result: result.into(),
+                    ..Default::default()
+                };
+                let records = history::ended(&image, &asker, &end).unwrap();
+                replay(&mut image, records);
+            }
+        }
+        let topics = [named("a"), named("b")].concat();
+        let (decided, before) =
+            (remove_topics(&image, "m", &topics).unwrap(), image.commands.newest_number());
+        let records =
+            after_removal(&image, &Asker::default(), 7, ("m", &topics, true), decided).unwrap().records;
+        replay(&mut image, records);
+        let new = image.commands.iter().filter(|entry| entry.number > before);
+        let told = Vec::from_iter(new.map(|entry| format!("{}: {}", entry.topics.join(" "), entry.detail)));
+        let expected: &[&str] =
+            if is_doubtful { &["b: 1 topic", "a: 1 topic, during a failback"] } else { &["a b: 2 topics"] };
+        assert_eq!(told, expected, "{ends:?}");
+    }
+}

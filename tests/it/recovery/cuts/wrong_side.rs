@@ -264,6 +264,58 @@ async fn a_switchover_notices_a_topic_that_the_copy_has_added_again_after_the_co
     Ok(())
 }
 
+#[tokio::test]
+async fn a_real_failover_stops_a_drill_before_its_test() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1), ("payments", 1)]).await?;
+    let drill = "mirror drill --cluster berlin --for 1h --yes";
+    let (faults, asking) = (stage.sites.faults(), "failover.request");
+    faults.hold(asking)?;
+    let running = stage.sites.spawn(drill)?;
+    faults.reached(asking).await?;
+    stage.berlin.remove(DR, "orders").await?;
+    stage.berlin.await_partitions(DR, "orders", 1, Wanted::Writable).await?;
+    faults.release(asking)?;
+    let told = running.finish().await?;
+    ensure!(told.code == 1 && told.errors.contains("stopped already"), "{told:?}");
+
+    // Now the failover comes while the drill waits for its release.
+    let (broker, releasing) = (stage.berlin.faults(1), "mirror.release.send");
+    broker.hold(releasing)?;
+    let running = stage.sites.spawn(drill)?;
+    broker.reached(releasing).await?;
+    stage.berlin.remove(DR, "payments").await?;
+    broker.release(releasing)?;
+    let told = running.finish().await?;
+    ensure!(told.code == 1 && told.errors.contains("made its failover final"), "{told:?}");
+    ensure!(!told.errors.contains("test now"), "{told:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn after_a_failback_was_given_up_both_directions_need_force() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    let (broker, preparing) = (stage.paris.faults(1), "mirror.cut.send");
+    broker.hold(preparing)?;
+    let running = stage.sites.spawn(&format!("mirror {AT_PARIS}"))?;
+    broker.reached(preparing).await?;
+    running.signal("KILL")?;
+    running.finish().await?;
+    // The topic copies already when the operator gives up.
+    broker.release(preparing)?;
+    stage.paris.await_partitions("from-berlin", "orders", 1, Wanted::State("MIRRORING")).await?;
+    stage.paris.remove("from-berlin", "orders").await?;
+    stage.paris.await_partitions("from-berlin", "orders", 1, Wanted::Writable).await?;
+    // The new mirror may note the id of its source a moment later.
+    let why = "cannot tell which cluster took over last";
+    for line in [AT_PARIS, AT_BERLIN].map(|line| format!("mirror {line} --dry-run")) {
+        stage.sites.run_until(&line, |told| told.code == 1 && told.errors.contains(why)).await?;
+    }
+    Ok(())
+}
+
 async fn add_orders_again(stage: &mut Stage) -> Result<()> {
     stage.berlin.delete_topic("orders").await?;
     await_unlisted(stage, "topic", "orders").await?;
