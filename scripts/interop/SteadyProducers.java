@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -16,11 +17,15 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * SteadyProducers TOPIC PARTITIONS: producers with default settings that write without a pause. Lines on standard input:
+ * SteadyProducers TOPIC PARTITIONS: producers with default settings that write 500 records a second each.
+ * Lines on standard input:
  * "start NAME BOOTSTRAP PROPERTIES_FILE"; "progress" waits until all that was sent, and some more, is acknowledged;
  * "stop NAME"; "verify NAME" reads with the settings of NAME, and must find each record once and in order.
  */
 public class SteadyProducers {
+    static final long INTERVAL_NS = 2_000_000;
+    /** A producer makes up for no more than this delay, so no flood follows an outage. */
+    static final long MOST_BEHIND_NS = 250_000_000;
     static String topic;
     static int partitions;
     static final Map<String, Writer> WRITERS = new HashMap<>();
@@ -45,13 +50,16 @@ public class SteadyProducers {
         @Override
         public void run() {
             try (producer) {
+                long dueNs = System.nanoTime();
                 for (int number = 0; !stopping; number++) {
                     var record = new ProducerRecord<>(topic, number % partitions, getName(), "" + number / partitions);
                     producer.send(record, (place, error) -> {
                         if (error == null) acknowledged.incrementAndGet();
                         else if (failure == null) failure = error;
                     });
-                    Thread.sleep(2);
+                    // The clock sets the pace. With a fixed sleep, a busy machine would lower the rate.
+                    dueNs = Math.max(dueNs + INTERVAL_NS, System.nanoTime() - MOST_BEHIND_NS);
+                    LockSupport.parkNanos(dueNs - System.nanoTime());
                 }
             } catch (Exception error) {
                 if (failure == null) failure = error;

@@ -18,6 +18,7 @@ use protocol::messages::{
     CreateTopicsRequest, DescribeProducersRequest, FetchRequest, InitProducerIdRequest, ListOffsetsRequest,
     MetadataRequest, MetadataResponse, ProduceRequest, TopicName,
 };
+use protocol::record_batch::batches;
 use protocol::{ApiKey, ErrorCode, Request, Response, StrBytes};
 use uuid::Uuid;
 
@@ -388,6 +389,41 @@ impl Client {
             }
             other => bail!("Fetch answered with {other:?}"),
         }
+    }
+
+    /// The answers to all fetches from `offset` up to `end`: one fetch reads only one segment, and a log begins a new
+    /// segment after a cut. Without `end`, the first answer tells the end, and an empty answer is no error.
+    pub async fn fetch_all(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        mut offset: i64,
+        end: Option<i64>,
+        committed: bool,
+    ) -> Result<Vec<Fetched>> {
+        let (mut answers, mut until) = (Vec::new(), end.unwrap_or(i64::MAX));
+        while offset < until {
+            let fetched = self.fetch(topic, partition, offset, committed).await?;
+            let code = fetched.error_code;
+            ensure!(code == 0, "fetch of {topic}-{partition} at {offset}: {}", error_name(code));
+            if end.is_none() {
+                if fetched.records.is_empty() {
+                    break;
+                }
+                until =
+                    until.min(if committed { fetched.last_stable_offset } else { fetched.high_watermark });
+            }
+            // The last batch of an answer may be cut off, but never the first.
+            let whole = batches(&fetched.records).map_while(Result::ok);
+            let next = whole.last().map_or(offset, |batch| batch.header.next_offset());
+            ensure!(
+                next > offset,
+                "{topic}-{partition} gives no whole batch at {offset}, its end is {until}"
+            );
+            offset = next;
+            answers.push(fetched);
+        }
+        Ok(answers)
     }
 
     /// A partition's end: its high watermark, or its last stable offset.

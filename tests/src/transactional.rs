@@ -16,7 +16,7 @@ use protocol::record_batch::{BatchBuilder, batches};
 use protocol::{ApiKey, ApiRequest, ErrorCode, Request, Response, outcome};
 use tokio::time::sleep;
 
-use crate::client::{Client, ProducerIdentity, error_name, text, topic_name};
+use crate::client::{Client, Fetched, ProducerIdentity, error_name, text, topic_name};
 
 const RETRY: Duration = Duration::from_millis(20);
 /// No fault of a test lasts so long.
@@ -303,7 +303,7 @@ pub struct Read {
 /// Repeats the Fetch until a leader answers.
 pub async fn read_committed(client: &mut Client, topic: &str, partition: i32, offset: i64) -> Result<Read> {
     let deadline = Instant::now() + STUCK;
-    let mut fetched = loop {
+    let fetched = loop {
         let why = match client.fetch(topic, partition, offset, true).await {
             Ok(fetched) if fetched.error_code == 0 => break fetched,
             Ok(fetched) => error_name(fetched.error_code),
@@ -313,6 +313,11 @@ pub async fn read_committed(client: &mut Client, topic: &str, partition: i32, of
         client.forget_leaders();
         sleep(RETRY).await;
     };
+    committed_in(fetched, offset)
+}
+
+/// What an application sees of an answer, from `offset` on.
+pub fn committed_in(mut fetched: Fetched, offset: i64) -> Result<Read> {
     fetched.aborted.sort_unstable();
     let mut aborted = fetched.aborted.iter().peekable();
     let (mut aborting, mut values, mut next_offset) = (BTreeSet::new(), Vec::new(), offset);

@@ -33,7 +33,7 @@ pub mod session_cache;
 pub mod state;
 mod tasks;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub mod throttle;
 mod transactions;
 mod waiting_fetches;

@@ -1,7 +1,7 @@
 //! Replicas with real logs, alone and as clusters that replicate over loopback.
 
 mod apis;
-mod cluster;
+pub(crate) mod cluster;
 mod copied_transactions;
 mod cuts;
 mod fetching;

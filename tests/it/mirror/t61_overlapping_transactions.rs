@@ -4,7 +4,7 @@ use anyhow::Result;
 use kagami_tests::client::Client;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
-use kagami_tests::transactional::{Producer, Version, read_committed};
+use kagami_tests::transactional::{Producer, Version, committed_in};
 
 use crate::support::{LIMIT, MIRROR, Pair, Side, Wanted};
 
@@ -21,13 +21,9 @@ async fn committed(side: &Side, stable: i64) -> Result<Vec<String>> {
         let mut client = Client::new(&side.bootstrap());
         let found = client.end_offset(TOPIC, 0, true).await?;
         anyhow::ensure!(found == stable, "the last stable offset is {found}");
-        let (mut values, mut offset) = (Vec::new(), 0);
-        // A fetch reads only one segment, and a log begins a new segment after a cut.
-        while offset < stable {
-            let read = read_committed(&mut client, TOPIC, 0, offset).await?;
-            anyhow::ensure!(read.next_offset > offset, "a fetch at {offset} gives nothing");
-            values.extend(read.values.into_iter().map(|(_, value)| value));
-            offset = read.next_offset;
+        let mut values = Vec::new();
+        for fetched in client.fetch_all(TOPIC, 0, 0, Some(stable), true).await? {
+            values.extend(committed_in(fetched, 0)?.values.into_iter().map(|(_, value)| value));
         }
         Ok(Some(values))
     })

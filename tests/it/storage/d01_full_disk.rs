@@ -81,9 +81,7 @@ async fn d01_a_full_disk_refuses_writes_keeps_what_it_has_and_serves_again_with_
     side.client.await_leaders("orders", 2).await?;
     ensure!(side.end("orders", 0).await? == acknowledged + 1);
     let mut offset = 0;
-    while offset <= acknowledged {
-        let fetched = side.client.fetch("orders", 0, offset, false).await?;
-        ensure!(fetched.error_code == 0 && !fetched.records.is_empty(), "{fetched:?}");
+    for fetched in side.client.fetch_all("orders", 0, 0, Some(acknowledged + 1), false).await? {
         for found in protocol::record_batch::batches(&fetched.records) {
             let found = found?;
             protocol::record_batch::check_crc(found.bytes)?;

@@ -224,26 +224,12 @@ impl Side {
 
     /// All that a consumer gets from a partition.
     pub async fn consume(&mut self, topic: &str, partition: i32) -> Result<Bytes> {
-        let (mut all, mut offset, mut end) = (Vec::new(), 0, i64::MAX);
-        // A fetch reads only one segment.
-        while offset < end {
-            let fetched = self.client.fetch(topic, partition, offset, true).await?;
-            ensure!(
-                fetched.error_code == 0,
-                "fetch of {topic}-{partition}: {}",
-                error_name(fetched.error_code)
-            );
-            end = end.min(fetched.last_stable_offset);
-            if fetched.records.is_empty() {
-                break;
-            }
-            // The last batch of an answer may be cut off, but never the first.
-            let from = offset;
+        let mut all = Vec::new();
+        for fetched in self.client.fetch_all(topic, partition, 0, None, true).await? {
+            // The last batch of an answer may be cut off.
             for batch in batches(&fetched.records).map_while(Result::ok) {
                 all.extend_from_slice(batch.bytes);
-                offset = batch.header.next_offset();
             }
-            ensure!(offset > from, "{topic}-{partition} gives no whole batch at {from}");
         }
         Ok(all.into())
     }

@@ -250,18 +250,12 @@ async fn read_everything(
     polls: &mut Vec<Poll>,
 ) -> Result<()> {
     let end = client.end_offset(TOPIC, partition, false).await?;
-    let (mut position, mut seek) = (0, true);
-    while position < end {
-        let begin_ms = load.now_ms();
-        let fetched = client.fetch(TOPIC, partition, position, false).await?;
-        ensure!(fetched.error_code == 0, "final read: {}", error_name(fetched.error_code));
-        let records = records(partition, &fetched.records)?;
-        ensure!(!records.is_empty(), "{TOPIC}-{partition} gives nothing at {position}, its end is {end}");
-        position = records.last().map_or(position, |last| last.0 + 1);
-        let (process, last, end_ms) = (LAST_READER, true, load.now_ms());
-        polls.push(Poll { process, partition, begin_ms, end_ms, seek, last, records });
-        seek = false;
+    let (begin_ms, mut found) = (load.now_ms(), Vec::new());
+    for fetched in client.fetch_all(TOPIC, partition, 0, Some(end), false).await.context("final read")? {
+        found.extend(records(partition, &fetched.records)?);
     }
+    let (process, end_ms) = (LAST_READER, load.now_ms());
+    polls.push(Poll { process, partition, begin_ms, end_ms, seek: true, last: true, records: found });
     Ok(())
 }
 

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
-use protocol::record_batch::batches;
 use tokio::time::sleep;
 
 use super::LIMIT;
@@ -218,16 +217,8 @@ impl Floor {
         eventually("the newest records", LIMIT, || async {
             let mut found = Vec::new();
             for (partition, (topic, index)) in PARTITIONS.into_iter().enumerate() {
-                let mut offset = offsets[partition];
-                // A fetch reads only one segment.
-                while offset < ends[partition] {
-                    let fetched = self.client(site).fetch(topic, index, offset, false).await?;
-                    ensure!(fetched.error_code == 0, "{fetched:?}");
-                    let last = batches(&fetched.records).map_while(Result::ok).last();
-                    offset = last
-                        .with_context(|| format!("{topic}-{index} gives nothing at {offset}"))?
-                        .header
-                        .next_offset();
+                let (from, end) = (offsets[partition], Some(ends[partition]));
+                for fetched in self.client(site).fetch_all(topic, index, from, end, false).await? {
                     found.extend(records(partition, &fetched.records)?);
                 }
             }

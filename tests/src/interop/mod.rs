@@ -84,7 +84,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "security-acls", 300, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
         "security-page", 300, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
         "security-sasl", 480, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
-        "monitoring", 240, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, and the dashboard has data";
+        "monitoring", 240, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, a short stall fires none, and the dashboard has data";
         "console", 420, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
         "demo", 120, case_31_the_json_of_the_demo_fits, "`kagami demo -o json` fits its schema";
         "kill-loop", 400, kill_loop, "kill -9 of every process in turn under acks=all load";

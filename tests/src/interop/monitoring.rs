@@ -9,6 +9,7 @@ use protocol::record_batch::BatchBuilder;
 use regex::Regex;
 use serde_json::{Value, json};
 use tokio::process::Command;
+use tokio::time::sleep;
 
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
@@ -41,6 +42,7 @@ pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {
     await_data(&address, r#"count(up{job="kagami"} == 1) == 4"#).await?;
     await_data(&address, "abs(time() - kagami_mirror_complete_timestamp_seconds) < 30").await?;
     await_data(&address, r#"absent(ALERTS{severity="page"})"#).await?;
+    case_07_a_stall_of_the_source_fires_no_alert(&address, &paris).await?;
 
     // An open transaction and a refused write give the remaining panels their data.
     let values = ["a".to_owned()];
@@ -66,6 +68,18 @@ pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {
     await_data(&address, r#"absent(ALERTS{severity="page",cluster="berlin"})"#).await
 }
 
+async fn case_07_a_stall_of_the_source_fires_no_alert(address: &str, source: &Cluster) -> Result<()> {
+    source.pause(1)?;
+    // If Prometheus missed the stall, its silence would prove nothing.
+    let seen = await_data(address, r#"ALERTS{alertname="ShippedNodeDown",cluster="paris"}"#);
+    let (seen, ()) = tokio::join!(seen, sleep(Duration::from_secs(3)));
+    source.resume(1)?;
+    seen?;
+    // An alert that is still pending could fire later.
+    await_data(address, r#"absent(ALERTS{severity="page"})"#).await?;
+    await_data(address, r#"absent_over_time(ALERTS{alertname=~"Shipped.+",alertstate="firing"}[1h])"#).await
+}
+
 /// With values in the place of Grafana's variables.
 fn dashboard_queries() -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_str(&fs::read_to_string(script("monitoring/dashboard.json"))?)?;
@@ -77,7 +91,8 @@ fn dashboard_queries() -> Result<Vec<String>> {
     targets.map(|target| target["expr"].as_str().map(fill).context("a target without a query")).collect()
 }
 
-/// Checks the rules, and starts the server. Its alerts wait one second, whatever alerts.yml says.
+/// Checks the rules, and starts the server. The server has each alert twice: `KagamiNAME` waits one second, and
+/// `ShippedNAME` waits as long as alerts.yml says.
 async fn prometheus(
     directory: &Path,
     address: &str,
@@ -93,12 +108,13 @@ async fn prometheus(
 
     let alerts = fs::read_to_string(alerts)?;
     fs::write(directory.join("alerts.yml"), &*Regex::new(r" for: \w+")?.replace_all(&alerts, " for: 1s"))?;
+    fs::write(directory.join("shipped.yml"), alerts.replace("alert: Kagami", "alert: Shipped"))?;
     let targets = clusters.map(|(name, cluster)| {
         json!({"labels": {"cluster": name}, "targets": [cluster.metrics_address(1), cluster.metrics_address(101)]})
     });
     let config = json!({
         "global": {"scrape_interval": "1s", "evaluation_interval": "500ms"},
-        "rule_files": ["alerts.yml"],
+        "rule_files": ["alerts.yml", "shipped.yml"],
         "scrape_configs": [{"job_name": "kagami", "static_configs": targets}],
     });
     fs::write(directory.join("prometheus.yml"), config.to_string())?;

@@ -10,6 +10,7 @@ use tokio::process::Command;
 use super::note;
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
+use crate::eventually::eventually;
 use crate::foreign::script;
 use crate::group_offset::GroupOffset;
 use crate::kafka::RealKafka;
@@ -19,22 +20,20 @@ use crate::transactional::batch_of;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 12;
-/// Each producer writes almost 500 records a second.
+/// Each producer writes 500 records a second.
 const PRODUCERS: usize = 5;
+/// In records a second, before each switchover.
+const LEAST_RATE: f64 = 2_000.0;
 const NAME: &str = "kafka.test";
 const LIMIT: Duration = Duration::from_secs(90);
 const BILLING: GroupOffset<'static> = GroupOffset { group: "billing", topic: TOPIC };
 
 pub async fn cases_22_23_java_producers_move_without_a_restart() -> Result<()> {
-    let (pauses, _) = there_and_back(1, 2).await?;
-    ensure_below(&pauses, 5_000)
+    ensure_below(&there_and_back(1, 2).await?, 5_000)
 }
 
 pub async fn case_22_the_pause_is_below_a_second() -> Result<()> {
-    let (pauses, rates) = there_and_back(3, 6).await?;
-    // Each sample lasts one second, so a busy machine can spoil some of them.
-    ensure!(rates.iter().any(|rate| *rate >= 1_900.0), "too little load, in records/s: {rates:.0?}");
-    ensure_below(&pauses, 1_000)
+    ensure_below(&there_and_back(3, 6).await?, 1_000)
 }
 
 fn ensure_below(pauses: &[u64], limit_ms: u64) -> Result<()> {
@@ -47,8 +46,8 @@ fn spec(brokers: u8) -> ClusterSpec {
     ClusterSpec::new(1, brokers.into()).with("broker.session.timeout.ms", "30000")
 }
 
-/// Gives the pauses in milliseconds, as the command tells them, and the records a second before each pause.
-async fn there_and_back(brokers: u8, rounds: i64) -> Result<(Vec<u64>, Vec<f64>)> {
+/// Gives the pauses in milliseconds, as the command tells them.
+async fn there_and_back(brokers: u8, rounds: i64) -> Result<Vec<u64>> {
     let (sites, paris, berlin) = Box::pin(Sites::start(spec(brokers), spec(brokers))).await?;
     Client::new(&paris.bootstrap()).create_topic(TOPIC, PARTITIONS, brokers.into(), &[]).await?;
     mirror(&sites, PARIS).await?;
@@ -74,10 +73,9 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<(Vec<u64>, Vec<f64>)
     }
 
     let (mut old, mut new, mut pauses) = ((PARIS, &paris), (BERLIN, &berlin), Vec::new());
-    let mut rates = Vec::new();
     for round in 1..=rounds {
-        let rate = rate_at(old.1).await?;
         BILLING.commit(&old.1.bootstrap(), round, -1).await?;
+        let rate = await_load(old.1).await?;
         let (code, told) = sites
             .json(&format!("mirror switchover --cluster {} --from {} --move-clients", new.0, old.0))
             .await?;
@@ -93,7 +91,6 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<(Vec<u64>, Vec<f64>)
             new.0
         ));
         pauses.push(pause_ms);
-        rates.push(rate);
         std::mem::swap(&mut old, &mut new);
     }
     for producer in 0..PRODUCERS {
@@ -102,7 +99,17 @@ async fn there_and_back(brokers: u8, rounds: i64) -> Result<(Vec<u64>, Vec<f64>)
     // If the old side had acknowledged a record after a hand-over, that record would be missing here.
     note(&format!("{} acknowledged records, each once and in order", java.ask("verify 0", LIMIT).await?));
     sites.run_until(&format!("mirror verify --cluster {}", new.0), |outcome| outcome.code == 0).await?;
-    Ok((pauses, rates))
+    Ok(pauses)
+}
+
+/// A busy machine can spoil a sample. Then the switchover waits for a sample with the full load.
+async fn await_load(cluster: &Cluster) -> Result<f64> {
+    eventually("the full load", LIMIT, || async {
+        let rate = rate_at(cluster).await?;
+        ensure!(rate >= LEAST_RATE, "only {rate:.0} records/s");
+        Ok(Some(rate))
+    })
+    .await
 }
 
 async fn rate_at(cluster: &Cluster) -> Result<f64> {

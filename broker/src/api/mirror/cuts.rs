@@ -24,6 +24,8 @@ pub async fn with_cuts(
     if which == cut_detail::NO_CUTS {
         return response;
     }
+    // If the count fails, the answer must still name all mirrors. A missing cut means "not known".
+    let without_cuts = response.clone();
     let mirroring = mirroring.clone();
     let fill = move || {
         let (image, until) = (mirroring.cache.image(), Instant::now() + COUNTING);
@@ -37,7 +39,7 @@ pub async fn with_cuts(
         }
         response
     };
-    tokio::task::spawn_blocking(fill).await.unwrap_or_default()
+    tokio::task::spawn_blocking(fill).await.unwrap_or(without_cuts)
 }
 
 fn cut_of(

@@ -19,6 +19,7 @@ use common::process::task::spawn_on;
 use common::service::Call;
 use futures::future::join_all;
 use protocol::mirror::create_mirror::MirrorConfig;
+use protocol::mirror::cut_detail::CutDetail;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic, TopicToPlan};
 use protocol::mirror::{PlanMirrorRequest, PlanMirrorResponse};
 use protocol::rights::{Kind, Verb};
@@ -234,8 +235,7 @@ impl Plan {
         let Some(partition) = self.mirroring.replicas.partition(id) else { return gone(id) };
         let tail = Tail::behind(&partition.shared_log(), Offset(planned.keeps_up_to));
         let salvage = self.mirroring.salvage.clone();
-        let cut = tokio::task::spawn_blocking(move || salvage.preview(&tail, until)).await.ok();
-        PlannedPartition { cut, ..planned }
+        previewed(planned, move || salvage.preview(&tail, until)).await
     }
 
     /// From the leaders of the other partitions.
@@ -309,6 +309,20 @@ impl Plan {
     }
 }
 
+/// If the preview fails, the whole partition is unknown. A client would take a missing cut for that of an older broker.
+async fn previewed(
+    planned: PlannedPartition,
+    preview: impl FnOnce() -> CutDetail + Send + 'static,
+) -> PlannedPartition {
+    match tokio::task::spawn_blocking(preview).await {
+        Ok(cut) => PlannedPartition { cut: Some(cut), ..planned },
+        Err(error) => {
+            let why = format!("its leader could not count the records of the cut: {error}");
+            unknown(planned.partition_index, ErrorCode::UnknownServerError, why)
+        }
+    }
+}
+
 fn keeps(index: i32, log_end: Offset, up_to: Offset, records: i64) -> PlannedPartition {
     PlannedPartition {
         partition_index: index,
@@ -363,9 +377,74 @@ fn planned(index: i32, position: &SourcePosition, facts: &MirrorFacts) -> Planne
 
 #[cfg(test)]
 mod tests {
+    use common::metadata::record::PartitionChange;
+
     use super::*;
     use crate::log::LogRange;
     use crate::mirror::state::{LastMirrored, SourceFailure};
+    use crate::mirror::testing::{FakePartition, FakeSource};
+    use crate::replica::tests::cluster::{Cluster, PATIENCE as LIMIT, id};
+
+    fn assert_unknown(told: &PlannedPartition, code: ErrorCode) {
+        assert_eq!((told.error_code, told.records_to_delete), (code.code(), -1), "{told:?}");
+    }
+
+    #[tokio::test]
+    async fn a_preview_that_fails_makes_the_partition_unknown() {
+        let told = previewed(keeps(3, Offset(10), Offset(5), 5), || panic!("a fault of the preview")).await;
+        assert_unknown(&told, ErrorCode::UnknownServerError);
+        assert_eq!(told.partition_index, 3);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_step_gives_half_a_plan_for_a_replica_that_has_moved_away() {
+        let cluster = Cluster::start(2, 2).await;
+        cluster.create_topic(1);
+        cluster.produce_all(1, 5).await;
+        cluster.produce_all(1, 5).await;
+        let broker = &cluster.broker(1).context;
+        let plan = Plan {
+            client: FakeSource::new(Vec::new()).client(),
+            mirroring: broker.mirroring.clone(),
+            image: cluster.image(),
+            defaults: broker.config.current(),
+            mirror: "m".into(),
+            request: PlanMirrorRequest { include_cuts: true, ..Default::default() },
+            has_configs: false,
+        };
+        let half = PlannedPartition { older_records: 2, ..keeps(0, Offset(10), Offset(5), 5) };
+        let until = Instant::now() + LIMIT;
+        let whole = plan.with_cut(id(0), until, half.clone()).await;
+        assert_eq!(whole.cut.map(|cut| cut.records), Some(5));
+
+        let moved = PartitionChange {
+            leader: Some(Some(BrokerId(2))),
+            isr: Some(vec![BrokerId(2)]),
+            replicas: Some(vec![BrokerId(2)]),
+            directories: Some(vec![DirectoryId::ZERO]),
+            ..PartitionChange::default()
+        };
+        cluster.commit(vec![Cluster::change(0, moved)]);
+        let (log_start, log_end) = (Offset(2), Offset(20));
+        let position = SourcePosition {
+            log_start,
+            log_end,
+            last_mirrored: LastMirrored::NotSupported,
+            newest_cut: None,
+            local: LogRange { log_start: Offset(0), log_end: Offset(10), compacted_end: Offset(0) },
+            shared_end: Some(Offset(5)),
+        };
+        let facts = Arc::new(crate::mirror::testing::facts());
+        let one = Planned { id: id(0), facts, local: FakePartition::new(0) };
+        let steps = [
+            plan.with_retained(id(0), Offset(0), SourceBounds { log_start, log_end }, half.clone()).await,
+            plan.with_cleaners(&one, &position, &SourceConfigs::default(), half.clone()).await,
+            plan.with_cut(id(0), until, half).await,
+        ];
+        for told in &steps {
+            assert_unknown(told, ErrorCode::NotLeaderOrFollower);
+        }
+    }
 
     #[test]
     fn a_plan_tells_what_goes_what_waits_and_never_0_for_unknown() {

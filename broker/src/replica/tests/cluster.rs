@@ -230,10 +230,15 @@ impl Cluster {
 
     /// A topic of `partitions` partitions, each on all brokers in order, led by the first.
     pub fn topic_records(&self, partitions: i32) -> Vec<MetadataRecord> {
+        self.records_of_topic(topic_id(), TOPIC, partitions)
+    }
+
+    /// The same for a further topic.
+    pub fn records_of_topic(&self, topic_id: TopicId, name: &str, partitions: i32) -> Vec<MetadataRecord> {
         let replicas: Vec<BrokerId> = self.brokers.iter().map(|broker| broker.id).collect();
-        let topic = MetadataRecord::Topic { topic_id: topic_id(), name: TOPIC.into() };
+        let topic = MetadataRecord::Topic { topic_id, name: name.into() };
         let partition = |partition| MetadataRecord::Partition {
-            topic_id: topic_id(),
+            topic_id,
             partition,
             registration: PartitionRegistration {
                 directories: vec![DirectoryId::ZERO; replicas.len()],
@@ -368,9 +373,14 @@ impl Cluster {
 
     /// Produces with acks=all and waits for the acknowledgement.
     pub async fn produce_all(&self, broker: i32, count: i32) {
-        let appended = self.produce(broker, count, -1).expect("append");
-        let results =
-            self.broker(broker).replicas.wait_replicated(vec![appended.waiting()], Instant::now() + PATIENCE);
+        self.produce_all_to(broker, id(0), count).await;
+    }
+
+    pub async fn produce_all_to(&self, broker: i32, id: TopicIdPartition, count: i32) {
+        let options = AppendOptions { acks: -1, origin: AppendOrigin::Client, expected_leader_epoch: None };
+        let replicas = &self.broker(broker).replicas;
+        let appended = replicas.append(id, &mut batch(count), options).expect("append");
+        let results = replicas.wait_replicated(vec![appended.waiting()], Instant::now() + PATIENCE);
         assert_eq!(results.await, vec![Ok(())]);
     }
 

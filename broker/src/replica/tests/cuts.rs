@@ -8,6 +8,7 @@ use common::metadata::record::{CutKind, PartitionChange};
 use common::process::task::spawn_on;
 use protocol::ErrorCode;
 use tokio::time::{Instant, timeout};
+use uuid::Uuid;
 
 use super::cluster::*;
 use crate::replica::state::ReplicaEvent;
@@ -69,6 +70,8 @@ async fn leaders_and_followers_replicate_copies_on_threads_of_their_own() {
         cluster.create_topic(1);
         cluster.add_to_mirror();
         cluster.commit(vec![cluster.cut(CutKind::Preparing, 1, 0, 4)]);
+        let local = TopicIdPartition::new(TopicId(Uuid::from_u128(78)), 0);
+        cluster.commit(cluster.records_of_topic(local.topic_id, "local", 1));
         let leader = cluster.partition(1, 0);
         // A connection moves when its request first waits, which may be after an answer with records.
         for (from, end) in [(0, 5), (5, 10)] {
@@ -84,6 +87,8 @@ async fn leaders_and_followers_replicate_copies_on_threads_of_their_own() {
         });
         is_taken.await.expect("the task runs");
         leader.append_mirrored(LeaderEpoch(4), &mirrored(10, 3, 5)).expect("mirrored");
+        // The same two brokers replicate a local topic meanwhile.
+        cluster.produce_all_to(1, local, 5).await;
         let replicated = || until(&leader, "high watermark", |status| status.high_watermark == Offset(15));
         let meanwhile = timeout(Duration::from_millis(300), replicated()).await;
         assert!(meanwhile.is_err(), "the {role} has used a thread of local replication");
