@@ -154,6 +154,8 @@ impl Log {
             return self.sync_segment(self.segments.len() - 1);
         }
         self.recovery_point = self.recovery_point.min(inside);
+        // A start finds lost batches only below the recovery point, so the point must not stay low in an idle log.
+        self.owes_flush = true;
         Ok(())
     }
 

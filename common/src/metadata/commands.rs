@@ -95,6 +95,9 @@ pub struct MirrorCommand {
     pub effect: Effect,
     /// The cluster for which a fence was set or lifted. Empty in all other entries.
     pub peer_cluster_id: String,
+    /// All topics that the command has made copies, unless a later command of the mirror has done so again. An undo
+    /// has no such topics, because an undo only takes a failover back.
+    pub copied: Vec<TopicId>,
 }
 
 fields!(MirrorCommand {
@@ -114,7 +117,8 @@ fields!(MirrorCommand {
     report,
     @2 released,
     @2 effect,
-    @2 peer_cluster_id
+    @2 peer_cluster_id,
+    @2 copied
 });
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -141,9 +145,17 @@ impl Commands {
         done.filter(|of| is_failover(&of.verb)).find_map(|of| of.took_ms)
     }
 
+    /// The topics that a failback has made copies, if that failback has not told of its success. The state of a topic
+    /// does not tell this: an operator also gives up a failback after some of its topics have begun to copy.
+    pub fn in_failback(&self, mirror: &str) -> HashSet<TopicId> {
+        let failbacks = self.iter().filter(|of| of.mirror == mirror && of.verb == "failback");
+        failbacks.filter(|of| of.result != CommandResult::Done).flat_map(|of| of.copied.clone()).collect()
+    }
+
     /// Cannot fail, so the history never refuses the batch of a failover.
     pub(super) fn set(&mut self, command: &MirrorCommand) {
         self.forget_releases_before(command);
+        self.forget_copies_before(command);
         if let Some(number) = self.repeated_by(command) {
             self.0.remove(&number);
         }
@@ -167,7 +179,7 @@ impl Commands {
             .rev()
             .filter(|older| older.number < newer.number && older.mirror == newer.mirror)
             .take_while(|older| older.effect == Effect::Confirms)
-            .find(|older| is_same(older))
+            .find(|older| is_same(older) && older.copied.is_empty())
             .map(|older| older.number)
     }
 
@@ -185,6 +197,19 @@ impl Commands {
         for mut older in outdated {
             let kept = |ids: Vec<TopicId>| ids.iter().copied().filter(|id| !again.contains(id)).collect();
             older.released = older.released.map(kept);
+            self.0.insert(older.number, Arc::new(older));
+        }
+    }
+
+    fn forget_copies_before(&mut self, newer: &MirrorCommand) {
+        let again: HashSet<TopicId> = newer.copied.iter().copied().collect();
+        if again.is_empty() {
+            return;
+        }
+        let older = self.iter().filter(|older| older.number < newer.number && older.mirror == newer.mirror);
+        let outdated = older.filter(|older| older.copied.iter().any(|id| again.contains(id)));
+        for mut older in Vec::from_iter(outdated.cloned()) {
+            older.copied.retain(|id| !again.contains(id));
             self.0.insert(older.number, Arc::new(older));
         }
     }

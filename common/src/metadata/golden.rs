@@ -204,6 +204,7 @@ fn samples() -> Vec<MetadataRecord> {
                 released: Some(vec![TopicId(Uuid::from_bytes([0x66; 16]))]),
                 effect: Effect::EndsDrill,
                 peer_cluster_id: "peer".into(),
+                copied: vec![TopicId(Uuid::from_bytes([0x77; 16]))],
             },
         },
         R::MirrorMode {

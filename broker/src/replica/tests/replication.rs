@@ -86,6 +86,8 @@ async fn a_truncation_below_the_recovery_point_lowers_it_on_disk_before_records_
     until(&cluster.partition(1, 0), "the leader's end", |status| status.log_end_offset == Offset(13)).await;
     // Below the cut at 10, so that a start checks the segment that was cut.
     assert!(noted().ends_with("orders 0 9\n"), "{}", noted());
+    manager.checkpoint(0);
+    assert!(noted().ends_with("orders 0 13\n"), "a cut owes a flush: {}", noted());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

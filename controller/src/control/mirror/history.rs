@@ -13,7 +13,7 @@ use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 
 use crate::control::result::{ControlError, refuse};
 
-const NAMED_TOPICS: usize = 10;
+pub(super) const NAMED_TOPICS: usize = 10;
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -110,6 +110,7 @@ pub fn confirmed(
         // A repeated failback waits for the first, and tells whether both have ended.
         result: if verb == "failback" { CommandResult::Accepted } else { CommandResult::Done },
         released: Some(Vec::new()),
+        copied: copied_by(image, verb, topics),
         effect: Effect::Confirms,
         ..entry(image, asker, at_ms, mirror, verb)?
     };
@@ -161,16 +162,23 @@ pub fn accepted(
         detail: format!("{count} topic{}{}", if count == 1 { "" } else { "s" }, change.remark),
         topics: change.topics.iter().take(NAMED_TOPICS).map(|name| line(name)).collect(),
         released: Some(change.released.clone()),
+        copied: if change.released.is_empty() {
+            copied_by(image, change.verb, &change.topics)
+        } else {
+            Vec::new()
+        },
         effect: change.effect,
         ..entry(image, asker, at_ms, change.mirror, change.verb)?
     };
     Some(MetadataRecord::MirrorCommand { command })
 }
 
-/// An entry has only its first topics.
-pub fn may_name<'a>(entry: &MirrorCommand, topics: impl IntoIterator<Item = &'a str>) -> bool {
-    entry.topics.len() >= NAMED_TOPICS
-        || topics.into_iter().any(|topic| entry.topics.iter().any(|name| name == topic))
+/// A topic that the command creates has no id yet, and no records that a failback could cut.
+fn copied_by(image: &MetadataImage, verb: &str, topics: &[&str]) -> Vec<TopicId> {
+    if !matches!(verb, "add" | "failback" | "switchover") {
+        return Vec::new();
+    }
+    topics.iter().filter_map(|name| image.topic(name)).map(|topic| topic.id).collect()
 }
 
 /// One request can change several mirrors. Their entries were all made on the same image.

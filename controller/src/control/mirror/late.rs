@@ -7,7 +7,7 @@ use common::metadata::MetadataImage;
 use common::metadata::commands::{Effect, MirrorCommand, UNFENCE, is_failover, is_release};
 use protocol::ErrorCode;
 
-use super::history::{Asker, may_name};
+use super::history::{Asker, NAMED_TOPICS};
 use super::mode::copied;
 use super::topics::TopicState;
 use crate::control::result::{ControlError, refuse};
@@ -35,6 +35,11 @@ fn copies_again(entry: &MirrorCommand) -> bool {
         "add" => entry.effect == Effect::MayCut,
         _ => false,
     }
+}
+
+/// An entry has only its first topics.
+fn may_name(entry: &MirrorCommand, topics: &[TopicState]) -> bool {
+    entry.topics.len() >= NAMED_TOPICS || topics.iter().any(|topic| entry.topics.contains(&topic.name))
 }
 
 /// The writable topics among `topics`, and the mirrors whose failover can mean these topics.
@@ -80,8 +85,7 @@ pub fn require_unopposed(
             // A drill ends by its timer. That is no decision against a real failover.
             others
                 .filter(|entry| note.drill_ms != 0 || entry.effect != Effect::EndsDrill)
-                .filter(|entry| entry.mirror == mirror && copies_again(entry))
-                .find(|entry| may_name(entry, topics.iter().map(|topic| topic.name.as_str())))
+                .find(|entry| entry.mirror == mirror && copies_again(entry) && may_name(entry, topics))
         }
         Change::Resume(mirror) => others.find(|entry| entry.mirror == mirror && entry.verb == "pause"),
         Change::Pause(mirror) => {

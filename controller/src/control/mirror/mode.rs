@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
-use common::metadata::commands::{CommandResult, DURING_FAILBACK, Effect};
+use common::metadata::commands::{DURING_FAILBACK, Effect};
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
@@ -53,19 +53,6 @@ pub fn copied_or_pending<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl 
 
 fn is_copied(topic: &TopicImage, mirror: &str) -> bool {
     topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed)
-}
-
-/// Whether the newest failback since the topic's last release has not told of its success. The state of the topic
-/// does not tell: an operator also gives up a failback after some of its topics have begun to copy.
-fn is_in_failback(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> bool {
-    image
-        .commands
-        .iter()
-        .rev()
-        .filter(|entry| entry.mirror == mirror)
-        .take_while(|entry| entry.released.iter().flatten().all(|id| *id != topic.id))
-        .find(|entry| entry.verb == "failback" && history::may_name(entry, [&*topic.name]))
-        .is_some_and(|entry| entry.result != CommandResult::Done)
 }
 
 pub(super) fn require_no_drill(mirror: &MirrorImage) -> Result<(), ControlError> {
@@ -260,12 +247,13 @@ pub fn after_removal(
                 Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
             history::accepted(image, asker, now_ms, &change)
         };
-        // Such topics get their own entry, so the doubt about their direction does not spread to the other topics.
+        let in_failback = image.commands.in_failback(name);
+        // Topics in a failback get their own entry, so the doubt about their direction does not spread to the other topics.
         let (doubtful, others): (Vec<&str>, Vec<&str>) =
             topics.iter().map(|topic| topic.name.as_str()).partition(|topic| {
                 let topic = image.topic(topic).filter(|topic| is_copied(topic, name));
                 matches!(word, "failover" | "remove")
-                    && topic.is_some_and(|topic| is_in_failback(image, name, topic))
+                    && topic.is_some_and(|topic| in_failback.contains(&topic.id))
             });
         if !others.is_empty() || doubtful.is_empty() {
             decided.records.extend(entry(others, remark));

@@ -562,37 +562,55 @@ fn a_lifted_fence_is_a_change_of_sides_only_if_the_copy_may_have_taken_over() {
     }
 }
 
+/// `end` is what the command tells at its end.
+fn fail_back(image: &mut MetadataImage, names: &[&str], end: Option<&'static str>) {
+    let id = Uuid::from_u128(image.commands.next_number() as u128);
+    let note = CommandNote { id, verb: "failback".into(), ..Default::default() };
+    let (asker, topics) =
+        (Asker { note, ..Default::default() }, Vec::from_iter(names.iter().flat_map(|name| named(name))));
+    let decided = match image.topic(names[0]).filter(|topic| is_copied(topic, "m")) {
+        Some(topic) => ControllerResult { records: Vec::new(), response: vec![Ok(topic.id)] },
+        None => add_topics(image, &topics, AddPermissions::default()),
+    };
+    let records = after_addition(image, &asker, 6, (&topics, true), decided).unwrap().records;
+    replay(image, records);
+    if let Some(result) = end {
+        let end =
+            ControlMirrorRequest { mirror_name: "m".into(), result: result.into(), ..Default::default() };
+        let records = history::ended(image, &asker, &end).unwrap();
+        replay(image, records);
+    }
+}
+
 #[test]
 fn a_failover_during_a_failback_has_its_own_entry() {
-    // The ends that the failbacks of `a` tell. The second failback finds nothing to do.
-    for (ends, is_doubtful) in [
-        (&[None][..], true),
-        (&[Some("timed out")], true),
-        (&[Some("done")], false),
-        (&[None, Some("done")], false),
-        (&[Some("timed out"), Some("timed out")], true),
-    ] {
+    type Step = fn(&mut MetadataImage);
+    let killed: Step = |image| fail_back(image, &["a"], None);
+    let timed_out: Step = |image| fail_back(image, &["a"], Some("timed out"));
+    let done: Step = |image| fail_back(image, &["a"], Some("done"));
+    // An entry names only ten topics.
+    let others_done: Step = |image| fail_back(image, &["b"; 11], Some("done"));
+    let drilled: Step = |image| {
+        fail_over(image, "a", 1_000).unwrap();
+        let mut asker = anna(0, ID);
+        asker.note.verb = "drill".into();
+        let decided = add_topics(image, &named("a"), AddPermissions::default());
+        let records = after_addition(image, &asker, 6, (&named("a"), true), decided).unwrap().records;
+        replay(image, records);
+    };
+    let cases: [(&[Step], bool); 7] = [
+        (&[killed], true),
+        (&[timed_out], true),
+        (&[done], false),
+        (&[killed, done], false),
+        (&[timed_out, timed_out], true),
+        (&[killed, others_done], true),
+        (&[killed, drilled], true),
+    ];
+    for (case, (steps, is_doubtful)) in cases.into_iter().enumerate() {
         let mut image = mirrored(2);
         fail_over(&mut image, "a", 0).unwrap();
-        for (id, end) in (1..).zip(ends) {
-            let note = CommandNote { id: Uuid::from_u128(id), verb: "failback".into(), ..Default::default() };
-            let asker = Asker { note, ..Default::default() };
-            let decided = match id {
-                1 => add_topics(&image, &named("a"), AddPermissions::default()),
-                _ => ControllerResult { records: Vec::new(), response: vec![Ok(topic_id(1))] },
-            };
-            let records = after_addition(&image, &asker, 6, (&named("a"), true), decided).unwrap().records;
-            replay(&mut image, records);
-            if let Some(result) = *end {
-                let end = ControlMirrorRequest {
-                    mirror_name: "m".into(),
-                    result: result.into(),
-                    ..Default::default()
-                };
-                let records = history::ended(&image, &asker, &end).unwrap();
-                replay(&mut image, records);
-            }
-        }
+        steps.iter().for_each(|step| step(&mut image));
         let topics = [named("a"), named("b")].concat();
         let (decided, before) =
             (remove_topics(&image, "m", &topics).unwrap(), image.commands.newest_number());
@@ -603,6 +621,6 @@ fn a_failover_during_a_failback_has_its_own_entry() {
         let told = Vec::from_iter(new.map(|entry| format!("{}: {}", entry.topics.join(" "), entry.detail)));
         let expected: &[&str] =
             if is_doubtful { &["b: 1 topic", "a: 1 topic, during a failback"] } else { &["a b: 2 topics"] };
-        assert_eq!(told, expected, "{ends:?}");
+        assert_eq!(told, expected, "case {case}");
     }
 }
