@@ -53,11 +53,9 @@ fn flush_whole(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), 
 
 fn flush_owed(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), LogError> {
     let flushed = flush_whole(directory, logs);
-    for log in logs {
-        if flushed.is_ok() {
-            log.maintain().owes_flush = false;
-        } else {
-            log.keep_written();
+    if flushed.is_err() {
+        for log in logs {
+            log.write().owes_flush = true;
         }
     }
     // A log that was deleted meanwhile is left out in the next pass.
@@ -114,7 +112,8 @@ impl LogManager {
                 }
                 let due = {
                     let mut guard = log.maintain();
-                    if guard.owes_flush && guard.check_online().is_ok() {
+                    // Taken before the flush, because a cut during the flush owes another flush.
+                    if guard.check_online().is_ok() && std::mem::take(&mut guard.owes_flush) {
                         owing.push(log.clone());
                     }
                     let due = guard.flush_due(now_ms);

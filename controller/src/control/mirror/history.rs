@@ -173,7 +173,7 @@ pub fn accepted(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
-/// A topic that the command creates has no id yet, and no records that a failback could cut.
+/// The list lacks the topics that the command creates, because the image has no ids for them yet.
 fn copied_by(image: &MetadataImage, verb: &str, topics: &[&str]) -> Vec<TopicId> {
     if !matches!(verb, "add" | "failback" | "switchover") {
         return Vec::new();

@@ -236,12 +236,12 @@ pub fn after_removal(
     }
     decided.records.extend(changed(mirror, mode));
     if !decided.records.is_empty() {
+        // A topic that had a real failover before must keep the time of that failover.
+        let is_released =
+            |topic: &TopicImage| is_copied(topic, name) || image.drilled_by(topic) == Some(name);
         let entry = |topics: Vec<&str>, remark: &str| {
-            // A topic that had a real failover before must keep the time of that failover.
-            let released = topics
-                .iter()
-                .filter_map(|topic| image.topic(topic))
-                .filter(|topic| is_copied(topic, name) || image.drilled_by(topic) == Some(name));
+            let released =
+                topics.iter().filter_map(|topic| image.topic(topic)).filter(|topic| is_released(topic));
             let released = released.map(|topic| topic.id).collect();
             let change =
                 Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
@@ -251,7 +251,7 @@ pub fn after_removal(
         // Topics in a failback get their own entry, so the doubt about their direction does not spread to the other topics.
         let (doubtful, others): (Vec<&str>, Vec<&str>) =
             topics.iter().map(|topic| topic.name.as_str()).partition(|topic| {
-                let topic = image.topic(topic).filter(|topic| is_copied(topic, name));
+                let topic = image.topic(topic).filter(|topic| is_released(topic));
                 matches!(word, "failover" | "remove")
                     && topic.is_some_and(|topic| in_failback.contains(&topic.id))
             });

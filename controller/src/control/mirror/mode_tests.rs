@@ -624,3 +624,14 @@ fn a_failover_during_a_failback_has_its_own_entry() {
         assert_eq!(told, expected, "case {case}");
     }
 }
+
+#[test]
+fn a_drill_that_is_made_final_during_a_failback_has_the_mark_too() {
+    let mut image = mirrored(2);
+    fail_over(&mut image, "a", 0).unwrap();
+    fail_back(&mut image, &["a"], None);
+    fail_over(&mut image, "a", 1_000).unwrap();
+    fail_over(&mut image, "a", 0).unwrap();
+    let newest = image.commands.iter().next_back().unwrap();
+    assert_eq!(newest.detail, "1 topic, makes the drill final, during a failback");
+}
