@@ -95,8 +95,8 @@ pub struct MirrorCommand {
     pub effect: Effect,
     /// The cluster for which a fence was set or lifted. Empty in all other entries.
     pub peer_cluster_id: String,
-    /// All topics that the command has made copies, unless a later command of the mirror has done so again. An undo
-    /// has no such topics, because an undo only takes a failover back.
+    /// The existing topics that the command has made copies or found copied, unless a later command of the mirror has
+    /// done so again. An undo has no such topics, because an undo only takes a failover back.
     pub copied: Vec<TopicId>,
 }
 

@@ -248,7 +248,7 @@ pub fn after_removal(
             history::accepted(image, asker, now_ms, &change)
         };
         let in_failback = image.commands.in_failback(name);
-        // Topics in a failback get their own entry, so the doubt about their direction does not spread to the other topics.
+        // Topics in a failback get their own entry, so the doubt about their direction does not spread to other topics.
         let (doubtful, others): (Vec<&str>, Vec<&str>) =
             topics.iter().map(|topic| topic.name.as_str()).partition(|topic| {
                 let topic = image.topic(topic).filter(|topic| is_released(topic));
