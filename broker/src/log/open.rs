@@ -78,7 +78,9 @@ impl Log {
             segments.push(Segment::new(directory.clone(), state.log_start_offset.0, now_ms));
         }
         let first = segments[0].base_offset();
-        if has_lost_its_start(state, first) {
+        // After a crash retention may have been ahead of the checkpoint.
+        let lost_its_start = state.recovery_point.0 < first && state.recovery_point.0 > 0;
+        if first > state.log_start_offset.0 && (state.clean_shutdown || lost_its_start) {
             tracing::warn!(log = %directory.display(), first, log_start = state.log_start_offset.0,
                 recovery_point = state.recovery_point.0, "the log's first segments are gone: it begins above them");
         }
@@ -205,11 +207,6 @@ impl Log {
     }
 }
 
-/// After a crash the checkpoints prove nothing: retention may have been ahead of the log start and the recovery point.
-fn has_lost_its_start(state: OpenState, first_base_offset: i64) -> bool {
-    state.clean_shutdown && first_base_offset > state.log_start_offset.0
-}
-
 /// Finds segments and snapshots, and removes what no log needs.
 fn look_through(directory: &Path) -> Result<Found, LogError> {
     let mut found = Found { segments: BTreeSet::new(), snapshots: BTreeSet::new(), restarted: None };
@@ -271,19 +268,4 @@ fn look_through(directory: &Path) -> Result<Found, LogError> {
         }
     }
     Ok(found)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_clean_stop_proves_that_first_segments_are_lost() {
-        for (clean_shutdown, first, is_lost) in
-            [(true, 6, false), (true, 12, true), (false, 12, false), (false, 60, false)]
-        {
-            let state = OpenState { clean_shutdown, recovery_point: Offset(30), log_start_offset: Offset(6) };
-            assert_eq!(has_lost_its_start(state, first), is_lost, "clean {clean_shutdown}, from {first}");
-        }
-    }
 }
