@@ -19,6 +19,8 @@ pub(crate) struct IndexFile<const ENTRY: usize> {
     file: LazyFile,
     written: u32,
     pending: Vec<u8>,
+    /// No entry reaches the file before the next `write_out`.
+    is_held: bool,
 }
 
 impl<const ENTRY: usize> IndexFile<ENTRY> {
@@ -36,7 +38,13 @@ impl<const ENTRY: usize> IndexFile<ENTRY> {
             file: LazyFile::default(),
             written: (length / ENTRY as u64) as u32,
             pending: Vec::new(),
+            is_held: false,
         })
+    }
+
+    /// An empty index that gets no file before `write_out`.
+    pub fn held() -> IndexFile<ENTRY> {
+        IndexFile { is_held: true, ..IndexFile::default() }
     }
 
     pub fn len(&self) -> u32 {
@@ -45,7 +53,7 @@ impl<const ENTRY: usize> IndexFile<ENTRY> {
 
     pub fn push(&mut self, entry: [u8; ENTRY], path: impl FnOnce() -> PathBuf) -> Result<(), LogError> {
         self.pending.extend_from_slice(&entry);
-        if self.pending.len() < PENDING_BYTES {
+        if self.is_held || self.pending.len() < PENDING_BYTES {
             return Ok(());
         }
         match self.write_out(path) {
@@ -90,6 +98,7 @@ impl<const ENTRY: usize> IndexFile<ENTRY> {
 
     /// Entries in memory go to the file, which exists afterwards.
     pub fn write_out(&mut self, path: impl FnOnce() -> PathBuf) -> Result<(), LogError> {
+        self.is_held = false;
         let path = path();
         let file = self.file.get(|| path.clone())?;
         if !self.pending.is_empty() {

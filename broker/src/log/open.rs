@@ -132,7 +132,7 @@ impl Log {
             log.recovery_point = log.log_end;
         } else {
             let from = if state.clean_shutdown { log.active().base_offset() } else { log.recovery_point };
-            let report = log.recover(from, &damaged, &mut tails)?;
+            let report = log.recover(from, state.clean_shutdown, &damaged, &mut tails)?;
             log.report(report);
         }
         if let Some(holes) = log.find_holes(tails)? {
@@ -142,6 +142,8 @@ impl Log {
             log.report(report);
         }
         log.finish_opening()?;
+        // A cut leaves the recovery point there (`note_active_cut`), and the broker may have died before the flush.
+        log.owes_flush = log.recovery_point == log.log_end.saturating_sub(1);
         for segment in &log.segments {
             segment.close_files();
         }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use common::ids::{LeaderEpoch, Offset};
 use protocol::record_batch::{Batch, BatchHeader, HEADER_BYTES, check_crc, set_base_offset};
 
+use super::checkpoint::Durability;
 use super::disk;
 use super::error::LogError;
 use super::log::Log;
@@ -150,6 +151,7 @@ impl Log {
     pub(super) fn recover(
         &mut self,
         from: i64,
+        clean_shutdown: bool,
         damaged: &[i64],
         tails: &mut Tails,
     ) -> Result<RecoveryReport, LogError> {
@@ -160,7 +162,17 @@ impl Log {
             if index >= tail || damaged.contains(&self.segments[index].base_offset()) {
                 report.segments += 1;
                 tails.remove(&self.segments[index].base_offset());
-                if !self.recover_segment(index, index >= tail, &mut report)? {
+                // After a crash, the next start checks the same tail again, so the tail needs no sync. But the mark of
+                // a clean stop stays until all logs are open.
+                let next_start_trusts = index < tail || clean_shutdown;
+                let durability = if next_start_trusts { Durability::Power } else { Durability::Process };
+                let goes_on = self.recover_segment(index, index >= tail, durability, &mut report)?;
+                if next_start_trusts {
+                    // The transaction index must be on disk before the time index says that the rebuild is complete.
+                    self.sync_segment(index)?;
+                }
+                self.segments[index].finish()?;
+                if !goes_on {
                     break;
                 }
                 if index < tail {
@@ -182,6 +194,7 @@ impl Log {
         &mut self,
         index: usize,
         unflushed: bool,
+        durability: Durability,
         report: &mut RecoveryReport,
     ) -> Result<bool, LogError> {
         let base_offset = self.segments[index].base_offset();
@@ -202,7 +215,7 @@ impl Log {
             self.log_end = base_offset;
             return Ok(true);
         }
-        self.segments[index].clear_indexes()?;
+        self.segments[index].clear_indexes(durability)?;
         let mut reader = BatchReader::new(&self.segments[index], file_bytes, unflushed)?;
         let mut next_offset = base_offset;
         let mut stopped = None;
@@ -243,7 +256,6 @@ impl Log {
             }
             next_offset = header.next_offset();
         }
-        self.segments[index].finish()?;
         let last = index + 1 == self.segments.len();
         let Some(reason) = stopped else {
             if last {

@@ -512,19 +512,23 @@ impl Segment {
         self.resume()
     }
 
-    /// Empties the indexes, before they are built anew from the batches.
-    pub fn clear_indexes(&mut self) -> Result<(), LogError> {
+    /// Empties the indexes, before they are built anew from the batches. The time index goes first, and comes back only
+    /// with `finish`: without that index, a start trusts no other index of the segment (rules.md#rebuilt-indexes).
+    pub fn clear_indexes(&mut self, durability: Durability) -> Result<(), LogError> {
         self.was_rebuilt = true;
         let Segment { directory, base_offset, offsets, times, .. } = self;
-        offsets.keep(0, || segment_path(directory, *base_offset, OFFSET_INDEX))?;
         times.keep(0, || segment_path(directory, *base_offset, TIME_INDEX))?;
-        let path = self.path(TRANSACTION_INDEX);
-        self.transactions.clear(&path)?;
-        for extension in [OFFSET_INDEX, TIME_INDEX] {
+        offsets.keep(0, || segment_path(directory, *base_offset, OFFSET_INDEX))?;
+        for extension in [TIME_INDEX, OFFSET_INDEX] {
             remove(&self.path(extension))?;
         }
+        if durability == Durability::Power {
+            disk::sync_directory(&self.directory)?;
+        }
+        let path = self.path(TRANSACTION_INDEX);
+        self.transactions.clear(&path)?;
         self.offsets = OffsetIndex::default();
-        self.times = TimeIndex::default();
+        self.times = TimeIndex::held();
         self.max_timestamp = None;
         self.first_timestamp_ms = None;
         self.bytes_since_entry = 0;

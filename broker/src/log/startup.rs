@@ -402,14 +402,18 @@ fn open_one(
     let state = OpenState { clean_shutdown: clean, recovery_point, log_start_offset: log_start };
     let mut log = Log::open(&candidate.path, candidate.metadata.topic_id, config.clone(), state, now_ms)?;
     log.set_cleaned_to(checkpoints.cleaned.get(&candidate.name).copied());
-    Ok(SharedLog::new(
+    let shared = SharedLog::new(
         TopicIdPartition::new(candidate.metadata.topic_id, candidate.name.partition),
         candidate.name.topic.clone(),
         candidate.metadata.topic_record,
         directory.clone(),
         log,
         checkpoints.high_watermarks.get(&candidate.name).copied().unwrap_or(Offset::ZERO),
-    ))
+    );
+    if shared.read().owes_flush {
+        shared.keep_written();
+    }
+    Ok(shared)
 }
 
 #[cfg(test)]

@@ -25,6 +25,11 @@ impl TimeIndex {
         Ok(TimeIndex { file: IndexFile::open(path)? })
     }
 
+    /// An empty index that gets no file before `write_out`.
+    pub fn held() -> TimeIndex {
+        TimeIndex { file: IndexFile::held() }
+    }
+
     pub fn len(&self) -> u32 {
         self.file.len()
     }

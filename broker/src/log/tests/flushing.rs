@@ -1,4 +1,7 @@
-//! Flushes while descriptors are scarce.
+//! Flushes while descriptors are scarce, and the flush that a cut owes.
+
+use std::path::Path;
+use std::sync::Arc;
 
 use common::ids::Offset;
 
@@ -6,7 +9,7 @@ use super::managing::{fill, placement};
 use super::support::*;
 use crate::log::checkpoint::{HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT};
 use crate::log::disk::faults::Faults;
-use crate::log::{LogConfig, LogPlacement};
+use crate::log::{LogConfig, LogManager, LogPlacement, SharedLog};
 
 #[test]
 fn threat_a_producer_causes_many_segments_between_two_flushes() {
@@ -45,4 +48,52 @@ fn a_log_that_cannot_be_flushed_does_not_hold_up_the_others() {
     faults.fail_opens(false);
     manager.checkpoint(NOW);
     assert_eq!(recovery_points(), [flushed; 2]);
+}
+
+/// A follower has cut its flushed log to offset 9, and no checkpoint has followed.
+fn after_a_cut(path: &Path) -> (LogManager, Arc<SharedLog>) {
+    let manager = open_one(path);
+    let log = manager.create(placement(1, 0), NOW).unwrap();
+    fill(&log, 4);
+    log.flush().unwrap();
+    log.cut(|log| log.truncate_to(Offset(9))).unwrap();
+    manager.checkpoint_lowered_recovery_points().unwrap();
+    (manager, log)
+}
+
+#[test]
+fn a_cut_during_a_flush_keeps_its_own_flush() {
+    let mut overtaken_flushes = 0;
+    for step in 0.. {
+        let directory = directory();
+        let (manager, log) = after_a_cut(directory.path());
+        let faults = Faults::watch(directory.path());
+        let follower = log.clone();
+        faults.meanwhile(step, move || {
+            if follower.is_free() {
+                follower.cut(|log| log.truncate_to(Offset(6))).unwrap();
+            }
+        });
+        manager.checkpoint(NOW);
+        if faults.steps() <= step {
+            break;
+        }
+        let end = log.read().log_end_offset();
+        overtaken_flushes += usize::from(log.read().recovery_point() < end);
+        manager.checkpoint(NOW);
+        assert_eq!(log.read().recovery_point(), end, "cut at step {step}");
+    }
+    assert!(overtaken_flushes > 0);
+}
+
+#[test]
+fn a_kill_after_a_cut_does_not_cancel_the_flush() {
+    let directory = directory();
+    drop(after_a_cut(directory.path()));
+    let manager = open_one(directory.path());
+    let log = manager.log(placement(1, 0).id).unwrap();
+    assert_eq!(log.read().recovery_point(), Offset(8));
+    manager.checkpoint(NOW);
+    let noted = std::fs::read_to_string(directory.path().join(RECOVERY_POINT_CHECKPOINT)).unwrap();
+    assert_eq!(noted, "0\n1\ntopic-1 0 9\n");
 }

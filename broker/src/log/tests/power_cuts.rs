@@ -1,11 +1,12 @@
 //! A cut or a recovery changes files that were on disk already, and then the power fails.
 
-use common::ids::Offset;
+use common::ids::{Offset, TopicId};
 
 use super::support::*;
-use crate::log::disk::{self, faults::Faults};
+use crate::log::disk;
+use crate::log::disk::faults::{Fault, Faults};
 use crate::log::segment::{LOG, OFFSET_INDEX, TIME_INDEX, segment_path};
-use crate::log::{AppendOrigin, LogConfig, OpenState};
+use crate::log::{AppendOrigin, Log, LogConfig, OpenState};
 
 /// From now on only what is synced survives.
 fn watch(test: &TestLog) -> Faults {
@@ -90,6 +91,59 @@ fn the_rebuilt_transaction_index_of_an_older_segment_survives_a_power_cut() {
     faults.cut_power();
     reopen(&mut test);
     assert_eq!(aborted(&test), 1);
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_rebuild_loses_no_aborted_transaction() {
+    for (is_closed, cuts_power) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut test =
+            TestLog::new(LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 0, ..config() });
+        // So many batches that the entries of both other indexes fill their buffers before the second marker.
+        for (producer_id, batches) in [(1, 0), (2, 700)] {
+            test.fill(batches);
+            for batch in [transactional(producer_id, 0, 2), marker(producer_id, false)] {
+                test.append(batch, AppendOrigin::Coordinator, 0).unwrap();
+            }
+        }
+        if is_closed {
+            let end = test.log.log_end_offset();
+            test.log.roll(end.0, NOW).unwrap();
+            test.fill(1);
+        }
+        test.log.close().unwrap();
+        let end = test.log.log_end_offset();
+        // A start trusts the active segment only after an orderly stop.
+        let state = OpenState { clean_shutdown: !is_closed, recovery_point: end, ..clean() };
+        let path = test.directory.path().to_path_buf();
+        for step in 0.. {
+            std::fs::remove_file(segment_path(&path, 0, OFFSET_INDEX)).unwrap();
+            let faults = watch(&test);
+            faults.at(step, Fault::Died);
+            drop(Log::open(&path, TopicId::ZERO, test.config.clone(), state, NOW));
+            let has_died = faults.steps() > step;
+            faults.revive();
+            if cuts_power {
+                let mut written = vec![OFFSET_INDEX, TIME_INDEX];
+                written.retain(|extension| segment_path(&path, 0, extension).exists());
+                write_back(&test, 0, &written);
+                faults.cut_power();
+            }
+            test.reopen(state);
+            let aborted = test.log.aborted_transactions(Offset(0), end).unwrap();
+            assert_eq!(aborted.len(), 2, "closed {is_closed}, power cut {cuts_power}, step {step}");
+            if !has_died {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_recovery_of_the_tail_after_a_crash_does_not_wait_for_the_disk() {
+    let mut test = with_aborted_transaction();
+    let faults = watch(&test);
+    reopen(&mut test);
+    assert_eq!((aborted(&test), faults.syncs()), (1, 0));
 }
 
 #[test]
