@@ -28,6 +28,9 @@ structure! {
         /// With `resume`: only what the copies would delete if the mirror copied these topic configs, whatever the
         /// mirror excludes now. The leaders count no older records.
         6 => only_configs: Vec<StrBytes>,
+        /// Not for an Add: a topic gets an error if the source would not allow the undo of a drill. The answer has no
+        /// partitions.
+        7 => drill: bool,
     }
 
     pub struct TopicToPlan {

@@ -1,6 +1,7 @@
 //! Disaster recovery as an operator does it: the `kagami` command against two sites. The numbers of the cases are
 //! those of docs/development/product-cases.md.
 
+mod chain;
 mod console;
 mod cuts;
 mod mistakes;

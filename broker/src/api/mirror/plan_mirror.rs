@@ -130,6 +130,9 @@ type Partitions = BTreeMap<i32, PlannedPartition>;
 
 impl Plan {
     async fn run(self) -> PlanMirrorResponse {
+        if self.request.drill {
+            return PlanMirrorResponse { topics: self.before_drill().await, ..Default::default() };
+        }
         let mut told = SourceConfigs::default();
         let mut found =
             if self.request.resume { self.after_pause().await } else { self.led_here(&mut told).await };

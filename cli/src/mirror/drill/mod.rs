@@ -13,16 +13,21 @@ use std::time::Duration;
 use clap::Args;
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
+use protocol::ErrorCode;
+use protocol::messages::TopicName;
 use protocol::mirror::mirror_commands::Drill;
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
 use serde_json::json;
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use self::report::Report;
+use super::change::text;
 use super::choice::MirrorChoice;
 use super::gather::{DescribedPartition, describe_all};
 use super::history::{self, Command, Ended, milliseconds};
 use super::pause::{check_drill, length};
+use super::settling::Settling;
 use super::{Selection, cuts, failover, rejoin};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -32,6 +37,8 @@ use crate::terminal::{self, Consent};
 use crate::{interrupt, output, verify, words};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The source may be between two active controllers.
+const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 
 /// Rehearse a failover: fail over, give you time for a test, undo the failover, compare, and report.
 #[derive(Args)]
@@ -84,7 +91,11 @@ impl Scope {
         let running = check_drill(session, mirror).await?;
         let described = describe_all(session, Some(mirror)).await?;
         selection.require_matches(described.iter().map(|of| &*of.topic), &format!("of mirror {mirror}"))?;
-        Ok(Scope { partitions: choose(&described, selection, running.as_ref())?, running })
+        let partitions = choose(&described, selection, running.as_ref())?;
+        if running.is_none() {
+            require_way_back(session, mirror, &partitions).await?;
+        }
+        Ok(Scope { partitions, running })
     }
 
     fn topics(&self) -> Selection {
@@ -213,6 +224,35 @@ fn choose(
     }
     let chosen: Vec<_> = chosen.map(id).collect();
     if chosen.is_empty() { Err(Failure::refused("the mirror copies no such topic now")) } else { Ok(chosen) }
+}
+
+/// Only the source knows whether it is itself a copy, and only the brokers can ask the source.
+async fn require_way_back(
+    session: &mut Session,
+    mirror: &str,
+    partitions: &[(String, i32)],
+) -> Result<(), Failure> {
+    let names: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+    let topic = |name: &str| TopicToPlan { topic_id: Uuid::nil(), name: TopicName(text(name)) };
+    let request = PlanMirrorRequest {
+        mirror_name: text(mirror),
+        topics: names.into_iter().map(topic).collect(),
+        drill: true,
+        ..Default::default()
+    };
+    let settling = Settling::begin(session, SETTLES_WITHIN);
+    loop {
+        let response = session.call(request.clone()).await?;
+        Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
+        let refused: Vec<_> = response.topics.iter().filter(|topic| topic.error_code != 0).collect();
+        let Some(first) = refused.first() else { return Ok(()) };
+        if first.error_code != ErrorCode::NetworkException.code() || !settling.wait().await {
+            let alike = refused.iter().filter(|topic| topic.error_code == first.error_code);
+            let names: Vec<&str> = alike.map(|topic| topic.name.as_str()).collect();
+            let why = first.error_message.as_deref().unwrap_or_default();
+            return Err(Failure::refused(format!("{}: {why}. Nothing was changed", words::some_of(&names))));
+        }
+    }
 }
 
 impl Run {

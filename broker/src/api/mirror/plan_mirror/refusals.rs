@@ -1,14 +1,19 @@
-//! Why an Add of a topic is refused, whatever the logs hold.
+//! Why an Add or a drill of a topic is refused, whatever the logs hold.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use common::ids::TopicIdPartition;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_pause;
-use protocol::ErrorCode;
+use common::mirror_reason::READ_ONLY_SOURCE;
+use protocol::messages::TopicName;
+use protocol::mirror::plan_mirror::PlannedTopic;
+use protocol::{ApiKey, ErrorCode};
 
-use super::{Plan, Refusal, source_code};
-use crate::mirror::source::position::{self, Copying};
+use super::{Plan, Refusal, source_code, text};
+use crate::mirror::source::position::{self, Asked, Copying, Recorded};
+use crate::mirror::state::{LastMirrored, SourceFailure};
 
 impl Plan {
     pub(super) fn drilled(&self, name: &str) -> Option<Refusal> {
@@ -46,6 +51,51 @@ impl Plan {
                 let code = source_code(&failure);
                 topics.into_iter().map(|topic| (topic, (code, why.clone()))).collect()
             }
+        }
+    }
+
+    /// Asks the source now what the undo of a drill will ask. A mirror takes whole topics, so one partition tells.
+    pub(super) async fn before_drill(&self) -> Vec<PlannedTopic> {
+        let first = |topic: &Arc<TopicImage>| Asked {
+            topic: topic.name.clone(),
+            id: TopicIdPartition::new(topic.id, 0),
+            seen: None,
+        };
+        let asked: Vec<Asked> = self.topics().map(first).collect();
+        let refusals: Vec<Option<Refusal>> = match self.client.serves(ApiKey::LastMirroredOffsets).await {
+            Ok(true) => position::ask(&self.client, &asked).await.into_iter().map(against_drill).collect(),
+            Ok(false) => Vec::new(),
+            Err(failure) => vec![against_drill(Err(failure)); asked.len()],
+        };
+        let refusals: HashMap<&str, Option<Refusal>> =
+            asked.iter().map(|one| &*one.topic).zip(refusals).collect();
+        let planned = |name: &TopicName| {
+            let mut planned = PlannedTopic { name: name.clone(), ..Default::default() };
+            if let Some(Some((code, why))) = refusals.get(name.0.as_str()) {
+                planned.error_code = code.code();
+                planned.error_message = Some(text(why.as_str()));
+            }
+            planned
+        };
+        self.request.topics.iter().map(|topic| planned(&topic.name)).collect()
+    }
+}
+
+/// An undo waits uncut while the topic is read-only at the source (rules.md#last-mirrored-offsets). In a chain of
+/// clusters that wait never ends.
+fn against_drill(told: Result<Recorded, SourceFailure>) -> Option<Refusal> {
+    match told {
+        Ok(Recorded { last_mirrored: LastMirrored::NotWritable { .. }, .. }) => {
+            let why = format!(
+                "{READ_ONLY_SOURCE}, so no undo could end the drill. If the source is itself a copy, leave the topic \
+                 out with --topic, or mirror the topic from the cluster that takes its writes. If the source is just \
+                 electing a leader, try again"
+            );
+            Some((ErrorCode::InvalidRequest, why))
+        }
+        Ok(_) => None,
+        Err(failure) => {
+            Some((source_code(&failure), format!("whether an undo would work is not known: {failure}")))
         }
     }
 }
