@@ -26,7 +26,7 @@ use crate::session::Session;
 use crate::target::{AnyTarget, ServerTarget};
 use crate::terminal::Consent;
 
-const TOPIC_RESOURCE: i8 = 2;
+pub const TOPIC_RESOURCE: i8 = 2;
 
 #[derive(Subcommand)]
 pub enum TopicCommand {

@@ -145,17 +145,9 @@ impl Commands {
         done.filter(|of| is_failover(&of.verb)).find_map(|of| of.took_ms)
     }
 
-    /// The topics that a failback has made copies, if that failback has not told of its success. The state of a topic
-    /// does not tell this: an operator also gives up a failback after some of its topics have begun to copy.
-    pub fn in_failback(&self, mirror: &str) -> HashSet<TopicId> {
-        let failbacks = self.iter().filter(|of| of.mirror == mirror && of.verb == "failback");
-        failbacks.filter(|of| of.result != CommandResult::Done).flat_map(|of| of.copied.clone()).collect()
-    }
-
     /// Cannot fail, so the history never refuses the batch of a failover.
     pub(super) fn set(&mut self, command: &MirrorCommand) {
-        self.forget_releases_before(command);
-        self.forget_copies_before(command);
+        self.forget_topics_before(command);
         if let Some(number) = self.repeated_by(command) {
             self.0.remove(&number);
         }
@@ -183,33 +175,26 @@ impl Commands {
             .map(|older| older.number)
     }
 
-    /// Only the last release of a topic counts. So daily drills of many topics do not fill the image.
-    fn forget_releases_before(&mut self, newer: &MirrorCommand) {
-        let again: HashSet<TopicId> = newer.released.iter().flatten().copied().collect();
-        if again.is_empty() {
+    /// Only the last release of a topic counts, and only its last copy. So daily drills of many topics do not fill the
+    /// image.
+    fn forget_topics_before(&mut self, newer: &MirrorCommand) {
+        let released: HashSet<&TopicId> = newer.released.iter().flatten().collect();
+        let copied: HashSet<&TopicId> = newer.copied.iter().collect();
+        if released.is_empty() && copied.is_empty() {
             return;
         }
         let older = self.iter().filter(|older| older.number < newer.number && older.mirror == newer.mirror);
         let older = older.filter(|older| (older.verb == UNFENCE) == (newer.verb == UNFENCE));
         let older = older.filter(|older| older.peer_cluster_id == newer.peer_cluster_id);
-        let outdated = older.filter(|older| older.released.iter().flatten().any(|id| again.contains(id)));
-        let outdated: Vec<MirrorCommand> = outdated.cloned().collect();
-        for mut older in outdated {
-            let kept = |ids: Vec<TopicId>| ids.iter().copied().filter(|id| !again.contains(id)).collect();
-            older.released = older.released.map(kept);
-            self.0.insert(older.number, Arc::new(older));
-        }
-    }
-
-    fn forget_copies_before(&mut self, newer: &MirrorCommand) {
-        let again: HashSet<TopicId> = newer.copied.iter().copied().collect();
-        if again.is_empty() {
-            return;
-        }
-        let older = self.iter().filter(|older| older.number < newer.number && older.mirror == newer.mirror);
-        let outdated = older.filter(|older| older.copied.iter().any(|id| again.contains(id)));
+        let outdated = older.filter(|older| {
+            older.released.iter().flatten().any(|id| released.contains(id))
+                || older.copied.iter().any(|id| copied.contains(id))
+        });
         for mut older in Vec::from_iter(outdated.cloned()) {
-            older.copied.retain(|id| !again.contains(id));
+            if let Some(ids) = &mut older.released {
+                ids.retain(|id| !released.contains(id));
+            }
+            older.copied.retain(|id| !copied.contains(id));
             self.0.insert(older.number, Arc::new(older));
         }
     }

@@ -166,6 +166,11 @@ impl Past {
         follows(release) && !self.fences.iter().any(follows)
     }
 
+    /// Any topic counts: a topic that clients created here after the take-over has no release here.
+    fn has_taken_over(&self) -> bool {
+        !(self.releases.is_empty() && self.of_deleted.is_empty() && self.reopenings.is_empty())
+    }
+
     fn topics(&self) -> BTreeSet<&str> {
         self.mirrors.iter().flat_map(|look| &look.partitions).map(|one| one.topic.as_str()).collect()
     }
@@ -182,9 +187,9 @@ struct Released {
 
 impl Released {
     /// Whether the newest release may only have given up a failback. Production would then still run at the `other`
-    /// cluster, which has taken over before.
+    /// cluster.
     fn may_give_up(&self, other: &Released) -> bool {
-        other.surely_ms.is_some() && self.during_failback_ms >= self.surely_ms.max(other.surely_ms)
+        self.during_failback_ms.is_some() && self.during_failback_ms >= self.surely_ms.max(other.surely_ms)
     }
 }
 
@@ -273,7 +278,8 @@ pub fn taken_over_here<'a>(
         let is_sure = at_best == last(here.perhaps_ms, there.surely_ms)
             && at_best == last(here.perhaps_ms, there.perhaps_ms);
         let is_late = ours.was_overtaken(theirs, topic) || theirs.was_overtaken(ours, topic);
-        let may_give_up = here.may_give_up(&there) || there.may_give_up(&here);
+        let may_give_up = (here.may_give_up(&there) && theirs.has_taken_over())
+            || (there.may_give_up(&here) && ours.has_taken_over());
         match at_best {
             _ if is_late || may_give_up || !is_sure => objections.doubtful.push(topic),
             Last::Here => objections.later_here.push(topic),
@@ -433,6 +439,17 @@ mod tests {
         assert_eq!(both_ways(&with_mirror(&["7 failover t", "7 give-up u"]), &berlin), ["later", "passes"]);
         // The other cluster has never taken over, so there was no failback to give up.
         assert_eq!(both_ways(&given_up, &Past::default()), ["later", "passes"]);
+    }
+
+    #[test]
+    fn a_failback_that_was_given_up_does_not_turn_the_direction_of_a_topic_that_it_created() {
+        let mut berlin = with_mirror(&["5 failover older"]);
+        berlin.mirrors[0].partitions[0].topic = "older".to_owned();
+        for berlin in [berlin, past(&["5 failover older", "6 delete"], true)] {
+            assert_eq!(both_ways(&with_mirror(&["7 give-up t"]), &berlin), ["doubtful"; 2]);
+            assert_eq!(both_ways(&with_mirror(&["7 failover t"]), &berlin), ["later", "passes"]);
+            assert_eq!(both_ways(&Past::default(), &berlin), ["passes"; 2]);
+        }
     }
 
     #[test]

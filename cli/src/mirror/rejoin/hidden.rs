@@ -13,8 +13,8 @@ use protocol::{ApiKey, ErrorCode};
 use crate::failure::Failure;
 use crate::mirror::change::text;
 use crate::session::Session;
+use crate::topic::TOPIC_RESOURCE;
 
-const TOPIC_RESOURCE: i8 = 2;
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 
 /// Refuses if one of the topics names a mirror whose history the user may not read.

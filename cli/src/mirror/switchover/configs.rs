@@ -17,8 +17,8 @@ use crate::mirror::change::{configs_of, text};
 use crate::mirror::exclusion::{EXCLUDE, excluded};
 use crate::session::Session;
 use crate::terminal;
+use crate::topic::TOPIC_RESOURCE;
 
-const TOPIC_RESOURCE: i8 = 2;
 /// The source of a config that is set on the topic itself.
 const TOPIC_CONFIG: i8 = 1;
 /// An answer has all keys of each topic.

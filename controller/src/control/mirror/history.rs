@@ -1,8 +1,9 @@
 //! PURE: the entries of the history. An entry stands in the same batch as its change, so it needs no commit of its
 //! own, and no change is without its entry (ADR 38).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
+use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::commands::{CommandResult, Effect, MirrorCommand};
 use common::metadata::mirror_mode::OPERATIONS_LEVEL;
@@ -179,6 +180,32 @@ fn copied_by(image: &MetadataImage, verb: &str, topics: &[&str]) -> Vec<TopicId>
         return Vec::new();
     }
     topics.iter().filter_map(|name| image.topic(name)).map(|topic| topic.id).collect()
+}
+
+/// Tells by its id and its name whether a topic became a copy by a failback that has not told of its success. The state
+/// of a topic does not tell this: an operator also gives up a failback after some of its topics have begun to copy.
+pub(super) fn in_failback(image: &MetadataImage, mirror: &str) -> impl Fn(TopicId, &str) -> bool {
+    let mut by_id: HashMap<TopicId, &MirrorCommand> = HashMap::new();
+    // An entry has no ids of the topics that its command creates.
+    let mut by_name: HashMap<&str, &MirrorCommand> = HashMap::new();
+    let mut newest: Option<&MirrorCommand> = None;
+    for entry in image.commands.iter().filter(|entry| entry.mirror == mirror) {
+        by_id.extend(entry.copied.iter().map(|id| (*id, entry)));
+        if matches!(entry.verb.as_str(), "add" | "failback") {
+            by_name.extend(entry.topics.iter().map(|name| (name.as_str(), entry)));
+        }
+        if entry.verb == "failback" || !entry.copied.is_empty() {
+            newest = Some(entry);
+        }
+    }
+    // An entry names only its first topics, and none of the topics that the patterns of its mirror create.
+    let has_patterns = has_active_patterns(image, mirror);
+    let of_unnamed = newest.filter(|entry| has_patterns || entry.topics.len() >= NAMED_TOPICS);
+    move |id: TopicId, name: &str| {
+        let entries = by_id.get(&id).into_iter().chain(by_name.get(name)).copied();
+        let last = entries.max_by_key(|entry| entry.number).or(of_unnamed);
+        last.is_some_and(|entry| entry.verb == "failback" && entry.result != CommandResult::Done)
+    }
 }
 
 /// One request can change several mirrors. Their entries were all made on the same image.

@@ -247,13 +247,13 @@ pub fn after_removal(
                 Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
             history::accepted(image, asker, now_ms, &change)
         };
-        let in_failback = image.commands.in_failback(name);
+        let in_failback = history::in_failback(image, name);
         // Topics in a failback get their own entry, so the doubt about their direction does not spread to other topics.
         let (doubtful, others): (Vec<&str>, Vec<&str>) =
             topics.iter().map(|topic| topic.name.as_str()).partition(|topic| {
                 let topic = image.topic(topic).filter(|topic| is_released(topic));
                 matches!(word, "failover" | "remove")
-                    && topic.is_some_and(|topic| in_failback.contains(&topic.id))
+                    && topic.is_some_and(|topic| in_failback(topic.id, &topic.name))
             });
         if !others.is_empty() || doubtful.is_empty() {
             decided.records.extend(entry(others, remark));

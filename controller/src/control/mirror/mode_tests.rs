@@ -626,6 +626,38 @@ fn a_failover_during_a_failback_has_its_own_entry() {
 }
 
 #[test]
+fn a_topic_that_a_failback_has_created_has_the_mark_too() {
+    // An entry names only ten topics.
+    let many = ["c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "new"];
+    // The topics of a failback that is killed, whether a pattern creates the topic, and those of a later failback.
+    let cases: [(&[&str], bool, &[&str], bool); 8] = [
+        (&["new"], false, &[], true),
+        (&["new"], false, &["b"], true),
+        (&["new"], false, &["new"], false),
+        (&many, false, &[], true),
+        (&many, false, &["new"], false),
+        (&["a"], true, &[], true),
+        (&["a"], true, &["a"], false),
+        (&["a"], false, &[], false),
+    ];
+    for (case, (killed, has_pattern, done, is_doubtful)) in cases.into_iter().enumerate() {
+        let mut image = mirrored(2);
+        if has_pattern {
+            replay(&mut image, config(INCLUDE, "new"));
+        }
+        fail_back(&mut image, killed, None);
+        add_topic(&mut image, "new", topic_id(3), vec![registration(&[1], &[1], Some(1))]);
+        set_mirror_name(&mut image, "new", "m");
+        if !done.is_empty() {
+            fail_back(&mut image, done, Some("done"));
+        }
+        fail_over(&mut image, "new", 0).unwrap();
+        let newest = image.commands.iter().next_back().unwrap();
+        assert_eq!(newest.detail.ends_with(DURING_FAILBACK), is_doubtful, "case {case}");
+    }
+}
+
+#[test]
 fn a_drill_that_is_made_final_during_a_failback_has_the_mark_too() {
     let mut image = mirrored(2);
     fail_over(&mut image, "a", 0).unwrap();

@@ -297,20 +297,26 @@ async fn after_a_failback_was_given_up_both_directions_need_force() -> Result<()
     let mut stage = Stage::small().await?;
     stage.mirror(&[("orders", 1)]).await?;
     action(&stage, "failover --cluster berlin --all", 0).await?;
+    // The failback creates this topic at paris.
+    stage.berlin.client.create_topic("later", 1, 1, &[]).await?;
+    stage.berlin.write("later", 0, batch(&["production"])).await?;
     let (broker, preparing) = (stage.paris.faults(1), "mirror.cut.send");
     broker.hold(preparing)?;
-    let running = stage.sites.spawn(&format!("mirror {AT_PARIS}"))?;
+    let running = stage.sites.spawn(&format!("mirror {AT_PARIS} --topic orders later"))?;
     broker.reached(preparing).await?;
     running.signal("KILL")?;
     running.finish().await?;
-    // The topic copies already when the operator gives up.
+    // The topics copy already when the operator gives up.
     broker.release(preparing)?;
-    stage.paris.await_partitions("from-berlin", "orders", 1, Wanted::State("MIRRORING")).await?;
-    stage.paris.remove("from-berlin", "orders").await?;
-    stage.paris.await_partitions("from-berlin", "orders", 1, Wanted::Writable).await?;
+    for topic in ["orders", "later"] {
+        stage.paris.await_partitions("from-berlin", topic, 1, Wanted::State("MIRRORING")).await?;
+        stage.paris.remove("from-berlin", topic).await?;
+        stage.paris.await_partitions("from-berlin", topic, 1, Wanted::Writable).await?;
+    }
     // The new mirror may note the id of its source a moment later.
     let why = "cannot tell which cluster took over last";
-    for line in [AT_PARIS, AT_BERLIN].map(|line| format!("mirror {line} --dry-run")) {
+    let created = format!("{AT_BERLIN} --topic later");
+    for line in [AT_PARIS, AT_BERLIN, created.as_str()].map(|line| format!("mirror {line} --dry-run")) {
         stage.sites.run_until(&line, |told| told.code == 1 && told.errors.contains(why)).await?;
     }
     Ok(())
