@@ -18,6 +18,10 @@ pub const PIECE_BYTES: usize = 16 << 10;
 #[derive(Default)]
 pub struct Script {
     pub change_partition: Option<fn(&mut PartitionData)>,
+    /// Makes the source seem distant.
+    pub pause_before_answer: Duration,
+    /// How often the next request of a connection was there at the end of that pause.
+    pub requests_ahead: usize,
     pub pause_between_pieces: Duration,
     /// The answers to Metadata name no broker and no topic, as those of a Kafka broker that has just started.
     pub knows_nothing: bool,
@@ -57,6 +61,13 @@ impl Relay {
             let request = read_frame(&mut client).await?;
             broker.write_all(&frame(&request)).await?;
             let answer = self.changed(request, read_frame(&mut broker).await?)?;
+            let pause = self.script().pause_before_answer;
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+                let mut next = [0];
+                let peeked = tokio::time::timeout(Duration::ZERO, client.peek(&mut next)).await;
+                self.script().requests_ahead += usize::from(matches!(peeked, Ok(Ok(1))));
+            }
             let pause = self.script().pause_between_pieces;
             for (index, piece) in frame(&answer).chunks(PIECE_BYTES).enumerate() {
                 if index > 0 {
