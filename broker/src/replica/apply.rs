@@ -239,7 +239,9 @@ impl ReplicaManager {
         let mut touched: BTreeSet<TopicIdPartition> = delta.partitions.clone();
         for topic in delta.topics_mirror.iter().filter_map(|id| image.topic_by_id(*id)) {
             let count = topic.partitions.len() as i32;
-            touched.extend((0..count).map(|partition| TopicIdPartition::new(topic.id, partition)));
+            let ids = (0..count).map(|partition| TopicIdPartition::new(topic.id, partition));
+            touched.extend(ids.clone());
+            self.fetchers.announce_moves(ids);
         }
         if delta.everything {
             touched.extend(self.partitions.read().keys());

@@ -1,5 +1,6 @@
 //! Mirroring, by the numbers of the cases in docs/development/mirror-cases.md.
 
+mod priority;
 mod relay;
 mod t01_create;
 mod t04_add;

@@ -29,8 +29,13 @@ const SHORT_POLL: Duration = Duration::from_millis(5);
 const COMMAND_COMES_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) enum Command {
-    Follow { partition: Arc<Partition>, leader_epoch: LeaderEpoch },
+    Follow {
+        partition: Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+    },
     Forget(TopicIdPartition),
+    /// A `Follow` comes soon.
+    Expect(TopicIdPartition),
 }
 
 /// How the manager talks to a fetcher. Bounded by the number of partitions: what is not taken yet is
@@ -70,7 +75,7 @@ pub(super) struct Followed {
 
 pub(super) struct Fetcher {
     leader: BrokerId,
-    /// The fetcher is for read-only mirror partitions.
+    /// The fetcher is for mirror partitions that no operator has failed over.
     is_copy: bool,
     pub(super) context: Arc<FetcherContext>,
     inbox: Arc<Inbox>,
@@ -79,7 +84,7 @@ pub(super) struct Fetcher {
     /// Those that compare, and are not paused.
     pub(super) comparing: BTreeSet<TopicIdPartition>,
     paused: usize,
-    /// Partitions that no longer follow under their epoch, and until when their next command is expected.
+    /// Partitions that wait for a new leader epoch, and until when their next command is expected.
     expected: HashMap<TopicIdPartition, Instant>,
     endpoint: Option<Box<dyn LeaderEndpoint>>,
     failures: u32,
@@ -156,6 +161,7 @@ impl Fetcher {
             match command {
                 Command::Follow { partition, leader_epoch } => self.follow(partition, leader_epoch),
                 Command::Forget(id) => self.forget(id),
+                Command::Expect(id) => self.expect_command(id),
             }
         }
     }

@@ -137,6 +137,18 @@ impl FetcherManager {
         }
     }
 
+    /// Tells each fetcher of the partitions that will move to that fetcher with their next leader epoch.
+    pub fn announce_moves(&self, ids: impl IntoIterator<Item = TopicIdPartition>) {
+        let state = self.state.lock();
+        for id in ids {
+            let Some(now) = state.assigned.get(&id) else { continue };
+            let next = self.key(now.leader, id);
+            if let Some(running) = state.running.get(&next).filter(|_| now.is_copy && !next.is_copy) {
+                running.inbox.send(Command::Expect(id));
+            }
+        }
+    }
+
     pub fn remove(&self, ids: impl IntoIterator<Item = TopicIdPartition>) {
         let mut state = self.state.lock();
         for id in ids {
@@ -160,7 +172,10 @@ impl FetcherManager {
         id.hash(&mut hasher);
         let fetchers = self.context.config.num_fetchers.max(1) as u64;
         let image = self.context.image.load();
-        let is_copy = image.topic_by_id(id.topic_id).is_some_and(|topic| !topic.is_writable(id.partition));
+        // The cut of a failover begins the leader epoch in which clients will write. So that cut moves the partition.
+        let is_copy = image
+            .topic_by_id(id.topic_id)
+            .is_some_and(|topic| topic.mirror.is_some() && !topic.is_failover_accepted());
         FetcherKey { leader, fetcher_id: (hasher.finish() % fetchers) as usize, is_copy }
     }
 

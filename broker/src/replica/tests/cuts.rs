@@ -61,6 +61,12 @@ async fn a_follower_fetches_copies_apart_from_local_records() {
     let leader = cluster.partition(1, 0);
     leader.append_mirrored(LeaderEpoch(4), &mirrored(0, 3, 5)).expect("mirrored");
     until(&leader, "high watermark", |status| status.high_watermark == Offset(5)).await;
+
+    // The threads of copies have a lower priority, so the writes of clients must not stay there.
+    cluster.remove_from_mirror();
+    cluster.commit(vec![cluster.cut(CutKind::Stopping, 1, 5, 5)]);
+    assert_eq!(fetchers(), 1);
+    until(&leader, "a fetch after the cut", |_| leader.fetched_under_epoch(LeaderEpoch(5))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
