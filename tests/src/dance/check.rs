@@ -35,6 +35,16 @@ pub struct Failover {
     pub partition: usize,
     /// The copy's last stable offset before the command.
     pub readable: i64,
+    /// Of a drill the dance knows only an upper bound: see `lowest_offset`.
+    pub last_mirrored: i64,
+}
+
+/// A record that a copy held at or above its last stable offset before a failover.
+#[derive(Clone, Debug)]
+pub struct Undecided {
+    pub site: Site,
+    pub record: Record,
+    /// Of that failover.
     pub last_mirrored: i64,
 }
 
@@ -50,8 +60,7 @@ pub struct GivenUp {
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
     pub acknowledged: Vec<Write>,
-    /// Records that a copy held above its last stable offset before a failover.
-    pub undecided: Vec<(Site, Record)>,
+    pub undecided: Vec<Undecided>,
     pub failovers: Vec<Failover>,
     pub given_up: Vec<GivenUp>,
     /// When a site was a copy, and no command could change that.
@@ -111,6 +120,14 @@ pub fn records(partition: usize, bytes: &[u8]) -> Result<Vec<Record>> {
     Ok(found)
 }
 
+/// The lowest offset of the writes that began at a site from `since` on, or `i64::MAX`. If the site was a copy at that
+/// moment, a failover has ended the copied log at this offset or below.
+pub fn lowest_offset(writes: &[Write], site: Site, partition: usize, since: Moment) -> i64 {
+    let here = writes.iter().filter(|write| (write.site, write.record.partition) == (site, partition));
+    let later = here.filter(|write| write.during.start >= since);
+    later.map(|write| write.record.offset).min().unwrap_or(i64::MAX)
+}
+
 /// An error means that a log or a salvage file is damaged.
 pub fn judge(journal: &Journal, remains: &[Remains]) -> Result<Verdict> {
     let mut verdict = Verdict::default();
@@ -132,7 +149,9 @@ pub fn judge(journal: &Journal, remains: &[Remains]) -> Result<Verdict> {
         }
     }
     let is_gone = |record: &Record| kept.get(&record.number) != Some(record);
-    let mut cut: Vec<_> = journal.undecided.iter().copied().filter(|(_, record)| is_gone(record)).collect();
+    // An undo copies a cut record again, so the final log alone does not show the cut.
+    let was_cut = |it: &&Undecided| it.record.offset >= it.last_mirrored || is_gone(&it.record);
+    let mut cut: Vec<_> = journal.undecided.iter().filter(was_cut).map(|it| (it.site, it.record)).collect();
     verdict.salvaged_undecided = cut.len();
     for write in journal.acknowledged.iter().filter(|write| is_gone(&write.record)) {
         if journal.given_up.iter().any(|given_up| given_up.covers(write)) {
@@ -159,6 +178,21 @@ impl GivenUp {
 }
 
 impl Journal {
+    /// `readable` and `undecided` are what the copy at `site` showed before the command.
+    pub fn note_failover(
+        &mut self,
+        site: Site,
+        readable: &[i64],
+        undecided: &[Record],
+        last_mirrored: &[i64],
+    ) {
+        for (partition, (&readable, &last_mirrored)) in readable.iter().zip(last_mirrored).enumerate() {
+            self.failovers.push(Failover { partition, readable, last_mirrored });
+            let held = undecided.iter().filter(|record| record.partition == partition);
+            self.undecided.extend(held.map(|&record| Undecided { site, record, last_mirrored }));
+        }
+    }
+
     /// The writes that a site surely took within a time.
     fn within(&self, site: Site, time: Range<Moment>) -> impl Iterator<Item = &Write> {
         let of_site = self.acknowledged.iter().filter(move |write| write.site == site);
@@ -208,7 +242,7 @@ mod tests {
         let writes =
             [(0, 0, 10, 0), (0, 1, 11, 2), (1, 1, 12, 11), (1, 2, 13, 31), (0, 3, 14, 35)].map(write);
         let journal = Journal {
-            undecided: vec![(1, writes[1].record)],
+            undecided: vec![Undecided { site: 1, record: writes[1].record, last_mirrored: 1 }],
             acknowledged: writes.to_vec(),
             failovers: vec![Failover { partition: 0, readable: 1, last_mirrored: 1 }],
             given_up: vec![GivenUp { site: 0, partition: 0, from: 1, at: Moment::from_secs(20) }],
@@ -255,6 +289,44 @@ mod tests {
             spoil(&mut journal, &mut remains);
             let found = judge(&journal, &[remains]).unwrap().violations;
             assert!(found.len() == 1 && format!("{:?}", found[0]).starts_with(kind), "{kind}: {found:?}");
+        }
+    }
+
+    /// Berlin holds 11 and 12 in open transactions, and fails over. After the undo, berlin has both records again.
+    fn undone(last_mirrored: i64, salvage: Vec<u8>) -> Vec<Violation> {
+        let mut journal = Journal::default();
+        journal.note_failover(1, &[1], &records(0, &log(1, &[11, 12])).unwrap(), &[last_mirrored]);
+        let remains = Remains { replicas: vec![log(0, &[10, 11, 12]); 2], salvage: [vec![], salvage] };
+        judge(&journal, &[remains]).unwrap().violations
+    }
+
+    const UNSAVED: Violation =
+        Violation::CutWithoutSalvage(1, Record { partition: 0, offset: 2, number: 12 });
+
+    #[test]
+    fn a_cut_record_needs_a_salvage_file_although_an_undo_copies_it_again() {
+        assert_eq!(undone(2, vec![]), [UNSAVED]);
+        assert_eq!(undone(2, log(2, &[12])), []);
+        // The transactions have ended before the cut, or the failover has kept the whole log.
+        assert_eq!(undone(3, vec![]), []);
+    }
+
+    #[test]
+    fn the_writes_of_a_drill_show_its_cut() {
+        let drill = |site: Site, partition: usize, offset: i64, at: u64| {
+            let write = |offset| Write {
+                site,
+                record: Record { partition, offset, number: 99 },
+                during: time(at, at + 1),
+            };
+            lowest_offset(&[write(offset + 1), write(offset)], 1, 0, Moment::from_secs(10))
+        };
+        assert_eq!(undone(drill(1, 0, 2, 10), vec![]), [UNSAVED]);
+        let too_deep = Failover { partition: 0, readable: 1, last_mirrored: 0 };
+        assert_eq!(undone(drill(1, 0, 0, 10), log(0, &[10, 11, 12])), [Violation::CutTooDeep(too_deep)]);
+        // Writes at the source, to another partition, or before the drill prove nothing.
+        for bound in [drill(0, 0, 0, 10), drill(1, 1, 0, 10), drill(1, 0, 0, 9)] {
+            assert_eq!(undone(bound, vec![]), []);
         }
     }
 

@@ -10,7 +10,7 @@ use protocol::record_batch::BatchBuilder;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::check::{Moment, Record, Site, Write};
+use super::check::{Moment, Record, Site, Write, lowest_offset};
 use crate::client::Client;
 use crate::eventually::eventually;
 use crate::simulation::random::Random;
@@ -76,6 +76,12 @@ impl Load {
             Ok(all.then_some(()))
         })
         .await
+    }
+
+    /// For each partition: see `lowest_offset`.
+    pub fn lowest_offsets(&self, site: Site, since: Moment) -> Vec<i64> {
+        let writes = self.shared.acknowledged();
+        (0..PARTITIONS.len()).map(|partition| lowest_offset(&writes, site, partition, since)).collect()
     }
 
     pub async fn finish(&mut self) -> Result<Vec<Write>> {

@@ -9,7 +9,7 @@ mod plan;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use check::{Failover, GivenUp, Journal, Moment, Site};
+use check::{GivenUp, Journal, Moment, Site};
 use floor::{Floor, NAMES};
 use load::Load;
 use plan::{Disaster, Figure, Round};
@@ -108,10 +108,14 @@ impl Dance {
                 self.journal.switchovers.push((source, began..self.load.now()));
             }
             Figure::Drill => {
-                let offsets = self.floor.ends(copy, true, &[]).await?;
-                self.expect_writes_at_copy();
+                let readable = self.floor.ends(copy, true, &[]).await?;
+                let undecided = self.floor.read(copy, &readable).await?;
+                let began = self.expect_writes_at_copy();
                 self.floor.command(copy, "drill", "--for 1s --yes", Some(round)).await?;
-                self.became_copy(copy, &offsets);
+                // The command has undone its failover already, so only the writes tell where the cut was.
+                let bounds = self.load.lowest_offsets(copy, began);
+                self.journal.note_failover(copy, &readable, &undecided, &bounds);
+                self.became_copy(copy, &readable);
             }
             Figure::Pause => {
                 self.floor.command(copy, "pause", "", first).await?;
@@ -128,14 +132,11 @@ impl Dance {
         self.floor.strike(disaster)?;
         let readable = self.floor.ends(copy, true, &[]).await?;
         let undecided = self.floor.read(copy, &readable).await?;
-        self.journal.undecided.extend(undecided.into_iter().map(|record| (copy, record)));
         self.expect_writes_at_copy();
         self.floor.command(copy, "failover", "--all", trouble).await?;
         self.load.await_writes(copy).await?;
         let offsets = self.floor.last_mirrored_offsets(copy).await?;
-        for (partition, (readable, &last_mirrored)) in readable.into_iter().zip(&offsets).enumerate() {
-            self.journal.failovers.push(Failover { partition, readable, last_mirrored });
-        }
+        self.journal.note_failover(copy, &readable, &undecided, &offsets);
         self.floor.repair()?;
         self.load.await_writes(source).await?;
         Ok(offsets)
