@@ -1,7 +1,7 @@
 //! Mirroring, by the numbers of the cases in docs/development/mirror-cases.md.
 
 mod priority;
-mod relay;
+pub mod relay;
 mod t01_create;
 mod t04_add;
 mod t05_bytes;

@@ -23,12 +23,18 @@ pub struct Script {
     /// How often the next request of a connection was there at the end of that pause.
     pub requests_ahead: usize,
     pub pause_between_pieces: Duration,
+    /// How many of these pauses have begun in answers to fetchers.
+    pub pauses_in_fetches: usize,
     /// The answers to Metadata name no broker and no topic, as those of a Kafka broker that has just started.
     pub knows_nothing: bool,
     /// How many listings of all topics were answered so.
     pub blank_listings: usize,
     /// Client ids.
     pub fetchers: BTreeSet<String>,
+    /// How many connections have carried a request of a fetcher, closed connections included.
+    pub fetcher_connections: usize,
+    /// The partitions in the answers to Fetch. In a fetch session, only the answers show what is still fetched.
+    pub fetched_partitions: BTreeSet<i32>,
 }
 
 #[derive(Clone)]
@@ -57,8 +63,13 @@ impl Relay {
     async fn serve(self, mut client: TcpStream, broker: String) -> Result<()> {
         let mut broker = TcpStream::connect(broker).await?;
         client.set_nodelay(true)?;
+        let mut is_fetcher = false;
         loop {
             let request = read_frame(&mut client).await?;
+            if !is_fetcher && is_fetch_of_fetcher(request.clone())? {
+                is_fetcher = true;
+                self.script().fetcher_connections += 1;
+            }
             broker.write_all(&frame(&request)).await?;
             let answer = self.changed(request, read_frame(&mut broker).await?)?;
             let pause = self.script().pause_before_answer;
@@ -71,6 +82,7 @@ impl Relay {
             let pause = self.script().pause_between_pieces;
             for (index, piece) in frame(&answer).chunks(PIECE_BYTES).enumerate() {
                 if index > 0 {
+                    self.script().pauses_in_fetches += usize::from(is_fetcher);
                     tokio::time::sleep(pause).await;
                 }
                 client.write_all(piece).await?;
@@ -101,6 +113,8 @@ impl Relay {
             }
             Response::Fetch(fetch) => {
                 script.fetchers.extend(header.client_id.map(|id| id.to_string()));
+                let answered = fetch.responses.iter().flat_map(|topic| &topic.partitions);
+                script.fetched_partitions.extend(answered.map(|partition| partition.partition_index));
                 let partitions = fetch.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
                 partitions.for_each(script.change_partition.unwrap_or(|_| ()));
             }
@@ -108,6 +122,11 @@ impl Relay {
         }
         Ok(protocol::encode_response_frame(&answer, header.api_version, header.correlation_id)?)
     }
+}
+
+fn is_fetch_of_fetcher(mut request: Bytes) -> Result<bool> {
+    let header = protocol::frame::decode_request_header(&mut request)?;
+    Ok(header.api_key == ApiKey::Fetch.code() && header.client_id.is_some_and(|id| id.contains("-fetcher-")))
 }
 
 async fn read_frame(stream: &mut TcpStream) -> Result<Bytes> {

@@ -13,6 +13,8 @@ use crate::support::{LIMIT, MIRROR_RESOURCE, Pair, Partition, TOPIC_RESOURCE, Wa
 
 /// This mirror copies `orders` through the relay.
 const RELAYED: &str = "relayed";
+/// Far longer than all waits of a test together.
+const HOUR_MS: &str = "3600000";
 
 async fn relayed(here: ClusterSpec, partitions: usize) -> Result<(Pair, Relay)> {
     let mut pair = Pair::start(ClusterSpec::new(1, 1), here).await?;
@@ -24,9 +26,24 @@ async fn relayed(here: ClusterSpec, partitions: usize) -> Result<(Pair, Relay)> 
     Ok((pair, relay))
 }
 
+/// Writes to all four partitions, and waits until the good partitions 2 and 3 are copied.
+async fn write_round(pair: &mut Pair) -> Result<()> {
+    for partition in 0..4 {
+        pair.source.write("orders", partition, batch(&["a"])).await?;
+    }
+    for good in [2, 3] {
+        pair.caught_up("orders", good).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partitions() -> Result<()> {
-    let here = ClusterSpec::new(1, 1).with("mirror.num.replica.fetchers", "2");
+    // A FAILED partition waits for the time of its retry, also after a restart. That time never comes in this test.
+    let here = ClusterSpec::new(1, 1)
+        .with("mirror.num.replica.fetchers", "2")
+        .with("mirror.failed.retry.initial.backoff.ms", HOUR_MS)
+        .with("mirror.failed.retry.max.backoff.ms", HOUR_MS);
     let (mut pair, relay) = relayed(here, 4).await?;
     relay.script().change_partition = Some(|partition| {
         let mut records = partition.records.clone().unwrap_or_default().to_vec();
@@ -45,20 +62,32 @@ async fn cases_40_41_a_corrupt_batch_and_a_tiered_offset_fail_only_their_partiti
     for restarts in [false, true] {
         if restarts {
             pair.here.stop(1)?;
+            // The source is sound again, so a broker that has forgotten the failures would copy all partitions.
+            relay.script().change_partition = None;
             pair.here.restart(1)?;
         }
-        for partition in 0..4 {
-            pair.source.write("orders", partition, batch(&["a"])).await?;
-        }
         // Each fetcher has one of the bad partitions, and one of the good partitions.
+        write_round(&mut pair).await?;
         for (bad, why) in [(0, "corrupt batch"), (1, "offset moved to tiered storage")] {
-            pair.here.await_described(RELAYED, why, |all| failed(all, bad as usize, why)).await?;
-            pair.caught_up("orders", bad + 2).await?;
+            pair.here.await_described(RELAYED, why, |all| failed(all, bad, why)).await?;
+        }
+        // This round ends each fetch that began before the failures.
+        write_round(&mut pair).await?;
+        relay.script().fetched_partitions.clear();
+        write_round(&mut pair).await?;
+        assert_eq!(relay.script().fetched_partitions, [2, 3].into(), "a FAILED partition has no fetcher");
+        for bad in [0, 1] {
             assert_eq!(pair.here.end("orders", bad).await?, 0);
         }
     }
     let fetchers = [0, 1].map(|number| format!("broker-1-fetcher-{number}-mirror-{RELAYED}"));
     assert_eq!(relay.script().fetchers, fetchers.into());
+
+    // New settings bring the retry forward. The retry succeeds, so only the stored state has held the partitions back.
+    set(&mut pair.here, MIRROR_RESOURCE, RELAYED, "request.timeout.ms", HOUR_MS).await?;
+    for bad in [0, 1] {
+        pair.caught_up("orders", bad).await?;
+    }
     Ok(())
 }
 
@@ -76,18 +105,33 @@ async fn case_59_a_slow_source_is_waited_for_and_holds_up_no_neighbour() -> Resu
         pair.here.create_mirror(name, &pair.source.bootstrap()).await?;
         pair.here.add(name, name).await?;
     }
+    // This mirror never gives a fetch up, so no time-out can free a neighbour that waits behind the fetch.
+    let hanging = Relay::start(pair.source.cluster.host(), pair.source.bootstrap()).await?;
+    pair.source.client.create_topic("hung", 1, 1, &[]).await?;
+    pair.here.create_mirror("hung", &hanging.address.to_string()).await?;
+    set(&mut pair.here, MIRROR_RESOURCE, "hung", "request.timeout.ms", HOUR_MS).await?;
+    pair.here.add("hung", "hung").await?;
+    pair.source.write("hung", 0, batch(&["a"])).await?;
+    pair.here.await_partitions("hung", "hung", 1, Wanted::State("MIRRORING")).await?;
+    pair.caught_up("hung", 0).await?;
     pair.caught_up("orders", 0).await?;
 
     // The next answer stops in its middle, for good.
-    relay.script().pause_between_pieces = Duration::from_secs(3_600);
-    pair.source.write("orders", 0, batch(&["x".repeat(2 * PIECE_BYTES)])).await?;
+    hanging.script().pause_between_pieces = Duration::from_secs(3_600);
+    pair.source.write("hung", 0, batch(&["x".repeat(2 * PIECE_BYTES)])).await?;
+    let connections = eventually("the fetch hangs", LIMIT, || async {
+        let script = hanging.script();
+        Ok((script.pauses_in_fetches > 0).then_some(script.fetcher_connections))
+    })
+    .await?;
     for name in &neighbours {
         pair.source.write(name, 0, batch(&[name])).await?;
         pair.here.await_partitions(name, name, 1, Wanted::State("MIRRORING")).await?;
         pair.caught_up(name, 0).await?;
         pair.here.write("local", 0, batch(&[name])).await?;
     }
-    assert_eq!(pair.here.end("orders", 0).await?, 1);
+    assert_eq!(pair.here.end("hung", 0).await?, 1);
+    assert_eq!(hanging.script().fetcher_connections, connections, "the same fetch still hangs");
     Ok(())
 }
 

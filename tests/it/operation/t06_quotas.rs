@@ -19,7 +19,8 @@ use protocol::messages::*;
 use protocol::outcome::first_error;
 use protocol::{ErrorCode, Response};
 
-use crate::support::{LIMIT, MIRROR, Pair, Side, batch};
+use crate::mirror::relay::Relay;
+use crate::support::{LIMIT, Pair, Side, Wanted, batch};
 
 const KIB: usize = 1024;
 const EVERY_CLIENT: (&str, Option<&str>) = ("client-id", None);
@@ -174,18 +175,27 @@ async fn request_time_and_new_connections_are_limited_and_a_controller_takes_a_q
 /// Mirror case 38.
 #[tokio::test]
 async fn a_mirror_is_throttled_at_its_source_and_the_source_is_not_called_silent() -> Result<()> {
+    const RELAYED: &str = "relayed";
     let mut pair = Pair::start(short_burst(1), ClusterSpec::new(1, 1)).await?;
     pair.source.client.create_topic("t", 1, 1, &[]).await?;
-    let fetcher = format!("broker-1-fetcher-0-mirror-{MIRROR}");
+    let fetcher = format!("broker-1-fetcher-0-mirror-{RELAYED}");
     set(&pair.source, ("client-id", Some(&fetcher)), "consumer_byte_rate", 10_240.0).await?;
-    pair.mirror("t", 1).await?;
-    // The first batch costs a wait of 7 s. A source that hangs for so long is called silent.
+    let relay = Relay::start(pair.source.cluster.host(), pair.source.bootstrap()).await?;
+    pair.here.create_mirror(RELAYED, &relay.address.to_string()).await?;
+    pair.here.add(RELAYED, "t").await?;
+    pair.here.await_partitions(RELAYED, "t", 1, Wanted::State("MIRRORING")).await?;
+    // When a record has come, the fetcher has its connection.
+    pair.source.write("t", 0, batch_of(1)).await?;
+    pair.caught_up("t", 0).await?;
+    let connections = relay.script().fetcher_connections;
+    ensure!(connections > 0, "the relay has seen no fetcher");
+    // The next batch costs a wait of 7 s. A source that hangs for so long is called silent.
     let begin = Instant::now();
     pair.source.write("t", 0, batch_of(80 * KIB)).await?;
     pair.source.write("t", 0, batch_of(KIB)).await?;
     let mut was_named = false;
-    while pair.here.end("t", 0).await? < 2 {
-        let shown = pair.here.partitions(MIRROR).await?;
+    while pair.here.end("t", 0).await? < 3 {
+        let shown = pair.here.partitions(RELAYED).await?;
         let reason = shown[0].reason.as_deref().unwrap_or_default();
         was_named |= reason.contains("client quota at the source");
         ensure!(shown[0].state == "MIRRORING" && !reason.contains("has not"), "{shown:?}");
@@ -194,6 +204,7 @@ async fn a_mirror_is_throttled_at_its_source_and_the_source_is_not_called_silent
     }
     ensure!(was_named, "no reason has named the quota");
     ensure!(begin.elapsed() >= Duration::from_millis(6_990), "copied after {:?}", begin.elapsed());
+    assert_eq!(relay.script().fetcher_connections, connections, "the fetcher keeps its connection");
     pair.equal_to_source("t", 0).await.map(drop)
 }
 

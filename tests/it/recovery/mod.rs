@@ -14,7 +14,7 @@ pub mod status;
 mod switchover;
 mod verbs;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use kagami_tests::client::Client;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
@@ -77,7 +77,8 @@ impl Stage {
         Ok(end)
     }
 
-    /// Case 29: the history of paris has the verb as done, and is the same after a kill of the controller.
+    /// Case 29: the history of paris has the verb as done, tells who gave the verb and from where, and is the
+    /// same after a kill of the controller.
     pub async fn history_of_paris_keeps(&mut self, verb: &str) -> Result<()> {
         let line = "mirror history --cluster paris -o json";
         let has_verb = |told: &Outcome| {
@@ -85,6 +86,12 @@ impl Stage {
             entries.iter().any(|entry| entry["verb"] == verb && entry["result"] == "done")
         };
         let before = self.sites.run_until(line, has_verb).await?.output;
+        let is_named = |entry: &Value| {
+            entry["principal"] == "User:ANONYMOUS"
+                && entry["address"].as_str().is_some_and(|address| address.starts_with("127."))
+        };
+        let entries: Vec<Value> = serde_json::from_str(&before)?;
+        ensure!(entries.iter().filter(|entry| entry["verb"] == verb).all(is_named), "{before}");
         self.paris.kill(101)?;
         self.paris.restart(101)?;
         self.sites.run_until(line, |told| told.output == before).await.map(drop)
