@@ -166,7 +166,7 @@ impl DemoClient {
 
     pub async fn create_mirror(&mut self, mirror: &str, source: &str) -> Result<(), Failure> {
         let config = vec![MirrorConfig { name: text("bootstrap.servers"), value: Some(text(source)) }];
-        let request = CreateMirrorRequest { mirror_name: Some(text(mirror)), config };
+        let request = CreateMirrorRequest { mirror_name: Some(text(mirror)), config, way_back: false };
         let response = self.call(request).await?;
         Failure::check("mirror", response.error_code, response.error_message.as_deref())
     }

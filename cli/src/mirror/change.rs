@@ -23,6 +23,7 @@ use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
+use crate::terminal::Consent;
 use crate::topic::key_values;
 use crate::{command_config, dry_run, output, words};
 
@@ -59,6 +60,9 @@ pub struct AlterArguments {
     consent: ConfigConsent,
     #[arg(long, help = dry_run::HELP)]
     dry_run: bool,
+    /// Do not ask for the name.
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Args)]
@@ -135,6 +139,14 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     if let Some(copied) = NewlyCopied::ask(&mut session, &mirror, &changes).await? {
         output::fields(json!({ "older": copied.as_value() }));
         copied.check(&mirror, arguments.consent)?;
+        if copied.loss().is_some() {
+            let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
+            let look_again = async |session: &mut Session, _: Option<NewlyCopied>| {
+                NewlyCopied::ask(session, &mirror, &changes).await
+            };
+            let question = ("the mirror's name", mirror.as_str());
+            Box::pin(consent.ask(&mut session, question, Some(copied), look_again)).await?;
+        }
     }
     alter_mirror(&mut session, &mirror, &changes, arguments.dry_run).await?;
     let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });

@@ -114,7 +114,7 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
         tell_of_stop();
         return dry_run::done(&format!("Mirror {mirror} {state}{more}."), json!({ "would_add": would_add }));
     }
-    let created = create(&mut session, &wish, has_same_login).await?;
+    let created = create(&mut session, &wish, has_same_login, Purpose::Ordinary).await?;
     output::fields(json!({ "created": created }));
     match created {
         true => println!("Created mirror {mirror}."),
@@ -182,13 +182,29 @@ pub async fn create_mirror(
     session: &mut Session,
     mirror: &str,
     configs: &BTreeMap<String, String>,
+    purpose: Purpose,
 ) -> Result<bool, Failure> {
-    create(session, &Wish::new(mirror.to_owned(), configs.clone(), None)?, false).await
+    create(session, &Wish::new(mirror.to_owned(), configs.clone(), None)?, false, purpose).await
 }
 
-async fn create(session: &mut Session, wish: &Wish, has_same_login: bool) -> Result<bool, Failure> {
-    let request =
-        CreateMirrorRequest { mirror_name: Some(text(&wish.mirror)), config: wire_configs(&wish.configs) };
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    Ordinary,
+    /// A failback or a switchover adds the topics next.
+    WayBack,
+}
+
+async fn create(
+    session: &mut Session,
+    wish: &Wish,
+    has_same_login: bool,
+    purpose: Purpose,
+) -> Result<bool, Failure> {
+    let request = CreateMirrorRequest {
+        mirror_name: Some(text(&wish.mirror)),
+        config: wire_configs(&wish.configs),
+        way_back: purpose == Purpose::WayBack,
+    };
     let what = format!("mirror {}", wish.mirror);
     let response = session.change(&what, request).await?.response;
     // An earlier try may have created the mirror, and its answer was lost.

@@ -14,6 +14,7 @@ use super::resumption::Resumption;
 use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 
 pub const EXCLUDE: &str = "mirror.topic.properties.exclude";
 
@@ -65,8 +66,12 @@ impl NewlyCopied {
         self.counted.as_value()
     }
 
+    pub fn add_stakes(&self, mirror: &str, stakes: &mut Stakes) {
+        self.counted.older.add_stakes(&format!("mirror {mirror}"), stakes);
+    }
+
     /// `None`: no copy deletes more.
-    fn loss(&self) -> Option<String> {
+    pub fn loss(&self) -> Option<String> {
         let stricter =
             self.counted.older.stricter_configs().map(|text| format!("With the new {EXCLUDE}, {text}."));
         let unknown = self.counted.unknown.as_ref().map(|why| {
@@ -90,6 +95,12 @@ impl NewlyCopied {
              --delete-older-records",
             self.keys.join(", ")
         )))
+    }
+}
+
+impl AtStake for Option<NewlyCopied> {
+    fn stakes(&self) -> Stakes {
+        self.as_ref().map(|copied| copied.counted.stakes()).unwrap_or_default()
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::cuts::Cut;
 use super::gather::not_negative;
 use crate::failure::Failure;
+use crate::stakes::{AtStake, Stakes};
 use crate::words;
 
 #[derive(Args, Clone, Copy, Default)]
@@ -54,6 +55,20 @@ impl Older {
 
     pub fn records(&self) -> i64 {
         words::total(self.topics.iter().map(|(_, records)| *records))
+    }
+
+    /// Whether `--delete-older-records` accepts a loss, known or not.
+    pub fn may_lose(&self) -> bool {
+        self.retained > 0 || self.unknown_partitions > 0 || !self.configs.is_empty()
+    }
+
+    /// `copy` is "the copy" or names a mirror. The records that retention gives up may go at any moment anyway.
+    pub fn add_stakes(&self, copy: &str, stakes: &mut Stakes) {
+        let retained = (self.unknown_partitions == 0).then_some(0..self.retained);
+        stakes.loss(format!("records that {copy} deletes"), retained);
+        for [topic, key, old, new] in &self.configs {
+            stakes.fact(format!("{copy} would now change {key} of {topic} from {old} to {new}"));
+        }
     }
 
     /// The topics that lose records, or may lose some.
@@ -133,6 +148,14 @@ impl Older {
     }
 }
 
+impl AtStake for Older {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        self.add_stakes("the copy", &mut stakes);
+        stakes
+    }
+}
+
 /// What the leaders have done with the older records.
 #[derive(Clone, Debug, Default)]
 pub struct OlderFiles(Vec<(Cut, SavedOlder)>);
@@ -203,6 +226,22 @@ mod tests {
             "the older records of t-0: full. They are lost",
         ];
         assert_eq!(cuts.rows(0).into_iter().map(|(_, text)| text).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn only_a_loss_needs_an_answer_and_the_answer_covers_no_larger_loss() {
+        let retained = |retained| Older { retained, ..Older::default() };
+        let configs = BTreeSet::from([["t", "retention.ms", "9", "1"].map(str::to_owned)]);
+        for (now, may_lose, is_covered) in [
+            (retained(0), false, true),
+            (retained(5), true, true),
+            (retained(6), true, false),
+            (Older { unknown_partitions: 1, ..Older::default() }, true, false),
+            (Older { configs, ..Older::default() }, true, false),
+        ] {
+            assert_eq!(now.may_lose(), may_lose, "{now:?}");
+            assert_eq!(now.stakes().require_within(&retained(5).stakes()).is_ok(), is_covered, "{now:?}");
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::wait::{OnProgress, Standing, Wanted, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
-use crate::terminal::Progress;
+use crate::terminal::{Consent, Progress};
 use crate::{output, words};
 
 /// Stop copying for a while. Nothing is cut, and the topics stay read-only.
@@ -57,6 +57,9 @@ pub struct ResumeArguments {
     /// Make the same checks, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for the name.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// The value of `--for`.
@@ -268,6 +271,15 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
             counted.check(&session.site().flags(), &mirror)?;
         }
         counted.show();
+        if counted.older.may_lose() {
+            let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
+            let look_again = async |session: &mut Session, _: Resumption| {
+                Ok::<_, Failure>(Resumption::count(session, &mirror).await)
+            };
+            let question = ("the mirror's name", mirror.as_str());
+            let counted = Box::pin(consent.ask(&mut session, question, counted, look_again)).await?;
+            output::fields(json!({ "older": counted.as_value() }));
+        }
         if !arguments.dry_run {
             changed = send_resume(&mut session, &mirror, &command).await?;
         }

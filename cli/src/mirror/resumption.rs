@@ -15,6 +15,7 @@ use super::older::Older;
 use super::settling::Settling;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::words;
 
 /// A partition may be between two leaders.
@@ -112,6 +113,12 @@ impl Resumption {
              --delete-older-records",
             self.sentences().join(" ")
         )))
+    }
+}
+
+impl AtStake for Resumption {
+    fn stakes(&self) -> Stakes {
+        self.older.stakes()
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use common::config::mirror::{acls, topics};
 
 use super::change::visible_configs;
-use super::create::create_mirror;
+use super::create::{Purpose, create_mirror};
 use super::wish::in_force;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -67,9 +67,9 @@ impl Filters {
         modest.extend(configs.clone());
         let mut all = self.0.clone();
         all.extend(configs.clone());
-        match Box::pin(create_mirror(session, mirror, &all)).await {
+        match Box::pin(create_mirror(session, mirror, &all, Purpose::WayBack)).await {
             Err(Failure::Refused(why)) if modest != all => {
-                Box::pin(create_mirror(session, mirror, &modest)).await?;
+                Box::pin(create_mirror(session, mirror, &modest, Purpose::WayBack)).await?;
                 eprintln!("warning: {why}");
                 self.warn(session, mirror, |key| modest.get(key).cloned());
                 Ok(())

@@ -9,6 +9,10 @@ structure! {
         mirror_name: Option<StrBytes>,
         config: Vec<MirrorConfig>,
     }
+    tagged {
+        /// A failback or a switchover creates the mirror, and its Add follows.
+        0 => way_back: bool,
+    }
 
     pub struct MirrorConfig {
         name: StrBytes,

@@ -63,6 +63,7 @@ fn create_mirror() {
                 create_mirror::MirrorConfig { name: "bootstrap.servers".into(), value: Some("h:1".into()) },
                 create_mirror::MirrorConfig { name: "x".into(), value: None },
             ],
+            way_back: false,
         },
         0,
         "026d0312626f6f7473747261702e7365727665727304683a31000278000000",

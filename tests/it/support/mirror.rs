@@ -160,7 +160,8 @@ impl Side {
     ) -> Result<(ErrorCode, Option<String>)> {
         let config =
             configs.iter().map(|(key, value)| MirrorConfig { name: text(key), value: Some(text(value)) });
-        let request = CreateMirrorRequest { mirror_name: mirror.map(text), config: config.collect() };
+        let request =
+            CreateMirrorRequest { mirror_name: mirror.map(text), config: config.collect(), way_back: false };
         let code_of = |response: &Response| match response {
             Response::CreateMirror(response) => response.error_code,
             _ => 0,

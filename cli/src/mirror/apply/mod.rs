@@ -13,14 +13,16 @@ use super::add::add_new_topics;
 use super::change::{alter_mirror, configs_of};
 use super::check::{Checks, check_source};
 use super::choice::list_mirrors;
-use super::create::{create_mirror, stopped_patterns};
+use super::create::{Purpose, create_mirror, stopped_patterns};
 use super::exclusion::{ConfigConsent, NewlyCopied};
 use super::gather::describe_all;
 use super::selection::Selection;
 use super::wish::{Difference, Stored, Wish, in_force, is_secret};
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
 use crate::target::ServerTarget;
+use crate::terminal::Consent;
 use crate::{output, words};
 
 const COLUMNS: [&str; 6] = ["mirror", "kind", "name", "in_cluster", "in_file", "action"];
@@ -45,6 +47,9 @@ pub struct ApplyArguments {
     /// Change nothing. The exit code is 4 if the command would change something.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for the name.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// One thing in which the cluster and the file differ.
@@ -106,14 +111,33 @@ impl Plan {
         Ok(Plan { wish, checks, changes, newly_copied, rows })
     }
 
+    fn actions(&self) -> impl Iterator<Item = &Row> {
+        self.rows.iter().filter(|row| row.action != LEFT_ALONE)
+    }
+
     async fn carry_out(&self, session: &mut Session) -> Result<(), Failure> {
         let mirror = &self.wish.mirror;
         match &self.changes {
-            None => create_mirror(session, mirror, &self.wish.configs).await.map(drop)?,
+            None => create_mirror(session, mirror, &self.wish.configs, Purpose::Ordinary).await.map(drop)?,
             Some(changes) if changes.is_empty() => {}
             Some(changes) => alter_mirror(session, mirror, changes, false).await?,
         }
         add_new_topics(session, mirror, &self.checks).await
+    }
+}
+
+impl AtStake for Vec<Plan> {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        for plan in self {
+            for Row { mirror, kind, name, action, .. } in plan.actions() {
+                stakes.fact(format!("the command would now {action} the {kind} {name} for mirror {mirror}"));
+            }
+            if let Some(copied) = &plan.newly_copied {
+                copied.add_stakes(&plan.wish.mirror, &mut stakes);
+            }
+        }
+        stakes
     }
 }
 
@@ -173,16 +197,7 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let unnamed = names.filter(|name| plans.iter().all(|plan| plan.wish.mirror != *name));
     rows.extend(unnamed.map(|name| Row::new(&name, "mirror", &name, LEFT_ALONE)));
     show(&plans, &rows);
-    for plan in &plans {
-        plan.checks.require_other_cluster(&plan.wish.mirror)?;
-    }
-    for plan in plans.iter().filter(|_| !arguments.force) {
-        let unknown = || Failure::refused("the source could not be checked, nothing was changed");
-        let verdict = plan.checks.verdict().and_then(|()| plan.checks.topics.as_ref().ok_or_else(unknown));
-        let mirror = &plan.wish.mirror;
-        verdict
-            .map_err(|why| Failure::refused(format!("mirror {mirror}: {why}. To go on anyway: --force")))?;
-    }
+    require_sources(&plans, arguments.force)?;
     for plan in &plans {
         if let Some(copied) = &plan.newly_copied {
             copied.check(&plan.wish.mirror, arguments.consent)?;
@@ -199,10 +214,54 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
         let found = words::count(changes, "difference");
         return Err(Failure::Differs(format!("{found}, nothing was changed. To follow the file: {next}")));
     }
+    let consent = Consent { dry_run: false, yes: arguments.yes };
+    let plans = Box::pin(agree(&mut session, plans, consent, arguments.force)).await?;
+    let changes = plans.iter().flat_map(Plan::actions).count();
     for plan in &plans {
         plan.carry_out(&mut session).await?;
     }
     output::done(&format!("Made {}.", words::count(changes, "change")), json!({ "changed": changes }))
+}
+
+fn require_sources(plans: &[Plan], force: bool) -> Result<(), Failure> {
+    for plan in plans {
+        plan.checks.require_other_cluster(&plan.wish.mirror)?;
+    }
+    for plan in plans.iter().filter(|_| !force) {
+        let unknown = || Failure::refused("the source could not be checked, nothing was changed");
+        let verdict = plan.checks.verdict().and_then(|()| plan.checks.topics.as_ref().ok_or_else(unknown));
+        let mirror = &plan.wish.mirror;
+        verdict
+            .map_err(|why| Failure::refused(format!("mirror {mirror}: {why}. To go on anyway: --force")))?;
+    }
+    Ok(())
+}
+
+/// Asks for the name of each mirror that may lose records. Gives the plans of the last look.
+async fn agree(
+    session: &mut Session,
+    mut plans: Vec<Plan>,
+    consent: Consent,
+    force: bool,
+) -> Result<Vec<Plan>, Failure> {
+    let loses = |plan: &&Plan| plan.newly_copied.as_ref().is_some_and(|copied| copied.loss().is_some());
+    let mirrors: Vec<String> = plans.iter().filter(loses).map(|plan| plan.wish.mirror.clone()).collect();
+    for mirror in mirrors {
+        let look_again =
+            async |session: &mut Session, shown: Vec<Plan>| plan_again(session, shown, force).await;
+        plans = consent.ask(session, ("the mirror's name", mirror.as_str()), plans, look_again).await?;
+    }
+    Ok(plans)
+}
+
+/// Each plan can go out of date during a question. For example, a topic to add may exist here by now.
+async fn plan_again(session: &mut Session, shown: Vec<Plan>, force: bool) -> Result<Vec<Plan>, Failure> {
+    let mut plans = Vec::new();
+    for plan in shown {
+        plans.push(Box::pin(Plan::make(session, plan.wish)).await?);
+    }
+    require_sources(&plans, force)?;
+    Ok(plans)
 }
 
 fn show(plans: &[Plan], rows: &[Row]) {

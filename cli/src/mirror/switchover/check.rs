@@ -49,7 +49,8 @@ pub async fn check(
         (!way_back.exists).then(|| pair.copy.site().mirror_configs_for(pair.source.site())).transpose()?;
     if progress == Progress::TakenOver {
         // The copy takes writes, so its log start may have moved since the first run.
-        Box::pin(starts::check(pair, topics, &way_back)).await?;
+        let older = Box::pin(starts::check(pair, topics, &way_back)).await?;
+        Box::pin(starts::agree(pair, topics, &way_back, older)).await?;
     }
     if progress != Progress::NotBegun {
         step_done(1, DONE_BEFORE).await;
@@ -70,11 +71,17 @@ pub async fn check(
     };
     let healthy = Box::pin(async {
         let lag = copy_is_healthy(pair, topics).await?;
-        starts::check(pair, topics, &way_back).await.map(|()| lag)
+        starts::check(pair, topics, &way_back).await.map(|older| (lag, older))
     });
     let healthy = healthy.await;
     let detail = match healthy {
-        Ok(lag) => format!("lag {}; {source} is Kagami{way}", words::count(lag, "record")),
+        Ok((mut lag, older)) => {
+            if Box::pin(starts::agree(pair, topics, &way_back, older)).await? {
+                // An answer can take minutes, and the writes must not stop in vain.
+                lag = Box::pin(copy_is_healthy(pair, topics)).await?;
+            }
+            format!("lag {}; {source} is Kagami{way}", words::count(lag, "record"))
+        }
         Err(failure) => match Box::pin(survey(pair)).await {
             Ok((Progress::TakenOver | Progress::Reversed, _)) => DONE_BEFORE.to_owned(),
             _ => return Err(failure),

@@ -66,6 +66,9 @@ pub struct SwitchoverArguments {
     /// Make the checks, show the steps, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for the name.
+    #[arg(long)]
+    yes: bool,
 }
 
 fn max_pause(text: &str) -> Result<Duration, String> {

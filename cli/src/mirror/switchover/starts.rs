@@ -17,32 +17,18 @@ use crate::mirror::change::text;
 use crate::mirror::leaders;
 use crate::mirror::older::Older;
 use crate::session::Session;
+use crate::terminal::Consent;
 use crate::{output, words};
 
 const EARLIEST: i64 = -2;
 
 /// Refuses if step 5 would delete records that retention keeps. An unknown number needs only a warning, because the
 /// brokers count again in step 5.
-pub async fn check(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack) -> Result<(), Failure> {
+pub async fn check(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack) -> Result<Older, Failure> {
     let (source, copy) = pair.names();
-    let configs = if way_back.exists {
-        BTreeMap::new()
-    } else {
-        way_back.filters.for_plan(pair.copy.site().mirror_configs_for(pair.source.site())?)
-    };
-    let config =
-        |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
-    let topic = |topic: &TopicStanding| TopicToPlan { topic_id: topic.topic_id, name: topic.name.clone() };
-    let request = PlanMirrorRequest {
-        mirror_name: text(&way_back.mirror),
-        topics: topics.iter().map(topic).collect(),
-        config: configs.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let plan = leaders::plan(&mut pair.source, &request).await?;
+    let request = plan_request(pair, topics, way_back)?;
+    let older = count_older(&mut pair.source, &request).await?;
     pair.renew();
-    let mut older = Older::of(&plan.topics);
-    older.unknown_partitions += usize::from(plan.error_code != 0);
     output::fields(json!({ "older": older.as_value() }));
     older.check(&source, pair.arguments.older)?;
     if let Some(text) = older.text() {
@@ -56,7 +42,56 @@ pub async fn check(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
             "warning: whether {copy} lacks the oldest records of {source} is not known. Step 5 checks again"
         );
     }
-    Ok(())
+    Ok(older)
+}
+
+/// Asks a person about the loss that `check` has shown. Producers must not wait for an answer, so no caller asks while
+/// both clusters refuse writes. `false`: there was no question.
+pub async fn agree(
+    pair: &mut Pair,
+    topics: &[TopicStanding],
+    way_back: &WayBack,
+    shown: Older,
+) -> Result<bool, Failure> {
+    let consent = Consent { dry_run: pair.arguments.dry_run, yes: pair.arguments.yes };
+    if !(pair.arguments.older.delete_older_records && shown.may_lose() && consent.will_ask()) {
+        return Ok(false);
+    }
+    let request = plan_request(pair, topics, way_back)?;
+    let look_again = async |session: &mut Session, _: Older| count_older(session, &request).await;
+    let question = ("the mirror's name", pair.mirror.as_str());
+    let older = consent.ask(&mut pair.source, question, shown, look_again).await?;
+    output::fields(json!({ "older": older.as_value() }));
+    pair.renew();
+    Ok(true)
+}
+
+fn plan_request(
+    pair: &Pair,
+    topics: &[TopicStanding],
+    way_back: &WayBack,
+) -> Result<PlanMirrorRequest, Failure> {
+    let configs = if way_back.exists {
+        BTreeMap::new()
+    } else {
+        way_back.filters.for_plan(pair.copy.site().mirror_configs_for(pair.source.site())?)
+    };
+    let config =
+        |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
+    let topic = |topic: &TopicStanding| TopicToPlan { topic_id: topic.topic_id, name: topic.name.clone() };
+    Ok(PlanMirrorRequest {
+        mirror_name: text(&way_back.mirror),
+        topics: topics.iter().map(topic).collect(),
+        config: configs.iter().map(config).collect(),
+        ..Default::default()
+    })
+}
+
+async fn count_older(source: &mut Session, request: &PlanMirrorRequest) -> Result<Older, Failure> {
+    let plan = leaders::plan(source, request).await?;
+    let mut older = Older::of(&plan.topics);
+    older.unknown_partitions += usize::from(plan.error_code != 0);
+    Ok(older)
 }
 
 /// For a source that does not become a copy, and so keeps its records.

@@ -10,6 +10,7 @@ use crate::control::mirror::create::{NewMirror, create_mirror};
 use crate::control::mirror::{history, patterns};
 
 pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequest) -> CreateMirrorResponse {
+    let detail = if request.way_back { history::WAY_BACK } else { "" };
     let mirror = NewMirror {
         name: request.mirror_name.map(|name| name.to_string()),
         configs: request
@@ -27,7 +28,7 @@ pub async fn handle(call: &Call, context: &ApiContext, request: CreateMirrorRequ
             let mut created = create_mirror(op.image, op.settings, &mirror, op.random)?;
             let name = mirror.name.unwrap_or_default();
             patterns::check(op.image, &name, &created.records, &may)?;
-            created.records.extend(history::done(op.image, &asker, op.wall_ms, &name, "create", ""));
+            created.records.extend(history::done(op.image, &asker, op.wall_ms, &name, "create", detail));
             Ok(created)
         })
         .await;

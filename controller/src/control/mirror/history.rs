@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use common::config::mirror::topics::has_active_patterns;
+use common::config::mirror::topics::{INCLUDE, has_active_patterns, stopped_patterns};
 use common::ids::TopicId;
 use common::metadata::commands::{CommandResult, Effect, MirrorCommand};
 use common::metadata::mirror_mode::OPERATIONS_LEVEL;
@@ -15,6 +15,8 @@ use protocol::mirror::{AlterFenceRequest, CommandNote, ControlMirrorRequest};
 use crate::control::result::{ControlError, refuse};
 
 pub(super) const NAMED_TOPICS: usize = 10;
+/// The detail of a "create" whose patterns can copy topics before the failback has an entry of its own.
+pub const WAY_BACK: &str = "for the way back";
 const LINE_BYTES: usize = 400;
 const REPORT_BYTES: usize = 2_000;
 
@@ -189,22 +191,25 @@ pub(super) fn in_failback(image: &MetadataImage, mirror: &str) -> impl Fn(TopicI
     // An entry has no ids of the topics that its command creates.
     let mut by_name: HashMap<&str, &MirrorCommand> = HashMap::new();
     let mut newest: Option<&MirrorCommand> = None;
+    let mut had_patterns = has_active_patterns(image, mirror) || stopped_patterns(image, mirror).is_some();
     for entry in image.commands.iter().filter(|entry| entry.mirror == mirror) {
         by_id.extend(entry.copied.iter().map(|id| (*id, entry)));
         if matches!(entry.verb.as_str(), "add" | "failback") {
             by_name.extend(entry.topics.iter().map(|name| (name.as_str(), entry)));
         }
-        if entry.verb == "failback" || !entry.copied.is_empty() {
+        if matches!(entry.verb.as_str(), "create" | "failback") || !entry.copied.is_empty() {
             newest = Some(entry);
         }
+        had_patterns |= entry.verb == "alter" && entry.detail.contains(INCLUDE);
     }
     // An entry names only its first topics, and none of the topics that the patterns of its mirror create.
-    let has_patterns = has_active_patterns(image, mirror);
-    let of_unnamed = newest.filter(|entry| has_patterns || entry.topics.len() >= NAMED_TOPICS);
+    let of_unnamed = newest.filter(|entry| had_patterns || entry.topics.len() >= NAMED_TOPICS);
     move |id: TopicId, name: &str| {
         let entries = by_id.get(&id).into_iter().chain(by_name.get(name)).copied();
         let last = entries.max_by_key(|entry| entry.number).or(of_unnamed);
-        last.is_some_and(|entry| entry.verb == "failback" && entry.result != CommandResult::Done)
+        last.is_some_and(|entry| {
+            entry.detail == WAY_BACK || (entry.verb == "failback" && entry.result != CommandResult::Done)
+        })
     }
 }
 

@@ -658,6 +658,29 @@ fn a_topic_that_a_failback_has_created_has_the_mark_too() {
 }
 
 #[test]
+fn a_failback_that_has_only_created_its_mirror_marks_the_topics_of_the_patterns() {
+    let way_back = history::WAY_BACK;
+    for (detail, is_finished, is_doubtful) in
+        [(way_back, false, true), (way_back, true, false), ("", false, false)]
+    {
+        let mut image = mirrored(2);
+        let created = history::done(&image, &Asker::default(), 1, "m", "create", detail);
+        replay(&mut image, Vec::from_iter(created));
+        // The operator has removed the patterns again.
+        let altered = history::done(&image, &Asker::default(), 2, "m", "alter", INCLUDE);
+        replay(&mut image, Vec::from_iter(altered));
+        add_topic(&mut image, "new", topic_id(3), vec![registration(&[1], &[1], Some(1))]);
+        set_mirror_name(&mut image, "new", "m");
+        if is_finished {
+            fail_back(&mut image, &["a"], Some("done"));
+        }
+        fail_over(&mut image, "new", 0).unwrap();
+        let newest = image.commands.iter().next_back().unwrap();
+        assert_eq!(newest.detail.ends_with(DURING_FAILBACK), is_doubtful, "{detail}, {is_finished}");
+    }
+}
+
+#[test]
 fn a_drill_that_is_made_final_during_a_failback_has_the_mark_too() {
     let mut image = mirrored(2);
     fail_over(&mut image, "a", 0).unwrap();

@@ -5,7 +5,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
 use serde_json::json;
 
-use super::{action, ensure_refused};
+use super::{action, ensure_asks, ensure_refused};
 use crate::mirror::await_config;
 use crate::recovery::{DR, Stage};
 use crate::support::{MIRROR_RESOURCE, Partition, TOPIC_RESOURCE, batch, values, values_of};
@@ -44,6 +44,7 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
         "failover --cluster berlin --mirror dr --topic orders",
     )
     .await?;
+    ensure_asks(&stage, &format!("resume --cluster berlin {FLAG}"), "up to 10 older records").await?;
     assert_eq!(values_of(&stage.berlin.consume("orders", 0).await?)?, values("old", 10));
     let done = action(&stage, &format!("resume --cluster berlin {FLAG}"), 0).await?;
     ensure!(done["changed"] == true && done["older"]["retained"] == 10, "{done}");
@@ -82,6 +83,11 @@ async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage:
     for line in [&format!("{alter} --dry-run"), &alter, "apply --cluster berlin -f mirrors.toml --force"] {
         stage.sites.run_until(&format!("mirror {line}"), refuses).await?;
     }
+    let configs = stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?;
+    for line in [alter.as_str(), "apply --cluster berlin -f mirrors.toml --force"] {
+        ensure_asks(stage, &format!("{line} {FLAG}"), "from delete to compact").await?;
+    }
+    assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
     action(stage, &format!("{alter} {FLAG}"), 0).await?;
     await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", POLICY, "compact").await
 }

@@ -37,6 +37,17 @@ async fn ensure_refused(stage: &Stage, line: &str, code: i32, words: &str) -> Re
     Ok(())
 }
 
+/// On a terminal the command shows `words` and asks for the mirror's name. A wrong name ends the command.
+async fn ensure_asks(stage: &Stage, line: &str, words: &str) -> Result<()> {
+    let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {line}"))?;
+    let page = asking.await_text("Type the mirror's name").await?;
+    ensure!(page.contains(words), "{line}: {page}");
+    asking.type_keys("wrong\n").await?;
+    let outcome = asking.finish().await?;
+    ensure!(outcome.code == 1 && outcome.output.contains("the answer was not dr"), "{line}: {outcome:?}");
+    Ok(())
+}
+
 fn saved(side: &Side, broker: i32, topic: &str, partition: i32) -> Result<Vec<u8>> {
     Ok(salvage::batches(&salvage_directory(&side.cluster, broker), topic, partition)?)
 }

@@ -6,7 +6,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::json_schema;
 use serde_json::Value;
 
-use super::{FullDisk, action, ensure_refused, saved};
+use super::{FullDisk, action, ensure_asks, ensure_refused, saved};
 use crate::mirror::await_config;
 use crate::recovery::Stage;
 use crate::support::{TOPIC_RESOURCE, batch, values, values_of};
@@ -45,6 +45,8 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
     let drill = action(&stage, "drill --cluster berlin --for 1s --yes", 1).await?;
     ensure!(drill["verify"]["missing_at_start"] == 30, "{drill}");
     ensure_refused(&stage, SWITCHOVER, 1, "only paris has up to 30 older records (orders 30)").await?;
+    // The drill below needs berlin as a copy, so it shows that the sides have not changed.
+    ensure_asks(&stage, &format!("{SWITCHOVER} {FLAG}"), "paris deletes up to 30 older records").await?;
 
     // A shorter retention of the copy is told, and is no failure.
     stage.berlin.set_config(BROKER_RESOURCE, "", "log.retention.ms", "1").await?;
