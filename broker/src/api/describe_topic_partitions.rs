@@ -43,7 +43,7 @@ pub fn describe(
     listener_name: &str,
     is_shown: &dyn Fn(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
-    let view = View { listener_name, tells_missing_listeners: true, hides_unreachable_replicas: false };
+    let view = &View::new(image, listener_name);
     let start = match &request.cursor {
         Some(cursor) => match usize::try_from(cursor.partition_index) {
             Ok(partition) => Some((cursor.topic_name.0.as_str(), partition)),
@@ -122,7 +122,7 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
 fn known(
     image: &MetadataImage,
     topic: &TopicImage,
-    view: View<'_>,
+    view: &View,
     first: usize,
     limit: usize,
 ) -> DescribeTopicPartitionsResponseTopic {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::ids::TopicId;
+use common::ids::{BrokerId, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{PartitionImage, TopicImage};
@@ -25,22 +25,32 @@ use super::admin::auto_create;
 use super::topic_names;
 
 /// How a listener's clients see partitions; versions differ in what counts as an error.
-#[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
-    pub listener_name: &'a str,
+#[derive(Debug)]
+pub struct View {
+    /// The unfenced brokers that have the listener, by rising id. An answer asks about them for each replica.
+    reachable: Vec<BrokerId>,
     /// From version 6 on, a leader without this listener is LISTENER_NOT_FOUND.
-    pub tells_missing_listeners: bool,
+    tells_missing_listeners: bool,
     /// Version 0 lists only replicas that can be reached.
-    pub hides_unreachable_replicas: bool,
+    hides_unreachable_replicas: bool,
 }
 
-impl<'a> View<'a> {
-    pub fn new(listener_name: &'a str, version: i16) -> View<'a> {
+impl View {
+    /// As the newest clients see partitions.
+    pub fn new(image: &MetadataImage, listener_name: &str) -> View {
+        let reachable = image
+            .brokers
+            .iter()
+            .filter(|(_, broker)| !broker.fenced && broker.endpoint(listener_name).is_some());
         View {
-            listener_name,
-            tells_missing_listeners: version >= 6,
-            hides_unreachable_replicas: version == 0,
+            reachable: reachable.map(|(id, _)| *id).collect(),
+            tells_missing_listeners: true,
+            hides_unreachable_replicas: false,
         }
+    }
+
+    fn of_version(self, version: i16) -> View {
+        View { tells_missing_listeners: version >= 6, hides_unreachable_replicas: version == 0, ..self }
     }
 }
 
@@ -54,22 +64,16 @@ pub struct PartitionView {
     pub offline_replicas: Vec<WireBrokerId>,
 }
 
-pub fn partition_view(image: &MetadataImage, partition: &PartitionImage, view: View<'_>) -> PartitionView {
+pub fn partition_view(image: &MetadataImage, partition: &PartitionImage, view: &View) -> PartitionView {
     let registration = &partition.registration;
-    let reachable = |id: &common::ids::BrokerId| {
-        image
-            .brokers
-            .get(id)
-            .is_some_and(|broker| !broker.fenced && broker.endpoint(view.listener_name).is_some())
-    };
-    let listed = |ids: &[common::ids::BrokerId]| -> Vec<WireBrokerId> {
+    let reachable = |id: &BrokerId| view.reachable.binary_search(id).is_ok();
+    let listed = |ids: &[BrokerId]| -> Vec<WireBrokerId> {
         let shown = ids.iter().filter(|id| !view.hides_unreachable_replicas || reachable(id));
         shown.map(|id| WireBrokerId(id.0)).collect()
     };
     let replicas = listed(&registration.replicas);
     let isr = listed(&registration.isr);
-    let is_offline =
-        |id: &common::ids::BrokerId| !reachable(id) || !image.has_replica_directory(registration, *id);
+    let is_offline = |id: &BrokerId| !reachable(id) || !image.has_replica_directory(registration, *id);
     let offline_replicas =
         registration.replicas.iter().filter(|id| is_offline(id)).map(|id| WireBrokerId(id.0)).collect();
     let (error, leader_id) = match registration.leader {
@@ -215,7 +219,7 @@ fn apply_rights(
 
 /// The answer for a client with all rights. Named topics keep the order of the request.
 pub fn describe(image: &MetadataImage, request: &MetadataRequest, asker: &Asker<'_>) -> MetadataResponse {
-    let view = View::new(asker.listener_name, asker.version);
+    let view = &View::new(image, asker.listener_name).of_version(asker.version);
     let mut response = MetadataResponse::default();
     response.brokers = brokers(image, asker.listener_name);
     response.cluster_id = Some(StrBytes::from_string(asker.cluster_id.to_owned()));
@@ -258,7 +262,7 @@ fn find<'a>(
     }
 }
 
-fn known_topic(image: &MetadataImage, topic: &TopicImage, view: View<'_>) -> MetadataResponseTopic {
+fn known_topic(image: &MetadataImage, topic: &TopicImage, view: &View) -> MetadataResponseTopic {
     let mut answer = MetadataResponseTopic::default();
     answer.name = Some(TopicName(StrBytes::from_string(topic.name.to_string())));
     answer.topic_id = topic.id.0;
@@ -310,8 +314,7 @@ fn brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBr
 /// Where clients shall send what they think belongs to "the controller": any broker forwards it, so
 /// the one they talk to is as good as another, unless it is fenced.
 pub fn administrator(image: &MetadataImage, broker_id: i32) -> i32 {
-    let alive =
-        |id: &i32| image.brokers.get(&common::ids::BrokerId(*id)).is_some_and(|broker| !broker.fenced);
+    let alive = |id: &i32| image.brokers.get(&BrokerId(*id)).is_some_and(|broker| !broker.fenced);
     if alive(&broker_id) {
         return broker_id;
     }
