@@ -231,10 +231,20 @@ fn warnings_of_staying(
         at_copy.iter().filter(|one| one.writable).map(|one| one.topic.as_str()).collect();
     let (failed_over, others): (Vec<&String>, Vec<&String>) =
         staying.iter().partition(|name| writable.contains(name.as_str()));
+    // A pattern can add a topic after the command has chosen its topics.
+    let in_mirror: BTreeSet<&str> = at_copy.iter().map(|one| one.topic.as_str()).collect();
+    let (copied, others): (Vec<&String>, Vec<&String>) =
+        others.into_iter().partition(|name| in_mirror.contains(name.as_str()));
     let mut warnings = Vec::new();
     if !others.is_empty() {
         let names = words::some_of(others);
         warnings.push(format!("the mirror does not copy these topics, so they stay at {source}: {names}"));
+    }
+    if !copied.is_empty() {
+        let names = words::some_of(copied);
+        warnings.push(format!(
+            "the mirror has these topics, but this switchover does not move them. They stay at {source}: {names}"
+        ));
     }
     if !failed_over.is_empty() {
         let names = words::some_of(failed_over);
@@ -304,6 +314,13 @@ mod tests {
             assert!(told.contains(obstacle.unwrap_or_default()), "{told}");
             assert_eq!(told.contains("--max-pause"), advises, "{told}");
         }
+    }
+
+    #[test]
+    fn a_topic_that_the_mirror_has_just_got_is_not_called_uncopied() {
+        let at_copy = [DescribedPartition { topic: "new".to_owned(), ..Default::default() }];
+        let told = warnings_of_staying(&["new".to_owned()], &at_copy, "paris", "berlin");
+        assert!(told.len() == 1 && told[0].starts_with("the mirror has these topics"), "{told:?}");
     }
 
     #[test]
