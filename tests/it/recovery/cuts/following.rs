@@ -88,6 +88,10 @@ async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage:
         ensure_asks(stage, &format!("{line} {FLAG}"), "from delete to compact").await?;
     }
     assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
-    action(stage, &format!("{alter} {FLAG}"), 0).await?;
+    let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {alter} {FLAG}"))?;
+    asking.await_text("Type the mirror's name").await?;
+    asking.type_keys("dr\n").await?;
+    let outcome = asking.finish().await?;
+    ensure!(outcome.code == 0, "{outcome:?}");
     await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", POLICY, "compact").await
 }
