@@ -204,15 +204,20 @@ def mirror_beside_local_topic(stack):
 
 
 def hung(stack):
+    """The source shares this machine, so its own work and its return change the latency too. In the turn without the
+    hang, a cluster that nobody mirrors hangs instead.
+    """
     source, here = mirror_beside_local_topic(stack)
+    unmirrored = Cluster(stack, 2)
 
     @contextlib.contextmanager
-    def stopped():
-        source.signal(signal.SIGSTOP)
+    def stopped(cluster):
+        cluster.signal(signal.SIGSTOP)
         yield
-        source.signal(signal.SIGCONT)
+        cluster.signal(signal.SIGCONT)
 
-    rounds = latencies_in_turns(here.address, sized(3, 1), contextlib.nullcontext, stopped)
+    turns = (lambda: stopped(unmirrored), lambda: stopped(source))
+    rounds = latencies_in_turns(here.address, sized(options.hang_seconds, 1), *turns)
     report_change("hung: the source hangs", rounds)
 
 
@@ -365,6 +370,7 @@ parser.add_argument("--smoke", action="store_true")
 parser.add_argument("--work", default=tempfile.gettempdir())
 parser.add_argument("--port-base", type=int, default=23600)
 parser.add_argument("--flood-mb", type=int, default=30, help="megabytes a second that the flooding source sends")
+parser.add_argument("--hang-seconds", type=int, default=3, help="how long the source hangs in a round (%(default)s)")
 parser.add_argument("--rounds", type=int, default=30, help="of each latency (%(default)s)")
 parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
 parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
