@@ -13,6 +13,9 @@ use crate::wire::{Field, Reader, Writer, structure};
 /// Kafka counts its tags from 0, so this number stays free.
 const SEALED_VALUES_TAG: i32 = 127;
 
+/// A controller that lacks no more entries than this can become a voter or the leader. The next appends bring the rest.
+pub const CAUGHT_UP_ENTRIES: u64 = 256;
+
 structure! {
     pub struct TransferQuorumLeaderRequest {
         /// Node id of the voter that is to lead.

@@ -12,14 +12,13 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::impls::BasicNode;
 use openraft::type_config::TypeConfigExt as _;
 use openraft::{ChangeMembers, LogIdOptionExt as _, RaftMetrics, ServerState, alias};
+use protocol::quorum::CAUGHT_UP_ENTRIES;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::config::VoterId;
 use crate::error::{MembershipError, RaftLogError};
 use crate::type_config::{Raft, TypeConfig, Types};
 
-/// An observer that lacks no more entries than this can become a voter. It gets the rest with the next appends.
-const CAUGHT_UP_ENTRIES: u64 = 256;
 const POLL: Duration = Duration::from_millis(20);
 /// The most observers at a time, because the leader keeps a stream open for each.
 const MAX_OBSERVERS: usize = 16;

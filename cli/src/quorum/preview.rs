@@ -1,6 +1,7 @@
 //! The dry runs of changes to the quorum. They judge by what the active controller describes.
 
 use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
+use protocol::quorum::CAUGHT_UP_ENTRIES;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -11,8 +12,6 @@ use crate::{dry_run, words};
 
 /// A controller counts as silent if the leader has not heard it for so long.
 const SILENCE_MS: i64 = 3_000;
-/// The leader hands over to no voter that lacks more entries.
-const CAUGHT_UP_ENTRIES: i64 = 256;
 
 #[derive(Clone, Copy)]
 pub enum Change {
@@ -49,7 +48,8 @@ fn judge(quorum: &PartitionData, node_id: i32, change: Change) -> Result<String,
     let done = match (change, quorum.current_voters.iter().find(is_named)) {
         (Change::Lead, Some(voter)) if !answers(voter) => return Err("does not answer".to_owned()),
         (Change::Lead, Some(voter))
-            if quorum.high_watermark.saturating_sub(voter.log_end_offset) > CAUGHT_UP_ENTRIES =>
+            if quorum.high_watermark.saturating_sub(voter.log_end_offset)
+                > CAUGHT_UP_ENTRIES.cast_signed() =>
         {
             return Err("has not caught up".to_owned());
         }
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(possible(Change::Remove(Uuid::nil())), [3]);
         assert_eq!(possible(Change::Add(Uuid::nil())), [4]);
         assert_eq!(possible(Change::Lead), [1, 2]);
-        let behind = quorum.with_high_watermark(CAUGHT_UP_ENTRIES + 1);
+        let behind = quorum.with_high_watermark(CAUGHT_UP_ENTRIES.cast_signed() + 1);
         assert_eq!(judge(&behind, 2, Change::Lead), Err("has not caught up".to_owned()));
     }
 }
