@@ -5,7 +5,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
 use serde_json::json;
 
-use super::{action, ensure_asks, ensure_refused};
+use super::{action, ensure_asks, ensure_refused, finish_with_name, start_with_name};
 use crate::mirror::await_config;
 use crate::recovery::{DR, Stage};
 use crate::support::{MIRROR_RESOURCE, Partition, TOPIC_RESOURCE, batch, values, values_of};
@@ -13,6 +13,7 @@ use crate::support::{MIRROR_RESOURCE, Partition, TOPIC_RESOURCE, batch, values, 
 const FLAG: &str = "--delete-older-records";
 const RETENTION: &str = "retention.ms";
 const POLICY: &str = "cleanup.policy";
+const TOMBSTONES: &str = "delete.retention.ms";
 const EXCLUDE: &str = "mirror.topic.properties.exclude";
 const DAY_MS: &str = "86400000";
 
@@ -24,7 +25,7 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
     stage.caught_up("orders", 0).await?;
 
     // After the restart below, no refresh with the old list is under way.
-    action(&stage, &format!("alter --cluster berlin --config {EXCLUDE}={POLICY}"), 0).await?;
+    action(&stage, &format!("alter --cluster berlin --config {EXCLUDE}={POLICY},{TOMBSTONES}"), 0).await?;
     action(&stage, "pause --cluster berlin", 0).await?;
     let is_paused =
         |all: &[Partition]| all.iter().any(|of| of.reason.as_deref() == Some("the mirror is paused"));
@@ -46,7 +47,8 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
     .await?;
     ensure_asks(&stage, &format!("resume --cluster berlin {FLAG}"), "up to 10 older records").await?;
     assert_eq!(values_of(&stage.berlin.consume("orders", 0).await?)?, values("old", 10));
-    let done = action(&stage, &format!("resume --cluster berlin {FLAG}"), 0).await?;
+    let running = start_with_name(&stage, &format!("resume --cluster berlin {FLAG}")).await?;
+    let done = finish_with_name(&stage, "resume", running).await?;
     ensure!(done["changed"] == true && done["older"]["retained"] == 10, "{done}");
     stage.caught_up("orders", 0).await?;
 
@@ -76,7 +78,7 @@ async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage:
     await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
     let file = format!("[{DR}]\nsource = 'paris'\nconfig = {{ '{EXCLUDE}' = 'segment.ms' }}\n");
     std::fs::write(stage.sites.directory().join("mirrors.toml"), file)?;
-    let alter = format!("alter --cluster berlin --config {EXCLUDE}=");
+    let alter = format!("alter --cluster berlin --config {EXCLUDE}={TOMBSTONES}");
     let refuses = |told: &Outcome| {
         told.code == 1 && told.errors.contains("cleanup.policy of orders from delete to compact")
     };
@@ -88,10 +90,14 @@ async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage:
         ensure_asks(stage, &format!("{line} {FLAG}"), "from delete to compact").await?;
     }
     assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
-    let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {alter} {FLAG}"))?;
-    asking.await_text("Type the mirror's name").await?;
-    asking.type_keys("dr\n").await?;
-    let outcome = asking.finish().await?;
-    ensure!(outcome.code == 0, "{outcome:?}");
-    await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", POLICY, "compact").await
+    finish_with_name(stage, "alter", start_with_name(stage, &format!("{alter} {FLAG}")).await?).await?;
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
+
+    stage.paris.set_config(TOPIC_RESOURCE, "orders", TOMBSTONES, "1000").await?;
+    let apply = "apply --cluster berlin -f mirrors.toml --force";
+    let refuses =
+        |told: &Outcome| told.errors.contains("delete.retention.ms of orders from 86400000 to 1000");
+    stage.sites.run_until(&format!("mirror {apply} --dry-run"), refuses).await?;
+    finish_with_name(stage, "apply", start_with_name(stage, &format!("{apply} {FLAG}")).await?).await?;
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", TOMBSTONES, "1000").await
 }

@@ -15,13 +15,16 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
-use kagami_tests::sites::salvage_directory;
+use kagami_tests::sites::{Running, salvage_directory};
 use kagami_tests::{json_schema, salvage};
 use serde_json::Value;
 
 use super::Stage;
 use crate::storage::d01_full_disk::Mounted;
 use crate::support::Side;
+
+/// A terminal mixes a question with the result, so the result goes to this file.
+const ANSWER_FILE: &str = "answer.json";
 
 /// The JSON output of `kagami mirror VERB ...`, which must end with `code`.
 async fn action(stage: &Stage, line: &str, code: i32) -> Result<Value> {
@@ -46,6 +49,24 @@ async fn ensure_asks(stage: &Stage, line: &str, words: &str) -> Result<()> {
     let outcome = asking.finish().await?;
     ensure!(outcome.code == 1 && outcome.output.contains("the answer was not dr"), "{line}: {outcome:?}");
     Ok(())
+}
+
+/// Starts a command on a terminal, and types the mirror's name when the command asks.
+async fn start_with_name(stage: &Stage, line: &str) -> Result<Running> {
+    let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {line} -o json > {ANSWER_FILE}"))?;
+    asking.await_text("Type the mirror's name").await?;
+    asking.type_keys("dr\n").await?;
+    Ok(asking)
+}
+
+/// The JSON output of a command from `start_with_name`, which must succeed.
+async fn finish_with_name(stage: &Stage, verb: &str, running: Running) -> Result<Value> {
+    let outcome = running.finish().await?;
+    let output = fs::read_to_string(stage.sites.directory().join(ANSWER_FILE))?;
+    ensure!(outcome.code == 0, "{verb}: {outcome:?}: {output}");
+    let value = serde_json::from_str(&output)?;
+    json_schema::check(&format!("mirror {verb}"), &value);
+    Ok(value)
 }
 
 fn saved(side: &Side, broker: i32, topic: &str, partition: i32) -> Result<Vec<u8>> {

@@ -6,7 +6,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::json_schema;
 use serde_json::Value;
 
-use super::{FullDisk, action, ensure_asks, ensure_refused, saved};
+use super::{FullDisk, action, ensure_asks, ensure_refused, finish_with_name, saved, start_with_name};
 use crate::mirror::await_config;
 use crate::recovery::Stage;
 use crate::support::{TOPIC_RESOURCE, batch, values, values_of};
@@ -75,7 +75,7 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
 
     // The records stay until they are saved.
     let disk = FullDisk::under(&stage.paris, "orders")?;
-    let running = stage.sites.spawn(&format!("mirror {SWITCHOVER} {FLAG} --timeout 120 -o json"))?;
+    let running = start_with_name(&stage, &format!("{SWITCHOVER} {FLAG} --timeout 120")).await?;
     let describe = "mirror describe --cluster paris";
     stage.sites.run_until(describe, |told| told.output.contains("the records cannot be saved")).await?;
     assert_eq!(values_of(&stage.paris.consume("orders", 0).await?)?.len(), 40);
@@ -85,10 +85,8 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
     }
     await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "max.message.bytes", "500000").await?;
     disk.make_room()?;
-    let outcome = running.finish().await?;
-    let done: Value = serde_json::from_str(&outcome.output)?;
-    json_schema::check("mirror switchover", &done);
-    ensure!(outcome.code == 0 && done["older_files"][0]["records"] == 30, "{outcome:?}");
+    let done = finish_with_name(&stage, "switchover", running).await?;
+    ensure!(done["older_files"][0]["records"] == 30, "{done}");
     assert_eq!(values_of(&saved(&stage.paris, 1, "orders", 0)?)?, values("old", 30));
     await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "retention.ms", "1").await?;
     stage.berlin.set_config(TOPIC_RESOURCE, "orders", "retention.ms", "-1").await?;
