@@ -5,7 +5,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::process::Outcome;
 use serde_json::json;
 
-use super::{action, ensure_asks, ensure_refused, finish_with_name, start_with_name};
+use super::{Caller, action, ensure_asks, ensure_refused, finish, start};
 use crate::mirror::await_config;
 use crate::recovery::{DR, Stage};
 use crate::support::{MIRROR_RESOURCE, Partition, TOPIC_RESOURCE, batch, values, values_of};
@@ -19,6 +19,15 @@ const DAY_MS: &str = "86400000";
 
 #[tokio::test]
 async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_with_a_flag() -> Result<()> {
+    lose_older_records(Caller::Script).await
+}
+
+#[tokio::test]
+async fn a_person_types_the_name_before_a_copy_takes_a_later_log_start_or_a_stricter_config() -> Result<()> {
+    lose_older_records(Caller::Person).await
+}
+
+async fn lose_older_records(caller: Caller) -> Result<()> {
     let mut stage = Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
     stage.mirror(&[("orders", 1)]).await?;
     stage.paris.write("orders", 0, batch(&values("old", 10))).await?;
@@ -47,8 +56,8 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
     .await?;
     ensure_asks(&stage, &format!("resume --cluster berlin {FLAG}"), "up to 10 older records").await?;
     assert_eq!(values_of(&stage.berlin.consume("orders", 0).await?)?, values("old", 10));
-    let running = start_with_name(&stage, &format!("resume --cluster berlin {FLAG}")).await?;
-    let done = finish_with_name(&stage, "resume", running).await?;
+    let running = start(&stage, caller, &format!("resume --cluster berlin {FLAG}")).await?;
+    let done = finish(&stage, "resume", running).await?;
     ensure!(done["changed"] == true && done["older"]["retained"] == 10, "{done}");
     stage.caught_up("orders", 0).await?;
 
@@ -70,10 +79,13 @@ async fn a_copy_takes_a_later_log_start_after_a_pause_or_a_stricter_config_only_
     ensure_refused(&stage, &alter(stage.berlin.bootstrap()), 1, "does not lead to the source").await?;
     assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
     action(&stage, &alter(stage.paris.bootstrap()), 0).await?;
-    a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(&mut stage).await
+    a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(&mut stage, caller).await
 }
 
-async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage: &mut Stage) -> Result<()> {
+async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(
+    stage: &mut Stage,
+    caller: Caller,
+) -> Result<()> {
     stage.paris.set_config(TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
     await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
     let file = format!("[{DR}]\nsource = 'paris'\nconfig = {{ '{EXCLUDE}' = 'segment.ms' }}\n");
@@ -90,7 +102,7 @@ async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage:
         ensure_asks(stage, &format!("{line} {FLAG}"), "from delete to compact").await?;
     }
     assert_eq!(stage.berlin.configs(MIRROR_RESOURCE, DR, None).await?, configs);
-    finish_with_name(stage, "alter", start_with_name(stage, &format!("{alter} {FLAG}")).await?).await?;
+    finish(stage, "alter", start(stage, caller, &format!("{alter} {FLAG}")).await?).await?;
     await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", POLICY, "compact").await?;
 
     stage.paris.set_config(TOPIC_RESOURCE, "orders", TOMBSTONES, "1000").await?;
@@ -98,6 +110,6 @@ async fn a_stricter_config_leaves_the_excluded_configs_only_with_the_flag(stage:
     let refuses =
         |told: &Outcome| told.errors.contains("delete.retention.ms of orders from 86400000 to 1000");
     stage.sites.run_until(&format!("mirror {apply} --dry-run"), refuses).await?;
-    finish_with_name(stage, "apply", start_with_name(stage, &format!("{apply} {FLAG}")).await?).await?;
+    finish(stage, "apply", start(stage, caller, &format!("{apply} {FLAG}")).await?).await?;
     await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", TOMBSTONES, "1000").await
 }

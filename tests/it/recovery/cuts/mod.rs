@@ -51,16 +51,29 @@ async fn ensure_asks(stage: &Stage, line: &str, words: &str) -> Result<()> {
     Ok(())
 }
 
-/// Starts a command on a terminal, and types the mirror's name when the command asks.
-async fn start_with_name(stage: &Stage, line: &str) -> Result<Running> {
-    let mut asking = stage.sites.spawn_on_terminal(&format!("mirror {line} -o json > {ANSWER_FILE}"))?;
-    asking.await_text("Type the mirror's name").await?;
-    asking.type_keys("dr\n").await?;
-    Ok(asking)
+#[derive(Clone, Copy)]
+enum Caller {
+    /// Has no terminal, and gets no question.
+    Script,
+    /// Types the mirror's name when the command asks.
+    Person,
 }
 
-/// The JSON output of a command from `start_with_name`, which must succeed.
-async fn finish_with_name(stage: &Stage, verb: &str, running: Running) -> Result<Value> {
+async fn start(stage: &Stage, caller: Caller, line: &str) -> Result<Running> {
+    let line = format!("mirror {line} -o json > {ANSWER_FILE}");
+    match caller {
+        Caller::Script => stage.sites.spawn(&line),
+        Caller::Person => {
+            let mut asking = stage.sites.spawn_on_terminal(&line)?;
+            asking.await_text("Type the mirror's name").await?;
+            asking.type_keys("dr\n").await?;
+            Ok(asking)
+        }
+    }
+}
+
+/// The JSON output of a command from `start`, which must succeed.
+async fn finish(stage: &Stage, verb: &str, running: Running) -> Result<Value> {
     let outcome = running.finish().await?;
     let output = fs::read_to_string(stage.sites.directory().join(ANSWER_FILE))?;
     ensure!(outcome.code == 0, "{verb}: {outcome:?}: {output}");

@@ -6,7 +6,7 @@ use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::json_schema;
 use serde_json::Value;
 
-use super::{FullDisk, action, ensure_asks, ensure_refused, finish_with_name, saved, start_with_name};
+use super::{Caller, FullDisk, action, ensure_asks, ensure_refused, finish, saved, start};
 use crate::mirror::await_config;
 use crate::recovery::Stage;
 use crate::support::{TOPIC_RESOURCE, batch, values, values_of};
@@ -19,6 +19,15 @@ const BROKER_RESOURCE: i8 = 4;
 
 #[tokio::test]
 async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> Result<()> {
+    lose_older_records(Caller::Script).await
+}
+
+#[tokio::test]
+async fn a_person_types_the_name_before_a_switchover_deletes_older_records() -> Result<()> {
+    lose_older_records(Caller::Person).await
+}
+
+async fn lose_older_records(caller: Caller) -> Result<()> {
     let spec = || {
         let spec = ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
         // No broker deletes a segment during the test.
@@ -75,7 +84,7 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
 
     // The records stay until they are saved.
     let disk = FullDisk::under(&stage.paris, "orders")?;
-    let running = start_with_name(&stage, &format!("{SWITCHOVER} {FLAG} --timeout 120")).await?;
+    let running = start(&stage, caller, &format!("{SWITCHOVER} {FLAG} --timeout 120")).await?;
     let describe = "mirror describe --cluster paris";
     stage.sites.run_until(describe, |told| told.output.contains("the records cannot be saved")).await?;
     assert_eq!(values_of(&stage.paris.consume("orders", 0).await?)?.len(), 40);
@@ -85,7 +94,7 @@ async fn records_below_the_log_start_of_the_new_source_go_only_with_a_flag() -> 
     }
     await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "max.message.bytes", "500000").await?;
     disk.make_room()?;
-    let done = finish_with_name(&stage, "switchover", running).await?;
+    let done = finish(&stage, "switchover", running).await?;
     ensure!(done["older_files"][0]["records"] == 30, "{done}");
     assert_eq!(values_of(&saved(&stage.paris, 1, "orders", 0)?)?, values("old", 30));
     await_config(&mut stage.paris, TOPIC_RESOURCE, "orders", "retention.ms", "1").await?;
