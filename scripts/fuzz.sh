@@ -10,5 +10,5 @@ set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 case ${1:-} in -h | --help) sed -n '2,9s/^# \{0,1\}//p' "$0"; exit ;; esac
 cd "$here/.."
-cargo build --profile fuzz --locked --quiet -p kagami-tests --bin fuzz
+cargo build --profile fuzz --locked --quiet -p kagami-sim --bin fuzz
 exec target/fuzz/fuzz "$@"

@@ -15,7 +15,7 @@ work=$1; out=$2; shift 2
 targets=${*:-p8 p7 p2 p9 p4 p5 p6 p10 p1 p3 p8-groups}
 port=${PORT_BASE:-29600}
 program=${KAGAMI_BIN:-$here/../../target/release}/load
-[ -x "$program" ] || { echo "groups.sh: no $program: run cargo build --release, then the same with -p kagami-tests" >&2; exit 1; }
+[ -x "$program" ] || { echo "groups.sh: no $program: run cargo build --release, then the same with -p kagami-sim" >&2; exit 1; }
 settings='group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=8
 transaction.state.log.num.partitions=8

@@ -590,8 +590,11 @@ pub(crate) fn signal(pid: u32, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// A program of this workspace: beside the running test or program.
+/// A program of this workspace: in `KAGAMI_BIN`, or else beside the running test or program.
 pub fn binary(name: &str) -> Result<PathBuf> {
+    if let Some(directory) = std::env::var_os("KAGAMI_BIN") {
+        return Ok(PathBuf::from(directory).join(name));
+    }
     let own = std::env::current_exe()?;
     for directory in own.ancestors().skip(1).take(2) {
         let candidate = directory.join(name);

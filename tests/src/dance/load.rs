@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::check::{Moment, Record, Site, Write, lowest_offset};
 use crate::client::Client;
 use crate::eventually::eventually;
-use crate::simulation::random::Random;
+use crate::random::Random;
 use crate::transactional::{Producer, Version, batch_of};
 
 pub const TOPICS: [(&str, i32); 2] = [("orders", 3), ("payments", 1)];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::proxy::Link;
-use crate::simulation::random::Random;
+use crate::random::Random;
 
 /// What the operator does in a round. Each round ends with one source and one copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use super::Mutation;
 use super::host::{Host, Hosted};
 use super::producer::Application;
 use super::world::{Reply, TOPIC, World};
-use crate::client::topic_name;
+use kagami_tests::client::topic_name;
 
 /// The participants 0 and 1 are the partitions of results.
 pub const OFFSETS: usize = 2;

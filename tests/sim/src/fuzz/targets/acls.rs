@@ -14,8 +14,8 @@ use protocol::message::{decode_response_body, encode_request_body};
 use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use protocol::{ApiKey, Request, Response, decode_request, encode_response};
 
-use crate::acls::listing;
 use crate::fuzz::{Target, Trail, bound};
+use kagami_tests::acls::listing;
 
 const VERSION: i16 = 3;
 

@@ -1,4 +1,4 @@
-//! Inputs in files: `tests/fuzz/corpus/TARGET/NAME`. Every input that ever failed stands there.
+//! Inputs in files: `tests/sim/fuzz/corpus/TARGET/NAME`. Every input that ever failed stands there.
 
 use std::fs;
 use std::io;

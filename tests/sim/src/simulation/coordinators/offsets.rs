@@ -20,7 +20,7 @@ use protocol::record_batch::EndTxnMarker;
 use super::host::Host;
 use super::log::{Line, Log};
 use super::world::{GROUP, Reply, TOPIC, TOPIC_ID, World, reply};
-use crate::client::topic_name;
+use kagami_tests::client::topic_name;
 
 pub static CONFIG: LazyLock<GroupConfig> = LazyLock::new(GroupConfig::default);
 

@@ -1,6 +1,6 @@
 //! CI runs many more seeds, and all mutations, with `simulate`; see docs/development/simulation.md.
 
-use kagami_tests::simulation::coordinators::{Mutation, run};
+use kagami_sim::simulation::coordinators::{Mutation, run};
 
 #[test]
 fn seeds_hold() {

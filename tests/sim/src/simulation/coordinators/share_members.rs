@@ -24,7 +24,7 @@ use super::host::Host;
 use super::offsets::{CONFIG, group_id};
 use super::share_records::ask;
 use super::world::{GROUP, Reply, TOPIC, TOPIC_ID, UNKNOWN, World};
-use crate::client::{text, topic_name};
+use kagami_tests::client::{text, topic_name};
 
 const MEMBERS: usize = 3;
 /// Longer than a session.

@@ -1,6 +1,6 @@
 //! CI runs many more with `simulate`; see docs/development/simulation.md.
 
-use kagami_tests::simulation::{Mutation, Run, verbs};
+use kagami_sim::simulation::{Mutation, Run, verbs};
 
 #[test]
 fn seeds_hold() {

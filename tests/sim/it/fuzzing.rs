@@ -1,10 +1,10 @@
-//! The fuzzer (`kagami_tests::fuzz`) for a few seconds: all inputs that ever failed, and a thousand new ones a
+//! The fuzzer (`kagami_sim::fuzz`) for a few seconds: all inputs that ever failed, and a thousand new ones a
 //! target. `scripts/fuzz.sh` is the long run.
 
 use std::process::Command;
 
-use kagami_tests::fuzz::corpus;
-use kagami_tests::fuzz::targets::{OWN_TESTS, TARGETS};
+use kagami_sim::fuzz::corpus;
+use kagami_sim::fuzz::targets::{OWN_TESTS, TARGETS};
 
 /// Of each target, in a debug build.
 const INPUTS: &str = "1000";

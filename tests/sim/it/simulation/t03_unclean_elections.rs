@@ -1,8 +1,8 @@
 //! Unclean elections: replicas keep what their leader has too, wherever high watermarks stood (ADR 13).
 
-use kagami_tests::simulation::event::Node;
-use kagami_tests::simulation::world::partition_id;
-use kagami_tests::simulation::{Profile, Scenario};
+use kagami_sim::simulation::event::Node;
+use kagami_sim::simulation::world::partition_id;
+use kagami_sim::simulation::{Profile, Scenario};
 
 const CLUSTER: usize = 0;
 

@@ -1,7 +1,7 @@
 //! The traces behind KIP-101, KIP-279 and KIP-320, and one of our own.
 
-use kagami_tests::simulation::event::Node;
-use kagami_tests::simulation::{Profile, Scenario};
+use kagami_sim::simulation::event::Node;
+use kagami_sim::simulation::{Profile, Scenario};
 
 const CLUSTER: usize = 0;
 
@@ -28,7 +28,7 @@ fn kip_101_a_restarted_follower_keeps_what_was_acknowledged() {
     scenario.kill(leader);
     scenario.until("another leads", |world| {
         let image = world.clusters[CLUSTER].image();
-        let partition = image.partition(kagami_tests::simulation::world::partition_id(0));
+        let partition = image.partition(kagami_sim::simulation::world::partition_id(0));
         partition.and_then(|partition| partition.registration.leader).is_some_and(|id| id != leader.id())
     });
     scenario.run_ms(1_000);
@@ -108,7 +108,7 @@ fn kip_320_a_deposed_leader_neither_serves_nor_acknowledges() {
     }
     scenario.until("another leads", |world| {
         let image = world.clusters[CLUSTER].image();
-        let partition = image.partition(kagami_tests::simulation::world::partition_id(0));
+        let partition = image.partition(kagami_sim::simulation::world::partition_id(0));
         partition.and_then(|partition| partition.registration.leader).is_some_and(|id| id != old.id())
     });
     let new = scenario.leader(CLUSTER).expect("a leader");

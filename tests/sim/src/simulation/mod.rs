@@ -24,7 +24,7 @@ pub mod oracle;
 pub mod profile;
 pub mod queue;
 pub mod quorum;
-pub mod random;
+pub use kagami_tests::random;
 pub mod replica;
 pub mod requests;
 mod restored;

@@ -1,4 +1,4 @@
-//! Mutated inputs against everything that reads bytes of others (`kagami_tests::fuzz`). A line a target; exit 1 where
+//! Mutated inputs against everything that reads bytes of others (`kagami_sim::fuzz`). A line a target; exit 1 where
 //! one fails. Each target runs in a process of its own, since an allocation that cannot be had ends the process.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
@@ -17,10 +17,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use clap::Parser;
-use kagami_tests::fuzz::corpus;
-use kagami_tests::fuzz::meter::Meter;
-use kagami_tests::fuzz::run::{self, Options};
-use kagami_tests::fuzz::targets::{OWN_TESTS, TARGETS, TargetEntry};
+use kagami_sim::fuzz::corpus;
+use kagami_sim::fuzz::meter::Meter;
+use kagami_sim::fuzz::run::{self, Options};
+use kagami_sim::fuzz::targets::{OWN_TESTS, TARGETS, TargetEntry};
 use peak_alloc::PeakAlloc;
 
 #[global_allocator]

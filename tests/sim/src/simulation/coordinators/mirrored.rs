@@ -14,7 +14,7 @@ use super::Mutation;
 use super::host::Host;
 use super::offsets::{CONFIG, commit_request, fetch, plain};
 use super::world::{BROKER, TOPIC, TOPIC_ID, World};
-use crate::client::text;
+use kagami_tests::client::text;
 
 const IDLE_MS: i64 = 4_000;
 

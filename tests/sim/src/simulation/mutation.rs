@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn the_list_of_rules_names_every_mutation_of_a_rule_and_no_other() {
-        let rules = include_str!("../../../docs/development/rules.md");
+        let rules = include_str!("../../../../docs/development/rules.md");
         let quoted = |name: &str| rules.contains(&format!("`{name}`"));
         // In two parts, because tests/it/structure.rs would take the whole text for a citation.
         let cites_a_rule = |mutation: &&Mutation| mutation.rule().contains(concat!("rules.md", "#"));

@@ -12,7 +12,7 @@ use protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use protocol::{Request, encode_request};
 
 use crate::fuzz::{Target, Trail, bound};
-use crate::login::{authenticate, handshake};
+use kagami_tests::login::{authenticate, handshake};
 
 /// Stands between two frames.
 const NEXT: u8 = 0xfe;

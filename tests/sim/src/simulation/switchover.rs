@@ -14,7 +14,7 @@ use super::event::{Node, Produce};
 use super::mutation::Mutation;
 use super::quorum::Reply;
 use super::world::{TOPIC, World, cluster_name, mirror_name, partition_id, topic_id};
-use crate::client::{text, topic_name};
+use kagami_tests::client::{text, topic_name};
 
 pub struct Command {
     copy: usize,

@@ -2,8 +2,8 @@
 
 use protocol::transaction_state::{TransactionTopic, TransactionValue, decode_key, encode_key};
 
-use crate::client::{text, topic_name};
 use crate::fuzz::{Target, Trail, bound};
+use kagami_tests::client::{text, topic_name};
 
 pub struct TransactionStates;
 

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_tests::simulation::{Mutation, Outcome, Run, coordinators, verbs};
+use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, verbs};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {

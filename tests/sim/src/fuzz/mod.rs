@@ -1,6 +1,6 @@
 //! A fuzzer of all that reads bytes which somebody else wrote: clients, sources of mirrors, disks, operators.
 //!
-//! Inputs are valid ones (made by the product's own writers, and the files under `tests/fuzz/corpus`), mutated with
+//! Inputs are valid ones (made by the product's own writers, and the files under `tests/sim/fuzz/corpus`), mutated with
 //! an eye to lengths, counts, varints and checksums. It runs on a stable compiler, so no coverage guides it; instead
 //! an input with an outcome that was not seen before (which error, at which place, of which message) becomes a base
 //! for others. A failure is a panic, an allocation above the target's declared bound, or more than a second of work.

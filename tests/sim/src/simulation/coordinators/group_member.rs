@@ -20,7 +20,7 @@ use super::Mutation;
 use super::groups::{Groups, PARTITIONS, Protocols};
 use super::offsets::group_id;
 use super::world::{GROUP, Reply, TOPIC, TOPIC_ID, UNKNOWN, World, reply};
-use crate::client::{text, topic_name};
+use kagami_tests::client::{text, topic_name};
 
 const SESSION_MS: i32 = 10_000;
 const REBALANCE_MS: i32 = 15_000;

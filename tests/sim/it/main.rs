@@ -1,0 +1,4 @@
+//! Short runs of the simulation and the fuzzer.
+
+mod fuzzing;
+mod simulation;
