@@ -9,6 +9,7 @@ pub mod config;
 mod expression;
 pub mod ids;
 pub mod metadata;
+pub mod mirror;
 pub mod mirror_reason;
 pub mod mirror_state;
 pub mod mirror_summary;

@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["client", "service", "switchover"],
             &["network"],
             &["process"],
+            &["mirror"],
             &["config"],
             &["metadata"],
             &["security", "topic_patterns"],

@@ -2,106 +2,9 @@
 
 use std::fmt;
 
-use common::mirror_reason;
+pub use common::mirror::reason::ReasonCode as FailureKind;
 
 use crate::mirror::coordinator::record::StateRecord;
-
-/// What an operator has to know about a FAILED partition. The text of each kind begins its reason in
-/// state records, Describe and metrics, and never changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum FailureKind {
-    /// Our records are not, or no longer, in the source's log.
-    SourceShorter,
-    /// The source cut its own log below our end.
-    SourceCut,
-    /// The source has other batches than were copied from it.
-    SourceDiffers,
-    /// The source has deleted the topic.
-    SourceDeleted,
-    /// The addresses lead to another cluster than at first contact.
-    OtherSourceCluster,
-    /// The addresses lead back to this cluster.
-    OwnCluster,
-    /// The name belongs to another topic id at the source.
-    TopicIdMismatch,
-    /// The source has fewer partitions than this topic.
-    FewerPartitions,
-    CorruptBatch,
-    /// Batches that are not what was asked for: offsets below or out of order.
-    UnexpectedOffset,
-    /// A batch claims an epoch that the source itself does not know.
-    BatchEpochAboveSource,
-    /// An epoch so far above ours that it can only be damage.
-    EpochJump,
-    TieredStorage,
-    /// The local log refused the append.
-    LocalStorage,
-    /// The source hands out producer ids of this cluster's own range (rules.md#producer-ids).
-    ProducerIdRange,
-    /// The controller does not record this source for another reason.
-    FirstContact,
-    /// TLS or the login has failed.
-    Authentication,
-    /// This broker does not connect to an address of the source.
-    ForbiddenAddress,
-    /// A secret does not open, or a key or a certificate cannot be read.
-    Configuration,
-}
-
-impl FailureKind {
-    pub const ALL: [FailureKind; 19] = [
-        FailureKind::SourceShorter,
-        FailureKind::SourceCut,
-        FailureKind::SourceDiffers,
-        FailureKind::SourceDeleted,
-        FailureKind::OtherSourceCluster,
-        FailureKind::OwnCluster,
-        FailureKind::TopicIdMismatch,
-        FailureKind::FewerPartitions,
-        FailureKind::CorruptBatch,
-        FailureKind::UnexpectedOffset,
-        FailureKind::BatchEpochAboveSource,
-        FailureKind::EpochJump,
-        FailureKind::TieredStorage,
-        FailureKind::LocalStorage,
-        FailureKind::ProducerIdRange,
-        FailureKind::FirstContact,
-        FailureKind::Authentication,
-        FailureKind::ForbiddenAddress,
-        FailureKind::Configuration,
-    ];
-
-    pub fn text(self) -> &'static str {
-        match self {
-            FailureKind::SourceShorter => "source log is shorter",
-            FailureKind::SourceCut => "source was cut",
-            FailureKind::SourceDiffers => "source log differs",
-            FailureKind::SourceDeleted => mirror_reason::SOURCE_DELETED,
-            FailureKind::OtherSourceCluster => mirror_reason::OTHER_CLUSTER,
-            FailureKind::OwnCluster => mirror_reason::OWN_CLUSTER,
-            FailureKind::TopicIdMismatch => "source topic has another id",
-            FailureKind::FewerPartitions => "source topic has fewer partitions",
-            FailureKind::CorruptBatch => "corrupt batch",
-            FailureKind::UnexpectedOffset => "unexpected offset",
-            FailureKind::BatchEpochAboveSource => "batch epoch is above the source's",
-            FailureKind::EpochJump => "epoch jump",
-            FailureKind::TieredStorage => "offset moved to tiered storage",
-            FailureKind::LocalStorage => "local log",
-            FailureKind::ProducerIdRange => "source uses this cluster's producer ids",
-            FailureKind::FirstContact => "source was not recorded",
-            FailureKind::Authentication => "authentication failed",
-            FailureKind::ForbiddenAddress => "source address is not allowed",
-            FailureKind::Configuration => "mirror configuration cannot be used",
-        }
-    }
-
-    /// The source no longer has the history that was copied. That does not pass: once such a log has outgrown
-    /// the copy it looks like the right one in every other way, so no timer tries again (rules.md#source-epochs).
-    pub fn waits_for_operator(self) -> bool {
-        use FailureKind::*;
-        matches!(self, SourceShorter | SourceCut | SourceDiffers | SourceDeleted)
-    }
-}
 
 /// Ends the reason of such a failure.
 const OPERATOR_DECIDES: &str = "all records here are kept; nothing is copied before the topic is removed from the \
@@ -240,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_reason_begins_with_the_fixed_text_of_its_kind() {
-        for kind in FailureKind::ALL {
+        for &kind in FailureKind::ALL {
             assert!(FailureReason::new(kind, "x").to_string().starts_with(kind.text()));
         }
     }

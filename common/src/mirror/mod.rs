@@ -1,0 +1,3 @@
+//! PURE: the decisions on mirrors that brokers, controllers and the command share.
+
+pub mod reason;

@@ -1,0 +1,176 @@
+//! PURE: why a copy differs from its source, or waits. Programs decide by the code, and people read the sentence.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// What a reason means for the verdict on readiness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Data is missing or wrong, or that is not known.
+    Fails,
+    /// As `Fails`, but the copy catches up when the writes stop. So a switchover may begin.
+    Lags,
+    /// The operator has chosen the difference, or the difference loses no data.
+    Warns,
+}
+
+/// A line is `Variant "code" Severity "words"`. Codes never change. The words begin the sentence.
+macro_rules! reason_codes {
+    ($($(#[$doc:meta])* $variant:ident $name:literal $severity:ident $text:literal,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum ReasonCode {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl ReasonCode {
+            pub const ALL: &[ReasonCode] = &[$(ReasonCode::$variant,)*];
+
+            const fn row(self) -> (&'static str, Severity, &'static str) {
+                match self {
+                    $(ReasonCode::$variant => ($name, Severity::$severity, $text),)*
+                }
+            }
+        }
+    };
+}
+
+reason_codes! {
+    // Of a partition's state. State records and older nodes have only the words, so these words never change.
+    SourceShorter "source_shorter" Fails "source log is shorter",
+    SourceCut "source_cut" Fails "source was cut",
+    SourceDiffers "source_differs" Fails "source log differs",
+    SourceReplaced "source_replaced" Fails "source topic was deleted: the source made a new one with the same name",
+    SourceDeleted "source_deleted" Fails "source topic was deleted",
+    OtherSourceCluster "other_source_cluster" Fails "source is another cluster",
+    OwnCluster "own_cluster" Fails "source is this cluster",
+    TopicIdMismatch "topic_id_mismatch" Fails "source topic has another id",
+    FewerPartitions "fewer_partitions" Fails "source topic has fewer partitions",
+    CorruptBatch "corrupt_batch" Fails "corrupt batch",
+    /// Batches that are not what was asked for: offsets below or out of order.
+    UnexpectedOffset "unexpected_offset" Fails "unexpected offset",
+    BatchEpochAboveSource "batch_epoch_above_source" Fails "batch epoch is above the source's",
+    /// An epoch so far above ours that it can only be damage.
+    EpochJump "epoch_jump" Fails "epoch jump",
+    TieredStorage "tiered_storage" Fails "offset moved to tiered storage",
+    /// The local log refused the append.
+    LocalStorage "local_storage" Fails "local log",
+    ProducerIdRange "producer_id_range" Fails "source uses this cluster's producer ids",
+    /// The controller does not record this source for another reason.
+    FirstContact "first_contact" Fails "source was not recorded",
+    Authentication "authentication" Fails "authentication failed",
+    ForbiddenAddress "forbidden_address" Fails "source address is not allowed",
+    /// A secret does not open, or a key or a certificate cannot be read.
+    Configuration "configuration" Fails "mirror configuration cannot be used",
+    NoWritableSide "no_writable_side" Fails "the clusters copy each other, and none takes writes",
+    /// The leader could not read or write its record in `__mirror_state`.
+    Coordinator "coordinator" Fails "mirror coordinator",
+    ReadOnlySource "read_only_source" Fails "the topic is not writable at the source",
+    Paused "paused" Fails "the mirror is paused",
+    Drill "drill" Fails "a drill has not ended",
+    SourceSilent "source_silent" Fails "the source does not answer",
+    Preparing "preparing" Fails "copying has not begun",
+    FailingOver "failing_over" Fails "a failover has not ended",
+    NotKnown "not_known" Fails "not known",
+    CatchingUp "catching_up" Lags "the copy has not caught up yet",
+    Behind "behind" Lags "the copy is more than a minute behind",
+
+    // Of the records.
+    LogDamaged "log_damaged" Fails "a replica has lost records",
+    StartsAboveSource "starts_above_source" Fails "the source has older records than the copy",
+    ShorterRetention "shorter_retention" Warns "the retention here keeps less than the source has",
+    StaleCompaction "stale_compaction" Fails "the copy may hold keys that the source has deleted",
+    NeedsConsent "needs_consent" Fails "the next step deletes records, and waits for an operator",
+    SourceNotReady "source_not_ready" Fails "the source is itself a copy, and is not ready",
+    SourceTakesWrites "source_takes_writes" Fails "the old source takes writes that do not come here",
+    LeftAtSource "left_at_source" Warns "the old source has records that are not here",
+
+    // Of topics and their configs.
+    ListingFails "listing_fails" Fails "the mirror cannot list the topics of the source",
+    PatternsStopped "patterns_stopped" Fails "a failover has stopped the patterns, so new topics are not copied",
+    TopicSkipped "topic_skipped" Fails "a pattern fits the topic, but the topic is not copied",
+    TopicNotFound "topic_not_found" Fails "the source has no topic of this name",
+    PatternFitsNothing "pattern_fits_nothing" Warns "a pattern fits no topic of the source",
+    TopicLeftOut "topic_left_out" Fails "patterns leave out a topic whose name looks internal",
+    ConfigsUnreadable "configs_unreadable" Fails "the mirror cannot read the configs of the source",
+    ConfigNotCopied "config_not_copied" Fails "a config that deletes or refuses records is not copied",
+    ConfigDiffers "config_differs" Warns "a config differs from the source",
+    SourceKeepsLess "source_keeps_less" Warns "a default of the source keeps less, and waits for an operator",
+    FewerReplicas "fewer_replicas" Warns "the topic has fewer replicas than at the source",
+    RemovedAtSource "removed_at_source" Warns "the source has removed what was copied",
+
+    // Of groups and rights.
+    GroupOffsetsOld "group_offsets_old" Lags "group offsets have not arrived for a minute",
+    GroupOffsetsAhead "group_offsets_ahead" Lags "group offsets are ahead of the records",
+    GroupOffsetsDiffer "group_offsets_differ" Warns "group offsets can differ from the source",
+    NoAuthorizer "no_authorizer" Fails "the source has ACLs, and this cluster has no authorizer",
+    AclsNotCopied "acls_not_copied" Fails "the ACLs of the source do not arrive",
+    AclsDiffer "acls_differ" Warns "ACLs differ from the source",
+    NotChecked "not_checked" Warns "not checked",
+}
+
+/// Stands between the parts of a partition's sentence.
+pub const SEPARATOR: &str = "; ";
+
+impl ReasonCode {
+    /// On the wire, in JSON and in metrics.
+    pub const fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    pub const fn severity(self) -> Severity {
+        self.row().1
+    }
+
+    pub const fn text(self) -> &'static str {
+        self.row().2
+    }
+
+    /// `None`: a newer node has told a code that this program does not know.
+    pub fn from_name(name: &str) -> Option<ReasonCode> {
+        ReasonCode::ALL.iter().copied().find(|code| code.name() == name)
+    }
+
+    /// The source no longer has the history that was copied. That does not pass: once such a log has outgrown
+    /// the copy it looks like the right one in every other way, so no timer tries again (rules.md#source-epochs).
+    pub fn waits_for_operator(self) -> bool {
+        use ReasonCode::*;
+        matches!(self, SourceShorter | SourceCut | SourceDiffers | SourceDeleted | SourceReplaced)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reason {
+    pub code: ReasonCode,
+    /// `None`: the reason is of the whole mirror. Only a client that may describe the topic is told of its reasons.
+    pub topic: Option<Arc<str>>,
+    pub detail: String,
+    /// A command line that mends the difference. The command fills in [`BOOTSTRAP`] and [`CLUSTER_FLAGS`].
+    pub command: Option<String>,
+}
+
+/// In a mending command: the addresses of this cluster, for Kafka's tools.
+pub const BOOTSTRAP: &str = "$BOOTSTRAP";
+/// In a mending command: the flags with which `kagami` reaches this cluster.
+pub const CLUSTER_FLAGS: &str = "$CLUSTER_FLAGS";
+
+impl Reason {
+    pub fn new(code: ReasonCode, detail: impl Into<String>) -> Reason {
+        Reason { code, topic: None, detail: detail.into(), command: None }
+    }
+
+    pub fn of_topic(self, topic: impl Into<Arc<str>>) -> Reason {
+        Reason { topic: Some(topic.into()), ..self }
+    }
+
+    pub fn mended_by(self, command: impl Into<String>) -> Reason {
+        Reason { command: Some(command.into()), ..self }
+    }
+}
+
+/// Without the topic.
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.code.text())?;
+        if self.detail.is_empty() { Ok(()) } else { write!(f, ": {}", self.detail) }
+    }
+}
