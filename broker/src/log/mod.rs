@@ -44,6 +44,7 @@ mod recent_batches;
 mod recompress;
 mod record_walk;
 mod recovery;
+pub mod refill;
 mod reopened;
 mod replaced_files;
 mod retention;

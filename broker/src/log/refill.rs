@@ -1,0 +1,1 @@
+//! Copies a missing range into a log again.

@@ -1,0 +1,1 @@
+//! No number is handed out twice, and no cut goes beyond its consent.

@@ -1,0 +1,1 @@
+//! The verdict on what would differ if production moved to the copy.

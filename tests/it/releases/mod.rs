@@ -1,0 +1,1 @@
+//! What a release stored or promised still holds.

@@ -1,0 +1,1 @@
+//! A replica or a copy gets back the records that it lacks.

@@ -1,0 +1,1 @@
+//! A copy behaves as its source does.
