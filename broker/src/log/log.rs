@@ -115,6 +115,12 @@ impl Log {
         report.hole.filter(|hole| hole.0 < self.log_end && !is_deleted)
     }
 
+    /// The lowest offsets at or above the log start that this log has lost, or cannot read.
+    pub fn first_missing_range(&self) -> Option<std::ops::Range<Offset>> {
+        let start = self.hole()?.max(self.log_start_offset());
+        Some(start..self.recovery.as_ref()?.holes_end.unwrap_or(self.log_end_offset()))
+    }
+
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(Segment::size_bytes).sum()
     }
