@@ -24,7 +24,9 @@ pub mod oracle;
 pub mod profile;
 pub mod queue;
 pub mod quorum;
-pub use kagami_tests::random;
+// A type of this crate, so that it can implement the controller's trait.
+#[path = "../../../src/random.rs"]
+pub mod random;
 pub mod replica;
 pub mod requests;
 mod restored;
