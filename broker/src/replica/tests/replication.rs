@@ -216,7 +216,11 @@ async fn counterexample_30_a_replica_cuts_where_its_records_differ_and_not_at_th
         leader_recovery_state: Some(LeaderRecoveryState::Recovering),
         ..PartitionChange::default()
     };
-    cluster.commit(vec![Cluster::change(0, unclean)]);
+    // 1 hears last. While 2 still led, 1 would follow it, and drop the five records as after any clean election.
+    cluster.commit_silently(vec![Cluster::change(0, unclean)]);
+    for broker in [2, 3, 1] {
+        cluster.catch_up(broker);
+    }
     let leader = cluster.partition(3, 0);
     cluster.commit(vec![cluster.cut(common::metadata::record::CutKind::Loss, 3, 17, 3)]);
     assert_eq!(leader.status().log_end_offset, Offset(17));
