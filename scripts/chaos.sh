@@ -13,14 +13,20 @@
 #
 # With --dance, the command moves production between two such clusters under faults, for 200 rounds unless --rounds says
 # otherwise (docs/development/dance.md).
+#
+# KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,15s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,17s/^# \{0,1\}//p' "$0"; exit ;; esac
+[ -z "${KAGAMI_BIN:-}" ] || KAGAMI_BIN=$(realpath "$KAGAMI_BIN")
 cd "$here/.."
-cargo build --release --locked --quiet
-cargo build --release --locked --quiet -p kagami-tests --bin chaos
-case " $* " in *" --dance "*) exec target/release/chaos "$@" ;; esac
+if [ -z "${KAGAMI_BIN:-}" ]; then
+  cargo build --release --locked --quiet
+  cargo build --release --locked --quiet -p kagami-tests --bin chaos
+fi
+chaos=${KAGAMI_BIN:-target/release}/chaos
+case " $* " in *" --dance "*) exec "$chaos" "$@" ;; esac
 history=$(mktemp)
 trap 'rm -f "$history"' EXIT
-target/release/chaos --history "$history" "$@"
+"$chaos" --history "$history" "$@"
 python3 scripts/suites/history_check.py "$history"

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# setup.sh: installs what the interop runs need beside the build itself: clients, their tools, and headers.
+# setup.sh: installs what CI needs beside the build itself: clients, their tools, and headers.
 # Kafka's jars, npm and PyPI packages are fetched by the scripts that use them.
 set -euo pipefail
 missing=() bare=()
 command -v kcat >/dev/null 2>&1 || missing+=(kcat)
+command -v shellcheck >/dev/null 2>&1 || missing+=(shellcheck)
 command -v curl >/dev/null 2>&1 || missing+=(curl)
 command -v openssl >/dev/null 2>&1 || missing+=(openssl)
 [ -f /usr/include/librdkafka/rdkafka.h ] || missing+=(librdkafka-dev)
