@@ -56,6 +56,7 @@ mod storage;
 mod target;
 mod terminal;
 mod topic;
+mod verdict;
 mod verify;
 mod words;
 

@@ -17,6 +17,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "source-lost",
     "failback",
     "partition-failed",
+    "not-ready",
     "drill",
     "certificate-expired",
     "node-down",

@@ -10,7 +10,6 @@ mod expression;
 pub mod ids;
 pub mod metadata;
 pub mod mirror;
-pub mod mirror_reason;
 pub mod mirror_state;
 pub mod mirror_summary;
 pub mod names;

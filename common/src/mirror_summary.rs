@@ -46,6 +46,7 @@ fn empty_group(first: &PartitionDetail, takes_other_reasons: bool) -> PartitionG
     let mut like = first.clone();
     if takes_other_reasons {
         like.reason = Some(OTHER_REASONS.into());
+        like.reason_codes = None;
     }
     PartitionGroup {
         count: 0,

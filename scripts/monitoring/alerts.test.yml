@@ -30,6 +30,36 @@ tests:
         alertname: KagamiSourceSilent
         exp_alerts: []
 
+  - name: KagamiCopyNotReady fires if one broker has a reason
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 0x10
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="b"}
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KagamiCopyNotReady
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: Mirror dr at berlin is not ready to take over.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiCopyNotReady is quiet in a pause
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_ready{cluster="berlin",mirror="dr",instance="a"}
+        values: 0x10
+      - series: kagami_mirror_paused{cluster="berlin",mirror="dr",instance="c"}
+        values: 1x10
+      - series: kagami_quorum_has_leader{cluster="berlin",instance="c"}
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KagamiCopyNotReady
+        exp_alerts: []
+
   - name: KagamiCopyBehind fires
     interval: 10s
     input_series:

@@ -31,6 +31,21 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: source-lost
 
+      # The verdict of `kagami status`. A pause and a drill have alerts of their own.
+      - alert: KagamiCopyNotReady
+        expr: >-
+          min by (cluster, mirror) (kagami_mirror_ready) == 0
+          unless on (cluster, mirror)
+          ((kagami_mirror_paused == 1 or kagami_mirror_drill_active == 1)
+          and on (cluster, instance) kagami_quorum_has_leader == 1)
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} at {{ $labels.cluster }} is not ready to take over.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
       # A controller that knows no leader may have old metadata.
       - alert: KagamiPartitionWithoutLeader
         expr: max by (cluster) (kagami_cluster_partitions_without_leader and kagami_quorum_has_leader == 1) > 0

@@ -27,7 +27,6 @@ mod stopping;
 mod tests;
 
 use common::ids::*;
-use common::mirror_reason::COORDINATOR;
 use common::mirror_state::MirrorState;
 
 use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
@@ -461,11 +460,12 @@ impl MirrorPartition {
 }
 
 fn describe(error: &StoreError) -> String {
+    let words = FailureKind::Coordinator.text();
     match error {
-        StoreError::Unavailable(why) => format!("{COORDINATOR}{why}"),
-        StoreError::FencedLeaderEpoch => format!("{COORDINATOR}a later leader has written"),
-        StoreError::FencedStateEpoch => format!("{COORDINATOR}the record has changed"),
-        StoreError::FencedAssociation => format!("{COORDINATOR}a newer association is recorded"),
-        StoreError::Unreadable(why) => format!("{COORDINATOR}the record cannot be read: {why}"),
+        StoreError::Unavailable(why) => format!("{words}: {why}"),
+        StoreError::FencedLeaderEpoch => format!("{words}: a later leader has written"),
+        StoreError::FencedStateEpoch => format!("{words}: the record has changed"),
+        StoreError::FencedAssociation => format!("{words}: a newer association is recorded"),
+        StoreError::Unreadable(why) => format!("{words}: the record cannot be read: {why}"),
     }
 }

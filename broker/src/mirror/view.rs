@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
-use common::mirror_reason::{PAUSED, SEPARATOR, tells_of_coordinator};
+use common::mirror::reason::{ReasonCode, SEPARATOR, codes_in};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, utc};
 use parking_lot::RwLock;
@@ -61,7 +61,7 @@ impl ViewEntry {
         let ago = |at_ms: i64| (now.steady_ms - at_ms).max(0);
         let copies = self.report.state == MirrorState::Mirroring && !self.paused;
         let reasons = [
-            self.paused.then(|| PAUSED.to_owned()),
+            self.paused.then(|| ReasonCode::Paused.text().to_owned()),
             copies.then(|| hindrance(&reading, now)).flatten(),
             Some(self.report.reason.clone()).filter(|reason| !reason.is_empty()),
         ];
@@ -161,7 +161,10 @@ impl MirrorView {
         let mut waiting: HashMap<_, Vec<_>> = HashMap::new();
         for entry in self.partitions.read().values() {
             let copies = entry.report.state == MirrorState::Mirroring && !entry.paused;
-            if copies && tells_of_coordinator(&entry.report.reason) {
+            if copies
+                && !entry.report.reason.is_empty()
+                && codes_in(&entry.report.reason).contains(&ReasonCode::Coordinator)
+            {
                 waiting.entry(entry.mirror.clone()).or_default().push(entry.lag.clone());
             }
         }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use common::metadata::MetadataImage;
 use common::process::telemetry::Page;
 
+use crate::api::mirror::describe_mirrors::is_ready;
 use crate::mirror::Mirroring;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::view::{MirrorLag, MirrorView, Now, Seen};
@@ -45,6 +46,11 @@ fn seconds(ms: i64) -> f64 {
 
 pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &MetadataImage) {
     let manager = &mirroring.manager;
+    let help = "1 if this broker knows no reason against a move of production to this copy, else 0";
+    let mut samples = page.gauge("mirror_ready", help);
+    for mirror in image.mirrors.keys() {
+        samples.add(&[("mirror", &**mirror)], f64::from(is_ready(mirroring, image, mirror)));
+    }
     gauges(page, manager.view(), manager.now());
     counters(page, manager.metrics(), image);
     page.counter(

@@ -68,6 +68,7 @@ fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
             "source_silent": row.source_silent, "source_answered_ms_ago": row.source_answered_ms_ago,
             "complete_ms_ago": row.complete_ms_ago, "since": row.since_ms.map(rfc3339), "attempt": row.attempt,
             "next_retry": row.next_retry_ms.map(rfc3339),
+            "reason_codes": row.reason_codes.iter().map(|code| code.name()).collect::<Value>(),
         });
         if index == 0 {
             value["warning"] = json!(row.warning);

@@ -5,9 +5,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use common::client::QUICK;
-use common::mirror_reason::tells_of_pause;
+use common::mirror::reason::{ReasonCode, codes_of};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
 use futures::future::join_all;
@@ -21,9 +22,14 @@ use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
 use super::group_offsets::printable;
+use super::settling::Settling;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::topic::brokers;
+use crate::verdict::Verdict;
+
+/// After an election or a change of the mirror, the brokers need a moment until they know all.
+const VERDICT_SETTLES_WITHIN: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Debug, Default)]
 pub struct DescribedPartition {
@@ -36,6 +42,7 @@ pub struct DescribedPartition {
     pub lag: i64,
     pub state: String,
     pub reason: Option<String>,
+    pub reason_codes: Vec<ReasonCode>,
     pub writable: bool,
     pub failover_accepted: bool,
     /// When the state began, by the leader's clock.
@@ -65,7 +72,7 @@ impl DescribedPartition {
 
     /// Its leader has heard of a pause.
     pub fn shows_pause(&self) -> bool {
-        self.reason.as_deref().is_some_and(tells_of_pause)
+        self.reason_codes.contains(&ReasonCode::Paused)
     }
 }
 
@@ -74,7 +81,7 @@ pub async fn describe_all(
     session: &mut Session,
     mirror: Option<&str>,
 ) -> Result<Vec<DescribedPartition>, Failure> {
-    gather_answers(session, mirror, NO_CUTS).await?.all_partitions()
+    gather_answers(session, request(mirror)).await?.all_partitions()
 }
 
 /// One mirror at one moment.
@@ -84,6 +91,8 @@ pub struct MirrorLook {
     pub partitions: Vec<DescribedPartition>,
     /// When the command asked, by its own clock. The ages of the partitions count from then.
     pub at_ms: i64,
+    /// Only `look_with_verdict` asks for it.
+    pub verdict: Verdict,
 }
 
 impl MirrorLook {
@@ -98,7 +107,32 @@ impl MirrorLook {
 
 /// `cuts` is a constant of `cut_detail`.
 pub async fn look_at(session: &mut Session, mirror: &str, cuts: i8) -> Result<MirrorLook, Failure> {
-    match look_at_visible(session, mirror, cuts).await? {
+    whole(look_at_visible(session, mirror, cuts).await?)
+}
+
+pub async fn look_with_verdict(session: &mut Session, mirror: &str, cuts: i8) -> Result<MirrorLook, Failure> {
+    let request =
+        DescribeMirrorsRequest { include_cuts: cuts, include_readiness: true, ..request(Some(mirror)) };
+    whole(look(session, mirror, request).await?)
+}
+
+/// Asks again for a while, until `is_good` holds.
+pub async fn settled_verdict(
+    session: &mut Session,
+    mirror: &str,
+    is_good: impl Fn(&Verdict) -> bool,
+) -> Result<Verdict, Failure> {
+    let settling = Settling::begin(session, VERDICT_SETTLES_WITHIN);
+    loop {
+        let verdict = Box::pin(look_with_verdict(session, mirror, NO_CUTS)).await?.verdict;
+        if is_good(&verdict) || !settling.wait().await {
+            return Ok(verdict);
+        }
+    }
+}
+
+fn whole(visible: (MirrorLook, Option<String>)) -> Result<MirrorLook, Failure> {
+    match visible {
         // With hidden topics a failover or a wait would report success for a part of the mirror.
         (_, Some(hidden)) => Err(Failure::refused(hidden)),
         (look, None) => Ok(look),
@@ -111,14 +145,24 @@ pub async fn look_at_visible(
     mirror: &str,
     cuts: i8,
 ) -> Result<(MirrorLook, Option<String>), Failure> {
+    look(session, mirror, DescribeMirrorsRequest { include_cuts: cuts, ..request(Some(mirror)) }).await
+}
+
+async fn look(
+    session: &mut Session,
+    mirror: &str,
+    request: DescribeMirrorsRequest,
+) -> Result<(MirrorLook, Option<String>), Failure> {
     let at_ms = SystemClock::new().now_ms();
-    let mut gathered = Box::pin(gather_answers(session, Some(mirror), cuts)).await?;
+    let mut gathered = Box::pin(gather_answers(session, request)).await?;
     let head = gathered.head.take().ok_or_else(|| Failure::not_told(&format!("mirror {mirror}")));
     // Only one broker tells of the group offsets.
     let group_offsets = gathered.reports.group_offsets.remove(mirror);
     let head = head.map(|head| DescribedMirror { group_offsets, ..head });
     let hidden = gathered.hidden.pop_first().map(|(_, why)| why);
-    Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms }, hidden))
+    let mut verdict = std::mem::take(&mut gathered.verdict);
+    verdict.address_commands(&session.site().flags(), &session.site().bootstrap());
+    Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms, verdict }, hidden))
 }
 
 /// What the coordinators have told of their sync jobs, by mirror.
@@ -140,7 +184,7 @@ pub async fn describe_with_reports(
     session: &mut Session,
     mirror: Option<&str>,
 ) -> Result<(Vec<DescribedPartition>, Reports), Failure> {
-    let mut gathered = gather_answers(session, mirror, NO_CUTS).await?;
+    let mut gathered = gather_answers(session, request(mirror)).await?;
     gathered.hidden.values().for_each(|why| eprintln!("warning: {why}"));
     for (mirror, why) in &gathered.reports.listing_errors {
         eprintln!("warning: the patterns of mirror {mirror} find no new topic: {why}");
@@ -149,17 +193,12 @@ pub async fn describe_with_reports(
     Ok((gathered.partitions()?, reports))
 }
 
-async fn gather_answers(
-    session: &mut Session,
-    mirror: Option<&str>,
-    include_cuts: i8,
-) -> Result<Gathered, Failure> {
-    let request = DescribeMirrorsRequest {
-        mirror_names: mirror.map(|name| vec![StrBytes::from_string(name.to_owned())]),
-        include_led_elsewhere: true,
-        include_cuts,
-        ..Default::default()
-    };
+fn request(mirror: Option<&str>) -> DescribeMirrorsRequest {
+    let mirror_names = mirror.map(|name| vec![StrBytes::from_string(name.to_owned())]);
+    DescribeMirrorsRequest { mirror_names, include_led_elsewhere: true, ..Default::default() }
+}
+
+async fn gather_answers(session: &mut Session, request: DescribeMirrorsRequest) -> Result<Gathered, Failure> {
     let mut gathered = Gathered::default();
     if session.are_controllers() {
         gathered.take(Answerer::Controller, false, session.call(request).await?);
@@ -184,7 +223,9 @@ async fn gather_answers(
     if answered.is_empty() {
         return Err(Failure::refused(format!("no broker answered: {}", failures.join("; "))));
     }
-    Ok(Gathered::of(answered))
+    let mut gathered = Gathered::of(answered);
+    failures.into_iter().for_each(|why| gathered.verdict.add_unknown(why));
+    Ok(gathered)
 }
 
 #[derive(Clone, Copy)]
@@ -224,6 +265,7 @@ struct Gathered {
     known: BTreeSet<String>,
     head: Option<DescribedMirror>,
     refusal: Option<Failure>,
+    verdict: Verdict,
 }
 
 impl Gathered {
@@ -251,6 +293,7 @@ impl Gathered {
                 continue;
             }
             self.known.insert(name.clone());
+            self.verdict.add(mirror.readiness.take());
             let topics = std::mem::take(&mut mirror.topics);
             self.head.get_or_insert_with(|| mirror.clone());
             if let count @ 1.. = mirror.hidden_topics {
@@ -325,6 +368,7 @@ fn described(
     detail: PartitionDetail,
     worth: Worth,
 ) -> DescribedPartition {
+    let reason_codes = codes_of(&detail);
     let reason = match detail.leader_id.0 {
         leader if worth == Worth::Elsewhere && leader >= 0 => {
             Some(format!("broker {leader} leads it and did not answer"))
@@ -341,6 +385,7 @@ fn described(
         lag: detail.lag,
         state: detail.state.to_string(),
         reason,
+        reason_codes,
         writable: detail.writable,
         failover_accepted: detail.failover_accepted,
         since_ms: not_negative(detail.since_ms),

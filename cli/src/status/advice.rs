@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
+use common::mirror::reason::ReasonCode;
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
+use crate::verdict::code;
 use crate::words::{clock, count, duration_ms, number, quoted, some_of};
 
 /// So many groups of partitions are shown with their reasons.
@@ -40,6 +42,7 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::ListingFails => format!("CANNOT LIST the topics of {source}"),
         Condition::PatternsStopped => format!("NEW TOPICS of {source} are not copied"),
         Condition::TopicsSkipped => format!("SKIPPED: a pattern fits topics of {source} that are not copied"),
+        Condition::NotReady => format!("NOT READY to take over from {source}"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::FailedOver => format!("Failed over: nothing is copied from {source}"),
@@ -54,7 +57,10 @@ pub fn figure(mirror: &MirrorStatus) -> Option<String> {
             Some(format!("for {}", duration_ms(mirror.at_ms - mirror.silent_since_ms()?)))
         }
         Condition::FirstCopy => Some(format!("{} to go", count(mirror.missing_records()?, "record"))),
-        Condition::NotCopied | Condition::PatternsStopped | Condition::TopicsSkipped => None,
+        Condition::NotReady
+        | Condition::NotCopied
+        | Condition::PatternsStopped
+        | Condition::TopicsSkipped => None,
         _ => Some(format!("{} behind", duration_ms(mirror.behind_ms()?))),
     }
 }
@@ -82,7 +88,16 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
     lines.extend(mirror.stopped_patterns().map(|_| PATTERNS_STOPPED.to_owned()));
     lines.extend(mirror.listing_error.as_ref().map(|why| format!("The patterns find no new topic: {why}.")));
     lines.extend(skipped_topics(mirror));
-    lines.extend(completeness(mirror));
+    let differences = mirror.differences();
+    lines.extend(differences.rows().into_iter().map(|(label, text)| format!("{label}: {text}")));
+    // The time is that of the log ends, and must not pass for the verdict.
+    let lacks_records =
+        [ReasonCode::LogDamaged, ReasonCode::StartsAboveSource, ReasonCode::ShorterRetention].map(Some);
+    if mirror.condition() != Condition::NotReady
+        && !differences.reasons().iter().any(|reason| lacks_records.contains(&code(reason)))
+    {
+        lines.extend(completeness(mirror));
+    }
     if mirror.condition() == Condition::SourceSilent {
         lines.push(format!("What {source} took later is not known. Clients may still reach {source}."));
     }
@@ -230,9 +245,20 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
         }
     }
     let is_explained = !next.is_empty()
-        || matches!(mirror.condition(), Condition::PatternsStopped | Condition::TopicsSkipped);
-    if mirror.condition().tone().needs_person() && (!is_explained || !mirror.remarkable().is_empty()) {
+        || matches!(
+            mirror.condition(),
+            Condition::PatternsStopped
+                | Condition::TopicsSkipped
+                | Condition::NotReady
+                | Condition::FailedOver
+        );
+    if mirror.tone().needs_person() && (!is_explained || !mirror.remarkable().is_empty()) {
         next.push(verb("describe", "", "each partition with its reason"));
+    }
+    if mirror.differences().fails()
+        && matches!(mirror.condition(), Condition::NotReady | Condition::FailedOver)
+    {
+        next.push(Next::runbook("not-ready"));
     }
     if mirror.count(Kind::Failed) > 0 {
         next.push(Next::runbook("partition-failed"));

@@ -65,6 +65,9 @@ pub struct Node {
     pub disks: Vec<Disk>,
     /// The partitions that the broker's coordinators cannot load. `None`: not known.
     pub failing_coordinator_partitions: Option<Vec<String>>,
+    /// Of the topics that belong to no mirror.
+    pub log_damage: Vec<String>,
+    pub is_fenced: bool,
 }
 
 impl Node {
@@ -77,6 +80,8 @@ impl Node {
             program: Program::default(),
             disks: Vec::new(),
             failing_coordinator_partitions: None,
+            log_damage: Vec::new(),
+            is_fenced: false,
         }
     }
 
@@ -96,6 +101,11 @@ impl Node {
                 some_of(failing)
             );
             found.push(Finding::new(Tone::Bad, text).then(Next::runbook("disk-full")));
+        }
+        for damage in &self.log_damage {
+            found.push(
+                Finding::new(Tone::Bad, format!("DAMAGE in {damage}.")).then(Next::runbook("not-ready")),
+            );
         }
         for disk in &self.disks {
             let path = &disk.path;

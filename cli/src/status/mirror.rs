@@ -1,16 +1,16 @@
 //! PURE: one mirror, put together from the summaries of all brokers that answered.
 
 use common::config::mirror::COPIES_NO_GROUPS;
-use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED, tells_of_coordinator, tells_of_wrong_cluster};
+use common::mirror::readiness::{BEHIND_MS, of_partition};
+use common::mirror::reason::{ReasonCode, codes_in, codes_of};
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{self, NAMED};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 
 use super::model::{Names, Tone};
 use crate::mirror::gather::{listing_error, not_negative};
+use crate::verdict::{Verdict, code};
 
-/// The alert rules have the same limit.
-const BEHIND_MS: i64 = 60_000;
 const UNRECORDED: &str = "the leader has not recorded the failover yet";
 
 /// What one broker told of a mirror.
@@ -58,21 +58,16 @@ impl Kind {
 
     fn of(group: &PartitionGroup, mirror: &DescribedMirror) -> Kind {
         let like = &group.like;
-        let is = |state: MirrorState| *like.state == *state.name();
-        let is_new = is(MirrorState::Preparing) || like.partition_index < 0;
-        match () {
-            () if like.writable => Kind::Writable,
-            // A leader that cannot record STOPPING still shows the state before.
-            () if like.failover_accepted => Kind::Stopping,
-            () if is(MirrorState::Failed) => Kind::Failed,
-            () if is(MirrorState::Stopping) || is(MirrorState::Stopped) => Kind::Stopping,
-            () if is_new => Kind::Preparing,
-            () if !is(MirrorState::Mirroring) || like.leader_id.0 < 0 => Kind::Unknown,
-            () if mirror.pause.is_some() => Kind::Paused,
-            () if like.source_silent => Kind::Silent,
-            () if like.lag < 0 => Kind::Unknown,
-            () if like.complete_ms_ago < 0 => Kind::FirstCopy,
-            () => Kind::Copying,
+        match of_partition(like, mirror.pause.is_some()) {
+            None if like.writable => Kind::Writable,
+            None | Some(ReasonCode::Behind) => Kind::Copying,
+            Some(ReasonCode::FailingOver) => Kind::Stopping,
+            Some(_) if *like.state == *MirrorState::Failed.name() => Kind::Failed,
+            Some(ReasonCode::Preparing) => Kind::Preparing,
+            Some(ReasonCode::Paused) => Kind::Paused,
+            Some(ReasonCode::SourceSilent) => Kind::Silent,
+            Some(ReasonCode::CatchingUp) => Kind::FirstCopy,
+            Some(_) => Kind::Unknown,
         }
     }
 }
@@ -84,6 +79,7 @@ pub struct Group {
     pub count: i64,
     pub names: Vec<String>,
     pub reason: Option<String>,
+    pub codes: Vec<ReasonCode>,
     pub since_ms: Option<i64>,
     pub attempt: i32,
     pub next_retry_ms: Option<i64>,
@@ -113,6 +109,7 @@ impl Group {
             count: group.count.into(),
             names: group.names.iter().map(|name| name.to_string()).collect(),
             reason,
+            codes: codes_of(like),
             since_ms: not_negative(like.since_ms).filter(|_| !is_unrecorded),
             attempt: like.attempt,
             next_retry_ms: not_negative(like.next_retry_ms),
@@ -124,13 +121,13 @@ impl Group {
         }
     }
 
-    fn fails_with(&self, words: &str) -> bool {
-        self.kind == Kind::Failed && self.reason.as_deref().is_some_and(|reason| reason.contains(words))
+    fn is_deleted(&self) -> bool {
+        self.is_replaced() || (self.kind == Kind::Failed && self.codes.contains(&ReasonCode::SourceDeleted))
     }
 
     /// The source has a new topic with the name of these partitions, and nothing copies that topic.
     pub fn is_replaced(&self) -> bool {
-        self.fails_with(MADE_ANEW)
+        self.kind == Kind::Failed && self.codes.contains(&ReasonCode::SourceReplaced)
     }
 }
 
@@ -149,6 +146,7 @@ pub enum Condition {
     ListingFails,
     PatternsStopped,
     TopicsSkipped,
+    NotReady,
     FirstCopy,
     Copying,
     FailedOver,
@@ -158,10 +156,6 @@ pub enum Condition {
 impl Condition {
     pub fn name(self) -> &'static str {
         self.row().0
-    }
-
-    pub fn tone(self) -> Tone {
-        self.row().1
     }
 
     fn row(self) -> (&'static str, Tone) {
@@ -178,6 +172,7 @@ impl Condition {
             Condition::ListingFails => ("listing_fails", Tone::Warning),
             Condition::PatternsStopped => ("patterns_stopped", Tone::Warning),
             Condition::TopicsSkipped => ("topics_skipped", Tone::Warning),
+            Condition::NotReady => ("not_ready", Tone::Bad),
             Condition::FirstCopy => ("first_copy", Tone::Note),
             Condition::Copying => ("copying", Tone::Good),
             Condition::FailedOver => ("failed_over", Tone::Note),
@@ -199,6 +194,7 @@ pub struct MirrorStatus {
     pub deaf_brokers: Vec<(i32, Option<String>)>,
     /// Why the patterns find no new topic.
     pub listing_error: Option<String>,
+    pub verdict: Verdict,
 }
 
 impl MirrorStatus {
@@ -229,7 +225,10 @@ impl MirrorStatus {
             }
             groups.extend(own);
         }
+        let mut verdict = Verdict::default();
+        all.iter().for_each(|told| verdict.add(told.mirror.readiness.clone()));
         if let count @ 1.. = total - groups.iter().map(|group| group.count).sum::<i64>() {
+            verdict.add_unknown("a leader changes at this moment".to_owned());
             let reason = Some("the leader changes at this moment".to_owned());
             groups.push(Group { count, reason, ..Group::of(&PartitionGroup::default(), first) });
         }
@@ -244,10 +243,10 @@ impl MirrorStatus {
         };
         let name = described.mirror_name.to_string();
         let errors = all.iter().filter_map(|told| told.mirror.source_error.as_deref());
-        let mut reasons = errors.chain(groups.iter().filter_map(|group| group.reason.as_deref()));
-        let source = if reasons.any(tells_of_wrong_cluster) { None } else { source };
+        let mut codes = errors.flat_map(codes_in).chain(groups.iter().flat_map(|group| group.codes.clone()));
+        let source = if codes.any(ReasonCode::is_wrong_cluster) { None } else { source };
         let listing_error = all.iter().find_map(|told| listing_error(&told.mirror));
-        Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers, listing_error })
+        Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers, listing_error, verdict })
     }
 
     pub fn source_name(&self) -> &str {
@@ -268,7 +267,7 @@ impl MirrorStatus {
 
     /// The source has deleted the topics of these partitions, and no operator has decided on them yet.
     pub fn deleted(&self) -> impl Iterator<Item = &Group> {
-        self.groups.iter().filter(|group| group.fails_with(SOURCE_DELETED))
+        self.groups.iter().filter(|group| group.is_deleted())
     }
 
     /// A value of each read-only group. `None` if one value is not known, or if no such group exists.
@@ -324,6 +323,23 @@ impl MirrorStatus {
         if self.described.patterns_active { &self.described.skipped_topics } else { &[] }
     }
 
+    /// Older brokers give no verdict, so the condition counts too.
+    pub fn tone(&self) -> Tone {
+        self.condition().row().1.max(if self.verdict.fails() { Tone::Warning } else { Tone::Good })
+    }
+
+    /// The reasons of the verdict that neither the headline nor the lines of the partitions tell.
+    pub fn differences(&self) -> Verdict {
+        use ReasonCode::*;
+        self.verdict.clone().only(|reason| match code(reason) {
+            Some(Paused | Drill | SourceSilent | Preparing | FailingOver | CatchingUp | Behind) => false,
+            Some(ListingFails | PatternsStopped | TopicSkipped) => false,
+            Some(NotKnown) => self.count(Kind::Unknown) == 0,
+            Some(code) => !self.of_kind(Kind::Failed).any(|group| group.codes.contains(&code)),
+            None => true,
+        })
+    }
+
     pub fn condition(&self) -> Condition {
         let has = |kind| self.count(kind) > 0;
         let is_behind = self.read_only().any(|group| group.behind_ms > Some(BEHIND_MS));
@@ -331,7 +347,7 @@ impl MirrorStatus {
             (has(Kind::Silent), Condition::SourceSilent),
             (self.described.drill.is_some(), Condition::Drill),
             (self.described.pause.is_some(), Condition::Paused),
-            (self.of_kind(Kind::Failed).any(|group| !group.fails_with(SOURCE_DELETED)), Condition::Failed),
+            (self.of_kind(Kind::Failed).any(|group| !group.is_deleted()), Condition::Failed),
             (has(Kind::Failed), Condition::NotCopied),
             (has(Kind::Unknown) || self.described.hidden_topics > 0, Condition::Unknown),
             (has(Kind::Stopping), Condition::FailingOver),
@@ -340,6 +356,10 @@ impl MirrorStatus {
             (self.listing_error.is_some(), Condition::ListingFails),
             (self.stopped_patterns().is_some(), Condition::PatternsStopped),
             (!self.skipped_topics().is_empty(), Condition::TopicsSkipped),
+            (
+                (self.hears_source() || self.groups.is_empty()) && self.differences().fails(),
+                Condition::NotReady,
+            ),
             (has(Kind::FirstCopy), Condition::FirstCopy),
             (has(Kind::Copying), Condition::Copying),
             (has(Kind::Writable), Condition::FailedOver),
@@ -352,7 +372,7 @@ impl MirrorStatus {
         let is_told = |group: &Group| match group.kind {
             Kind::Paused => true,
             // A failover needs `__mirror_state`, so that trouble is never left out.
-            Kind::Silent if group.reason.as_deref().is_some_and(tells_of_coordinator) => false,
+            Kind::Silent if group.codes.contains(&ReasonCode::Coordinator) => false,
             Kind::Silent => {
                 !self.hears_source() && self.deaf_brokers.iter().any(|(_, error)| error.is_some())
             }

@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::site::Site;
 use crate::target::ServerTarget;
 use crate::terminal::Progress;
-use crate::{interrupt, output, words};
+use crate::{interrupt, output, verdict, words};
 use mirror::Kind;
 use model::Status;
 use observe::Observer;
@@ -128,7 +128,11 @@ fn not_copying(status: &Status, name: &str) -> Option<String> {
 
 fn first_trouble(status: &Status) -> String {
     let finding = status.findings.iter().find(|finding| finding.tone.needs_person());
-    let mirror = status.mirrors.iter().find(|mirror| mirror.condition().tone().needs_person());
-    let of_mirror = mirror.map(|mirror| format!("mirror {}: {}", mirror.name, advice::headline(mirror)));
+    let mirror = status.mirrors.iter().find(|mirror| mirror.tone().needs_person());
+    let of_mirror = mirror.map(|mirror| {
+        let reason = mirror.differences().reasons().into_iter().find(|reason| reason.fails);
+        let reason = reason.map(|reason| format!(". {}", verdict::sentence(&reason))).unwrap_or_default();
+        format!("mirror {}: {}{reason}", mirror.name, advice::headline(mirror))
+    });
     finding.map(|finding| finding.text.clone()).or(of_mirror).unwrap_or_default()
 }

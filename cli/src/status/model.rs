@@ -99,7 +99,7 @@ impl Status {
     }
 
     pub fn is_healthy(&self) -> bool {
-        let mut tones = self.mirrors.iter().map(|mirror| mirror.condition().tone()).chain([self.tone()]);
+        let mut tones = self.mirrors.iter().map(|mirror| mirror.tone()).chain([self.tone()]);
         !tones.any(Tone::needs_person)
     }
 

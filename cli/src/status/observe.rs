@@ -78,7 +78,7 @@ impl Observer {
         };
         let brokers = cluster.brokers.iter().map(|broker| {
             let node = Node::new(broker.broker_id.0, Role::Broker, address(&broker.host, broker.port));
-            self.broker(node, broker.is_fenced)
+            self.broker(Node { is_fenced: broker.is_fenced, ..node })
         });
         let (brokers, voters, metadata, fences) = tokio::join!(
             join_all(brokers),
@@ -99,9 +99,18 @@ impl Observer {
         let mirrors = by_mirror.values().filter_map(|told| {
             let source = source_of(&told.first()?.mirror);
             let source = source.map(|site| Names { name: site.name().to_owned(), flags: site.flags() });
-            MirrorStatus::of(told, source, now_ms)
+            let mut mirror = MirrorStatus::of(told, source, now_ms)?;
+            // A fenced broker leads nothing, so the verdict needs no part of it.
+            for node in facts.nodes.iter().filter(|node| node.role == Role::Broker && !node.is_fenced) {
+                if told.iter().all(|told| told.broker != node.id) {
+                    mirror.verdict.add_unknown(format!("broker {} has not told of this mirror", node.id));
+                }
+            }
+            mirror.verdict.address_commands(&names.flags, &self.site.bootstrap());
+            Some(mirror)
         });
-        Status::of(names, now_ms, facts, mirrors.collect(), fences)
+        let mirrors = mirrors.collect();
+        Status::of(names, now_ms, facts, mirrors, fences)
     }
 
     fn remember(&mut self, entry: String, brokers: &[Node]) {
@@ -197,8 +206,8 @@ impl Observer {
         })
     }
 
-    async fn broker(&self, mut node: Node, is_fenced: bool) -> (Node, Vec<Told>) {
-        let told = match is_fenced {
+    async fn broker(&self, mut node: Node) -> (Node, Vec<Told>) {
+        let told = match node.is_fenced {
             true => Err("the controllers have fenced this broker".to_owned()),
             false => self.ask_broker(&mut node).await,
         };
@@ -208,12 +217,17 @@ impl Observer {
 
     async fn ask_broker(&self, node: &mut Node) -> Asked<Vec<Told>> {
         node.program = self.program(&node.address).await?;
-        let request =
-            DescribeMirrorsRequest { include_led_elsewhere: true, summary_only: true, ..Default::default() };
+        let request = DescribeMirrorsRequest {
+            include_led_elsewhere: true,
+            summary_only: true,
+            include_readiness: true,
+            ..Default::default()
+        };
         let answer = self.ask(&node.address, request).await?.unwrap_or_default();
         node.failing_coordinator_partitions = answer
             .failing_coordinator_partitions
             .map(|names| names.iter().map(|name| name.to_string()).collect());
+        node.log_damage = answer.log_damage.iter().map(crate::verdict::sentence).collect();
         let (broker, at_ms) = (node.id, now_ms());
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         node.disks = self.ask(&node.address, request).await.ok().flatten().map(disks).unwrap_or_default();

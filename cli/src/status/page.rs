@@ -89,6 +89,7 @@ fn mirror_value(mirror: &MirrorStatus) -> Value {
     let reasons = mirror.remarkable().into_iter().map(|group| {
         json!({
             "kind": group.kind.words().0, "partitions": group.count, "examples": group.names, "reason": group.reason,
+            "reason_codes": group.codes.iter().map(|code| code.name()).collect::<Value>(),
         })
     });
     json!({
@@ -96,6 +97,7 @@ fn mirror_value(mirror: &MirrorStatus) -> Value {
         "condition": mirror.condition().name(), "partitions": Map::from_iter(counts),
         "behind_ms": mirror.behind_ms(), "complete_at": mirror.complete_ms().map(rfc3339),
         "silent_since": mirror.silent_since_ms().map(rfc3339), "reasons": reasons.collect::<Value>(),
+        "readiness": mirror.verdict.as_value(),
         "paused_since": mirror.described.pause.as_ref().map(|pause| rfc3339(pause.since_ms)),
         "drill_since": mirror.described.drill.as_ref().map(|drill| rfc3339(drill.since_ms)),
     })

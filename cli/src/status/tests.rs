@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use common::config::mirror::COPIES_NO_GROUPS;
-use common::mirror_reason::{MADE_ANEW, SOURCE_DELETED};
+use common::mirror::reason::ReasonCode;
 use common::mirror_summary;
 use protocol::messages::{BrokerId, TopicName};
 use protocol::mirror::alter_fence::{DescribedFence, FenceStage, ListedFence};
@@ -51,7 +51,13 @@ fn told(broker: i32, details: Vec<PartitionDetail>) -> Told {
     let topic_name = TopicName("orders".into());
     let topics = vec![TopicPartitions { topic_name, partitions: partitions.collect(), ..Default::default() }];
     let source_error = Some("timed out".into());
-    let mirror = DescribedMirror { mirror_name: "dr".into(), topics, source_error, ..Default::default() };
+    let mirror = DescribedMirror {
+        mirror_name: "dr".into(),
+        topics,
+        source_error,
+        readiness: Some(Vec::new()),
+        ..Default::default()
+    };
     Told { broker, at_ms: NOW_MS, mirror }
 }
 
@@ -308,7 +314,7 @@ fn what_is_wrong_or_not_known_of_the_cluster_needs_a_person() {
 
 #[test]
 fn case_06_each_command_under_next_has_no_error_of_usage() {
-    let made_anew = failed(format!("{SOURCE_DELETED}: {MADE_ANEW}"));
+    let made_anew = failed(ReasonCode::SourceReplaced.text().to_owned());
     let mut troubled = status(vec![silent(), failed("too short".to_owned()), made_anew], |facts| {
         let node = &mut facts.nodes[0];
         (node.trouble, node.disks[0].free_bytes) = (Some("refused".to_owned()), Some(1));

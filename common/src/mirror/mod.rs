@@ -1,3 +1,4 @@
 //! PURE: the decisions on mirrors that brokers, controllers and the command share.
 
+pub mod readiness;
 pub mod reason;

@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use protocol::mirror::describe_mirrors::PartitionDetail;
+use protocol::mirror::reason::DescribedReason;
+
 /// What a reason means for the verdict on readiness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -130,11 +133,34 @@ impl ReasonCode {
         ReasonCode::ALL.iter().copied().find(|code| code.name() == name)
     }
 
+    /// The mirror's address leads to a wrong cluster. Then the name of that address is not the name of the source.
+    pub fn is_wrong_cluster(self) -> bool {
+        matches!(self, ReasonCode::OtherSourceCluster | ReasonCode::OwnCluster)
+    }
+
     /// The source no longer has the history that was copied. That does not pass: once such a log has outgrown
     /// the copy it looks like the right one in every other way, so no timer tries again (rules.md#source-epochs).
     pub fn waits_for_operator(self) -> bool {
         use ReasonCode::*;
         matches!(self, SourceShorter | SourceCut | SourceDiffers | SourceDeleted | SourceReplaced)
+    }
+}
+
+/// The codes of a sentence that a state record or an older node has without codes. No other function reads our own
+/// sentences. A detail can quote the source, so only the words at the beginning name a failure.
+pub fn codes_in(sentence: &str) -> Vec<ReasonCode> {
+    use ReasonCode::{Coordinator, Paused};
+    let after_pause = sentence.strip_prefix(Paused.text()).map(|rest| rest.trim_start_matches(SEPARATOR));
+    let rest = after_pause.unwrap_or(sentence);
+    let first = ReasonCode::ALL.iter().copied().find(|code| rest.starts_with(code.text()));
+    let waits = rest.split(SEPARATOR).skip(1).any(|part| part.starts_with(Coordinator.text()));
+    [after_pause.map(|_| Paused), first, waits.then_some(Coordinator)].into_iter().flatten().collect()
+}
+
+pub fn codes_of(partition: &PartitionDetail) -> Vec<ReasonCode> {
+    match &partition.reason_codes {
+        Some(names) => names.iter().filter_map(|name| ReasonCode::from_name(name)).collect(),
+        None => partition.reason.as_deref().map(codes_in).unwrap_or_default(),
     }
 }
 
@@ -162,6 +188,17 @@ impl Reason {
         Reason { topic: Some(topic.into()), ..self }
     }
 
+    pub fn described(&self) -> DescribedReason {
+        DescribedReason {
+            code: self.code.name().into(),
+            fails: self.code.severity() != Severity::Warns,
+            topic: self.topic.as_deref().map(|topic| topic.to_owned().into()),
+            text: self.to_string().into(),
+            command: self.command.clone().map(Into::into),
+            more: 0,
+        }
+    }
+
     pub fn mended_by(self, command: impl Into<String>) -> Reason {
         Reason { command: Some(command.into()), ..self }
     }
@@ -172,5 +209,35 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.code.text())?;
         if self.detail.is_empty() { Ok(()) } else { write!(f, ": {}", self.detail) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ReasonCode::*;
+    use super::*;
+
+    #[test]
+    fn the_words_of_older_brokers_are_understood_also_in_a_pause() {
+        for (sentence, codes) in [
+            ("the mirror is paused", &[Paused][..]),
+            ("source is this cluster: a; check bootstrap.servers", &[OwnCluster]),
+            ("the mirror is paused; source is another cluster: a", &[Paused, OtherSourceCluster]),
+            ("corrupt batch: the mirror is paused; source is this cluster", &[CorruptBatch]),
+            ("the line is slow; mirror coordinator: too few replicas", &[Coordinator]),
+            (
+                "source topic was deleted: the source made a new one with the same name; all",
+                &[SourceReplaced],
+            ),
+        ] {
+            assert_eq!(codes_in(sentence), codes, "{sentence}");
+        }
+    }
+
+    #[test]
+    fn the_words_of_no_code_hide_another_code() {
+        for &code in ReasonCode::ALL {
+            assert_eq!((codes_in(code.text()), ReasonCode::from_name(code.name())), (vec![code], Some(code)));
+        }
     }
 }

@@ -4,6 +4,7 @@ use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::reason::DescribedReason;
 use crate::wire::structure;
 
 structure! {
@@ -19,6 +20,8 @@ structure! {
         1 => summary_only: bool,
         /// Which cuts the leaders tell: a constant of `cut_detail`.
         2 => include_cuts: i8,
+        /// The answer has `readiness` and `log_damage`.
+        3 => include_readiness: bool,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -29,6 +32,8 @@ structure! {
         /// The partitions, as `topic-index`, that this broker's coordinators cannot load. Null: not told, because the
         /// node is older or a controller, or because the client lacks DESCRIBE on the cluster.
         0 => failing_coordinator_partitions: Option<Vec<StrBytes>>,
+        /// The replicas of this broker that have lost records, of the topics that belong to no mirror.
+        1 => log_damage: Vec<DescribedReason>,
     }
 
     pub struct DescribedMirror {
@@ -68,6 +73,8 @@ structure! {
         14 => listing_fails: bool,
         /// For `CommandNote::history_seen`, so that a failover needs no further request. -1: not told.
         15 => newest_number: i64 = -1,
+        /// This broker's part of the verdict. Null: not asked for, or the node is older or a controller.
+        16 => readiness: Option<Vec<DescribedReason>>,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.
@@ -136,6 +143,10 @@ structure! {
         /// Partitions, as `topic-index`, that lag so far that rounds do not wait for them.
         not_waited_for: Vec<StrBytes>,
     }
+    tagged {
+        /// Since the newest full round began, or else the first round. -1: no round has begun.
+        0 => without_full_round_ms: i64 = -1,
+    }
 
     pub struct GroupLeftAlone {
         group_id: StrBytes,
@@ -186,5 +197,7 @@ structure! {
         13 => cut: Option<super::cut_detail::CutDetail>,
         /// The controllers have accepted a failover of the topic. `state` may not tell of that failover yet.
         14 => failover_accepted: bool,
+        /// The codes of `reason`. Null: no reason, or the node is older.
+        15 => reason_codes: Option<Vec<StrBytes>>,
     }
 }

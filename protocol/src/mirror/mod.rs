@@ -18,6 +18,7 @@ pub mod list_source_topics;
 pub mod mirror_commands;
 pub mod plan_mirror;
 pub mod read_mirror_states;
+pub mod reason;
 pub mod remove_topics_from_mirror;
 pub mod verify_mirror;
 pub mod write_mirror_states;

@@ -1,1 +1,93 @@
 //! The verdict on what would differ if production moved to the copy.
+
+use anyhow::{Result, ensure};
+use common::mirror::reason::{ReasonCode, Severity};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::http::get;
+use kagami_tests::json_schema;
+use serde_json::Value;
+
+use crate::recovery::{DR, Stage};
+use crate::support::{LIMIT, Side, Wanted, batch, slots, values};
+
+/// Waits until the exit code of `status`, its JSON and the metric agree on the verdict.
+async fn await_verdict(side: &Side, is_ready: bool, has: impl Fn(&[Value]) -> bool) -> Result<()> {
+    eventually("the verdict", LIMIT, || async {
+        let (code, output, _) =
+            side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap(), "-o", "json"]).await?;
+        let status: Value = serde_json::from_str(&output)?;
+        json_schema::check("status", &status);
+        let verdict = &status["mirrors"][0]["readiness"];
+        ensure!(verdict["ready"] == is_ready && (code == 0) == is_ready, "exit code {code}: {status}");
+        ensure!(verdict["reasons"].as_array().is_some_and(|reasons| has(reasons)), "{verdict}");
+        let page = get(&side.cluster.metrics_address(1), "/metrics").await?.body;
+        let sample = format!(r#"kagami_mirror_ready{{mirror="dr"}} {}"#, u8::from(is_ready));
+        ensure!(page.contains(&sample), "no {sample}");
+        Ok(Some(()))
+    })
+    .await
+}
+
+async fn await_ready(side: &Side) -> Result<()> {
+    await_verdict(side, true, |_| true).await
+}
+
+async fn await_failure(side: &Side, code: ReasonCode, words: &str) -> Result<()> {
+    let fits = |reason: &Value| reason["code"] == code.name() && reason.to_string().contains(words);
+    await_verdict(side, false, |reasons| reasons.iter().any(fits)).await
+}
+
+#[tokio::test]
+async fn an_old_source_that_takes_writes_fails_the_verdict_until_it_is_a_copy() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&values("before", 3))).await?;
+    stage.caught_up("orders", 0).await?;
+    stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    await_ready(&stage.berlin).await?;
+    stage.paris.write("orders", 0, batch(&values("stray", 7))).await?;
+    await_failure(&stage.berlin, ReasonCode::SourceTakesWrites, "offsets: 7").await?;
+
+    stage.berlin.write("orders", 0, batch(&values("after", 9))).await?;
+    stage.sites.kagami("mirror failback --cluster paris --from berlin --yes").await?;
+    stage.paris.await_end("orders", 0, 12).await?;
+    await_verdict(&stage.berlin, true, <[Value]>::is_empty).await
+}
+
+#[tokio::test]
+async fn the_end_of_a_chain_is_not_ready_while_the_middle_is_paused() -> Result<()> {
+    let spec = || ClusterSpec::new(1, 1);
+    let _room = slots::take(&[&spec(), &spec(), &spec()]).await?;
+    let (mut paris, mut berlin, mut rome) =
+        (Side::launch(spec())?, Side::launch(spec())?, Side::launch(spec())?);
+    paris.await_start().await?;
+    paris.client.create_topic("orders", 1, 1, &[]).await?;
+    let middle = berlin.bootstrap();
+    for (side, source) in [(&mut berlin, &paris.bootstrap()), (&mut rome, &middle)] {
+        side.await_start().await?;
+        side.create_mirror(DR, source).await?;
+        side.add(DR, "orders").await?;
+        side.await_partitions(DR, "orders", 1, Wanted::State("MIRRORING")).await?;
+    }
+    await_ready(&rome).await?;
+    berlin.kagami(&["mirror", "pause", "--bootstrap-server", &middle]).await?;
+    await_failure(&rome, ReasonCode::SourceNotReady, "paused").await?;
+    berlin.kagami(&["mirror", "resume", "--bootstrap-server", &middle]).await?;
+    await_ready(&rome).await
+}
+
+#[test]
+fn the_reference_has_each_code_with_its_effect() {
+    let page = include_str!("../../../docs/reference/reasons.md");
+    for code in ReasonCode::ALL {
+        let effect = match code.severity() {
+            Severity::Fails => "fails",
+            Severity::Lags => "lags",
+            Severity::Warns => "warns",
+        };
+        let row = format!("| `{}` | {effect} | {} |", code.name(), code.text());
+        assert!(page.contains(&row), "add {row}");
+    }
+    assert_eq!(page.matches("\n| `").count(), ReasonCode::ALL.len());
+}

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use common::client::{Dialer, NodeIdentity};
-use common::mirror_reason::tells_of_coordinator;
+use common::mirror::reason::{ReasonCode, codes_in};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use kagami_tests::client::topic_name;
 use kagami_tests::cluster::ClusterSpec;
@@ -209,8 +209,11 @@ async fn a_leader_that_cannot_write_its_state_blames_the_source_only_while_the_s
     stage.berlin.ignore(other);
     stage.berlin.client.await_isr(MIRROR_STATE_TOPIC, 1, LIMIT).await?;
     stage.sites.set_link(Link::Refused);
-    let write_has_failed =
-        |all: &[Partition]| all.iter().any(|one| one.reason.as_deref().is_some_and(tells_of_coordinator));
+    let write_has_failed = |all: &[Partition]| {
+        all.iter().any(|one| {
+            one.reason.as_deref().is_some_and(|reason| codes_in(reason).contains(&ReasonCode::Coordinator))
+        })
+    };
     stage.berlin.await_described(DR, "the leader cannot store the last answer", write_has_failed).await?;
 
     stage.sites.set_link(Link::Open);

@@ -39,7 +39,18 @@ pub async fn handle(
     };
     let mut response = DescribeMirrorsResponse::default();
     for name in asked {
-        response.mirrors.push(describe(mirroring, &image, &name, request.include_led_elsewhere).await);
+        let recorded =
+            if leaderless(&image, &name) { mirroring.states.recorded_here(&name).await } else { Vec::new() };
+        let recorded = recorded.into_iter().map(|(key, record)| (key.id(), record)).collect();
+        response.mirrors.push(describe(mirroring, &image, &name, &request, &recorded));
+    }
+    if request.include_readiness {
+        let ordinary =
+            image.topics.by_id.values().filter(|topic| {
+                topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror))
+            });
+        response.log_damage =
+            ordinary.flat_map(|topic| mirroring.log_damage(topic)).map(|reason| reason.described()).collect();
     }
     if call.may_quietly(Operation::Describe, Resource::Cluster) {
         let failing = broker.failing_coordinator_partitions().into_iter().flat_map(|(topic, partitions)| {
@@ -54,11 +65,19 @@ pub async fn handle(
     Box::pin(super::cuts::with_cuts(mirroring, request.include_cuts, shown(call, &request, response))).await
 }
 
-async fn describe(
-    mirroring: &Arc<Mirroring>,
+/// Whether this broker's part of the verdict has no reason that fails.
+pub fn is_ready(mirroring: &Mirroring, image: &MetadataImage, name: &str) -> bool {
+    let request = DescribeMirrorsRequest { include_readiness: true, ..Default::default() };
+    let readiness = describe(mirroring, image, name, &request, &HashMap::new()).readiness;
+    readiness.is_some_and(|reasons| reasons.iter().all(|reason| !reason.fails))
+}
+
+fn describe(
+    mirroring: &Mirroring,
     image: &MetadataImage,
     name: &str,
-    include_led_elsewhere: bool,
+    request: &DescribeMirrorsRequest,
+    recorded: &HashMap<TopicIdPartition, StateRecord>,
 ) -> DescribedMirror {
     let mut described = DescribedMirror { mirror_name: text(name), ..Default::default() };
     let Some(mirror) = image.mirrors.get(name) else {
@@ -75,17 +94,6 @@ async fn describe(
     described.listing_fails = mirroring.manager.mirrors().listing_fails(name);
     described.acls = mirroring.manager.mirrors().acls(name);
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
-    let recorded: HashMap<TopicIdPartition, StateRecord> = if leaderless(image, name) {
-        mirroring
-            .states
-            .recorded_here(name)
-            .await
-            .into_iter()
-            .map(|(key, record)| (key.id(), record))
-            .collect()
-    } else {
-        HashMap::new()
-    };
     let now = mirroring.manager.now();
     for topic_id in image.topics.by_name.values() {
         let Some(topic) = image.topic_by_id(*topic_id) else { continue };
@@ -107,7 +115,11 @@ async fn describe(
                 }
                 leader => match recorded.get(&id).filter(|_| leader.is_none()) {
                     Some(record) => partitions.push(leaderless_detail(topic, index, record)),
-                    None if include_led_elsewhere => partitions.push(elsewhere_detail(topic, index, leader)),
+                    None if request.include_led_elsewhere
+                        || (request.include_readiness && leader.is_none()) =>
+                    {
+                        partitions.push(elsewhere_detail(topic, index, leader))
+                    }
                     None => {}
                 },
             }
@@ -122,6 +134,7 @@ async fn describe(
         }
     }
     described.topics.extend(pending(mirroring, image, name));
+    described.readiness = request.include_readiness.then(|| mirroring.readiness(image, &described));
     described
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use common::ids::*;
 use common::metadata::record::CutKind;
-use common::mirror_reason::READ_ONLY_SOURCE;
+use common::mirror::reason::ReasonCode;
 
 use super::cutting::PlannedCut;
 use super::event::{LastMirrored, SourceBounds, SourcePosition};
@@ -52,8 +52,8 @@ impl fmt::Display for Waiting {
             ),
             Waiting::SourceIsReadOnly => write!(
                 f,
-                "{READ_ONLY_SOURCE}: it is being copied or released there. Removed from the mirror here, it is \
-                 writable here again"
+                "{}: it is being copied or released there. Removed from the mirror here, it is \
+                 writable here again", ReasonCode::ReadOnlySource.text()
             ),
             Waiting::SourceLostRecords { from, released } => write!(
                 f,

@@ -1,6 +1,5 @@
 //! What is made durable, and what is shown.
 
-use common::mirror_reason::MADE_ANEW;
 use common::mirror_state::{MirrorState, SourceGone};
 
 use crate::mirror::coordinator::record::{Heard, StateEpoch, StateRecord};
@@ -123,11 +122,11 @@ impl MirrorPartition {
 
     /// The source has deleted the topic, no failover is ordered, and the record does not tell of that yet (ADR 42).
     pub(super) fn unrecorded_deletion(&self) -> Option<FailureReason> {
-        let detail = match self.facts.source_gone.filter(|_| !self.facts.removed)? {
-            SourceGone::Deleted => "",
-            SourceGone::MadeAnew => MADE_ANEW,
+        let kind = match self.facts.source_gone.filter(|_| !self.facts.removed)? {
+            SourceGone::Deleted => FailureKind::SourceDeleted,
+            SourceGone::MadeAnew => FailureKind::SourceReplaced,
         };
-        let reason = FailureReason::new(FailureKind::SourceDeleted, detail);
+        let reason = FailureReason::new(kind, "");
         (self.own_record()?.reason != reason.to_string()).then_some(reason)
     }
 

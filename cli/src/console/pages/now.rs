@@ -36,7 +36,7 @@ pub fn page(all: &[Arc<Seen>], wish: &Wish, token: Option<&str>) -> Page {
 }
 
 fn block(all: &[Arc<Seen>], seen: &Seen, mirror: &MirrorStatus, span: Span, token: Option<&str>) -> Markup {
-    let (here, tone) = (&seen.status.names, mirror.condition().tone());
+    let (here, tone) = (&seen.status.names, mirror.tone());
     let copies = mirror.read_only().next().is_some();
     let next = next(mirror, here, is_newest_release(all, seen, mirror));
     html! {

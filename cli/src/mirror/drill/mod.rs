@@ -24,7 +24,7 @@ use uuid::Uuid;
 use self::report::Report;
 use super::change::text;
 use super::choice::MirrorChoice;
-use super::gather::{DescribedPartition, describe_all};
+use super::gather::{DescribedPartition, describe_all, settled_verdict};
 use super::history::{self, Command, Ended, milliseconds};
 use super::pause::{check_drill, length};
 use super::settling::Settling;
@@ -34,6 +34,7 @@ use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
 use crate::target::ServerTarget;
 use crate::terminal::{self, Consent};
+use crate::verdict::Verdict;
 use crate::{interrupt, output, verify, words};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -150,6 +151,10 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     let look_again = async |session: &mut Session, _| Scope::look(session, &mirror, &selection).await;
     let scope =
         arguments.consent.ask(&mut session, ("the mirror's name", &mirror), scope, look_again).await?;
+    let readiness = match scope.running {
+        Some(_) => None,
+        None => Some(readiness(&mut session, &mirror, &scope.partitions, selection.is_all()).await?),
+    };
     let (topics, Scope { running, partitions }) = (scope.topics(), scope);
     // A wrong path must not show only at the end.
     write_report(arguments.report.as_deref(), "The drill has not ended.")?;
@@ -166,6 +171,7 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         cluster: session.site().name().to_owned(),
         began_ms,
         partitions: partitions.len(),
+        readiness,
         ..Report::default()
     };
     let (failover, undo) = (running.is_none().then_some(failover), Command::end_of_drill("drill", id));
@@ -184,6 +190,21 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
     let result = Box::pin(run.steps(positive(left_ms))).await;
     let text = Box::pin(run.conclude(Ended::of(&result))).await;
     result.and(write_report(arguments.report.as_deref(), &text))
+}
+
+/// A drill of the whole mirror also answers for the topics that the mirror does not copy.
+async fn readiness(
+    session: &mut Session,
+    mirror: &str,
+    partitions: &[(String, i32)],
+    is_whole: bool,
+) -> Result<Verdict, Failure> {
+    let topics: HashSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+    let scoped = |verdict: &Verdict| {
+        if is_whole { verdict.clone() } else { verdict.clone().of_topics(|topic| topics.contains(topic)) }
+    };
+    session.renew();
+    Ok(scoped(&settled_verdict(session, mirror, |verdict| !scoped(verdict).fails()).await?))
 }
 
 fn now_ms() -> i64 {
@@ -331,6 +352,11 @@ impl Run {
         stuck.map_or(checked, Err)?;
         let undone = tokio::time::Instant::now();
         let partitions = std::mem::take(&mut self.partitions);
+        // A run that has joined the drill could not look before the failover.
+        if self.report.readiness.is_none() {
+            self.report.readiness =
+                Some(readiness(&mut self.session, &self.mirror, &partitions, false).await?);
+        }
         self.report.verified =
             Some(verify::totals::compare(&mut self.session, &self.mirror, partitions).await?);
         self.report.groups = Box::pin(groups::after_undo(&mut self.session, &self.mirror, undone)).await;

@@ -1,12 +1,14 @@
 //! PURE: what a drill has measured. A step that was not measured is shown as such. The text names no topic, because
 //! everybody who may see the mirror can read the text in the history.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::mirror::history::milliseconds;
+use crate::verdict::{Verdict, sentence};
 use crate::verify::totals::Totals;
 use crate::words;
 
@@ -25,6 +27,7 @@ pub struct Report {
     pub cut_records: Option<i64>,
     pub verified: Option<Totals>,
     pub groups: Groups,
+    pub readiness: Option<Verdict>,
 }
 
 /// The group offsets after the undo.
@@ -63,6 +66,12 @@ impl Groups {
 
 impl Report {
     pub fn verdict(&self) -> Result<(), Failure> {
+        if let Some(reason) = self.readiness.iter().flat_map(Verdict::reasons).find(|reason| reason.fails) {
+            return Err(Failure::refused(format!(
+                "the copy was not ready: {}. `kagami status` tells more",
+                sentence(&reason)
+            )));
+        }
         match self.verified {
             Some(Totals { differing: 0, partitions_not_compared: 0, .. }) => self.groups.verdict(),
             _ => Err(Failure::refused(
@@ -93,7 +102,17 @@ impl Report {
                 left => format!("{differ}; {} could not be compared", words::count(left, "partition")),
             }
         });
+        let ready = self.readiness.as_ref().and_then(|verdict| {
+            let failed = verdict
+                .reasons()
+                .into_iter()
+                .filter(|reason| reason.fails)
+                .map(|reason| reason.code.to_string());
+            let codes = words::some_of(BTreeSet::from_iter(failed));
+            Some(if verdict.is_ready()? { "yes".to_owned() } else { format!("NO: {codes}") })
+        });
         let rows = [
+            ("ready", ready),
             ("failover", self.writable_after.map(|took| after("writable", took))),
             ("missing here", self.missing.clone()),
             ("test", self.tested.map(words::duration)),
@@ -126,6 +145,7 @@ impl Report {
             "began": words::rfc3339(self.began_ms), "failover_ms": self.writable_after.map(milliseconds),
             "test_ms": self.tested.map(milliseconds), "undo_ms": self.mirroring_after.map(milliseconds),
             "cut_records": self.cut_records, "verify": verify, "report": self.text(),
+            "readiness": self.readiness.as_ref().map(Verdict::as_value),
         })
     }
 }

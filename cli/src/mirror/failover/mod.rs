@@ -8,14 +8,14 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::mirror_reason::tells_of_wrong_cluster;
+use common::mirror::reason::{ReasonCode, codes_in};
 use common::process::fault;
 use protocol::mirror::cut_detail::{FAILOVER_CUTS, FAILOVER_PREVIEW, NO_CUTS};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::cuts::Cuts;
-use super::gather::{MirrorLook, look_at};
+use super::gather::{MirrorLook, look_with_verdict};
 use super::group_offsets;
 use super::history::Command;
 use super::missing::Missing;
@@ -25,6 +25,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
 use crate::stakes::{AtStake, Stakes};
+use crate::verdict::code;
 use crate::words::{self, count};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -98,7 +99,7 @@ impl Preview {
         cuts: i8,
         command: Option<&Command>,
     ) -> Result<Preview, Failure> {
-        let mut look = look_at(session, mirror, cuts).await?;
+        let mut look = look_with_verdict(session, mirror, cuts).await?;
         let stops_all = selection.is_all() && look.head.patterns_active;
         let names = look.partitions.iter().map(|partition| &*partition.topic);
         let matched = selection.require_matches(names.clone(), &format!("of mirror {mirror}"));
@@ -119,6 +120,9 @@ impl Preview {
         let stops_patterns =
             look.head.patterns_active && (selection.is_all() || takes_the_rest(&look, &chosen));
         look.partitions.retain(|partition| chosen.contains(&partition.topic));
+        if !selection.is_all() {
+            look.verdict = look.verdict.of_topics(|topic| chosen.contains(topic));
+        }
         let copies: Vec<_> =
             look.partitions.iter().filter(|partition| !partition.writable).cloned().collect();
         let drill = look.head.drill.as_ref();
@@ -142,8 +146,10 @@ impl Preview {
     /// The name of the source, if a cluster's file has its address.
     pub fn source(&self) -> String {
         let MirrorLook { head, partitions, .. } = &self.look;
-        let reasons = partitions.iter().filter_map(|one| one.reason.as_deref());
-        let is_wrong = reasons.chain(head.source_error.as_deref()).any(tells_of_wrong_cluster);
+        let codes = partitions.iter().flat_map(|one| one.reason_codes.iter().copied());
+        let is_wrong = codes
+            .chain(codes_in(head.source_error.as_deref().unwrap_or_default()))
+            .any(ReasonCode::is_wrong_cluster);
         let site = head.source_bootstrap.as_deref().filter(|_| !is_wrong).and_then(Site::known_at);
         site.as_ref().map_or("the source", Site::name).to_owned()
     }
@@ -226,6 +232,9 @@ impl Preview {
                 format!("groups that were in use here can skip records that they have not read at {source}");
             rows.push(("own offsets", format!("{text}: {groups}")));
         }
+        // The rows above tell of these reasons.
+        let told = [ReasonCode::SourceSilent, ReasonCode::Paused, ReasonCode::Drill].map(Some);
+        rows.extend(self.look.verdict.clone().only(|reason| !told.contains(&code(reason))).rows());
         rows.push((
             "not stopped",
             format!("clients that still reach {source}. This command cannot stop them"),
@@ -350,7 +359,12 @@ mod tests {
             failover_accepted,
             ..Default::default()
         });
-        let look = MirrorLook { partitions: partitions.to_vec(), head: Default::default(), at_ms: 0 };
+        let look = MirrorLook {
+            partitions: partitions.to_vec(),
+            head: Default::default(),
+            at_ms: 0,
+            verdict: Default::default(),
+        };
         for (chosen, takes) in [("a b", true), ("a", false), ("stopping pending", false)] {
             assert_eq!(
                 takes_the_rest(&look, &chosen.split(' ').map(str::to_owned).collect()),

@@ -144,6 +144,7 @@ fn note(preview: &Preview, writable: usize) {
         "topics": preview.topics, "partitions": preview.partitions, "writable": writable, "took_ms": null,
         "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
         "group_offsets": preview.group_offsets_value(), "stops_patterns": preview.stops_patterns,
+        "readiness": preview.look.verdict.as_value(),
     }));
 }
 

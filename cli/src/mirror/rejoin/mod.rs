@@ -238,7 +238,12 @@ mod tests {
             writable,
             ..Default::default()
         });
-        let look = MirrorLook { head: DescribedMirror::default(), partitions: partitions.into(), at_ms: 0 };
+        let look = MirrorLook {
+            verdict: Default::default(),
+            head: DescribedMirror::default(),
+            partitions: partitions.into(),
+            at_ms: 0,
+        };
         let selection = Selection::new(&["copied", "half", "over"].map(str::to_owned)).unwrap();
         let rejoin = Rejoin::undo_of(&look, "m", &selection).unwrap();
         assert_eq!(Vec::from_iter(rejoin.unfinished), ["half"]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror_reason::READ_ONLY_SOURCE;
+use common::mirror::reason::ReasonCode;
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 
@@ -141,7 +141,8 @@ impl Obstacles {
 
     /// A source that is itself a copy stays read-only, so no later undo would work.
     fn way_out_of_chain(&self, rejoin: &Rejoin, flags: &str, stuck: &BTreeSet<&str>) -> String {
-        let read_only = self.0.iter().filter(|obstacle| obstacle.why.contains(READ_ONLY_SOURCE));
+        let read_only =
+            self.0.iter().filter(|obstacle| obstacle.why.contains(ReasonCode::ReadOnlySource.text()));
         let topics: BTreeSet<&str> = read_only
             .map(|obstacle| obstacle.topic.as_str())
             .filter(|topic| stuck.contains(*topic))

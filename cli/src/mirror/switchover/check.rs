@@ -192,6 +192,7 @@ pub async fn copy_is_healthy(pair: &mut Pair, topics: &[TopicStanding]) -> Resul
     pair.renew();
     Box::pin(super::acls::await_round(pair, topics)).await?;
     pair.renew();
+    Box::pin(super::readiness::require(pair, &names)).await?;
     warn_of_what_stays(pair, &names).await?;
     Ok(lag)
 }

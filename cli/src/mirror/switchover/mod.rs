@@ -10,6 +10,7 @@ mod finish;
 mod left_behind;
 mod notice;
 mod pair;
+mod readiness;
 mod starts;
 mod stranded;
 mod survey;
@@ -63,6 +64,9 @@ pub struct SwitchoverArguments {
     /// If a broker of the old source cannot save the older records, it deletes them all the same.
     #[arg(long, requires = "delete_older_records")]
     no_salvage: bool,
+    /// Change sides although the copy is not ready.
+    #[arg(long)]
+    accept_differences: bool,
     /// Make the checks, show the steps, and change nothing.
     #[arg(long)]
     dry_run: bool,

@@ -127,7 +127,11 @@ impl Pair {
             (true, false) => " --delete-older-records",
             (false, _) => "",
         };
-        output::next(format!("kagami mirror switchover {flags} {from} --mirror {}{flag}{older}", self.mirror))
+        let differences = if self.arguments.accept_differences { " --accept-differences" } else { "" };
+        output::next(format!(
+            "kagami mirror switchover {flags} {from} --mirror {}{flag}{older}{differences}",
+            self.mirror
+        ))
     }
 
     pub fn failback(&self) -> String {

@@ -4,6 +4,7 @@ use protocol::ErrorCode;
 use protocol::messages::TopicName;
 use protocol::mirror::add_topics_to_mirror::TopicResult;
 use protocol::mirror::describe_mirrors::DescribedMirror;
+use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::{
     AddTopicsToMirrorRequest, AddTopicsToMirrorResponse, DescribeMirrorsRequest, DescribeMirrorsResponse,
     RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse,
@@ -14,6 +15,9 @@ use uuid::Uuid;
 use super::Denied;
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
 use crate::ids::TopicId;
+use crate::mirror::readiness::shortened;
+use crate::mirror::reason::{ReasonCode, codes_in};
+use crate::mirror_summary::NAMED;
 use crate::security::acl::{Operation, Resource};
 use crate::service::Call;
 
@@ -91,15 +95,34 @@ pub fn shown(
             mirror.authorized_operations = call
                 .operations_if(request.include_authorized_operations, Resource::Mirror(&mirror.mirror_name));
             add_mode(call, mirror);
+            for partition in mirror.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                let codes = partition.reason.as_deref().map(codes_in);
+                partition.reason_codes =
+                    codes.map(|codes| codes.iter().map(|code| code.name().into()).collect());
+            }
             if call.checks_rights() {
                 hide_parts(call, mirror);
             }
             if request.summary_only {
+                mirror.readiness = mirror.readiness.take().map(|reasons| shortened(reasons, NAMED));
                 mirror.summary = crate::mirror_summary::groups(&std::mem::take(&mut mirror.topics));
             }
         }
     }
+    hide_topics(call, &mut response.log_damage);
+    response.log_damage = shortened(response.log_damage, NAMED);
     response
+}
+
+/// The code stays, so that a missing right makes no copy look ready.
+fn hide_topics(call: &Call, reasons: &mut [DescribedReason]) {
+    for reason in reasons {
+        if reason.topic.take_if(|topic| !call.sees(Resource::Topic(topic))).is_some() {
+            let words = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown).text();
+            (reason.text, reason.command) =
+                (format!("{words} (the details need DESCRIBE on a topic)").into(), None);
+        }
+    }
 }
 
 fn add_mode(call: &Call, described: &mut DescribedMirror) {
@@ -125,6 +148,7 @@ fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {
     for topic in mirror.skipped_topics.iter_mut().filter(|topic| !call.sees(Resource::Topic(&topic.name))) {
         (topic.name, topic.reason) = ("A topic".into(), "the reason needs DESCRIBE on that topic".into());
     }
+    hide_topics(call, mirror.readiness.as_deref_mut().unwrap_or_default());
     let Some(offsets) = &mut mirror.group_offsets else { return };
     // The texts about groups can name any topic of the mirror.
     let groups =

@@ -157,6 +157,11 @@ async fn case_40_runbook_partition_failed() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_runbook_of_a_copy_that_is_not_ready_makes_it_ready() -> Result<()> {
+    Operator::with_mirror(ClusterSpec::new(1, 1)).await?.follow("not-ready").await
+}
+
+#[tokio::test]
 async fn case_40_runbook_node_down() -> Result<()> {
     let mut operator = Operator::start(ClusterSpec::new(1, 2)).await?;
     operator.stage.berlin.client.create_topic(TOPIC, 1, 2, &[]).await?;

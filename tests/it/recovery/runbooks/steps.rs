@@ -42,6 +42,11 @@ impl Operator {
                 berlin.await_end(TOPIC, 0, paris.end(TOPIC, 0).await?).await?;
                 ensure!(berlin.consume(TOPIC, 0).await? == paris.consume(TOPIC, 0).await?, "the logs differ");
             }
+            ["the", "mirror", "names", "a", "topic", "that", "does", "not", "exist"] => {
+                sites
+                    .kagami("mirror alter --cluster berlin --mirror dr --config mirror.topics.include=oders")
+                    .await?;
+            }
             ["berlin", "creates", "a", "topic"] => {
                 berlin.client.create_topic("new", 1, 1, &[]).await?;
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use common::ids::TopicIdPartition;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_pause;
-use common::mirror_reason::READ_ONLY_SOURCE;
+use common::mirror::reason::ReasonCode;
 use protocol::messages::TopicName;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use protocol::{ApiKey, ErrorCode};
@@ -87,9 +87,10 @@ fn against_drill(told: Result<Recorded, SourceFailure>) -> Option<Refusal> {
     match told {
         Ok(Recorded { last_mirrored: LastMirrored::NotWritable { .. }, .. }) => {
             let why = format!(
-                "{READ_ONLY_SOURCE}, so no undo could end the drill. If the source is itself a copy, leave the topic \
+                "{}, so no undo could end the drill. If the source is itself a copy, leave the topic \
                  out with --topic, or mirror the topic from the cluster that takes its writes. If the source is just \
-                 electing a leader, try again"
+                 electing a leader, try again",
+                ReasonCode::ReadOnlySource.text()
             );
             Some((ErrorCode::InvalidRequest, why))
         }

@@ -108,8 +108,10 @@ impl OffsetSync {
         let began_with = self.metadata.image();
         let topics = Topics::of(&began_with, &self.client.mirror);
         if topics.by_id.is_empty() {
+            self.report.lock().awaited_since_ms = None;
             return Ok(None);
         }
+        self.report.lock().awaited_since_ms.get_or_insert(self.clock.steady_ms());
         let mut round = Round::default();
         let at_source = source::offsets(&self.client, &self.config, &topics, &mut round).await;
         let (at_source, coordinators) = at_source.inspect_err(|_| memory.barrier.source_lost())?;

@@ -65,6 +65,8 @@ pub struct Report {
     newest: Option<Round>,
     /// When the newest full round began and ended.
     full_round_ms: Option<(i64, i64)>,
+    /// When that round began, or else the first round that had a topic.
+    pub awaited_since_ms: Option<i64>,
     pub obstacle: Option<String>,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
@@ -77,6 +79,7 @@ impl Report {
         self.obstacle = round.listing_failure.clone().or(failed);
         if self.obstacle.is_none() {
             self.full_round_ms = Some((began_ms, now_ms));
+            self.awaited_since_ms = Some(began_ms);
         }
         self.newest = Some(round);
     }
@@ -84,7 +87,8 @@ impl Report {
     pub fn described(&self, now_ms: i64) -> GroupOffsets {
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let obstacle = self.obstacle.clone().map(StrBytes::from_string);
-        let mut told = GroupOffsets { obstacle, ..GroupOffsets::default() };
+        let without_full_round_ms = self.awaited_since_ms.map_or(-1, |since_ms| (now_ms - since_ms).max(0));
+        let mut told = GroupOffsets { obstacle, without_full_round_ms, ..GroupOffsets::default() };
         if let Some((began_ms, ended_ms)) = self.full_round_ms {
             told.full_round_began_ms_ago = (now_ms - began_ms).max(0);
             told.full_round_ended_ms_ago = (now_ms - ended_ms).max(0);

@@ -1,0 +1,158 @@
+//! PURE: what the source's answers say of its role.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::metadata::image::TopicImage;
+use common::mirror::reason::{Reason, ReasonCode};
+use protocol::mirror::describe_mirrors::DescribedMirror;
+
+/// An old source whose logs have not grown for so long takes no writes.
+const QUIET_MS: i64 = 60_000;
+
+/// A finding holds only for the association under which the source was asked.
+type Key = (TopicId, Option<Association>);
+
+fn key(topic: &TopicImage) -> Key {
+    (topic.id, topic.mirror.as_ref().map(|mirror| mirror.association))
+}
+
+#[derive(Default)]
+pub struct Findings {
+    chain: Vec<(Key, Reason)>,
+    beyond_release: HashMap<Key, BeyondRelease>,
+}
+
+/// The records that the old source has behind the offsets at which this cluster took over.
+#[derive(Clone, Copy)]
+struct BeyondRelease {
+    records: i64,
+    grew_ms: i64,
+}
+
+impl BeyondRelease {
+    fn seen(earlier: Option<BeyondRelease>, records: i64, now_ms: i64) -> Option<BeyondRelease> {
+        // A lower count comes from a leader that did not answer.
+        let has_grown = records > earlier.map_or(0, |earlier| earlier.records);
+        if has_grown { Some(BeyondRelease { records, grew_ms: now_ms }) } else { earlier }
+    }
+
+    fn reason(self, now_ms: i64) -> Reason {
+        let code = if now_ms - self.grew_ms < QUIET_MS {
+            ReasonCode::SourceTakesWrites
+        } else {
+            ReasonCode::LeftAtSource
+        };
+        Reason::new(code, format!("records since the failover's offsets: {}", self.records))
+    }
+}
+
+/// In a drill the source is meant to take writes.
+pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
+    let drill = image.mirrors.get(mirror).and_then(|mirror| mirror.mode.drill.as_ref());
+    let drilled: HashSet<&TopicId> = drill.iter().flat_map(|drill| &drill.topics).collect();
+    let is_watched = |topic: &&Arc<TopicImage>| {
+        topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && of.source_gone.is_none())
+            && !drilled.contains(&topic.id)
+    };
+    image.topics.by_id.values().filter(is_watched).cloned().collect()
+}
+
+impl Findings {
+    pub fn reasons(&self, image: &MetadataImage, now_ms: i64) -> Vec<Reason> {
+        let current = |of: &Key| image.topic_by_id(of.0).filter(|topic| key(topic) == *of);
+        let chain = self.chain.iter().filter_map(|(of, reason)| {
+            let topic = current(of).filter(|topic| !topic.is_failover_accepted())?;
+            Some(reason.clone().of_topic(topic.name.clone()))
+        });
+        let writes = self.beyond_release.iter();
+        let writes =
+            writes.filter_map(|(of, beyond)| Some(beyond.reason(now_ms).of_topic(current(of)?.name.clone())));
+        chain.chain(writes).collect()
+    }
+
+    pub fn note_ends(
+        &mut self,
+        released: &[Arc<TopicImage>],
+        ends: &HashMap<TopicIdPartition, Offset>,
+        now_ms: i64,
+    ) {
+        let earlier = std::mem::take(&mut self.beyond_release);
+        for topic in released {
+            let beyond = (0..).zip(topic.partitions.iter()).filter_map(|(index, partition)| {
+                let end = ends.get(&TopicIdPartition::new(topic.id, index))?;
+                Some(end.0.saturating_sub(partition.mirror.release.as_ref()?.offset?.0).max(0))
+            });
+            let records = beyond.fold(0, i64::saturating_add);
+            let seen = BeyondRelease::seen(earlier.get(&key(topic)).copied(), records, now_ms);
+            self.beyond_release.extend(seen.map(|seen| (key(topic), seen)));
+        }
+    }
+
+    /// `chained` are the topics that the source only copies, and `told` has the answer of each of its brokers. Only
+    /// codes come over: the source's sentences are not trusted.
+    pub fn note_chain(
+        &mut self,
+        chained: &[Arc<TopicImage>],
+        told: &[DescribedMirror],
+        own_cluster_id: &str,
+    ) {
+        let mut mirror_of: HashMap<&str, &DescribedMirror> = HashMap::new();
+        let mut failures: HashMap<(&str, Option<&str>), BTreeSet<ReasonCode>> = HashMap::new();
+        for mirror in told {
+            mirror_of.extend(mirror.topics.iter().map(|topic| (topic.topic_name.as_str(), mirror)));
+            for reason in mirror.readiness.iter().flatten().filter(|reason| reason.fails) {
+                let code = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown);
+                failures
+                    .entry((mirror.mirror_name.as_str(), reason.topic.as_deref()))
+                    .or_default()
+                    .insert(code);
+            }
+        }
+        let unchecked =
+            |why| Some(Reason::new(ReasonCode::NotChecked, format!("the source is itself a copy, {why}")));
+        let judge = |topic: &str| {
+            let Some(mirror) = mirror_of.get(topic) else {
+                return unchecked("and the mirror's user may not describe the mirror there");
+            };
+            if mirror.source_cluster_id.as_deref() == Some(own_cluster_id) {
+                return Some(Reason::new(
+                    ReasonCode::NoWritableSide,
+                    "fail over at the cluster that has the newest records",
+                ));
+            }
+            let of = |topic| failures.get(&(mirror.mirror_name.as_str(), topic))?.first().copied();
+            let paused = mirror.pause.as_ref().map(|_| ReasonCode::Paused);
+            match paused.or(of(Some(topic))).or(of(None)) {
+                Some(code) => Some(Reason::new(ReasonCode::SourceNotReady, code.text())),
+                None if mirror.readiness.is_none() => {
+                    unchecked("and its brokers are too old to judge that copy")
+                }
+                None => None,
+            }
+        };
+        self.chain = chained.iter().filter_map(|topic| Some((key(topic), judge(&topic.name)?))).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_source_fails_the_verdict_until_its_logs_stand_still_for_a_minute() {
+        let mut seen = None;
+        for (now_ms, records, code) in [
+            (0, 0, None),
+            (1, 7, Some(ReasonCode::SourceTakesWrites)),
+            (QUIET_MS, 0, Some(ReasonCode::SourceTakesWrites)),
+            (QUIET_MS + 1, 7, Some(ReasonCode::LeftAtSource)),
+            (QUIET_MS + 2, 8, Some(ReasonCode::SourceTakesWrites)),
+        ] {
+            seen = BeyondRelease::seen(seen, records, now_ms);
+            assert_eq!(seen.map(|seen| seen.reason(now_ms).code), code, "at {now_ms}");
+        }
+    }
+}

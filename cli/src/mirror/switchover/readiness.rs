@@ -1,0 +1,37 @@
+//! Step 1: a planned change of sides goes only to a copy that the brokers call ready.
+
+use std::collections::BTreeSet;
+
+use common::mirror::reason::{ReasonCode, Severity};
+use serde_json::json;
+
+use super::pair::Pair;
+use crate::failure::Failure;
+use crate::mirror::gather::settled_verdict;
+use crate::output;
+use crate::verdict::{Verdict, code, sentence};
+
+pub async fn require(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Failure> {
+    let (accepts_all, accepts_older) =
+        (pair.arguments.accept_differences, pair.arguments.older.delete_older_records);
+    let obstacles = |verdict: &Verdict| {
+        verdict.clone().of_topics(|topic| moved.contains(topic)).only(|reason| match code(reason) {
+            _ if accepts_all => false,
+            Some(ReasonCode::StartsAboveSource) => !accepts_older,
+            // The drain ends a lag.
+            code => reason.fails && code.is_none_or(|code| code.severity() != Severity::Lags),
+        })
+    };
+    let verdict =
+        settled_verdict(&mut pair.copy, &pair.mirror, |verdict| !obstacles(verdict).fails()).await?;
+    pair.renew();
+    output::fields(json!({ "readiness": verdict.as_value() }));
+    verdict.rows().iter().for_each(|(label, text)| eprintln!("{label}: {text}"));
+    match obstacles(&verdict).reasons().first() {
+        Some(first) => Err(Failure::refused(format!(
+            "the copy is not ready: {}. Nothing was changed. To go on anyway: --accept-differences",
+            sentence(first)
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,123 @@
+//! PURE: the brokers' verdict on readiness, joined and put into words. The command judges nothing by itself.
+
+use common::mirror::readiness::shortened;
+use common::mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
+use common::mirror_summary::NAMED;
+use protocol::mirror::reason::DescribedReason;
+use serde_json::{Value, json};
+
+use crate::words::number;
+
+#[derive(Clone, Debug, Default)]
+pub struct Verdict {
+    reasons: Vec<DescribedReason>,
+    /// A controller or an older broker has answered, and these give no verdict.
+    is_partial: bool,
+}
+
+pub fn code(reason: &DescribedReason) -> Option<ReasonCode> {
+    ReasonCode::from_name(&reason.code)
+}
+
+/// A reason can hold what a source has sent, which must not steer the terminal.
+pub fn sentence(reason: &DescribedReason) -> String {
+    let topic = reason.topic.as_deref().map(|topic| format!("{topic}: ")).unwrap_or_default();
+    let more = if reason.more > 0 { format!(" (and {} more)", number(reason.more)) } else { String::new() };
+    format!("{topic}{}{more}", reason.text.as_str()).replace(char::is_control, " ")
+}
+
+impl Verdict {
+    /// The part of one node.
+    pub fn add(&mut self, part: Option<Vec<DescribedReason>>) {
+        self.is_partial |= part.is_none();
+        self.reasons.extend(part.into_iter().flatten());
+    }
+
+    pub fn add_unknown(&mut self, what: String) {
+        self.reasons.push(Reason::new(ReasonCode::NotKnown, what).described());
+    }
+
+    /// Only the command knows how its user reaches the cluster.
+    pub fn address_commands(&mut self, flags: &str, bootstrap: &str) {
+        for command in self.reasons.iter_mut().filter_map(|reason| reason.command.as_mut()) {
+            let line = command.replace(CLUSTER_FLAGS, flags).replace(BOOTSTRAP, bootstrap);
+            *command = line.replace(char::is_control, " ").into();
+        }
+    }
+
+    pub fn only(mut self, keeps: impl Fn(&DescribedReason) -> bool) -> Verdict {
+        self.reasons.retain(keeps);
+        self
+    }
+
+    /// What would differ if only some topics moved.
+    pub fn of_topics(self, moves: impl Fn(&str) -> bool) -> Verdict {
+        use ReasonCode::*;
+        self.only(|reason| match reason.topic.as_deref() {
+            Some(topic) => moves(topic),
+            None => !matches!(
+                code(reason),
+                Some(PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped)
+            ),
+        })
+    }
+
+    pub fn fails(&self) -> bool {
+        self.reasons.iter().any(|reason| reason.fails)
+    }
+
+    /// `None`: not known.
+    pub fn is_ready(&self) -> Option<bool> {
+        (self.fails() || !self.is_partial).then(|| !self.fails())
+    }
+
+    /// A few of each code.
+    pub fn reasons(&self) -> Vec<DescribedReason> {
+        shortened(self.reasons.clone(), NAMED)
+    }
+
+    /// Rows of a page: a label and its text.
+    pub fn rows(&self) -> Vec<(&'static str, String)> {
+        let mut rows = Vec::new();
+        for reason in self.reasons() {
+            rows.push((if reason.fails { "not ready" } else { "warning" }, sentence(&reason)));
+            rows.extend(reason.command.map(|command| ("to mend it", command.to_string())));
+        }
+        if self.is_partial {
+            rows.push((
+                "not checked",
+                "a controller or an older broker gives no verdict on readiness".to_owned(),
+            ));
+        }
+        rows
+    }
+
+    pub fn as_value(&self) -> Value {
+        let reasons = self.reasons().into_iter().map(|reason| {
+            json!({
+                "code": reason.code.as_str(), "fails": reason.fails, "topic": reason.topic.as_deref(),
+                "text": reason.text.as_str(), "command": reason.command.as_deref(), "more": reason.more,
+            })
+        });
+        json!({ "ready": self.is_ready(), "reasons": reasons.collect::<Value>() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_that_is_missing_or_has_an_unknown_code_is_not_ready() {
+        let newer = DescribedReason { code: "of_tomorrow".into(), fails: true, ..Default::default() };
+        let warning = Reason::new(ReasonCode::FewerReplicas, "").described();
+        for (part, is_ready) in
+            [(Some(vec![warning]), Some(true)), (None, None), (Some(vec![newer]), Some(false))]
+        {
+            let mut verdict = Verdict::default();
+            verdict.add(part);
+            verdict.add(Some(Vec::new()));
+            assert_eq!(verdict.is_ready(), is_ready);
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! PURE: what would differ if production moved here now (ADR 57).
+//!
+//! Each broker judges the partitions that it leads, and the mirror's coordinator also judges the whole mirror. The
+//! verdict is the union of their reasons.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
+use protocol::mirror::reason::DescribedReason;
+
+use super::reason::{Reason, ReasonCode, codes_of};
+use crate::config::mirror::MirrorGroups;
+use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
+use crate::ids::BrokerId;
+use crate::metadata::MetadataImage;
+use crate::mirror_state::MirrorState;
+
+/// Records and group offsets may be so much older than at the source. The alert rules have the same limit.
+pub const BEHIND_MS: i64 = 60_000;
+
+/// What one broker knows of one mirror.
+pub struct Facts<'a> {
+    pub image: &'a MetadataImage,
+    pub broker: BrokerId,
+    /// The broker that copies the mirror's topics, configs, group offsets and ACLs.
+    pub coordinator: Option<BrokerId>,
+    /// With the partitions that have no leader.
+    pub described: &'a DescribedMirror,
+    /// `None`: the mirror copies no groups.
+    pub groups: Option<&'a MirrorGroups>,
+    /// What the broker's logs and its comparisons with the source have found.
+    pub found: Vec<Reason>,
+}
+
+/// One broker's part of the verdict. The partitions of a topic share one reason for each code.
+pub fn judge(facts: Facts<'_>) -> Vec<DescribedReason> {
+    let is_paused = facts.image.is_paused(&facts.described.mirror_name);
+    let mut reasons = Vec::from_iter(of_mirror(&facts).iter().chain(&facts.found).map(Reason::described));
+    for topic in &facts.described.topics {
+        let mut by_code: BTreeMap<ReasonCode, (&PartitionDetail, i32)> = BTreeMap::new();
+        let is_own = |one: &&PartitionDetail| match one.leader_id.0 {
+            ..0 => facts.coordinator == Some(facts.broker),
+            leader => leader == facts.broker.0,
+        };
+        for partition in topic.partitions.iter().filter(is_own) {
+            if let Some(code) = of_partition(partition, is_paused) {
+                by_code.entry(code).and_modify(|(_, more)| *more += 1).or_insert((partition, 0));
+            }
+        }
+        for (code, (first, more)) in by_code {
+            let detail = match first.partition_index {
+                ..0 => "the topic does not exist here yet".to_owned(),
+                index => format!("partition {index}"),
+            };
+            let reason = Reason::new(code, detail).of_topic(topic.topic_name.as_str());
+            reasons.push(DescribedReason { more, ..reason.described() });
+        }
+    }
+    reasons
+}
+
+/// `None`: the state of the partition is no obstacle.
+pub fn of_partition(partition: &PartitionDetail, is_paused: bool) -> Option<ReasonCode> {
+    use ReasonCode::*;
+    let is = |state: MirrorState| *partition.state == *state.name();
+    let told_or = |other| codes_of(partition).into_iter().find(|code| *code != Paused).unwrap_or(other);
+    Some(match () {
+        () if partition.writable => return None,
+        // A leader that cannot record STOPPING still shows the state before.
+        () if partition.failover_accepted => FailingOver,
+        () if is(MirrorState::Failed) => told_or(NotKnown),
+        () if is(MirrorState::Stopping) || is(MirrorState::Stopped) => FailingOver,
+        () if is(MirrorState::Preparing) || partition.partition_index < 0 => Preparing,
+        () if !is(MirrorState::Mirroring) || partition.leader_id.0 < 0 => NotKnown,
+        () if is_paused => Paused,
+        () if partition.source_silent => SourceSilent,
+        () if partition.lag < 0 => told_or(NotKnown),
+        () if partition.complete_ms_ago < 0 => CatchingUp,
+        () if partition.complete_ms_ago > BEHIND_MS => Behind,
+        () => return None,
+    })
+}
+
+fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
+    let (image, described) = (facts.image, facts.described);
+    let name = described.mirror_name.as_str();
+    let topics = image.topics.by_id.values().filter_map(|topic| topic.mirror.as_ref());
+    let mut topics = topics.filter(|topic| *topic.mirror == *name).peekable();
+    let is_empty = topics.peek().is_none();
+    let copies = topics.any(|topic| !topic.removed && topic.source_gone.is_none());
+    let has_patterns = has_active_patterns(image, name);
+    let mode = image.mirrors.get(name).map(|mirror| &mirror.mode);
+    let conditions = [
+        (image.is_paused(name), ReasonCode::Paused, ""),
+        (mode.is_some_and(|mode| mode.drill.is_some()), ReasonCode::Drill, ""),
+        // After a failover of the whole mirror, nobody expects new topics.
+        ((copies || is_empty) && stopped_patterns(image, name).is_some(), ReasonCode::PatternsStopped, ""),
+        (has_patterns && described.listing_fails, ReasonCode::ListingFails, ""),
+        (copies && facts.coordinator.is_none(), ReasonCode::Coordinator, "it has no leader"),
+    ];
+    let held = conditions.into_iter().filter(|(holds, ..)| *holds);
+    let mut reasons = Vec::from_iter(held.map(|(_, code, detail)| Reason::new(code, detail)));
+    reasons.extend(described.skipped_topics.iter().filter(|_| has_patterns).map(|topic| {
+        Reason::new(ReasonCode::TopicSkipped, topic.reason.as_str()).of_topic(topic.name.as_str())
+    }));
+    if let Some(told) = described.group_offsets.as_ref().filter(|_| copies) {
+        reasons.extend(of_group_offsets(told, facts.groups));
+    }
+    reasons
+}
+
+/// The sentences name no group and no topic, because the client may lack the right to see them.
+fn of_group_offsets(told: &GroupOffsets, groups: Option<&MirrorGroups>) -> Vec<Reason> {
+    use ReasonCode::*;
+    let Some(groups) = groups else {
+        return vec![Reason::new(GroupOffsetsDiffer, "mirror.groups.include chooses no group")];
+    };
+    let mut reasons = Vec::new();
+    if told.without_full_round_ms > BEHIND_MS + i64::from(groups.sync_interval_ms) {
+        reasons.push(Reason::new(GroupOffsetsOld, ""));
+    } else if told.full_round_ended_ms_ago < 0 {
+        reasons.push(Reason::new(NotChecked, "the first group offsets have not arrived yet"));
+    }
+    match (told.not_waited_for.len(), groups.wait_max_ms) {
+        (0, _) => {}
+        (_, 0) => {
+            reasons.push(Reason::new(GroupOffsetsDiffer, "mirror.groups.wait.max.ms=0 lets them run ahead"))
+        }
+        (lagging, _) => {
+            reasons.push(Reason::new(GroupOffsetsAhead, format!("partitions that lag too far: {lagging}")));
+        }
+    }
+    let keeps_own = |cause: &str| matches!(cause, "in_use" | "only_here" | "other_type");
+    if let own @ 1.. = told.left_alone.iter().filter(|group| keeps_own(&group.cause)).count() {
+        reasons.push(Reason::new(GroupOffsetsDiffer, format!("groups with their own offsets here: {own}")));
+    }
+    reasons
+}
+
+/// Keeps at most `most` reasons of each code, and counts the rest. Those that fail come first.
+pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<DescribedReason> {
+    reasons
+        .sort_by(|a, b| (!a.fails, &a.code, &a.topic, &a.text).cmp(&(!b.fails, &b.code, &b.topic, &b.text)));
+    // Each broker tells what the metadata alone shows.
+    reasons.dedup();
+    let mut kept: Vec<DescribedReason> = Vec::new();
+    for alike in reasons.chunk_by(|one, next| one.code == next.code) {
+        let (named, rest) = alike.split_at(most.clamp(1, alike.len()));
+        kept.extend_from_slice(named);
+        if let Some(last) = kept.last_mut() {
+            last.more =
+                rest.iter().fold(last.more, |sum, one| sum.saturating_add(one.more).saturating_add(1));
+        }
+    }
+    kept
+}
