@@ -150,6 +150,7 @@ impl Log {
         self.check_online()?;
         let (batches, bytes) = self.check_copied(records)?;
         let first = batches.first().map_or(self.log_end, |batch| batch.header.base_offset);
+        let lost_up_to = self.lost_end.as_ref().map(|lost| lost.end).filter(|end| *end > self.log_end);
         let mut ready = Ok(());
         if first < self.log_end {
             let start = self.log_start;
@@ -161,6 +162,9 @@ impl Log {
             self.truncate_fully_and_start_at(Offset(self.log_start))?;
         }
         let rolled = written?;
+        if lost_up_to.is_some_and(|end| end <= self.log_end) {
+            self.forget_lost_end();
+        }
         Ok(AppendInfo {
             first_offset: Offset(first),
             last_offset: Offset(self.log_end - 1),
@@ -232,7 +236,8 @@ impl Log {
     /// new segment was begun.
     fn write(&mut self, records: &[u8], batches: &[PlacedBatch], now_ms: i64) -> Result<bool, LogError> {
         let mark = self.mark(batches);
-        let result = self.write_groups(records, batches, now_ms);
+        let result =
+            self.write_manifest_before_append().and_then(|()| self.write_groups(records, batches, now_ms));
         self.taking_back(mark, result)
     }
 

@@ -73,8 +73,25 @@ pub(crate) fn entries_of<'a>(path: &Path, text: &'a str) -> Result<Vec<&'a str>,
     }
 }
 
+/// Our own form: a line with the version 1, one with the CRC-32C of what follows, one with the number of entries, and
+/// the lines of `entries`.
+pub(crate) fn with_crc(entries: &str) -> String {
+    let counted = format!("{}\n{entries}", entries.lines().count());
+    format!("1\n{:08x}\n{counted}", crc_fast::crc32_iscsi(counted.as_bytes()))
+}
+
+/// The entries of a text that `with_crc` made.
+pub(crate) fn checked_entries<'a>(path: &Path, text: &'a str) -> Result<Vec<&'a str>, LogError> {
+    let summed = text.strip_prefix("1\n").ok_or_else(|| LogError::corrupt(path, "unknown version"))?;
+    let (crc, counted) = summed.split_once('\n').unwrap_or((summed, ""));
+    if u32::from_str_radix(crc, 16) != Ok(crc_fast::crc32_iscsi(counted.as_bytes())) {
+        return Err(LogError::corrupt(path, "its CRC is another"));
+    }
+    counted_entries(path, counted)
+}
+
 /// A line with the number of entries, one line an entry.
-pub(crate) fn counted_entries<'a>(path: &Path, text: &'a str) -> Result<Vec<&'a str>, LogError> {
+fn counted_entries<'a>(path: &Path, text: &'a str) -> Result<Vec<&'a str>, LogError> {
     let mut lines = text.lines();
     let count: usize = lines
         .next()

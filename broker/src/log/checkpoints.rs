@@ -51,6 +51,12 @@ impl Checkpoints {
         noted.copied().unwrap_or(Offset::ZERO)
     }
 
+    /// The same, as far as no checkpoint contradicts it: one flipped bit is no loss of records.
+    pub fn surely_closed_at(&self, name: &TopicPartition) -> Offset {
+        let noted = self.recovery_points.get(name).into_iter().chain(self.high_watermarks.get(name));
+        noted.min().copied().unwrap_or(Offset::ZERO)
+    }
+
     pub fn of(&self, name: &TopicPartition) -> Noted {
         let offset = |offsets: &ByName| offsets.get(name).copied().unwrap_or(Offset::ZERO);
         Noted {

@@ -7,13 +7,10 @@ use std::path::{Path, PathBuf};
 
 use common::ids::{CutId, TopicId, TopicIdPartition};
 
-use super::checkpoint::{Durability, counted_entries, entries_of, read_text, replace_file};
+use super::checkpoint::{Durability, checked_entries, entries_of, read_text, replace_file, with_crc};
 use super::error::LogError;
 
-const CUT_CHECKPOINT: &str = "cut-checkpoint";
-/// A line with the version, one with the CRC-32C of what follows, one with the number of entries, one line an
-/// entry. Version 0, without the CRC, is read as well. A wrong id would have a replica cut again or not at all.
-const VERSION: &str = "1";
+pub(super) const CUT_CHECKPOINT: &str = "cut-checkpoint";
 
 #[derive(Debug)]
 pub(crate) struct CutCheckpoint {
@@ -79,27 +76,19 @@ impl CutCheckpoint {
         if changed == self.applied {
             return Ok(());
         }
-        let mut counted = format!("{}\n", changed.len());
+        let mut lines = String::new();
         for (id, cut) in &changed {
-            counted.push_str(&format!("{} {} {cut}\n", id.topic_id, id.partition));
+            lines.push_str(&format!("{} {} {cut}\n", id.topic_id, id.partition));
         }
-        let text = format!("{VERSION}\n{:08x}\n{counted}", crc_fast::crc32_iscsi(counted.as_bytes()));
-        replace_file(&self.path, text.as_bytes(), Durability::Power)?;
+        replace_file(&self.path, with_crc(&lines).as_bytes(), Durability::Power)?;
         self.applied = changed;
         Ok(())
     }
 }
 
-/// The lines of either version, checked.
+/// Version 0 has no CRC.
 fn entries<'a>(path: &Path, text: &'a str) -> Result<Vec<&'a str>, LogError> {
-    let Some(summed) = text.strip_prefix(VERSION).and_then(|rest| rest.strip_prefix('\n')) else {
-        return entries_of(path, text);
-    };
-    let (crc, counted) = summed.split_once('\n').unwrap_or((summed, ""));
-    if u32::from_str_radix(crc, 16) != Ok(crc_fast::crc32_iscsi(counted.as_bytes())) {
-        return Err(LogError::corrupt(path, "its CRC is another"));
-    }
-    counted_entries(path, counted)
+    if text.starts_with("0\n") { entries_of(path, text) } else { checked_entries(path, text) }
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ impl Log {
         Ok(state)
     }
 
-    fn each_producer_batch(
+    pub(super) fn each_producer_batch(
         &self,
         from: i64,
         end: i64,

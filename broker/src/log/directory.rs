@@ -8,8 +8,10 @@ use common::ids::{DirectoryId, TopicIdPartition};
 use parking_lot::Mutex;
 
 use super::checkpoints::Checkpoints;
-use super::cut_checkpoint::CutCheckpoint;
+use super::cut_checkpoint::{CUT_CHECKPOINT, CutCheckpoint};
+use super::disk;
 use super::error::LogError;
+use super::startup::all_logs_have_manifests;
 
 /// Called once for each directory that failed, from whichever thread saw it.
 pub type LogDirectoryFailure = Arc<dyn Fn(&LogDirectory, &LogError) + Send + Sync>;
@@ -38,6 +40,10 @@ impl LogDirectory {
     pub(super) fn open(path: PathBuf, id: DirectoryId, on_failure: LogDirectoryFailure) -> LogDirectory {
         let (cuts, failure) = match CutCheckpoint::load(&path) {
             Ok(cuts) => (cuts, None),
+            Err(error @ LogError::Corrupt { .. }) if all_logs_have_manifests(&path) => {
+                tracing::warn!(event = "storage.damaged", %error, "the applied cuts are taken from the logs");
+                (CutCheckpoint::empty(&path), disk::remove(&path.join(CUT_CHECKPOINT)).err())
+            }
             Err(error) => (CutCheckpoint::empty(&path), Some(error)),
         };
         let directory = LogDirectory {

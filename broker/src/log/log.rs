@@ -1,14 +1,17 @@
 //! One partition's replica on disk.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use common::ids::{LeaderEpoch, Offset, ProducerId, TopicId};
+use common::ids::{CutId, LeaderEpoch, MetadataOffset, Offset, ProducerId, TopicId};
+use parking_lot::Mutex;
 
 use super::config::LogConfig;
 use super::epoch_cache::EpochCache;
 use super::error::{AppendError, LogError};
+use super::manifest_writer::WrittenManifest;
 use super::producer_state::{ActiveProducer, ProducerEntry, ProducerState};
 use super::recent_batches::RecentBatches;
 use super::recovery::RecoveryReport;
@@ -31,6 +34,8 @@ pub struct OpenState {
 pub struct Log {
     pub(super) directory: Arc<Path>,
     pub(super) topic_id: TopicId,
+    /// `None`: the log stands alone, as in tests.
+    pub(super) topic_record: Option<MetadataOffset>,
     pub(super) config: Arc<LogConfig>,
     /// By base offset, never empty.
     pub(super) segments: Vec<Segment>,
@@ -66,6 +71,13 @@ pub struct Log {
     /// Its directory has another name by now, or is gone: it was deleted, or has moved.
     pub(super) retired: bool,
     pub(super) recovery: Option<Box<RecoveryReport>>,
+    /// These two have locks because readers find damage too.
+    pub(super) manifest: Mutex<WrittenManifest>,
+    pub(super) missing: Mutex<Vec<Range<i64>>>,
+    /// Offsets before a missing range, with transactions whose markers may have been in that range.
+    pub(super) undecided: Vec<Range<i64>>,
+    pub(super) lost_end: Option<Range<i64>>,
+    pub(super) applied_cut: Option<CutId>,
     /// As the partition last told; for pruning only.
     pub(super) high_watermark: AtomicI64,
     /// The offset of a mirror's newest cut, as the partition last told; 0 without one.
@@ -108,19 +120,6 @@ impl Log {
         self.recovery.as_deref()
     }
 
-    /// From here on batches were missing when the log was opened, although others follow.
-    pub fn hole(&self) -> Option<Offset> {
-        let report = self.recovery.as_ref()?;
-        let is_deleted = report.holes_end.is_some_and(|end| end.0 <= self.log_start);
-        report.hole.filter(|hole| hole.0 < self.log_end && !is_deleted)
-    }
-
-    /// The lowest offsets at or above the log start that this log has lost, or cannot read.
-    pub fn first_missing_range(&self) -> Option<std::ops::Range<Offset>> {
-        let start = self.hole()?.max(self.log_start_offset());
-        Some(start..self.recovery.as_ref()?.holes_end.unwrap_or(self.log_end_offset()))
-    }
-
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(Segment::size_bytes).sum()
     }
@@ -147,6 +146,11 @@ impl Log {
     /// The epoch under which the record at `offset` was written.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_at(offset)
+    }
+
+    /// The epoch of the last record. `latest_epoch` may have no record yet.
+    pub fn last_record_epoch(&self) -> Option<LeaderEpoch> {
+        self.epoch_at(Offset(self.log_end - 1))
     }
 
     /// Where the newest epochs begin, in ascending order.

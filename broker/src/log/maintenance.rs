@@ -298,7 +298,7 @@ impl Log {
         self.failing(result)?;
         self.flush()?;
         self.close_files();
-        Ok(())
+        self.write_manifest_if_used()
     }
 
     /// The same in two halves, between which the caller syncs the whole file system: most logs of a large

@@ -20,6 +20,7 @@ use super::error::LogError;
 use super::future::{FoundFuture, Futures};
 use super::log::{Log, OpenState};
 use super::lost;
+use super::lost_end;
 use super::partition_metadata::PartitionMetadata;
 use super::replaced_files::ReplacedFiles;
 use super::shared_log::SharedLog;
@@ -244,6 +245,7 @@ impl LogManager {
         let made = (|| {
             // The marker comes first: a start takes the folder for a log as soon as the folder names its topic.
             if is_counted_on {
+                lost_end::write(&path, &lost_end::AT_LEAST_ONE)?;
                 lost::mark(&path)?;
             }
             PartitionMetadata { topic_id: id.topic_id, topic_record }.write(&path)?;
@@ -324,7 +326,7 @@ impl LogManager {
     /// The last cut that this replica has applied (rules.md#cut-before-fetch); None: none yet.
     pub fn applied_cut(&self, id: TopicIdPartition) -> Option<CutId> {
         let log = self.log(id)?;
-        let cuts = log.directory().cuts.lock();
-        cuts.get(id)
+        let checkpointed = log.directory().cuts.lock().get(id);
+        checkpointed.max(log.read().applied_cut)
     }
 }

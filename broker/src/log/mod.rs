@@ -9,8 +9,10 @@
 //! Batches stay bytes: they are checked where they enter ([`validator`] for clients' batches, header
 //! and CRC for copied ones), written with one `pwrite`, and read as ranges of files.
 
+mod aborted;
 mod agreement;
 mod append;
+mod batch_reader;
 mod checkpoint;
 mod checkpoints;
 mod cleaner;
@@ -18,6 +20,7 @@ mod compression;
 mod config;
 mod cut_checkpoint;
 mod cut_point;
+mod damaged_tail;
 mod directory;
 mod disk;
 mod epoch_cache;
@@ -25,6 +28,12 @@ mod error;
 mod future;
 mod index_file;
 mod lazy_file;
+mod log_start;
+mod lost_end;
+mod manifest;
+mod manifest_writer;
+mod missing;
+mod scrub;
 // The folder is about logs on disk; this file is one log.
 #[allow(clippy::module_inception)]
 mod log;
@@ -89,6 +98,7 @@ pub use producer_state::{
 pub use read::LogSlice;
 pub use recovery::{CorruptSegment, RecoveryReport};
 pub use retention::Retention;
+pub use scrub::Scrub;
 pub use shared_log::SharedLog;
 pub use tail::{Tail, TailError};
 pub use timestamps::{Effort, SearchBudget, TimeSearch, TimeStep, TimestampedOffset};

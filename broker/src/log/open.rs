@@ -2,24 +2,31 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use common::ids::{Offset, TopicId};
+use parking_lot::Mutex;
 
 use super::checkpoint::Durability;
+use super::cleaner::source::write_compacted_end;
 use super::cleaner::{CLEANED, DROPPING, SWAP, complete_interrupted, read_compacted_end};
 use super::config::LogConfig;
 use super::disk::remove;
 use super::epoch_cache::EpochCache;
 use super::error::LogError;
 use super::log::{Log, OpenState};
+use super::log_start::StartWitnesses;
+use super::lost_end;
+use super::manifest::Manifest;
+use super::manifest_writer::{WrittenManifest, epochs_crc, unless_exhausted};
 use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::recent_batches::RecentBatches;
-use super::recovery::RecoveryReport;
-use super::segment::{LOG, OFFSET_INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX};
+use super::recovery::{CorruptSegment, RecoveryReport};
+use super::segment::{LOG, MAX_RELATIVE, OFFSET_INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX, segment_path};
 use super::truncate::{RESTARTING, complete_restart};
 
 /// Extensions of files that an interrupted cleaning or deletion left behind.
@@ -49,7 +56,13 @@ impl Log {
             Some(start) => OpenState { recovery_point: start, log_start_offset: start, ..state },
             None => state,
         };
-        let compacted_end = read_compacted_end(&directory)?;
+        let manifest = Manifest::read(&directory)?;
+        let manifest = manifest.as_ref();
+        let noted_compacted_end = match read_compacted_end(&directory) {
+            Err(LogError::Corrupt { .. }) if manifest.is_some() => 0,
+            other => other?,
+        };
+        let compacted_end = noted_compacted_end.max(manifest.map_or(0, |manifest| manifest.compacted_end));
         // The cleaner flushes what it relies on. If the checkpoint is lost, recovery must still not take the cleaner's
         // gaps for damage.
         let flushed = if compacted_end == DROPPING { Offset::ZERO } else { Offset(compacted_end) };
@@ -58,7 +71,7 @@ impl Log {
         let mut damaged = Vec::new();
         for base_offset in &found.segments {
             let (segment, needs_rebuild) = Segment::open(directory.clone(), *base_offset, now_ms)?;
-            if needs_rebuild {
+            if needs_rebuild || manifest.is_some_and(|manifest| has_other_indexes(&segment, manifest)) {
                 damaged.push(*base_offset);
             }
             segments.push(segment);
@@ -78,13 +91,7 @@ impl Log {
             segments.push(Segment::new(directory.clone(), state.log_start_offset.0, now_ms));
         }
         let first = segments[0].base_offset();
-        // After a crash retention may have been ahead of the checkpoint.
-        let lost_its_start = state.recovery_point.0 < first && state.recovery_point.0 > 0;
-        if first > state.log_start_offset.0 && (state.clean_shutdown || lost_its_start) {
-            tracing::warn!(log = %directory.display(), first, log_start = state.log_start_offset.0,
-                recovery_point = state.recovery_point.0, "the log's first segments are gone: it begins above them");
-        }
-        let (epochs, epochs_damaged) = match EpochCache::load(&directory) {
+        let (mut epochs, mut epochs_damaged) = match EpochCache::load(&directory) {
             Err(error @ LogError::Corrupt { .. }) => {
                 tracing::warn!(%error, "leader epochs are taken from the batches");
                 (EpochCache::default(), true)
@@ -95,12 +102,22 @@ impl Log {
                 None => (EpochCache::default(), state.clean_shutdown || state.recovery_point.0 > first),
             },
         };
+        let log_start = log_start(state, manifest, &epochs, first);
+        if let Some(manifest) = manifest.filter(|manifest| manifest.log_start == log_start)
+            && manifest.epochs_end <= state.recovery_point.0
+            && manifest.epochs_crc != epochs_crc(&epochs, log_start..manifest.epochs_end)
+        {
+            tracing::warn!(log = %directory.display(), "the leader epochs have changed: taken from the batches");
+            (epochs, epochs_damaged) = (EpochCache::default(), true);
+        }
+        let lost_end = lost_end::read(&directory)?;
         let mut log = Log {
             directory,
             topic_id,
+            topic_record: None,
             config,
             segments,
-            log_start: state.log_start_offset.0.max(first),
+            log_start,
             log_end: first,
             gap_start: None,
             recovery_point: state.recovery_point.0.max(first),
@@ -121,6 +138,11 @@ impl Log {
             failed: false,
             retired: false,
             recovery: None,
+            manifest: Mutex::new(manifest.map(WrittenManifest::found).unwrap_or_default()),
+            missing: Mutex::default(),
+            undecided: Vec::new(),
+            lost_end,
+            applied_cut: manifest.and_then(|manifest| manifest.applied_cut),
             high_watermark: AtomicI64::new(0),
             mirror_cut: AtomicI64::new(0),
         };
@@ -135,12 +157,15 @@ impl Log {
             let report = log.recover(from, state.clean_shutdown, &damaged, &mut tails)?;
             log.report(report);
         }
-        if let Some(holes) = log.find_holes(tails)? {
+        let mut corrupt = log.find_holes(tails)?;
+        corrupt.extend(log.find_lost_segments(manifest, now_ms));
+        if !corrupt.is_empty() {
             let mut report = log.recovery.take().map(|report| *report).unwrap_or_default();
-            (report.hole, report.holes_end) = (holes.hole, holes.holes_end);
-            report.corrupt.extend(holes.corrupt);
+            report.corrupt.extend(corrupt);
             log.report(report);
         }
+        log.recall_missing(manifest.map_or(&[], |manifest| &manifest.missing));
+        log.mend_compacted_end(noted_compacted_end)?;
         log.finish_opening()?;
         // A cut leaves the recovery point there (`note_active_cut`), and the broker may have died before the flush.
         log.owes_flush = log.recovery_point == log.log_end.saturating_sub(1);
@@ -148,6 +173,54 @@ impl Log {
             segment.close_files();
         }
         Ok(log)
+    }
+
+    /// Those that no neighbour misses: the first ones, and those between the cleaner's gaps.
+    fn find_lost_segments(&mut self, manifest: Option<&Manifest>, now_ms: i64) -> Vec<CorruptSegment> {
+        let mut lost = Vec::new();
+        // If the cleaner has gone on since, the manifest is an old one.
+        let current = manifest.filter(|manifest| manifest.compacted_end == self.compacted_end);
+        for listed in current.iter().flat_map(|manifest| &manifest.segments) {
+            let found = &self.segments[self.segment_for(listed.offsets.start)];
+            let size_bytes = if found.base_offset() == listed.offsets.start { found.size_bytes() } else { 0 };
+            let end = listed.offsets.end;
+            if size_bytes < listed.size_bytes && self.log_start < end && end <= self.compacted_end {
+                lost.push(listed.offsets.clone());
+            }
+        }
+        let first = self.segments[0].base_offset();
+        if self.log_start < first {
+            self.segments.insert(0, Segment::new(self.directory.clone(), self.log_start, now_ms));
+            lost.push(self.log_start..first);
+        }
+        let note = |offsets: Range<i64>| {
+            let (path, reason) =
+                (segment_path(&self.directory, offsets.start, LOG), format!("offsets {offsets:?} are gone"));
+            self.add_missing(offsets);
+            CorruptSegment { path, position: 0, reason, deleted_segments: 0 }
+        };
+        lost.into_iter().map(note).collect()
+    }
+
+    fn recall_missing(&mut self, listed: &[Range<i64>]) {
+        for range in listed {
+            let range = range.start.max(self.log_start)..range.end.min(self.log_end);
+            if !self.holds_all(&range) {
+                self.add_missing(range);
+            }
+        }
+        self.forget_missing_from(self.log_end);
+        self.find_undecided();
+    }
+
+    /// The checkpoint holds `noted`. If that lay above the log end, the next cut would drop the whole log.
+    fn mend_compacted_end(&mut self, noted: i64) -> Result<(), LogError> {
+        let end = self.compacted_end.min(self.log_end);
+        if noted == DROPPING {
+            return Ok(());
+        }
+        self.compacted_end = end;
+        if noted == end { Ok(()) } else { unless_exhausted(write_compacted_end(&self.directory, end)) }
     }
 
     /// After a clean stop. `false`: the active segment needs a recovery.
@@ -207,6 +280,30 @@ impl Log {
         }
         Ok(())
     }
+}
+
+fn log_start(state: OpenState, manifest: Option<&Manifest>, epochs: &EpochCache, first_segment: i64) -> i64 {
+    let witnesses = StartWitnesses {
+        manifest: manifest.map(|manifest| manifest.log_start),
+        checkpoint: state.log_start_offset.0,
+        first_epoch: epochs.newest(usize::MAX).first().map(|(_, start)| start.0),
+        first_segment,
+        clean_shutdown: state.clean_shutdown,
+    };
+    let start = witnesses.log_start();
+    // If a copy's first batch was out of a segment's reach, no segment ever stood at the log start.
+    let is_gap = first_segment.saturating_sub(start) > MAX_RELATIVE / 2
+        && !manifest.is_some_and(|manifest| manifest.knows_records_below(first_segment));
+    if is_gap { first_segment } else { start }
+}
+
+/// Whether the batches are as the manifest lists them, and an index is not.
+fn has_other_indexes(segment: &Segment, manifest: &Manifest) -> bool {
+    manifest.segment(segment.base_offset()).is_some_and(|listed| {
+        listed.size_bytes == segment.size_bytes()
+            && (listed.newest_ms, listed.aborted_checksum)
+                != (segment.newest_ms(), segment.aborted_checksum())
+    })
 }
 
 /// Finds segments and snapshots, and removes what no log needs.

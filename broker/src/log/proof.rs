@@ -15,6 +15,8 @@ use super::cut_checkpoint::CutCheckpoint;
 use super::epoch_cache::EpochCache;
 use super::error::{AppendError, LogError};
 use super::log::Log;
+use super::lost_end;
+use super::manifest::{MANIFEST, Manifest};
 use super::partition_metadata::PartitionMetadata;
 use super::producer_snapshot;
 use super::producer_state::ProducerState;
@@ -55,6 +57,17 @@ pub fn read_offsets(path: &Path) -> Result<Vec<(TopicPartition, Offset)>, LogErr
 
 pub fn read_cuts(log_dir: &Path) -> Result<(), LogError> {
     CutCheckpoint::load(log_dir).map(|_| ())
+}
+
+/// A manifest with these lines under a right CRC; gives whether it stays the same when it is written again.
+pub fn rewrite_manifest(lines: &str) -> Result<bool, LogError> {
+    let decode = |text: String| Manifest::decode(Path::new(MANIFEST), &text);
+    let manifest = decode(checkpoint::with_crc(lines))?;
+    Ok(decode(manifest.encode()).is_ok_and(|again| again == manifest))
+}
+
+pub fn read_lost_end(log_directory: &Path) -> Result<(), LogError> {
+    lost_end::read(log_directory).map(drop)
 }
 
 pub fn read_epochs(log_directory: &Path) -> Result<Option<EpochCache>, LogError> {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
@@ -10,9 +11,9 @@ use common::ids::Offset;
 
 use super::error::{LogError, ReadError};
 use super::log::Log;
+use super::missing::overlap;
 use super::recent_batches::BatchPlace;
 use super::segment::{LOG, MAX_RELATIVE};
-use super::transaction_index::AbortedTransaction;
 
 /// A range of a segment file: one or more whole batches.
 #[derive(Clone, Debug)]
@@ -46,6 +47,22 @@ impl Log {
         upper: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogSlice>, ReadError> {
+        let read = self.read_stopping_at(&self.missing_ranges(), from, max_bytes, upper, min_one_batch);
+        if let Err(ReadError::Storage(error)) = &read {
+            self.report_unreadable(from.0, error);
+        }
+        read
+    }
+
+    /// Fails where the reader would take offsets of `missing` for a gap of the cleaner.
+    pub(super) fn read_stopping_at(
+        &self,
+        missing: &[Range<i64>],
+        from: Offset,
+        max_bytes: usize,
+        upper: Offset,
+        min_one_batch: bool,
+    ) -> Result<Option<LogSlice>, ReadError> {
         self.check_not_retired()?;
         if from.0 < self.log_start || from.0 > self.log_end {
             return Err(ReadError::OutOfRange {
@@ -55,14 +72,25 @@ impl Log {
             });
         }
         let upper = upper.0.min(self.log_end);
+        let skip_to = |next: i64| match missing.iter().find(|range| overlap(range, &(from.0..next))) {
+            Some(range) => Err(LogError::corrupt(&self.directory, format!("offsets {range:?} are missing"))),
+            None => Ok(()),
+        };
         let mut index = self.segment_for(from.0);
         while from.0 < upper && index < self.segments.len() && self.segments[index].base_offset() < upper {
             match self.holding(index, from.0)? {
-                Some(first) => return Ok(self.slice(index, first, max_bytes, upper, min_one_batch)?),
+                Some(first) => {
+                    skip_to(first.first_offset)?;
+                    let stop =
+                        missing.iter().map(|range| range.start).find(|start| *start > first.last_offset);
+                    let stop = stop.filter(|stop| *stop < upper && self.holding(index, *stop).is_ok());
+                    return Ok(self.slice(index, first, max_bytes, stop.unwrap_or(upper), min_one_batch)?);
+                }
                 // A cleaner took what stood from here to the segment's end.
                 None => index = self.behind_hole(index)?,
             }
         }
+        skip_to(upper)?;
         Ok(None)
     }
 
@@ -71,7 +99,11 @@ impl Log {
     fn behind_hole(&self, index: usize) -> Result<usize, LogError> {
         let (segment, next) = (&self.segments[index], self.segment_end(index));
         let is_last = index + 1 == self.segments.len();
-        if !is_last && next > self.compacted_end && next - segment.base_offset() <= MAX_RELATIVE {
+        if !is_last
+            && !self.is_missing(next - 1)
+            && next > self.compacted_end
+            && next - segment.base_offset() <= MAX_RELATIVE
+        {
             return Err(LogError::corrupt(
                 &segment.path(LOG),
                 format!("it ends before offset {next}, with which the next segment begins"),
@@ -157,27 +189,5 @@ impl Log {
             return Ok(place);
         }
         self.segments[index].beginning_by(limit, known)
-    }
-
-    /// The aborted transactions that a reader of committed data needs for a slice: those with a batch
-    /// in from..upper, where `upper` is the slice's end.
-    pub fn aborted_transactions(
-        &self,
-        from: Offset,
-        upper: Offset,
-    ) -> Result<Vec<AbortedTransaction>, LogError> {
-        let mut found = Vec::new();
-        for segment in &self.segments[self.segment_for(from.0)..] {
-            for aborted in segment.aborted()? {
-                if aborted.last_offset >= from && aborted.first_offset < upper {
-                    found.push(aborted);
-                }
-                // All that was decided later began above.
-                if aborted.last_stable_offset >= upper {
-                    return Ok(found);
-                }
-            }
-        }
-        Ok(found)
     }
 }

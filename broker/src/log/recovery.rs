@@ -1,18 +1,19 @@
-//! Recovery after an unclean stop: batches past the recovery point are checked, CRC included; what is
-//! behind the first bad one goes, since no log may have a hole.
+//! Recovery after an unclean stop: batches past the recovery point are checked, CRC included. A rotten batch
+//! stays as a missing range. Other damage ends the log, and what lies behind it is saved.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use common::ids::{LeaderEpoch, Offset};
-use protocol::record_batch::{Batch, BatchHeader, HEADER_BYTES, check_crc, set_base_offset};
+use protocol::record_batch::{BatchHeader, HEADER_BYTES, check_crc, set_base_offset};
 
+use super::batch_reader::{BadBatch, BatchReader};
 use super::checkpoint::Durability;
 use super::disk;
 use super::error::LogError;
 use super::log::Log;
 use super::producer_state::{BatchContent, ProducerBatch};
-use super::scanner::{SWEEP_BYTES, control_content};
+use super::scanner::SWEEP_BYTES;
 use super::segment::{LOG, MAX_RELATIVE, ReadableEnd, Segment};
 
 /// What recovery did.
@@ -24,11 +25,6 @@ pub struct RecoveryReport {
     pub truncated_bytes: u64,
     /// Damage other than a torn end.
     pub corrupt: Vec<CorruptSegment>,
-    /// From here on batches are missing although others follow: a closed segment has lost its end, or its last
-    /// batch has wrong offsets.
-    pub hole: Option<Offset>,
-    /// Behind the last hole. If the log start rises to this offset, the log is whole again.
-    pub holes_end: Option<Offset>,
 }
 
 impl RecoveryReport {
@@ -80,8 +76,8 @@ impl Log {
 
     /// Looks for closed segments that do not end where the next one begins. Their batches were on disk once: readers
     /// miss them there, and others must not count on this replica.
-    pub(super) fn find_holes(&mut self, mut tails: Tails) -> Result<Option<RecoveryReport>, LogError> {
-        let mut report = RecoveryReport::default();
+    pub(super) fn find_holes(&mut self, mut tails: Tails) -> Result<Vec<CorruptSegment>, LogError> {
+        let mut corrupt = Vec::new();
         for index in 0..self.segments.len() - 1 {
             let (next, may_end_early) = (self.segment_end(index), self.may_end_early(index));
             let segment = &mut self.segments[index];
@@ -104,28 +100,15 @@ impl Log {
             } else {
                 segment.base_offset()
             };
-            report.hole.get_or_insert(Offset(hole));
-            report.holes_end = Some(Offset(next));
-            report.corrupt.push(CorruptSegment {
+            corrupt.push(CorruptSegment {
                 path: segment.path(LOG),
                 position: segment.size_bytes(),
                 reason,
                 deleted_segments: 0,
             });
+            self.add_missing(hole..next);
         }
-        Ok((!report.corrupt.is_empty()).then_some(report))
-    }
-
-    /// The log was cut to `end`. If the hole went with the cut, the log is whole again.
-    pub(super) fn forget_hole_from(&mut self, end: i64) {
-        if let Some(report) = &mut self.recovery {
-            report.hole = report.hole.filter(|hole| hole.0 < end);
-        }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn pretend_hole(&mut self, offset: Offset) {
-        self.recovery = Some(Box::new(RecoveryReport { hole: Some(offset), ..RecoveryReport::default() }));
+        Ok(corrupt)
     }
 
     /// After a clean stop. No CRC covers a base offset, and no successor contradicts the last batch. But the stop has
@@ -239,6 +222,12 @@ impl Log {
                     ));
                 }
                 Ok(Some(batch)) => batch,
+                Err(BadBatch::Rotten(header)) => {
+                    let (path, reason) = (self.segments[index].path(LOG), "wrong CRC".to_owned());
+                    report.corrupt.push(CorruptSegment { path, position, reason, deleted_segments: 0 });
+                    self.add_missing(header.base_offset..header.next_offset());
+                    (header, BatchContent::Data)
+                }
                 Err(BadBatch::Storage(error)) => return Err(error),
                 Err(BadBatch::Invalid(reason)) => {
                     stopped = Some(reason);
@@ -275,13 +264,18 @@ impl Log {
             return Ok(true);
         }
         let path = self.segments[index].path(LOG);
-        let later: Vec<Segment> = self.segments.drain(index + 1..).collect();
+        let later = &self.segments[index + 1..];
         report.truncated_bytes += file_bytes - position + later.iter().map(Segment::size_bytes).sum::<u64>();
         if !last {
             report.corrupt.push(CorruptSegment { path, position, reason, deleted_segments: later.len() });
         }
-        for segment in later.iter().rev() {
-            segment.delete()?;
+        match self.save_damaged_tail(index, position..file_bytes, next_offset) {
+            // A follower may set such a log aside, and copy its leader's.
+            Err(error) if error.is_exhausted() => {
+                let reason = format!("damaged at byte {position}, and the rest cannot be saved: {error}");
+                return Err(LogError::corrupt(&self.segments[index].path(LOG), reason));
+            }
+            other => other?,
         }
         self.segments[index].cut_file_to_size()?;
         self.log_end = next_offset;
@@ -351,82 +345,5 @@ impl LastBatch {
                 Err(error) => return Err(error),
             }
         }
-    }
-}
-
-enum BadBatch {
-    Invalid(String),
-    Storage(LogError),
-}
-
-/// Reads whole batches and checks them.
-struct BatchReader {
-    file: std::sync::Arc<std::fs::File>,
-    path: PathBuf,
-    end: u64,
-    check_crc: bool,
-    bytes: Vec<u8>,
-}
-
-impl BatchReader {
-    fn new(segment: &Segment, end: u64, check_crc: bool) -> Result<BatchReader, LogError> {
-        Ok(BatchReader { file: segment.file()?, path: segment.path(LOG), end, check_crc, bytes: Vec::new() })
-    }
-
-    /// The batch at `position`, which has to lie in next_offset..limit.
-    fn read(
-        &mut self,
-        position: u64,
-        next_offset: i64,
-        limit: i64,
-    ) -> Result<Option<(BatchHeader, BatchContent)>, BadBatch> {
-        let left = self.end.saturating_sub(position);
-        if left == 0 {
-            return Ok(None);
-        }
-        let invalid = |reason: &dyn std::fmt::Display| BadBatch::Invalid(reason.to_string());
-        if left < HEADER_BYTES as u64 {
-            return Err(invalid(&"cut-off header"));
-        }
-        self.fill(position, HEADER_BYTES)?;
-        let header = BatchHeader::parse(&self.bytes).map_err(|error| invalid(&error))?;
-        if header.size_bytes() as u64 > left {
-            return Err(invalid(&"cut-off batch"));
-        }
-        self.fill(position, header.size_bytes())?;
-        if self.check_crc {
-            check_crc(&self.bytes).map_err(|error| invalid(&error))?;
-        }
-        if header.last_offset_delta < 0
-            || header.next_offset() <= header.base_offset
-            || (header.base_offset < next_offset && position > 0)
-            || header.last_offset() >= limit
-        {
-            return Err(invalid(&"offsets do not ascend"));
-        }
-        let content = control_content(&Batch { position: 0, header, bytes: &self.bytes })
-            .map_err(|error| invalid(&error))?;
-        if header.base_offset > next_offset && self.is_raised(&header, position, next_offset)? {
-            return Err(invalid(&"its offset lies above that of the next batch"));
-        }
-        Ok(Some((header, content)))
-    }
-
-    /// No CRC covers a base offset. If recovery kept a batch whose offset has risen, a follower would later cut that
-    /// batch, and take the offsets before it for a gap of the cleaner.
-    fn is_raised(&mut self, header: &BatchHeader, position: u64, lowest: i64) -> Result<bool, BadBatch> {
-        let behind = position + header.size_bytes() as u64;
-        if self.end - behind < HEADER_BYTES as u64 {
-            return Ok(false);
-        }
-        self.fill(behind, HEADER_BYTES)?;
-        let true_end = lowest.saturating_add(i64::from(header.last_offset_delta) + 1);
-        let successor = BatchHeader::parse(&self.bytes);
-        Ok(successor.is_ok_and(|next| (true_end..header.next_offset()).contains(&next.base_offset)))
-    }
-
-    fn fill(&mut self, position: u64, length: usize) -> Result<(), BadBatch> {
-        self.bytes.resize(length, 0);
-        disk::read_at(&self.file, &self.path, &mut self.bytes, position).map_err(BadBatch::Storage)
     }
 }

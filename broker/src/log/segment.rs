@@ -51,7 +51,7 @@ pub(crate) struct Segment {
     offsets: OffsetIndex,
     times: TimeIndex,
     transactions: TransactionIndex,
-    /// Known for the segment that is being written; of closed ones the time index tells.
+    /// Read once, so that retention does not depend on what happens to the time index later.
     max_timestamp: Option<MaxTimestamp>,
     /// The time index does not have it yet.
     times_behind: bool,
@@ -75,6 +75,7 @@ pub(crate) struct SegmentMark {
     offset_entries: u32,
     time_entries: u32,
     aborted_entries: u32,
+    aborted_checksum: u32,
     max_timestamp: Option<MaxTimestamp>,
     times_behind: bool,
     bytes_since_entry: u64,
@@ -134,6 +135,7 @@ impl Segment {
         if let Some(last) = segment.offsets.last(|| segment.path(OFFSET_INDEX))? {
             damaged |= u64::from(last.position) >= segment.size_bytes;
         }
+        segment.max_timestamp = segment.max_timestamp()?;
         Ok((segment, damaged))
     }
 
@@ -173,9 +175,19 @@ impl Segment {
     pub fn file(&self) -> Result<Arc<File>, LogError> {
         // If another program deleted the segment's file, do not create the file again: it would begin with a hole.
         if self.size_bytes > 0 {
-            return self.log.get_existing(|| self.path(LOG));
+            let opened = self.log.get_existing(|| self.path(LOG));
+            return opened.or_else(|error| self.check_present().and(Err(error)));
         }
         self.log.get(|| self.path(LOG))
+    }
+
+    /// A file that is gone is damage to this log. If its folder is gone too, the disk may have failed.
+    pub fn check_present(&self) -> Result<(), LogError> {
+        let path = self.path(LOG);
+        if self.size_bytes > 0 && matches!(path.try_exists(), Ok(false)) && self.directory.exists() {
+            return Err(LogError::corrupt(&path, "the file is gone"));
+        }
+        Ok(())
     }
 
     pub fn scanner(&self, position: u64, buffer_bytes: usize) -> Result<HeaderScanner, LogError> {
@@ -235,6 +247,14 @@ impl Segment {
     pub fn push_aborted(&mut self, aborted: AbortedTransaction) -> Result<(), LogError> {
         let path = self.path(TRANSACTION_INDEX);
         self.transactions.push(&path, aborted)
+    }
+
+    pub fn aborted_checksum(&self) -> u32 {
+        self.transactions.checksum()
+    }
+
+    pub fn restore_aborted(&self, entries: &[AbortedTransaction]) -> Result<(), LogError> {
+        self.transactions.restore(&self.path(TRANSACTION_INDEX), entries)
     }
 
     pub fn aborted(&self) -> Result<Vec<AbortedTransaction>, LogError> {
@@ -371,7 +391,10 @@ impl Segment {
     /// The last batch that begins at or below `limit`, which lies inside the file; `known` is the place
     /// of a batch at or below it.
     pub fn beginning_by(&self, limit: u64, known: BatchPlace) -> Result<BatchPlace, LogError> {
-        let entry = self.offsets.floor_position(limit, || self.path(OFFSET_INDEX))?;
+        let entry = match self.offsets.floor_position(limit, || self.path(OFFSET_INDEX)) {
+            Err(LogError::Corrupt { .. }) => None,
+            other => other?,
+        };
         let start = entry.map_or(0, |entry| u64::from(entry.position)).max(known.position);
         match self.last_by(start, limit, known) {
             Err(LogError::Corrupt { .. }) if start > known.position => {
@@ -408,6 +431,11 @@ impl Segment {
             timestamp_ms: last.timestamp_ms,
             offset: self.base_offset + i64::from(last.relative_offset),
         }))
+    }
+
+    /// The greatest timestamp, or -1.
+    pub fn newest_ms(&self) -> i64 {
+        self.max_timestamp.map_or(-1, |max| max.timestamp_ms)
     }
 
     /// Position from which on batches may reach `timestamp_ms`.
@@ -471,7 +499,8 @@ impl Segment {
         let existing =
             |extension| Some(self.path(extension)).filter(|path| self.size_bytes > 0 || path.exists());
         let mut files = Vec::new();
-        if let Some(path) = existing(LOG) {
+        // A removed file has nothing to sync, and must not keep the other segments from the disk.
+        if let Some(path) = existing(LOG).filter(|_| self.check_present().is_ok()) {
             files.push((path, self.file()?));
         }
         for (extension, file) in [(OFFSET_INDEX, self.offsets.file()), (TIME_INDEX, self.times.file())] {
@@ -542,6 +571,7 @@ impl Segment {
             offset_entries: self.offsets.len(),
             time_entries: self.times.len(),
             aborted_entries: self.transactions.len(),
+            aborted_checksum: self.transactions.checksum(),
             max_timestamp: self.max_timestamp,
             times_behind: self.times_behind,
             bytes_since_entry: self.bytes_since_entry,
@@ -568,7 +598,7 @@ impl Segment {
         let path = |extension| segment_path(directory, *base_offset, extension);
         offsets.keep(mark.offset_entries, || path(OFFSET_INDEX))?;
         times.keep(mark.time_entries, || path(TIME_INDEX))?;
-        transactions.keep(&path(TRANSACTION_INDEX), mark.aborted_entries)
+        transactions.keep(&path(TRANSACTION_INDEX), mark.aborted_entries, mark.aborted_checksum)
     }
 
     /// After the indexes were built anew: bytes that are no batch go.

@@ -30,10 +30,11 @@ impl SharedLog {
         topic: Arc<str>,
         topic_record: MetadataOffset,
         directory: Arc<LogDirectory>,
-        log: Log,
+        mut log: Log,
         high_watermark: Offset,
     ) -> SharedLog {
         let high_watermark = high_watermark.clamp(log.log_start_offset(), log.log_end_offset());
+        log.topic_record = Some(topic_record);
         log.note_high_watermark(high_watermark);
         SharedLog {
             id,

@@ -14,6 +14,7 @@ use super::checkpoint::{
 };
 use super::checkpoints::{Checkpoints, Noted};
 use super::config::LogConfig;
+use super::damaged_tail::move_to_salvage;
 use super::directory::LogDirectory;
 use super::disk;
 use super::error::LogError;
@@ -21,9 +22,13 @@ use super::future::{COMPLETE, FUTURE, FoundFuture, found_future, parse_aside, se
 use super::log::{Log, OpenState};
 use super::lost;
 use super::manager::{LogManagerConfig, RefusedLog};
+use super::manifest::Manifest;
+use super::manifest_writer::unless_exhausted;
 use super::partition_metadata::PartitionMetadata;
 use super::recovery::RecoveryReport;
+use super::segment::LOG;
 use super::shared_log::SharedLog;
+use super::upkeep::pass_on_applied_cut;
 
 /// Kafka's name; holds the broker epoch as JSON.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -140,6 +145,34 @@ fn has_lost_logs(
     !lost.is_empty()
 }
 
+/// The manifest has a CRC, so it corrects the two files that name the topic.
+fn topic_of(log_directory: &Path) -> Result<Option<PartitionMetadata>, LogError> {
+    let named = PartitionMetadata::read(log_directory)?;
+    let listed = Manifest::read(log_directory)?.and_then(|manifest| manifest.topic);
+    if let Some(topic) = listed.filter(|_| listed != named) {
+        tracing::warn!(event = "storage.damaged", log = %log_directory.display(),
+            "the files that name the topic are written anew");
+        unless_exhausted(topic.write(log_directory))?;
+    }
+    Ok(listed.or(named))
+}
+
+/// Whether each log with records knows its applied cut. Earlier releases wrote no manifests.
+pub(super) fn all_logs_have_manifests(directory: &Path) -> bool {
+    let all = |folder: &Path, holds: &dyn Fn(fs::DirEntry) -> bool| {
+        fs::read_dir(folder).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(holds)))
+    };
+    let has_no_records = |file: fs::DirEntry| {
+        file.path().extension().is_none_or(|extension| extension != LOG)
+            || file.metadata().is_ok_and(|metadata| metadata.len() == 0)
+    };
+    all(directory, &|entry| {
+        entry.file_name().to_str().and_then(parse_name).is_none()
+            || matches!(Manifest::read(&entry.path()), Ok(Some(_)))
+            || all(&entry.path(), &has_no_records)
+    })
+}
+
 struct Candidate {
     path: PathBuf,
     name: TopicPartition,
@@ -185,7 +218,7 @@ fn open_directory(
             continue;
         }
         let Some(topic_partition) = parse_name(&name) else { continue };
-        match PartitionMetadata::read(&entry.path())? {
+        match topic_of(&entry.path())? {
             Some(metadata) => {
                 candidates.push(Candidate { path: entry.path(), name: topic_partition, metadata });
             }
@@ -224,6 +257,13 @@ fn open_directory(
             opened.clean_shutdown = false;
         }
     }
+    let applied_cuts: Vec<_> = results
+        .iter()
+        .flatten()
+        .flatten()
+        .filter_map(|log| Some((log.id(), log.read().applied_cut?)))
+        .collect();
+    unless_exhausted(directory.cuts.lock().note(applied_cuts))?;
     lower_recovery_points(path, checkpoints.recovery_points.clone(), opened_logs)?;
     for (candidate, result) in candidates.iter().zip(results) {
         let id = TopicIdPartition::new(candidate.metadata.topic_id, candidate.name.partition);
@@ -402,6 +442,17 @@ fn open_one(
     let state = OpenState { clean_shutdown: clean, recovery_point, log_start_offset: log_start };
     let mut log = Log::open(&candidate.path, candidate.metadata.topic_id, config.clone(), state, now_ms)?;
     log.set_cleaned_to(checkpoints.cleaned.get(&candidate.name).copied());
+    let name = &candidate.name;
+    let had_reached = if clean { checkpoints.surely_closed_at(name) } else { checkpoints.closed_at(name) };
+    if log.log_end_offset() < had_reached {
+        unless_exhausted(log.note_lost_end(log.log_end..had_reached.0))?;
+    }
+    if log.lost_end.is_some() {
+        let salvage = directory.path().join("salvage").join(name.to_string());
+        if let Err(error) = move_to_salvage(&candidate.path, &salvage) {
+            tracing::warn!(%error, "what recovery has cut off stays in the log's folder");
+        }
+    }
     let shared = SharedLog::new(
         TopicIdPartition::new(candidate.metadata.topic_id, candidate.name.partition),
         candidate.name.topic.clone(),
@@ -410,6 +461,8 @@ fn open_one(
         log,
         checkpoints.high_watermarks.get(&candidate.name).copied().unwrap_or(Offset::ZERO),
     );
+    pass_on_applied_cut(&shared);
+    shared.read().write_manifest_if_used()?;
     if shared.read().owes_flush {
         shared.keep_written();
     }

@@ -205,7 +205,8 @@ impl Tail {
                 if log.truncations != self.truncations {
                     return Err(TailError::Changed);
                 }
-                log.read(next.max(log.log_start_offset()), max_bytes, self.end, true)?
+                // What the log has lost must not keep the rest from being saved.
+                log.read_stopping_at(&[], next.max(log.log_start_offset()), max_bytes, self.end, true)?
             };
             let Some(slice) = slice else { return Ok(()) };
             next = slice.end_offset;

@@ -1,8 +1,6 @@
 //! `.txnindex`: the aborted transactions whose marker lies in a segment, in the order of their markers.
 //! Readers of committed data drop their batches. The file exists only where something was aborted.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 
 use common::ids::{Offset, ProducerId};
@@ -25,25 +23,28 @@ pub struct AbortedTransaction {
     pub last_stable_offset: Offset,
 }
 
-/// A segment's entries; only their number is kept in memory.
+/// A segment's entries; only their number and a checksum are kept in memory.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionIndex {
     entries: u32,
+    /// The sum of the entries' CRCs. Kafka's format has no room for it, so the manifest keeps it.
+    checksum: u32,
     /// Stays open after a write, so that taking the write back needs no descriptor.
     file: LazyFile,
 }
 
 impl TransactionIndex {
     pub fn open(path: &Path) -> Result<TransactionIndex, LogError> {
-        let length = match fs::metadata(path) {
-            Ok(metadata) => metadata.len(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(LogError::io("stat", path, error)),
-        };
-        if length % ENTRY_BYTES as u64 != 0 {
+        let bytes = disk::read_file(path)?.unwrap_or_default();
+        let length = bytes.len();
+        if !length.is_multiple_of(ENTRY_BYTES) {
             return Err(LogError::corrupt(path, format!("{length} bytes are no whole number of entries")));
         }
-        Ok(TransactionIndex { entries: (length / ENTRY_BYTES as u64) as u32, file: LazyFile::default() })
+        Ok(TransactionIndex {
+            entries: (length / ENTRY_BYTES) as u32,
+            checksum: checksum(&bytes),
+            file: LazyFile::default(),
+        })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -54,6 +55,10 @@ impl TransactionIndex {
         self.entries
     }
 
+    pub fn checksum(&self) -> u32 {
+        self.checksum
+    }
+
     pub fn file(&self) -> &LazyFile {
         &self.file
     }
@@ -62,6 +67,7 @@ impl TransactionIndex {
         let file = self.file.get(|| path.to_path_buf())?;
         disk::append_at(&file, path, &encode(aborted), u64::from(self.entries) * ENTRY_BYTES as u64)?;
         self.entries += 1;
+        self.checksum = self.checksum.wrapping_add(checksum(&encode(aborted)));
         Ok(())
     }
 
@@ -70,8 +76,8 @@ impl TransactionIndex {
             return Ok(Vec::new());
         }
         let bytes = disk::read_file(path)?.unwrap_or_default();
-        if bytes.len() < self.entries as usize * ENTRY_BYTES {
-            return Err(LogError::corrupt(path, "entries are missing"));
+        if bytes.len() != self.entries as usize * ENTRY_BYTES || checksum(&bytes) != self.checksum {
+            return Err(LogError::corrupt(path, "entries are missing or have changed"));
         }
         let mut entries = Vec::with_capacity(self.entries as usize);
         for entry in bytes.chunks_exact(ENTRY_BYTES) {
@@ -85,12 +91,13 @@ impl TransactionIndex {
         if self.is_empty() {
             return Ok(());
         }
-        let keep = self.read(path)?.iter().take_while(|aborted| aborted.last_offset < end).count();
-        self.keep(path, keep as u32)
+        let kept = self.read(path)?.into_iter().take_while(|aborted| aborted.last_offset < end);
+        let bytes: Vec<u8> = kept.flat_map(encode).collect();
+        self.keep(path, (bytes.len() / ENTRY_BYTES) as u32, checksum(&bytes))
     }
 
-    /// Keeps the first `entries`.
-    pub fn keep(&mut self, path: &Path, entries: u32) -> Result<(), LogError> {
+    /// Keeps the first `entries`, which have that checksum.
+    pub fn keep(&mut self, path: &Path, entries: u32, checksum: u32) -> Result<(), LogError> {
         if entries == 0 {
             return self.clear(path);
         }
@@ -98,8 +105,21 @@ impl TransactionIndex {
             let file = self.file.get(|| path.to_path_buf())?;
             disk::set_length(&file, path, u64::from(entries) * ENTRY_BYTES as u64)?;
             self.entries = entries;
+            self.checksum = checksum;
         }
         Ok(())
+    }
+
+    /// Writes a lost or damaged file again. In place, because two readers may do so at once.
+    pub fn restore(&self, path: &Path, entries: &[AbortedTransaction]) -> Result<(), LogError> {
+        let bytes: Vec<u8> = entries.iter().copied().flat_map(encode).collect();
+        if checksum(&bytes) != self.checksum {
+            return Err(LogError::corrupt(path, "the batches do not give the same entries again"));
+        }
+        self.file.close();
+        let file = disk::open(path)?;
+        disk::write_at(&file, || path, &bytes, 0)?;
+        disk::set_length(&file, path, bytes.len() as u64)
     }
 
     pub fn clear(&mut self, path: &Path) -> Result<(), LogError> {
@@ -114,6 +134,10 @@ impl TransactionIndex {
         }
         disk::sync(&disk::open(path)?, path)
     }
+}
+
+fn checksum(entries: &[u8]) -> u32 {
+    entries.chunks(ENTRY_BYTES).map(crc_fast::crc32_iscsi).fold(0, u32::wrapping_add)
 }
 
 fn encode(aborted: AbortedTransaction) -> [u8; ENTRY_BYTES] {

@@ -10,6 +10,7 @@ use super::disk;
 use super::epoch_cache::EpochCache;
 use super::error::LogError;
 use super::log::Log;
+use super::manifest::MANIFEST;
 use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::segment::{LOG, Segment, segment_path};
@@ -30,6 +31,7 @@ pub(super) fn complete_restart(directory: &Path, start: i64, left: &[PathBuf]) -
     }
     EpochCache::remove_file(directory)?;
     forget_compacted_end(directory)?;
+    disk::remove(&directory.join(MANIFEST))?;
     drop(disk::open(&segment_path(directory, start, LOG))?);
     disk::sync_directory(directory)?;
     disk::remove(&restarting_path(directory, start))?;
@@ -81,7 +83,7 @@ impl Log {
             return self.start_over(target.min(self.log_start));
         }
         self.note_cut(end);
-        self.forget_hole_from(end);
+        self.forget_missing_from(end);
         self.log_end = end;
         self.gap_start = Some(batches_end).filter(|batches_end| *batches_end < end);
         self.recovery_point = self.recovery_point.min(end);
@@ -132,6 +134,7 @@ impl Log {
     }
 
     fn empty_out(&mut self, start: i64) -> Result<(), LogError> {
+        self.remove_manifest()?;
         while let Some(segment) = self.segments.last() {
             segment.delete()?;
             self.segments.pop();
@@ -139,7 +142,7 @@ impl Log {
         let segment = Segment::new(self.directory.clone(), start, self.last_flush_ms);
         self.segments.push(segment);
         self.note_emptied();
-        self.forget_hole_from(0);
+        self.forget_missing_from(0);
         self.log_start = start;
         self.log_end = start;
         self.gap_start = None;
@@ -189,7 +192,7 @@ impl Log {
 
     /// Records below `start` are gone for readers; whole segments below it go with the next retention
     /// pass. The caller has checked that `start` is not above the high watermark. Returns whether the
-    /// start moved.
+    /// start moved. The new start survives a kill at once, and a power cut after the next checkpoint.
     pub fn increase_log_start_offset(&mut self, start: Offset) -> bool {
         let start = start.0.min(self.log_end);
         if start <= self.log_start {
@@ -197,6 +200,9 @@ impl Log {
         }
         self.log_start = start;
         self.epochs.truncate_from_start(Offset(start));
+        if let Err(error) = self.write_manifest_before_removal(0..0) {
+            tracing::warn!(%error, "the next checkpoint notes the log start");
+        }
         true
     }
 }

@@ -2,6 +2,7 @@
 //! blocks, so it is called from threads that may.
 
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -62,6 +63,27 @@ fn flush_owed(directory: &LogDirectory, logs: &[Arc<SharedLog>]) -> Result<(), L
     if matches!(flushed, Err(LogError::Offline { .. })) { Ok(()) } else { flushed }
 }
 
+fn sync_manifests(directory: &LogDirectory, paths: &[PathBuf]) -> Result<(), LogError> {
+    if paths.len() > FILE_SYNCS {
+        return disk::sync_file_system(directory.path());
+    }
+    for path in paths {
+        let synced = disk::open_existing(path).and_then(|file| disk::sync(&file, path));
+        match synced.and_then(|()| path.parent().map_or(Ok(()), disk::sync_directory)) {
+            // The log was emptied or deleted meanwhile.
+            Err(error) if error.is_missing() => {}
+            other => other?,
+        }
+    }
+    Ok(())
+}
+
+/// The log learns what `cut-checkpoint` says of it.
+pub(super) fn pass_on_applied_cut(log: &SharedLog) {
+    let cut = log.directory().cuts.lock().get(log.id());
+    log.maintain().note_applied_cut(cut);
+}
+
 impl LogManager {
     /// In a fixed order, so that checkpoints can be compared; with the copies that are to be logs here.
     fn logs_in(&self, directory: &LogDirectory) -> Vec<Arc<SharedLog>> {
@@ -105,7 +127,7 @@ impl LogManager {
             other => other,
         };
         if directory.written.swap(false, Ordering::Relaxed) {
-            let mut owing = Vec::new();
+            let (mut owing, mut manifests) = (Vec::new(), Vec::new());
             for log in self.logs_in(directory) {
                 if !log.take_written() {
                     continue;
@@ -131,7 +153,15 @@ impl LogManager {
                         other => go_on(other.map(drop).inspect_err(|_| log.keep_written()))?,
                     }
                 }
+                // The log may have moved here.
+                pass_on_applied_cut(&log);
+                let unsynced = log.maintain().checkpoint_manifest();
+                match unsynced {
+                    Err(LogError::Offline { .. }) => {}
+                    other => go_on(other.map(|path| manifests.extend(path)))?,
+                }
             }
+            go_on(sync_manifests(directory, &manifests))?;
             go_on(flush_owed(directory, &owing))?;
             // On a full disk the next pass tries again.
             let again = |_: &LogError| directory.written.store(true, Ordering::Relaxed);
@@ -238,6 +268,7 @@ impl LogManager {
                 .and_then(|rolled| Ok((rolled, guard.delete_old_segments(now_ms, high_watermark)?)));
             guard.close_idle_files();
             drop(guard);
+            log.read().report_removed_segments();
             match log.reporting(result) {
                 Ok((false, 0)) | Err(LogError::Offline { .. }) => {}
                 Ok((_, deleted)) => {
@@ -270,6 +301,10 @@ impl LogManager {
             .iter()
             .map(|pending| {
                 let mut guard = pending.log.write();
+                // After a crash in the midst of this cut, the start has missed the records that the cut removes.
+                if guard.lost_end().is_some_and(|lost| pending.offset <= lost.start && lost.start.0 > 0) {
+                    guard.forget_lost_end();
+                }
                 let cut = guard.truncate_to(pending.offset).map(|_| ());
                 let log_end = guard.log_end_offset();
                 drop(guard);
@@ -325,7 +360,9 @@ impl LogManager {
         for (log, _) in cuts.clone() {
             fault::point_blocking("log.cut.note", log.id());
         }
-        directory.cuts.lock().note(cuts.filter_map(|(log, cut)| Some((log.id(), cut?))))
+        directory.cuts.lock().note(cuts.clone().filter_map(|(log, cut)| Some((log.id(), cut?))))?;
+        cuts.for_each(|(log, cut)| log.write().note_applied_cut(cut));
+        Ok(())
     }
 
     /// Makes logs durable that have been cut where it was due, and then notes the cuts.
@@ -349,8 +386,11 @@ impl LogManager {
                 .iter()
                 .copied()
                 .filter(|(id, _)| self.log(*id).is_some_and(|log| log.directory().id() == directory.id()));
-            let result = directory.cuts.lock().note(mine);
+            let result = directory.cuts.lock().note(mine.clone());
             directory.reporting(result)?;
+            for (log, cut) in mine.filter_map(|(id, cut)| Some((self.log(id)?, cut))) {
+                log.write().note_applied_cut(Some(cut));
+            }
         }
         Ok(())
     }
@@ -386,7 +426,9 @@ impl LogManager {
                 logs.iter().map(|log| log.maintain().begin_close()).collect();
             disk::sync_file_system(directory.path())?;
             for (log, job) in logs.iter().zip(begun?) {
-                log.maintain().finish_flush(&job, Ok(()))?;
+                let mut log = log.maintain();
+                log.finish_flush(&job, Ok(()))?;
+                log.write_manifest_if_used()?;
             }
         }
         self.write_recovery_points(directory)?;

@@ -267,7 +267,8 @@ impl ReplicaManager {
                 continue;
             }
             let mut inner = partition.lock();
-            let applied = self.log_manager.applied_cut(replica.id);
+            let passed = cut::newest_passed(cuts, inner.log.read().last_record_epoch());
+            let applied = self.log_manager.applied_cut(replica.id).max(passed);
             let planning = cut::CutReplica {
                 broker_id: self.broker_id(),
                 directory: inner.log.directory().id(),
@@ -357,6 +358,9 @@ impl ReplicaManager {
             let mut inner = partition.lock();
             if registration.isr.contains(&self.broker_id()) {
                 partition.forget_lost_log(&mut inner);
+                if registration.leader.is_some_and(|leader| leader != self.broker_id()) {
+                    inner.log.read().forget_lost_end();
+                }
             }
             if inner.offline {
                 continue;

@@ -53,6 +53,12 @@ pub fn plan(cuts: &[Cut], last_applied: Option<CutId>, replica: CutReplica) -> O
     Some(CutPlan { truncate_to, loss, note })
 }
 
+/// The newest cut that the records themselves prove to be applied, whatever became of the notes. A cut raises the
+/// leader epoch above all batches, and a replica applies the cut before it takes a batch of that epoch.
+pub fn newest_passed(cuts: &[Cut], last_record_epoch: Option<LeaderEpoch>) -> Option<CutId> {
+    cuts.iter().filter(|cut| Some(cut.leader_epoch) <= last_record_epoch).map(|cut| cut.id).max()
+}
+
 /// Where the log last went over from one cluster's writes to another's. 0 if no mirror has made a cut.
 pub fn newest_offset(cuts: &[Cut]) -> Offset {
     cuts.iter().rfind(|cut| cut.kind != CutKind::Loss).map_or(Offset::ZERO, |cut| cut.offset)
@@ -115,6 +121,14 @@ mod tests {
     fn counterexample_01_a_cut_already_applied_is_not_applied_again() {
         // r2 was in the ISR at the cut to 100 and noted it; it leads after the release and many writes.
         assert_eq!(planned(&[cut(10, 100)], Some(10)), None);
+    }
+
+    #[test]
+    fn a_record_of_the_epoch_of_a_cut_proves_that_cut_and_no_later_one() {
+        let cuts = [cut(10, 0), Cut { leader_epoch: LeaderEpoch(4), ..cut(20, 50) }];
+        let passed =
+            [None, Some(0), Some(3), Some(4)].map(|epoch| newest_passed(&cuts, epoch.map(LeaderEpoch)));
+        assert_eq!(passed, [None, None, Some(CutId(10)), Some(CutId(20))]);
     }
 
     #[test]

@@ -58,6 +58,10 @@ pub(crate) fn forget_compacted_end(directory: &Path) -> Result<(), LogError> {
     disk::remove(&directory.join(COMPACTED_END))
 }
 
+pub(crate) fn write_compacted_end(directory: &Path, end: i64) -> Result<(), LogError> {
+    replace_file(&directory.join(COMPACTED_END), format!("0\n1\n{end}\n").as_bytes(), Durability::Power)
+}
+
 pub(crate) fn read_compacted_end(directory: &Path) -> Result<i64, LogError> {
     let path = directory.join(COMPACTED_END);
     let Some(text) = read_text(&path)? else { return Ok(0) };
@@ -96,8 +100,7 @@ impl Log {
         if end <= self.compacted_end {
             return Ok(());
         }
-        let text = format!("0\n1\n{end}\n");
-        replace_file(&self.directory.join(COMPACTED_END), text.as_bytes(), Durability::Power)?;
+        write_compacted_end(&self.directory, end)?;
         self.compacted_end = end;
         Ok(())
     }
@@ -119,14 +122,15 @@ impl Log {
         self.truncations
     }
 
-    /// What may be cleaned now. None: nothing is closed yet.
+    /// What may be cleaned now. None: nothing is closed yet, or records are missing.
     pub(crate) fn cleanable(
         &mut self,
         high_watermark: Offset,
         now_ms: i64,
     ) -> Result<Option<Cleanable>, LogError> {
         self.check_online()?;
-        if self.segments.len() < 2 {
+        // A tombstone or a marker must stay while the records that it ends may come back.
+        if self.segments.len() < 2 || self.hole().is_some() {
             return Ok(None);
         }
         let stable = self.last_stable_offset(high_watermark).0;
@@ -226,6 +230,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Vec<PathBuf>, LogError> {
         let bases: Vec<i64> = self.segments[range.clone()].iter().map(Segment::base_offset).collect();
+        self.write_manifest_before_removal(range.clone())?;
         let (steps, deleted) = replacement(&self.directory, &bases, base_offset, Path::exists);
         let committed = steps.iter().position(|step| matches!(step, FileStep::SyncDirectory(_)));
         for (index, step) in steps.iter().enumerate() {
@@ -254,6 +259,7 @@ impl Log {
         for offset in gone {
             producer_snapshot::remove(&self.directory, offset)?;
         }
+        self.write_manifest()?;
         Ok(deleted)
     }
 }

@@ -166,8 +166,8 @@ fn d03_a_flipped_bit_costs_its_readers_an_error_and_nothing_else() {
         let name = path.file_name().unwrap().to_str().unwrap();
         assert!(manager.directories()[0].is_online(), "{what}");
         let Some(log) = manager.log(id()) else {
-            // It names another topic now; or the segment's own name says that it is damaged.
-            assert!(name.ends_with(".metadata") || path == &active, "{what}: the log is not there");
+            // The segment's own name says that it is damaged.
+            assert!(path == &active, "{what}: the log is not there");
             continue;
         };
         let found = readable(&log.read());
@@ -199,11 +199,8 @@ fn d03_a_flipped_bit_costs_its_readers_an_error_and_nothing_else() {
                 "{what}: others would count on this replica"
             );
         }
-        // Kafka's checkpoint of log starts has no CRC: a higher start is believed.
-        if name != "log-start-offset-checkpoint" {
-            let missing = expected.iter().find(|offset| !found.good.contains_key(*offset));
-            assert_eq!(missing, None, "{what}");
-        }
+        let missing = expected.iter().find(|offset| !found.good.contains_key(*offset));
+        assert_eq!(missing, None, "{what}");
     }
     assert!(met > flips() / 20, "only {met} flips were met by a reader");
 }
@@ -217,14 +214,15 @@ fn d04_missing_and_foreign_files_are_noticed() {
     let last = segments.len() - 1;
     let end = Offset(40);
 
-    // The first is gone: the log begins with the second, not at 0.
+    // The first is gone: an error there, and the log start stays.
     stopped.restore();
     fs::remove_file(&segments[0]).unwrap();
     let manager = open_one(stopped.directory.path());
     let log = manager.log(id()).unwrap();
-    assert_eq!(log.read().log_start_offset(), Offset(first_of(1)));
+    assert_eq!(log.read().first_missing_range(), Some(Offset(0)..Offset(first_of(1))));
     let found = readable(&log.read());
-    assert!(found.errors.is_empty() && found.good.keys().eq(whole.iter().filter(|o| **o >= first_of(1))));
+    assert!(found.errors.iter().copied().eq(0..first_of(1)));
+    assert!(found.good.keys().eq(whole.iter().filter(|o| **o >= first_of(1))));
 
     // One in the middle is gone, or is empty: an error there, the rest as it was.
     for empty in [false, true] {

@@ -173,6 +173,7 @@ fn d09_d10_strays_are_set_aside() {
     }
     manager.close(BrokerEpoch(1)).unwrap();
     std::fs::remove_file(directory.path().join("topic-3-0/partition.metadata")).unwrap();
+    std::fs::remove_file(directory.path().join("topic-3-0/log-manifest")).unwrap();
     let manager = open(&[directory.path()]);
     assert!(manager.log(id(3, 0)).is_none());
     let strays = manager.quarantine_strays(&|found| found.id != id(2, 0));
@@ -478,6 +479,7 @@ fn d10_a_directory_that_names_no_topic_or_another_is_no_log_of_ours() {
             fill(&manager.create(placement(number, 0), NOW).unwrap(), 2);
         }
         manager.close(BrokerEpoch(1)).unwrap();
+        std::fs::remove_file(directory.path().join("topic-1-0/log-manifest")).unwrap();
         let path = directory.path().join("topic-1-0").join(file);
         match content {
             Some(content) => std::fs::write(path, content).unwrap(),

@@ -58,7 +58,7 @@ fn a_hole_in_a_closed_segment_ends_the_log_and_is_reported() {
     let second = segment_files(&test)[1].clone();
     let mut bytes = std::fs::read(&second).unwrap();
     let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
+    bytes[middle..].fill(0);
     std::fs::write(&second, bytes).unwrap();
     test.crash();
     let report = test.log.recovery_report().unwrap();

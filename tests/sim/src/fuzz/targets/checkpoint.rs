@@ -12,7 +12,7 @@ use crate::fuzz::{Target, Trail, bound};
 use crate::simulation::random::Random;
 
 /// The choices of the first byte.
-const FILES: [&str; 11] = [
+const FILES: [&str; 13] = [
     "recovery-point-offset-checkpoint",
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
@@ -24,6 +24,8 @@ const FILES: [&str; 11] = [
     "topic-record.metadata",
     "meta.properties",
     PRODUCER_SNAPSHOT,
+    "log-manifest",
+    "lost-records",
 ];
 const PRODUCER_SNAPSHOT: &str = "00000000000000000042.snapshot";
 /// Of a producer snapshot: version, then the checksum of what follows.
@@ -119,6 +121,11 @@ impl Target for Checkpoints {
             "compacted-end-checkpoint" => "0\n1\n77\n",
             "partition.metadata" => "version: 0\ntopic_id: -_v7-_v7-_v7-_v7-_v7-w\n",
             "topic-record.metadata" => "version: 0\ntopic_record: 42\n",
+            "log-manifest" => {
+                "start 3\ncompacted 9\nepochs 9 77\ntopic -_v7-_v7-_v7-_v7-_v7-w 42\ncut 17\n\
+                 segment 0 9 700 -1 5\nmissing 4 6\n"
+            }
+            "lost-records" => "20 1010\n",
             "meta.properties" => meta,
             _ => offsets,
         };
@@ -204,6 +211,13 @@ impl Target for Checkpoints {
             "partition.metadata" | "topic-record.metadata" => {
                 trail.result(proof::read_partition_metadata(directory)).map(usize::from)
             }
+            "log-manifest" => {
+                trail.result(proof::rewrite_manifest(&String::from_utf8_lossy(content))).map(|is_same| {
+                    assert!(is_same, "a manifest of what a manifest held");
+                    1
+                })
+            }
+            "lost-records" => trail.result(proof::read_lost_end(directory)).map(|()| 1),
             "meta.properties" => trail.result(storage::load(directory)).map(|_| 1),
             _ => trail.result(proof::read_offsets(&path)).map(|offsets| offsets.len()),
         };

@@ -69,7 +69,7 @@ impl Logs {
     }
 }
 
-/// `checked`: recovery has left nothing that is not sound.
+/// `checked`: recovery has reported all that is not sound.
 fn read(log: &Log, checked: bool, trail: &mut Trail) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     assert!(start <= end, "a log from {start} to {end}");
@@ -77,7 +77,7 @@ fn read(log: &Log, checked: bool, trail: &mut Trail) {
     let mut slices = 0;
     while let Some(Some(slice)) = trail.result(log.read(from, 200, end, true)) {
         assert!(slice.end_offset > from, "a slice that ends at {} for {from}", slice.end_offset);
-        if checked {
+        if checked && log.hole().is_none_or(|hole| slice.end_offset <= hole) {
             let bytes = bytes_of(&slice);
             for batch in batches(&bytes) {
                 let batch = batch.unwrap_or_else(|error| panic!("a batch after recovery: {error}"));

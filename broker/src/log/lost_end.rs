@@ -1,0 +1,55 @@
+//! `lost-records`: a log has lost records at its end. New records take those offsets, so only this file tells of the
+//! loss. It stays until the replica has copied the records again, or an operator removes it.
+
+use std::ops::Range;
+use std::path::Path;
+
+use common::ids::Offset;
+
+use super::checkpoint::{Durability, replace_file};
+use super::disk;
+use super::error::LogError;
+use super::log::Log;
+
+const LOST_RECORDS: &str = "lost-records";
+/// If nothing tells how much a log held.
+pub(super) const AT_LEAST_ONE: Range<i64> = 0..1;
+
+pub(super) fn write(log_directory: &Path, lost: &Range<i64>) -> Result<(), LogError> {
+    let text = format!("{} {}\n", lost.start, lost.end);
+    replace_file(&log_directory.join(LOST_RECORDS), text.as_bytes(), Durability::Process)
+}
+
+pub(super) fn read(log_directory: &Path) -> Result<Option<Range<i64>>, LogError> {
+    let parse = |bytes: &[u8]| {
+        let (start, end) = std::str::from_utf8(bytes).ok()?.trim_end().split_once(' ')?;
+        Some(start.parse::<i64>().ok()?..end.parse().ok()?).filter(|lost| lost.start >= 0 && !lost.is_empty())
+    };
+    Ok(disk::read_file(&log_directory.join(LOST_RECORDS))?.map(|bytes| parse(&bytes).unwrap_or(AT_LEAST_ONE)))
+}
+
+impl Log {
+    /// At least these offsets held records that are gone. Asks the disk only after a loss.
+    pub fn lost_end(&self) -> Option<Range<Offset>> {
+        let lost = self.lost_end.as_ref()?;
+        let is_accepted = matches!(self.directory.join(LOST_RECORDS).try_exists(), Ok(false));
+        (!is_accepted).then_some(Offset(lost.start)..Offset(lost.end))
+    }
+
+    /// The caller syncs the folder.
+    pub(super) fn note_lost_end(&mut self, lost: Range<i64>) -> Result<(), LogError> {
+        let known = self.lost_end.clone().unwrap_or(lost.clone());
+        let lost = self.lost_end.insert(lost.start.min(known.start)..lost.end.max(known.end));
+        write(&self.directory, lost)
+    }
+
+    /// The replica has all that its leader has, or a cut would have removed the records anyway.
+    pub fn forget_lost_end(&self) {
+        if self.lost_end.is_some()
+            && !self.retired
+            && let Err(error) = disk::remove(&self.directory.join(LOST_RECORDS))
+        {
+            tracing::warn!(%error, "the log still tells of its loss");
+        }
+    }
+}
