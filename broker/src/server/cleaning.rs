@@ -1,4 +1,6 @@
-//! The log cleaner's workers: each waits, and cleans on a thread that may block.
+//! The log cleaner's workers: each waits, and cleans on a thread that may block. The scrub runs beside them.
+
+mod scrubbing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,11 @@ impl Cleaning {
                 tasks.spawn(format!("log-cleaner-{number}"), worker);
             }
         }
+        let (token, scrub) =
+            (tasks.shutdown_token(), scrubbing::scrub_for_ever(logs.clone(), config.clone()));
+        tasks.spawn("log-scrub", async move {
+            token.run_until_cancelled(scrub).await;
+        });
         Cleaning { cleaner, tasks }
     }
 

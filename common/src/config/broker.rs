@@ -102,6 +102,8 @@ pub struct BrokerConfig {
     pub log_flush_start_offset_checkpoint_interval_ms: i32,
     pub log_initial_task_delay_ms: i64,
     pub log_retention_check_interval_ms: i64,
+    pub log_scrub_bytes_per_second: i64,
+    pub log_scrub_interval_ms: i64,
     pub num_recovery_threads_per_data_dir: i32,
     pub producer_id_expiration_check_interval_ms: i32,
     pub producer_id_expiration_ms: i32,
@@ -200,6 +202,8 @@ impl BrokerConfig {
                 .number("log.flush.start.offset.checkpoint.interval.ms")?,
             log_initial_task_delay_ms: reader.number("log.initial.task.delay.ms")?,
             log_retention_check_interval_ms: reader.number("log.retention.check.interval.ms")?,
+            log_scrub_bytes_per_second: reader.number("log.scrub.bytes.per.second")?,
+            log_scrub_interval_ms: reader.number("log.scrub.interval.ms")?,
             num_recovery_threads_per_data_dir: reader.number("num.recovery.threads.per.data.dir")?,
             producer_id_expiration_check_interval_ms: reader
                 .number("producer.id.expiration.check.interval.ms")?,

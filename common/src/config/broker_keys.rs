@@ -334,6 +334,19 @@ const KEYS: &[ConfigDef] = &[
         "Time between two searches for segments to be deleted.",
     ),
     ConfigDef::new(
+        "log.scrub.bytes.per.second",
+        types::POSITIVE_LONG,
+        Some("4194304"),
+        "How fast the broker reads its logs in the background, to find damage.",
+    )
+    .cluster_wide(),
+    ConfigDef::new(
+        "log.scrub.interval.ms",
+        types::POSITIVE_LONG,
+        Some("86400000"),
+        "Pause after the broker has read all its logs to find damage.",
+    ),
+    ConfigDef::new(
         "log.retention.hours",
         types::ANY_INT,
         Some("168"),
