@@ -1,0 +1,295 @@
+//! Each kind of file of a stopped node is removed, emptied, replaced by an older one, or gets a flipped bit. The
+//! broker's own `every_file` does the same to each single file of a compacted log, also after a kill.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::segments;
+use kagami_tests::transactional::{Producer, Version, read_to_end};
+
+use crate::support::{LIMIT, MIRROR, Pair, Side, Wanted, batch, values, values_of};
+
+const TOPIC: &str = "orders";
+const PAUSE: Duration = Duration::from_millis(20);
+/// The kinds of files in a partition's folder, by the ends of their names. All but the first can be rebuilt.
+const IN_FOLDER: [&str; 9] = [
+    ".log",
+    ".index",
+    ".timeindex",
+    ".txnindex",
+    ".snapshot",
+    "leader-epoch-checkpoint",
+    "partition.metadata",
+    "topic-record.metadata",
+    "log-manifest",
+];
+const DAMAGES: [Damage; 4] = [Damage::Removed, Damage::Emptied, Damage::Older, Damage::Flipped];
+/// One for each kind and damage, so that one restart tries them all.
+const PARTITIONS: i32 = (IN_FOLDER.len() * DAMAGES.len()) as i32;
+
+type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    Removed,
+    Emptied,
+    Older,
+    Flipped,
+}
+
+impl Damage {
+    fn apply(self, path: &Path, older: &Files) -> Result<()> {
+        let mut bytes = fs::read(path).with_context(|| path.display().to_string())?;
+        match (self, older.get(path)) {
+            (Damage::Removed, _) | (Damage::Older, None) => return Ok(fs::remove_file(path)?),
+            (Damage::Older, Some(older)) => bytes.clone_from(older),
+            (Damage::Emptied, _) => bytes.clear(),
+            // In a text, this is the last digit.
+            (Damage::Flipped, _) => bytes.iter_mut().rev().skip(1).take(1).for_each(|byte| *byte ^= 4),
+        }
+        Ok(fs::write(path, bytes)?)
+    }
+}
+
+fn files_in(directory: &Path) -> Result<Files> {
+    let mut files = Files::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(files_in(&path)?);
+        } else {
+            files.insert(path.clone(), fs::read(path)?);
+        }
+    }
+    Ok(files)
+}
+
+fn folder(side: &Side, partition: i32) -> PathBuf {
+    segments::partition_directory(&side.cluster.data_directory(1), TOPIC, partition)
+}
+
+/// The files of a node as an orderly stop leaves them.
+fn back_up(side: &mut Side, node: i32) -> Result<Files> {
+    side.stop(node)?;
+    let files = files_in(&side.cluster.data_directory(node))?;
+    side.restart(node)?;
+    Ok(files)
+}
+
+async fn write_transactions(side: &mut Side, partitions: i32) -> Result<()> {
+    let mut producer = Producer::start(side.client.another(), "writer", Version::Two, 60_000).await?;
+    for (value, commits) in [("aborted", false), ("committed", true)] {
+        for partition in 0..partitions {
+            producer.send(TOPIC, partition, &[value.to_owned()]).await?;
+        }
+        producer.end(commits).await?;
+    }
+    producer.await_state("CompleteCommit").await.map(drop)
+}
+
+/// Also returns the files that broker 1 had half way.
+async fn filled(brokers: i32, partitions: i32) -> Result<(Side, Files)> {
+    let spec = ClusterSpec::new(1, brokers).with("log.scrub.interval.ms", "200");
+    let mut side = Side::start(spec.with("transaction.state.log.num.partitions", "1")).await?;
+    side.client.create_topic(TOPIC, partitions, brokers as i16, &[("index.interval.bytes", "1")]).await?;
+    write_transactions(&mut side, partitions).await?;
+    let older = back_up(&mut side, 1)?;
+    side.client.await_isr(TOPIC, brokers as usize, LIMIT).await?;
+    write_transactions(&mut side, partitions).await?;
+    Ok((side, older))
+}
+
+async fn ensure_whole(side: &mut Side, partition: i32) -> Result<()> {
+    let read = read_to_end(&mut side.client, TOPIC, partition).await?;
+    ensure!(read == [2, 6].map(|offset| (offset, "committed".to_owned())), "partition {partition}: {read:?}");
+    Ok(())
+}
+
+/// Damages the folders of the stopped broker 1 that stand for the kinds that `is_wanted` names.
+fn damage_folders(side: &Side, older: &Files, is_wanted: fn(&str) -> bool) -> Result<()> {
+    let cases = IN_FOLDER.into_iter().flat_map(|kind| DAMAGES.map(|damage| (kind, damage)));
+    for (partition, (kind, damage)) in (0..).zip(cases).filter(|(_, (kind, _))| is_wanted(kind)) {
+        let files = files_in(&folder(side, partition))?;
+        let is_of = |path: &Path, kind: &str| path.to_string_lossy().ends_with(kind);
+        ensure!(
+            files.keys().all(|path| IN_FOLDER.iter().any(|kind| is_of(path, kind))),
+            "{:?}",
+            files.keys()
+        );
+        files.keys().filter(|path| is_of(path, kind)).try_for_each(|path| damage.apply(path, older))?;
+    }
+    Ok(())
+}
+
+/// Waits for an exit code of `status`, and for these words on its page.
+async fn await_status(side: &Side, wanted: i32, words: &[&str]) -> Result<()> {
+    eventually("the status", LIMIT, || async {
+        let (code, page, _) = side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap()]).await?;
+        ensure!(code == wanted && words.iter().all(|word| page.contains(word)), "{code}: {page}");
+        Ok(Some(()))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_only_replica_rebuilds_what_it_can_and_a_loss_fails_the_status() -> Result<()> {
+    let (mut side, older) = filled(1, PARTITIONS).await?;
+    side.stop(1)?;
+    damage_folders(&side, &older, |kind| kind != ".log")?;
+    side.restart(1)?;
+    side.client.await_leaders(TOPIC, PARTITIONS).await?;
+    for partition in 0..PARTITIONS {
+        ensure_whole(&mut side, partition).await?;
+    }
+    await_status(&side, 0, &[]).await?;
+
+    side.stop(1)?;
+    damage_folders(&side, &older, |kind| kind == ".log")?;
+    fs::remove_dir_all(folder(&side, 4))?;
+    let left =
+        |side: &Side| (0..4).map(|partition| side.replica(1, TOPIC, partition)).collect::<Result<Vec<_>>>();
+    let before = left(&side)?;
+    side.restart(1)?;
+    await_status(&side, 1, &["orders-0", "orders-1", "orders-2", "orders-3", "orders-4"]).await?;
+    ensure!(left(&side)? == before, "the bytes that were left have changed");
+    Ok(())
+}
+
+#[tokio::test]
+async fn one_replica_of_three_gets_everything_back() -> Result<()> {
+    let (mut side, older) = filled(3, PARTITIONS).await?;
+    side.stop(1)?;
+    damage_folders(&side, &older, |_| true)?;
+    side.restart(1)?;
+    for partition in 0..PARTITIONS {
+        side.equal_replicas(TOPIC, partition).await?;
+    }
+    side.client.await_isr(TOPIC, 3, LIMIT).await?;
+    await_status(&side, 0, &[]).await?;
+    for other in [2, 3] {
+        side.stop(other)?;
+    }
+    for partition in 0..PARTITIONS {
+        side.await_led_by(TOPIC, partition, 1).await?;
+        ensure_whole(&mut side, partition).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_file_of_a_log_directory_costs_a_record_after_a_failover() -> Result<()> {
+    let mut pair =
+        Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1).with_broker_directories(2)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    let written = values("value", 6);
+    pair.source.write(TOPIC, 0, batch(&written[..1])).await?;
+    pair.mirror(TOPIC, 1).await?;
+    pair.caught_up(TOPIC, 0).await?;
+    let side = &mut pair.here;
+    let mut directories = [side.cluster.data_directory(1), side.cluster.further_directory(1, 2)];
+    directories.sort_by_key(|directory| !directory.join("orders-0").exists());
+    let [home, other] = &directories;
+    side.stop(1)?;
+    let mut older = files_in(home)?;
+    older.extend(files_in(other)?);
+    side.restart(1)?;
+    side.client.await_leaders(TOPIC, 1).await?;
+    side.remove(MIRROR, TOPIC).await?;
+    side.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
+    side.write(TOPIC, 0, batch(&written[1..])).await?;
+    side.delete_records(TOPIC, 0, 1).await?;
+    side.kill(1)?;
+
+    let serves_all = async |side: &mut Side| {
+        side.restart(1)?;
+        side.client.await_leaders(TOPIC, 1).await?;
+        side.await_end(TOPIC, 0, 6).await?;
+        let fetched = side.client.fetch(TOPIC, 0, 1, false).await?;
+        ensure!(values_of(&fetched.records)? == written[1..], "{fetched:?}");
+        ensure!(side.client.fetch(TOPIC, 0, 0, false).await?.records.is_empty(), "a deleted record is back");
+        side.stop(1)
+    };
+    serves_all(side).await.context("killed")?;
+    let checkpoints = ["cut", "log-start-offset", "recovery-point-offset", "replication-offset"];
+    let others =
+        [home.join(".kafka_cleanshutdown"), side.cluster.data_directory(1).join("metadata.snapshot")];
+    for path in checkpoints.map(|name| home.join(format!("{name}-checkpoint"))).iter().chain(&others) {
+        for damage in DAMAGES {
+            damage.apply(path, &older)?;
+            serves_all(side).await.with_context(|| format!("{} {damage:?}", path.display()))?;
+        }
+    }
+    fs::rename(home.join("orders-0"), other.join("orders-0"))?;
+    serves_all(side).await.context("moved")?;
+    // As a release without manifests leaves it: only the records' epochs tell of the cuts.
+    for name in ["cut-checkpoint", "orders-0/log-manifest"] {
+        fs::remove_file(other.join(name))?;
+    }
+    serves_all(side).await.context("without both notes of the cut")?;
+
+    let identity = other.join("meta.properties");
+    let sound = fs::read(&identity)?;
+    for damage in [Damage::Removed, Damage::Emptied, Damage::Flipped] {
+        damage.apply(&identity, &older)?;
+        side.restart(1)?;
+        side.cluster.await_exit(1).await.with_context(|| format!("meta.properties {damage:?}"))?;
+        fs::write(&identity, &sound)?;
+    }
+    serves_all(side).await
+}
+
+/// Starts a controller. False: it has refused its files. True: it has all that the broker knows.
+async fn comes_back(side: &mut Side, controller: i32) -> Result<bool> {
+    side.restart(controller)?;
+    let deadline = Instant::now() + LIMIT;
+    while side.cluster.is_running(controller) {
+        let known = side.metadata_at(1).await.context("the broker has ended")?;
+        if side.metadata_at(controller).await.is_ok_and(|shown| shown == known) {
+            return Ok(true);
+        }
+        ensure!(Instant::now() < deadline, "it runs with other metadata");
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(false)
+}
+
+#[tokio::test]
+async fn a_controller_with_a_damaged_file_has_everything_or_does_not_start() -> Result<()> {
+    for controllers in [1, 3] {
+        let mut side = Side::start(ClusterSpec::new(controllers, 1)).await?;
+        let node = side.cluster.controllers()[0];
+        let older = back_up(&mut side, node)?;
+        side.active_controller().await?;
+        side.client.create_topic(TOPIC, 1, 1, &[]).await?;
+        side.stop(node)?;
+        let directory = side.cluster.data_directory(node);
+        for path in files_in(&directory)?.keys() {
+            for damage in DAMAGES {
+                let sound = files_in(&directory)?;
+                // The store gives some files another name at each start.
+                let stem = path.with_extension("");
+                let Some(path) = sound.keys().find(|now| now.with_extension("") == stem) else { continue };
+                damage.apply(path, &older)?;
+                let what = format!("{} {damage:?}, of {controllers}", path.display());
+                if comes_back(&mut side, node).await.context(what)? {
+                    side.stop(node)?;
+                    continue;
+                }
+                files_in(&directory)?.keys().try_for_each(fs::remove_file)?;
+                sound.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))?;
+            }
+        }
+        let (store, moved) = (directory.join("quorum"), directory.join("quorum.moved"));
+        fs::rename(&store, &moved)?;
+        ensure!(!comes_back(&mut side, node).await?, "it has started beside its store");
+        fs::rename(moved, store)?;
+        ensure!(comes_back(&mut side, node).await?, "its own files are refused");
+        side.client.await_leaders(TOPIC, 1).await?;
+    }
+    Ok(())
+}
