@@ -179,7 +179,7 @@ impl BrokerServer {
         let share_states = ShareStates::new(config.node_id, cache.clone(), peers.clone());
         let share_coordinator =
             ShareCoordinator::start(&config, cache.clone(), replicas.clone(), Arc::new(SystemClock::new()));
-        let producer_ids = Arc::new(ProducerIds::new(channel.clone()));
+        let producer_ids = Arc::new(ProducerIds::random());
         let transactions = TransactionCoordinator::start(
             &config,
             cache.clone(),

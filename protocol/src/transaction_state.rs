@@ -33,6 +33,10 @@ structure! {
         12790 => former_producer_epoch: i16 = -1,
         /// Ours too. At this metadata offset, no mirror had taken a topic of the open transaction.
         12791 => whole_at: i64 = -1,
+        /// Ours too. The term of the controllers in which InitProducerId took the producer id.
+        12792 => producer_term: i64,
+        /// Ours too. The producer id that InitProducerId has replaced.
+        12793 => fenced_producer_id: i64 = -1,
     }
 
     pub struct TransactionTopic {

@@ -58,7 +58,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
     let share_states = ShareStates::new(config.node_id, metadata.clone(), peers.clone());
     let share_coordinator =
         ShareCoordinator::start(&config, metadata.clone(), replicas.clone(), Arc::new(SystemClock::new()));
-    let producer_ids = Arc::new(ProducerIds::new(controller.clone()));
+    let producer_ids = Arc::new(ProducerIds::random());
     let transactions = TransactionCoordinator::start(
         &config,
         metadata.clone(),

@@ -24,7 +24,7 @@ pub mod timers;
 pub use answer::{CoordinatorError, Responder};
 pub use log::{CoordinatorLog, CoordinatorLogError, CoordinatorLogs};
 pub use peers::Peers;
-pub use producer_ids::{NoProducerId, ProducerIds};
+pub use producer_ids::ProducerIds;
 pub use runtime::CoordinatorRuntime;
 pub use shard::{At, CoordinatorRecord, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 pub use timers::Timers;

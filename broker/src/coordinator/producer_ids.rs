@@ -1,49 +1,45 @@
-//! Producer ids for clients: they come in blocks from the controller, out of a range of this cluster's own.
+//! Producer ids for clients. Each broker process counts up from a random start, so no id depends on what the cluster
+//! remembers (rules.md#producer-ids).
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicI64, Ordering};
 
-use protocol::error_code::ErrorCode;
-use tracing::info;
+use uuid::Uuid;
 
-use crate::metadata::{ChannelError, ControllerChannel};
+/// More ids than a process, or a cluster of Apache Kafka, ever uses. Kafka counts from 0.
+const ROOM: i64 = 1 << 48;
+const STARTS: Range<i64> = ROOM..i64::MAX - ROOM;
 
-const ALLOCATE_TIMEOUT: Duration = Duration::from_secs(10);
-
-#[derive(Debug, thiserror::Error)]
-pub enum NoProducerId {
-    #[error("the controller could not be asked: {0}")]
-    Unreachable(#[from] ChannelError),
-    #[error("the controller refused with {}", .0.name())]
-    Refused(ErrorCode),
-}
-
-/// The block that ids are handed out from.
-pub struct ProducerIds {
-    controller: Arc<ControllerChannel>,
-    /// Held while a block is fetched: those who wait share the one that comes.
-    block: tokio::sync::Mutex<Range<i64>>,
-}
+pub struct ProducerIds(AtomicI64);
 
 impl ProducerIds {
-    pub fn new(controller: Arc<ControllerChannel>) -> ProducerIds {
-        ProducerIds { controller, block: tokio::sync::Mutex::new(0..0) }
+    pub fn random() -> ProducerIds {
+        // Each half has some fixed bits, at other places.
+        let (high, low) = Uuid::new_v4().as_u64_pair();
+        ProducerIds::drawn(high ^ low)
     }
 
-    /// The next id, out of a block of the controller.
-    pub async fn next(&self) -> Result<i64, NoProducerId> {
-        let mut block = self.block.lock().await;
-        if let Some(id) = block.next() {
-            return Ok(id);
+    fn drawn(random: u64) -> ProducerIds {
+        ProducerIds(AtomicI64::new(STARTS.start + (random % STARTS.end.abs_diff(STARTS.start)) as i64))
+    }
+
+    pub fn take(&self) -> i64 {
+        self.0.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_count_up_far_from_kafkas_ids_and_from_an_overflow() {
+        let width = STARTS.end.abs_diff(STARTS.start);
+        for random in [0, width - 1, width, u64::MAX] {
+            let ids = ProducerIds::drawn(random);
+            let first = ids.take();
+            assert!(first >= ROOM && first.checked_add(ROOM).is_some(), "{first}");
+            assert_eq!(ids.take(), first + 1);
         }
-        let response = self.controller.allocate_producer_ids(ALLOCATE_TIMEOUT).await?;
-        let code = ErrorCode::from_code(response.error_code as i16).unwrap_or(ErrorCode::UnknownServerError);
-        if code != ErrorCode::None || response.count <= 0 {
-            return Err(NoProducerId::Refused(code));
-        }
-        info!(first = response.first, count = response.count, "producer ids allocated");
-        *block = response.first..response.first + i64::from(response.count);
-        block.next().ok_or(NoProducerId::Refused(ErrorCode::UnknownServerError))
     }
 }

@@ -208,25 +208,6 @@ impl ControllerChannel {
         .await
     }
 
-    pub async fn allocate_producer_ids(
-        &self,
-        timeout: Duration,
-    ) -> Result<AllocateProducerIdsResponse, ChannelError> {
-        let request = AllocateProducerIdsRequest {
-            cluster_id: self.cluster_id().to_owned(),
-            broker_id: self.broker_id.0,
-            broker_epoch: self.broker_epoch().0,
-        };
-        self.call(
-            "AllocateProducerIds",
-            timeout,
-            (ATTEMPT_TIMEOUT, timeout),
-            request,
-            |mut client, request| async move { client.allocate_producer_ids(request).await },
-        )
-        .await
-    }
-
     /// Hands a client's request on, its body as it came. Where no controller is active for a while the client
     /// is told so: its own patience is hardly longer.
     pub async fn forward(

@@ -20,7 +20,6 @@ use protocol::outcome::added_partitions;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
-use tracing::warn;
 
 use super::error::TransactionError;
 use super::finisher::Finisher;
@@ -230,11 +229,7 @@ impl TransactionCoordinator {
             result = self.run_once(id, None, step.clone()).await;
         }
         if matches!(result, Err(TransactionError::NeedsProducerId)) {
-            // Boxed: a call to the controller is large, and seldom needed.
-            match Box::pin(self.producer_ids.next()).await {
-                Ok(new) => result = self.run_once(id, Some(new), step).await,
-                Err(error) => warn!(%error, "no producer id to hand out"),
-            }
+            result = self.run_once(id, Some(self.producer_ids.take()), step).await;
         }
         result
     }

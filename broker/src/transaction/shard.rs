@@ -96,7 +96,7 @@ impl TransactionShard {
         step: impl FnOnce(Option<&Transaction>, Given) -> Step<R>,
     ) -> Outcome {
         let cluster_version = at.image.feature_level(TRANSACTION_FEATURE);
-        let given = Given { now_ms: at.now_ms, cluster_version, new_producer_id };
+        let given = Given { now_ms: at.now_ms, cluster_version, term: at.image.term, new_producer_id };
         let mut outcome = Outcome::default();
         let known = self.get(id);
         let answer = step(known, given).and_then(|(change, answer)| {

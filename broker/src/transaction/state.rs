@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use common::ids::MetadataOffset;
+use common::ids::{MetadataOffset, Term};
 use protocol::messages::TopicName;
 use protocol::transaction_state::{TransactionTopic, TransactionValue};
 
@@ -76,6 +76,10 @@ pub struct Transaction {
     pub former: Option<Producer>,
     /// If the epochs are used up, this id takes over when the markers are written.
     pub next_producer_id: Option<i64>,
+    /// The term of the controllers in which InitProducerId took the producer id. Zero in records of older releases.
+    pub producer_term: Term,
+    /// The id that InitProducerId has replaced. Its client is fenced, as by a higher epoch.
+    pub fenced_producer_id: Option<i64>,
     pub timeout_ms: i32,
     pub status: Status,
     pub partitions: Partitions,
@@ -105,6 +109,8 @@ impl Transaction {
             started_ms: self.started_ms.unwrap_or(NONE),
             previous_producer_id: former_id.unwrap_or(NONE),
             next_producer_id: self.next_producer_id.unwrap_or(NONE),
+            producer_term: self.producer_term.0.cast_signed(),
+            fenced_producer_id: self.fenced_producer_id.unwrap_or(NONE),
             client_transaction_version: self.version,
             former_producer_epoch: self.former.map_or(-1, |former| former.epoch),
             whole_at: self.whole_at.map_or(NONE, |offset| offset.0),
@@ -124,6 +130,8 @@ impl Transaction {
             producer: Producer { id: value.producer_id, epoch: value.producer_epoch },
             former: (former.epoch >= 0).then_some(former),
             next_producer_id: known(value.next_producer_id),
+            producer_term: Term(value.producer_term.cast_unsigned()),
+            fenced_producer_id: known(value.fenced_producer_id),
             timeout_ms: value.timeout_ms,
             status: status
                 .ok_or_else(|| ReplayError(format!("no transaction has the status {}", value.status)))?,

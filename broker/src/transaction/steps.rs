@@ -6,6 +6,8 @@
 //!   └───── init ──────┴────────────────────────── add ──────────────────────────────────┘
 //! ```
 
+use common::ids::Term;
+
 use super::error::TransactionError;
 use super::state::{Ending, Partitions, Producer, Status, Transaction};
 
@@ -18,6 +20,8 @@ pub struct Given {
     pub now_ms: i64,
     /// The feature `transaction.version`.
     pub cluster_version: i16,
+    /// Of the controllers.
+    pub term: Term,
     /// An unused id. The caller gets this id only after a step has said that it needs an id.
     pub new_producer_id: Option<i64>,
 }
@@ -60,10 +64,18 @@ pub fn init(
             return Ok((Change::Store(Transaction { former: held, ..known.fenced(given) }), None));
         }
         Some(known) if known.producer.epoch >= Producer::LAST_EPOCH => given.new_producer()?,
+        // The state may come from a copy of the disks, and a later epoch may stand in another cluster's logs (ADR 53).
+        Some(known) if known.producer_term != given.term => given.new_producer()?,
         Some(known) => Producer { epoch: known.producer.epoch + 1, ..known.producer },
+    };
+    let (producer_term, fenced_producer_id) = match known {
+        Some(known) if known.producer.id == producer.id => (known.producer_term, known.fenced_producer_id),
+        _ => (given.term, known.map(|known| known.producer.id)),
     };
     let empty = Transaction {
         producer,
+        producer_term,
+        fenced_producer_id,
         former: held,
         next_producer_id: None,
         timeout_ms,
@@ -166,7 +178,7 @@ impl Transaction {
 
     /// Aborts the open transaction against the will of its producer.
     ///
-    /// This step takes no new producer id, even at the last epoch: a time-out must not depend on the controller.
+    /// This step takes no new producer id, even at the last epoch.
     /// The next request of a client changes the id.
     fn fenced(&self, given: Given) -> Transaction {
         let mut prepared = self.prepare(Ending::Abort, given.cluster_version, given);
@@ -203,7 +215,9 @@ impl Transaction {
     }
 
     fn check(&self, producer: Producer) -> Result<(), TransactionError> {
-        if producer.id != self.producer.id {
+        if Some(producer.id) == self.fenced_producer_id {
+            Err(TransactionError::Fenced)
+        } else if producer.id != self.producer.id {
             Err(TransactionError::UnknownProducer)
         } else if producer.epoch != self.producer.epoch || producer.epoch > Producer::LAST_EPOCH {
             Err(TransactionError::Fenced)

@@ -1,5 +1,5 @@
-//! Producer ids (rules.md#producer-ids): each cluster has a range of its own, so that ids which a mirror copies
-//! never meet ids handed out here. Bit 63 zero, 23 bits from the cluster id, a 40-bit counter.
+//! Blocks of producer ids for brokers of older releases. Newer brokers draw their ids themselves
+//! (rules.md#producer-ids). Bit 63 is zero, 23 bits come from the cluster id, and 40 bits are a counter.
 
 use common::ids::ProducerId;
 use common::metadata::{MetadataImage, MetadataRecord};

@@ -8,11 +8,10 @@ use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
-use tracing::warn;
 
 use super::known_to_client;
 use crate::api::BrokerContext;
-use crate::transaction::{Producer, TransactionError};
+use crate::transaction::Producer;
 
 pub async fn handle(
     call: &Call,
@@ -44,13 +43,7 @@ async fn producer(
     };
     let producer = match &request.transactional_id {
         Some(id) => broker.transactions.init_producer(id, held, request.transaction_timeout_ms).await,
-        // Boxed: a call to the controller is large, and every request allocates the size of the largest handler.
-        None => {
-            Box::pin(broker.producer_ids.next()).await.map(|id| Producer { id, epoch: 0 }).map_err(|error| {
-                warn!(%error, "no producer id to hand out");
-                TransactionError::NeedsProducerId
-            })
-        }
+        None => Ok(Producer { id: broker.producer_ids.take(), epoch: 0 }),
     };
     producer.map_err(|error| error.code())
 }

@@ -2,8 +2,10 @@
 
 mod cases;
 mod records;
+mod terms;
 mod torn;
 
+use common::ids::Term;
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 
@@ -34,6 +36,8 @@ fn empty(producer: Producer) -> Transaction {
         producer,
         former: None,
         next_producer_id: None,
+        producer_term: Term::ZERO,
+        fenced_producer_id: None,
         timeout_ms: TIMEOUT_MS,
         status: Status::Empty,
         partitions: Partitions::new(),
