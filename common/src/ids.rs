@@ -59,8 +59,8 @@ number! {
     BrokerEpoch(i64)
 }
 number! {
-    /// Position in the metadata log. Each request's records form one batch; batches are numbered
-    /// from 1 without gaps, so the active controller knows an offset before the batch is committed.
+    /// Position in the metadata log. Each request's records form one batch; within a term, batches are numbered
+    /// without gaps, so the active controller knows an offset before the batch is committed.
     MetadataOffset(i64)
 }
 number! {

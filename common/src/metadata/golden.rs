@@ -222,6 +222,7 @@ fn samples() -> Vec<MetadataRecord> {
         },
         R::DeletedTopic { topic_id },
         R::HighEpoch { topic_id, leader_epoch: LeaderEpoch(1_500_000) },
+        R::SkipOffsets { after: MetadataOffset(397) },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {

@@ -32,13 +32,22 @@ pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistrat
 pub struct MetadataBatch {
     /// The term under which it was computed.
     pub term: Term,
-    /// Its own offset: one above the predecessor's.
+    /// Its own offset: one above the predecessor's, unless the batch skips offsets.
     pub offset: MetadataOffset,
-    /// The term of the batch at `offset - 1`.
+    /// The term of the batch before it.
     pub predecessor_term: Term,
     /// Wall-clock time at the active controller when it was made, in milliseconds since 1970.
     pub timestamp_ms: i64,
     pub records: Vec<MetadataRecord>,
+}
+
+impl MetadataBatch {
+    pub(super) fn follows(&self, offset: MetadataOffset) -> bool {
+        match self.records[..] {
+            [MetadataRecord::SkipOffsets { after }] => after == offset && self.offset > after,
+            _ => self.offset == offset.next(),
+        }
+    }
 }
 
 /// Makes the enum and its bytes. A line is `number @level Name { fields }`.
@@ -239,6 +248,9 @@ records! {
 
     /// Only this topic id must start above this epoch when it comes back. The record stands before `RemoveTopic`.
     36 @2 HighEpoch { topic_id: TopicId, leader_epoch: LeaderEpoch },
+
+    /// Stands alone in a batch that follows the batch at `after`. The offsets between them are never used (ADR 53).
+    37 @3 SkipOffsets { after: MetadataOffset },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

@@ -30,7 +30,7 @@ pub enum ApplyError {
 impl MetadataImage {
     /// Replays one batch. On an error nothing has changed.
     pub fn apply(&mut self, batch: &MetadataBatch, delta: &mut MetadataDelta) -> Result<(), ApplyError> {
-        if batch.offset != self.offset.next() || batch.predecessor_term != self.term {
+        if !batch.follows(self.offset) || batch.predecessor_term != self.term {
             return Err(ApplyError::NotSuccessor {
                 offset: batch.offset,
                 predecessor_term: batch.predecessor_term,
@@ -49,7 +49,8 @@ impl MetadataImage {
         }
         next.offset = batch.offset;
         next.term = batch.term;
-        next.lineage.written(batch.offset, batch.term);
+        // Skipped offsets count for this term, so a node that has replayed one of them has another history.
+        next.lineage.written(self.offset.next(), batch.term);
         *self = next;
         delta.merge(touched);
         Ok(())
@@ -66,6 +67,7 @@ impl MetadataImage {
         let id = TopicIdPartition::new;
         match record {
             R::Cluster { cluster_id } => self.cluster_id = Some(cluster_id.clone()),
+            R::SkipOffsets { .. } => {}
             R::FeatureLevel { name, level } => self.set_feature_level(name, *level, delta),
 
             R::RegisterBroker {

@@ -1,6 +1,6 @@
 //! What a new active controller writes first.
 
-use common::ids::{LeaderEpoch, Term};
+use common::ids::{LeaderEpoch, MetadataOffset, Term};
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord, scram};
 use raft_log::recovery::TERMS_SKIPPED;
@@ -41,13 +41,34 @@ pub fn activate(
     records
 }
 
+const SKIPPING_LEVEL: i16 = 3;
+/// No controller commits so many batches, so offsets never overtake the clock. They stay exact in a JSON number.
+const OFFSETS_PER_MS: i64 = 1000;
+const LONGEST_RANDOM_STEP: u64 = 100_000;
+const OFFSETS_AFTER_RECOVERY: i64 = 100_000_000;
+
+/// A recovery is seen by its term, whose number lies far above the one before.
+fn is_recovery(before: Term, term: Term) -> bool {
+    term.number().saturating_sub(before.number()) >= TERMS_SKIPPED
+}
+
+/// Where the offsets of a new term begin: above those of any past that the quorum has forgotten (ADR 53). `None`: the
+/// cluster's level allows no gap.
+pub fn first_offset(image: &MetadataImage, before: Term, term: Term, wall_ms: i64) -> Option<MetadataOffset> {
+    // The steps count if the clock is behind. The low digits of a term are random.
+    let lost = if is_recovery(before, term) { OFFSETS_AFTER_RECOVERY } else { 0 };
+    let least = image.offset.next().0.saturating_add(lost + (term.0 % LONGEST_RANDOM_STEP) as i64);
+    let first = MetadataOffset(least.max(wall_ms.saturating_mul(OFFSETS_PER_MS)));
+    (image.metadata_level() >= SKIPPING_LEVEL).then_some(first)
+}
+
 /// Lost elections of a partition are fewer than that.
 const EPOCHS_AFTER_RECOVERY: i32 = 1000;
 
 /// What a recovery gave up may have been elections. Their epochs stand in the logs of brokers, and must not be given to
-/// other leaders. A recovery is seen by its term, whose number lies far above the one before.
+/// other leaders.
 pub fn raise_epochs(image: &MetadataImage, before: Term, term: Term) -> Vec<MetadataRecord> {
-    if term.number().saturating_sub(before.number()) < TERMS_SKIPPED {
+    if !is_recovery(before, term) {
         return Vec::new();
     }
     let topics = image.topics.by_name.values().filter_map(|topic_id| image.topic_by_id(*topic_id));
@@ -109,5 +130,19 @@ mod tests {
         replay(&mut image, records);
         assert!(image.topic(MIRROR_STATE_TOPIC).is_some());
         assert_eq!(activate(&image, &settings, &mut Numbers::default()), vec![]);
+    }
+
+    #[test]
+    fn offsets_follow_the_clock_and_rise_also_if_the_clock_is_behind() {
+        let mut image = MetadataImage::default();
+        assert_eq!(first_offset(&image, Term::ZERO, Term(7), 5), None, "older nodes read no gap");
+        let records = activate(&image, &settings(), &mut Numbers::default());
+        replay(&mut image, records);
+        image.offset = MetadataOffset(9_000);
+        for (term, wall_ms, expected) in
+            [(7, 50, 50_000), (7, 5, 9_008), (8, -5, 9_009), (TERMS_SKIPPED * Term::STEP, 50, 100_009_001)]
+        {
+            assert_eq!(first_offset(&image, Term::ZERO, Term(term), wall_ms), Some(MetadataOffset(expected)));
+        }
     }
 }

@@ -28,7 +28,8 @@ pub fn check_broker_epoch(image: &MetadataImage, sender: Sender) -> Result<(), C
     if registered == Some(broker_epoch) {
         return Ok(());
     }
-    if broker_epoch.0 > image.offset.0 {
+    // Controllers that a recovery gave up can have skipped past that registration.
+    if broker_epoch.0 > registered.map_or(image.offset.0, |epoch| epoch.0) {
         return refuse(ErrorCode::NotController, format!("broker epoch {broker_epoch} is not known here"));
     }
     match registered {

@@ -323,6 +323,7 @@ impl Writer {
             activation::activate(context.image, context.settings, context.random)
         }));
         let before = image.term;
+        self.skip_offsets(before);
         self.run_operation(Operation::internal("epochs after a recovery", move |context| {
             activation::raise_epochs(context.image, before, Term(term))
         }));
@@ -331,6 +332,19 @@ impl Writer {
             self.tick();
         }
         self.append_entry();
+    }
+
+    fn skip_offsets(&mut self, before: Term) {
+        let Some(draft) = &self.draft else { return };
+        let wall_ms = self.clock.now_ms();
+        if let Some(offset) = activation::first_offset(draft.image(), before, draft.term(), wall_ms) {
+            let batch = draft.skip_to(offset, wall_ms);
+            self.add_batch(
+                "activation",
+                &batch,
+                Waiting { reply: Box::new(|_| {}), offset, lines: Vec::new() },
+            );
+        }
     }
 
     fn deactivate(&mut self, reason: &str) {
@@ -360,7 +374,7 @@ impl Writer {
             Ok(prepared) => prepared,
             Err(refusal) => return refusal(),
         };
-        let mut waiting = Waiting { reply, offset: draft.offset(), lines: Vec::new() };
+        let waiting = Waiting { reply, offset: draft.offset(), lines: Vec::new() };
         if records.is_empty() {
             if self.entry.replies.is_empty() {
                 if let Some(waiting) = self.pending.wait_for_newest(waiting) {
@@ -380,7 +394,13 @@ impl Writer {
             Err(error) => return (waiting.reply)(Err(WriteError::Refused(error))),
         }
         let batch = draft.batch(records, self.clock.now_ms());
-        let bytes = match codec::encode(&batch, draft.image().metadata_level()) {
+        self.add_batch(operation.name, &batch, waiting);
+    }
+
+    /// Replays the batch on the draft, and puts it into the entry that is being filled.
+    fn add_batch(&mut self, name: &str, batch: &MetadataBatch, mut waiting: Waiting) {
+        let Some(draft) = &mut self.draft else { return (waiting.reply)(Err(WriteError::NotController)) };
+        let bytes = match codec::encode(batch, draft.image().metadata_level()) {
             Ok(bytes) => bytes,
             Err(needs) => {
                 let error = ControlError::new(ErrorCode::UnsupportedVersion, needs.to_string());
@@ -391,14 +411,14 @@ impl Writer {
             let error = ControlError::new(ErrorCode::PolicyViolation, "the request changes too much at once");
             return (waiting.reply)(Err(WriteError::Refused(error)));
         }
-        if let Err(error) = draft.replay(&batch) {
+        if let Err(error) = draft.replay(batch) {
             // Never from a request alone: `control` and `replay` disagree, which is a bug.
-            tracing::error!(operation = operation.name, "operation gives records that do not fit: {error}");
+            tracing::error!(operation = name, "operation gives records that do not fit: {error}");
             let error = ControlError::new(ErrorCode::UnknownServerError, error.to_string());
             return (waiting.reply)(Err(WriteError::Refused(error)));
         }
         waiting.offset = batch.offset;
-        waiting.lines = self.lines(operation.name, &batch);
+        waiting.lines = self.lines(name, batch);
         if self.entry.payload.len() + bytes.len() > MAX_PAYLOAD_BYTES {
             self.append_entry();
         }

@@ -83,7 +83,7 @@ impl Listener for MetadataListener {
         for (batch, bytes) in batches {
             match image.apply(&batch, &mut MetadataDelta::default()) {
                 // Brokers get these very bytes.
-                Ok(()) => applied.push((batch.term, bytes)),
+                Ok(()) => applied.push(((batch.offset, batch.term), bytes)),
                 Err(error @ ApplyError::NotSuccessor { .. }) => {
                     // Computed on a draft that never became true.
                     tracing::info!(index, term, "batch ignored: {error}");
@@ -95,9 +95,8 @@ impl Listener for MetadataListener {
             }
         }
         if !applied.is_empty() {
-            let offset = image.offset;
             self.committed.store(Arc::new(image));
-            self.publisher.publish(offset, applied);
+            self.publisher.publish(applied);
         }
         let mut state = self.state.lock();
         if state.outcomes.len() == KEPT_OUTCOMES {

@@ -17,6 +17,8 @@ const OTHER_FIELDS_BYTES: usize = 64;
 const MAX_MESSAGE_BATCHES: usize = 256;
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
+type Position = (MetadataOffset, Term);
+
 /// The newest committed batches, encoded.
 pub struct Publisher {
     ring: Mutex<Ring>,
@@ -26,7 +28,7 @@ pub struct Publisher {
 
 struct Ring {
     /// Batches that follow each other up to the last committed one.
-    batches: VecDeque<(Term, Bytes)>,
+    batches: VecDeque<(Position, Bytes)>,
     bytes: usize,
     /// The batch before the first in the ring.
     before: (MetadataOffset, Term),
@@ -65,20 +67,18 @@ impl Publisher {
         }
     }
 
-    /// Batches were committed, in order: the term of each, and its bytes as they stand in the log. `offset` is that
-    /// of the last one.
-    pub fn publish(&self, offset: MetadataOffset, batches: Vec<(Term, Bytes)>) {
-        let Some((last_term, _)) = batches.last() else { return };
-        let position = (offset, *last_term);
+    /// Batches were committed, in order. Their bytes are those of the log.
+    pub fn publish(&self, batches: Vec<(Position, Bytes)>) {
+        let Some(&(position, _)) = batches.last() else { return };
         let mut ring = self.ring.lock();
-        for (term, bytes) in batches {
+        for (at, bytes) in batches {
             ring.bytes += bytes.len();
-            ring.batches.push_back((term, bytes));
+            ring.batches.push_back((at, bytes));
         }
         while ring.batches.len() > MAX_BATCHES || ring.bytes > MAX_BYTES {
-            if let Some((term, bytes)) = ring.batches.pop_front() {
+            if let Some((at, bytes)) = ring.batches.pop_front() {
                 ring.bytes -= bytes.len();
-                ring.before = (ring.before.0.next(), term);
+                ring.before = at;
             }
         }
         drop(ring);
@@ -101,32 +101,31 @@ impl Publisher {
     /// What follows the batch (`offset`, `term`).
     pub fn next(&self, offset: MetadataOffset, term: Term) -> Next {
         let ring = self.ring.lock();
-        let Ok(skip) = usize::try_from(offset.0 - ring.before.0.0) else { return Next::Behind };
-        if skip > ring.batches.len() {
+        if offset < ring.before.0 {
+            return Next::Behind;
+        }
+        let skip = ring.batches.partition_point(|((at, _), _)| *at <= offset);
+        let here = skip.checked_sub(1).map_or(ring.before, |index| ring.batches[index].0);
+        if skip == ring.batches.len() && offset > here.0 {
             return Next::Ahead;
         }
-        let term_here = match skip.checked_sub(1).and_then(|index| ring.batches.get(index)) {
-            Some((term, _)) => *term,
-            None => ring.before.1,
-        };
-        if term_here != term {
+        if here != (offset, term) {
             return Next::Diverged;
         }
         let mut batches = Vec::new();
         let mut bytes = 0;
-        let mut last_term = term;
-        for (batch_term, batch) in ring.batches.range(skip..).take(MAX_MESSAGE_BATCHES) {
+        let (mut last, mut last_term) = here;
+        for (at, batch) in ring.batches.range(skip..).take(MAX_MESSAGE_BATCHES) {
             bytes += batch.len();
             if !batches.is_empty() && bytes > MAX_MESSAGE_BYTES {
                 break;
             }
             batches.push(batch.clone());
-            last_term = *batch_term;
+            (last, last_term) = *at;
         }
         if batches.is_empty() {
             return Next::UpToDate;
         }
-        let last = MetadataOffset(offset.0 + batches.len() as i64);
         Next::Batches { batches, last, last_term }
     }
 }
@@ -136,8 +135,8 @@ mod tests {
     use super::*;
 
     fn publish(publisher: &Publisher, last: i64, term: u64, count: usize, size: usize) {
-        let batches = vec![(Term(term), Bytes::from(vec![0; size])); count];
-        publisher.publish(MetadataOffset(last), batches);
+        let batch = |offset| ((MetadataOffset(offset), Term(term)), Bytes::from(vec![0; size]));
+        publisher.publish((last + 1 - count as i64..=last).map(batch).collect());
     }
 
     fn count(next: Next) -> (usize, i64) {
@@ -184,5 +183,15 @@ mod tests {
         publisher.reset(MetadataOffset(900), Term(3));
         assert_eq!(publisher.next(MetadataOffset(440), Term(1)), Next::Behind);
         assert_eq!(publisher.next(MetadataOffset(900), Term(3)), Next::UpToDate);
+    }
+
+    #[test]
+    fn a_subscriber_passes_skipped_offsets_and_never_stands_between() {
+        let publisher = Publisher::new();
+        publish(&publisher, 2, 1, 2, 1);
+        publish(&publisher, 501, 2, 2, 1);
+        assert_eq!(count(publisher.next(MetadataOffset(2), Term(1))), (2, 501));
+        assert_eq!(count(publisher.next(MetadataOffset(500), Term(2))), (1, 501));
+        assert_eq!(publisher.next(MetadataOffset(3), Term(1)), Next::Diverged);
     }
 }

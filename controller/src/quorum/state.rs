@@ -41,6 +41,12 @@ impl Draft {
         }
     }
 
+    /// The batch with which the log goes on at `offset`.
+    pub fn skip_to(&self, offset: MetadataOffset, timestamp_ms: i64) -> MetadataBatch {
+        let records = vec![MetadataRecord::SkipOffsets { after: self.offset() }];
+        MetadataBatch { offset, ..self.batch(records, timestamp_ms) }
+    }
+
     /// Replays a batch that is about to be appended. On an error the draft is as before.
     pub fn replay(&mut self, batch: &MetadataBatch) -> Result<(), ApplyError> {
         self.image.apply(batch, &mut MetadataDelta::default())
@@ -60,6 +66,7 @@ mod tests {
     use std::sync::Arc;
 
     use common::ids::BrokerId;
+    use common::metadata::History;
 
     use super::*;
     use crate::control::testing::*;
@@ -100,5 +107,20 @@ mod tests {
         let bad = draft.batch(vec![fence(1, 1, true)], 0);
         assert!(draft.replay(&bad).is_err());
         assert_eq!(draft.image(), &MetadataImage::default());
+    }
+
+    #[test]
+    fn a_skip_follows_only_its_own_predecessor_and_disowns_the_offsets_between() {
+        let kept = with_brokers(&[1]);
+        let mut draft = Draft::new(Term(7), kept.clone());
+        assert!(draft.replay(&draft.skip_to(kept.offset, 0)).is_err());
+        let skip = draft.skip_to(MetadataOffset(500), 0);
+        let mut lost = kept.clone();
+        replay(&mut lost, vec![register(2, None)]);
+        assert!(Draft::new(Term(7), lost.clone()).replay(&skip).is_err());
+        draft.replay(&skip).unwrap();
+        assert_eq!(draft.batch(Vec::new(), 0).offset, MetadataOffset(501));
+        assert_eq!(draft.image().history(kept.offset, kept.term), History::Shared);
+        assert_eq!(draft.image().history(lost.offset, lost.term), History::Other(Some(Term(7))));
     }
 }

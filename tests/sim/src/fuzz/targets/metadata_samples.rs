@@ -252,6 +252,7 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::PendingMirrorTopic { topic: "later".into(), mirror: None }],
         vec![MetadataRecord::RemoveMirror { name: "m1".into() }],
         vec![MetadataRecord::Cluster { cluster_id: "here".into() }],
+        vec![MetadataRecord::SkipOffsets { after: image().offset }],
         vec![MetadataRecord::ProducerIds { broker_id, broker_epoch, next_producer_id: ProducerId(5000) }],
         vec![
             MetadataRecord::DeletedTopicEpochs {
