@@ -16,6 +16,7 @@ macro_rules! runbooks {
 const RUNBOOKS: &[(&str, &str)] = runbooks![
     "source-lost",
     "failback",
+    "site-lost",
     "partition-failed",
     "not-ready",
     "drill",

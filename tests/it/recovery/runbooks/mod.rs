@@ -56,6 +56,7 @@ impl Operator {
             "a block does not run"
         );
         let page = page.replace("CLUSTER_ID", self.stage.berlin.cluster.cluster_id());
+        let page = page.replace("PARIS_ID", self.stage.paris.cluster.cluster_id());
         (self.site, self.node) = (BERLIN, 1);
         for entry in entries(&page) {
             let done = match &entry {
@@ -149,6 +150,11 @@ async fn case_40_runbooks_drill_source_lost_and_failback() -> Result<()> {
         operator.follow(name).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn the_runbook_rebuilds_a_lost_site() -> Result<()> {
+    Operator::with_mirror(ClusterSpec::new(1, 1)).await?.follow("site-lost").await
 }
 
 #[tokio::test]

@@ -55,6 +55,14 @@ impl Operator {
                 paris.write(TOPIC, 0, batch(&[LOST_RECORD])).await?;
                 paris.stop(1)?;
             }
+            ["paris", "loses", "all", "disks"] => {
+                for node in [1, 101] {
+                    paris.cluster.kill(node)?;
+                    fs::remove_dir_all(paris.cluster.data_directory(node))?;
+                }
+                sites.kagami("mirror failover --cluster berlin --all").await?;
+                berlin.write(TOPIC, 0, batch(&values(BERLIN, 3))).await?;
+            }
             ["paris", "is", "there", "again"] => {
                 paris.restart(1)?;
                 sites.set_link(Link::Open);
