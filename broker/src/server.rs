@@ -46,6 +46,7 @@ use self::directory_watch::DirectoryWatch;
 use self::opening::{Bound, Storage, open_logs};
 use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
+use crate::api::mirror::resume::count_overdue_pauses;
 use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
@@ -292,6 +293,7 @@ impl BrokerServer {
         });
         metrics::register(&metrics, &config, &context);
         let listeners = TaskGroup::new();
+        listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
         let addresses = bound.addresses();
         serve_listeners(&config, bound.listeners, context, &metrics, caught_up, &listeners);
         let http = TaskGroup::new();

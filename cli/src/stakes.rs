@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use common::mirror::loss::{LossKinds, Losses};
+
 use crate::failure::Failure;
 use crate::words;
 
@@ -23,6 +25,8 @@ impl AtStake for () {
 pub struct Stakes {
     facts: BTreeSet<String>,
     losses: BTreeMap<String, Option<Range<i64>>>,
+    /// What the leaders of a mirror have planned.
+    pub planned: Losses,
 }
 
 impl Stakes {
@@ -46,6 +50,9 @@ impl Stakes {
             (Some(_), _) => Some(format!("the preview did not show all {what}")),
             (None, _) => Some(format!("the {what} are not known any more")),
         });
+        let unseen = self.planned.beyond(LossKinds::ALL, Some(&shown.planned));
+        let losses =
+            unseen.described().map(|(_, what)| format!("the preview did not show all {what}")).chain(losses);
         let news = words::some_of(self.facts.difference(&shown.facts).cloned().chain(losses));
         if news.is_empty() {
             return Ok(());

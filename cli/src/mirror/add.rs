@@ -106,6 +106,7 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
         delete_local_records,
         no_salvage,
         delete_older_records,
+        shown: counted.as_ref().filter(|_| consent.will_ask()).map(|counted| counted.planned.clone()),
         ..Default::default()
     };
     let began = Instant::now();

@@ -116,6 +116,7 @@ impl Command {
             Ended::TimedOut => "timed out",
         };
         let request = ControlMirrorRequest {
+            consent: None,
             mirror_name: text(mirror),
             action: action::REPORT_END,
             validate_only: false,

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use common::mirror::loss::{LossKind, LossKinds, Losses};
 use protocol::mirror::cut_detail::SavedOlder;
 use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};
@@ -32,11 +33,13 @@ pub struct Older {
     pub unknown_partitions: usize,
     /// The configs that would delete more: topic, key, old value, new value.
     configs: BTreeSet<[String; 4]>,
+    /// Empty if no broker has answered.
+    pub plan: Vec<PlannedTopic>,
 }
 
 impl Older {
     pub fn of(topics: &[PlannedTopic]) -> Older {
-        let mut older = Older::default();
+        let mut older = Older { plan: topics.to_vec(), ..Older::default() };
         for topic in topics {
             let mut records = 0;
             for one in &topic.partitions {
@@ -57,17 +60,22 @@ impl Older {
         words::total(self.topics.iter().map(|(_, records)| *records))
     }
 
+    /// Whether a known loss lacks consent. The brokers refuse an unknown loss with its cause.
+    pub fn exceeds(&self, consent: OlderConsent) -> bool {
+        let kinds = LossKinds::NONE.with(LossKind::Older, consent.delete_older_records);
+        Losses::of_following(&self.plan).beyond(kinds, None).any(|loss| !loss.is_older_unknown)
+    }
+
     /// Whether `--delete-older-records` accepts a loss, known or not.
     pub fn may_lose(&self) -> bool {
-        self.retained > 0 || self.unknown_partitions > 0 || !self.configs.is_empty()
+        self.unknown_partitions > 0 || self.exceeds(OlderConsent::default())
     }
 
     /// `copy` is "the copy" or names a mirror. The records that retention gives up may go at any moment anyway.
     pub fn add_stakes(&self, copy: &str, stakes: &mut Stakes) {
-        let retained = (self.unknown_partitions == 0).then_some(0..self.retained);
-        stakes.loss(format!("records that {copy} deletes"), retained);
-        for [topic, key, old, new] in &self.configs {
-            stakes.fact(format!("{copy} would now change {key} of {topic} from {old} to {new}"));
+        stakes.planned.add(Losses::of_following(&self.plan));
+        if self.unknown_partitions > 0 {
+            stakes.loss(format!("records that {copy} deletes"), None);
         }
     }
 
@@ -118,16 +126,16 @@ impl Older {
 
     /// `cluster` is the new copy.
     pub fn check(&self, cluster: &str, consent: OlderConsent) -> Result<(), Failure> {
-        if let Some(configs) = self.stricter_configs().filter(|_| !consent.delete_older_records) {
+        if !self.exceeds(consent) {
+            return Ok(());
+        }
+        if let Some(configs) = self.stricter_configs() {
             let older =
                 self.text().map(|text| format!(" {cluster} would also delete {text}.")).unwrap_or_default();
             return Err(Failure::refused(format!(
                 "if {cluster} becomes the copy, {configs}. To keep them, first set the old values at the new source.\
                  {older} Nothing was changed. To go on, add --delete-older-records"
             )));
-        }
-        if self.retained == 0 || consent.delete_older_records {
-            return Ok(());
         }
         Err(Failure::refused(format!(
             "only {cluster} has {}. As a copy, {cluster} would delete these records. Its brokers first save them in \
@@ -206,7 +214,7 @@ impl OlderFiles {
 #[cfg(test)]
 mod tests {
     use protocol::mirror::cut_detail::CutDetail;
-    use protocol::mirror::plan_mirror::PlannedPartition;
+    use protocol::mirror::plan_mirror::{PlannedPartition, StricterConfig};
 
     use super::*;
     use crate::mirror::cuts::Cuts;
@@ -230,14 +238,17 @@ mod tests {
 
     #[test]
     fn only_a_loss_needs_an_answer_and_the_answer_covers_no_larger_loss() {
-        let retained = |retained| Older { retained, ..Older::default() };
-        let configs = BTreeSet::from([["t", "retention.ms", "9", "1"].map(str::to_owned)]);
+        let of = |one| Older::of(&[PlannedTopic { partitions: vec![one], ..Default::default() }]);
+        let retained = |older_records_retained| {
+            of(PlannedPartition { older_records: 9, older_records_retained, ..Default::default() })
+        };
+        let stricter_configs = vec![StricterConfig::default()];
         for (now, may_lose, is_covered) in [
             (retained(0), false, true),
             (retained(5), true, true),
             (retained(6), true, false),
             (Older { unknown_partitions: 1, ..Older::default() }, true, false),
-            (Older { configs, ..Older::default() }, true, false),
+            (of(PlannedPartition { older_records: 0, stricter_configs, ..Default::default() }), true, false),
         ] {
             assert_eq!(now.may_lose(), may_lose, "{now:?}");
             assert_eq!(now.stakes().require_within(&retained(5).stakes()).is_ok(), is_covered, "{now:?}");

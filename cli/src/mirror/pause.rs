@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use protocol::mirror::cut_detail::NO_CUTS;
-use protocol::mirror::mirror_commands::{Drill, action};
+use protocol::mirror::mirror_commands::{Drill, ResumeConsent, action};
 use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 use serde_json::json;
 
@@ -114,7 +114,7 @@ async fn check_copies(session: &mut Session, mirror: &str) -> Result<bool, Failu
     Ok(true)
 }
 
-/// A pause without an end may protect records. If that pause gets an end, the controller later resumes without a check.
+/// A pause without an end may protect records. Below metadata level 3, the end of its time makes no check.
 /// So a pause with an end makes the check of a resume, and has the same condition against a later pause.
 /// Each pause has a condition against a later resume.
 async fn checked_pause(
@@ -175,7 +175,10 @@ async fn await_leaders(
 
 /// The controller makes all its checks of a resume, and changes nothing.
 pub(super) async fn is_paused(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
-    let request = ControlMirrorRequest { validate_only: true, ..request(mirror, action::RESUME, None) };
+    // With this consent, no broker counts the loss.
+    let consent = Some(ResumeConsent { delete_older_records: true, shown: None });
+    let request =
+        ControlMirrorRequest { validate_only: true, consent, ..request(mirror, action::RESUME, None) };
     Ok(send(session, request).await?.changed)
 }
 
@@ -186,7 +189,7 @@ pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> R
         return confirm_resume(session, mirror, &command).await;
     }
     Resumption::count(session, mirror).await.check(&session.site().flags(), mirror)?;
-    send_resume(session, mirror, &command).await.map(drop)
+    send_resume(session, mirror, &command, ResumeConsent::default()).await.map(drop)
 }
 
 /// For a mirror that is not paused. The entry stops a pause that is still on its way (ADR 43). The command must have
@@ -196,12 +199,21 @@ async fn confirm_resume(session: &mut Session, mirror: &str, command: &Command) 
     if command.note().history_seen < 0 {
         return Ok(());
     }
-    send_resume(session, mirror, command).await.map(drop)
+    send_resume(session, mirror, command, ResumeConsent::default()).await.map(drop)
 }
 
 /// `false`: the mirror was not paused.
-async fn send_resume(session: &mut Session, mirror: &str, command: &Command) -> Result<bool, Failure> {
-    let request = ControlMirrorRequest { command: command.note(), ..request(mirror, action::RESUME, None) };
+async fn send_resume(
+    session: &mut Session,
+    mirror: &str,
+    command: &Command,
+    consent: ResumeConsent,
+) -> Result<bool, Failure> {
+    let request = ControlMirrorRequest {
+        command: command.note(),
+        consent: Some(consent),
+        ..request(mirror, action::RESUME, None)
+    };
     Ok(send(session, request).await.map_err(session.open_end())?.changed)
 }
 
@@ -271,8 +283,10 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
             counted.check(&session.site().flags(), &mirror)?;
         }
         counted.show();
+        let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
+        let shown = Some(counted.older.plan.clone()).filter(|plan| consent.will_ask() && !plan.is_empty());
+        let given = ResumeConsent { delete_older_records: arguments.delete_older_records, shown };
         if counted.older.may_lose() {
-            let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
             let look_again = async |session: &mut Session, _: Resumption| {
                 Ok::<_, Failure>(Resumption::count(session, &mirror).await)
             };
@@ -281,7 +295,7 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
             output::fields(json!({ "older": counted.as_value() }));
         }
         if !arguments.dry_run {
-            changed = send_resume(&mut session, &mirror, &command).await?;
+            changed = send_resume(&mut session, &mirror, &command, given).await?;
         }
     } else if !arguments.dry_run {
         confirm_resume(&mut session, &mirror, &command).await?;

@@ -203,7 +203,7 @@ async fn count_cuts(session: &mut Session, mut request: PlanMirrorRequest, topic
 pub struct Counted {
     older: Older,
     rows: Vec<Row>,
-    planned: Vec<PlannedTopic>,
+    pub planned: Vec<PlannedTopic>,
 }
 
 impl AtStake for Counted {

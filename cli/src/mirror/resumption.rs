@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::change::text;
 use super::gather::look_at;
-use super::older::Older;
+use super::older::{Older, OlderConsent};
 use super::settling::Settling;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -93,7 +93,7 @@ impl Resumption {
 
     /// `flags` name the cluster. The refusal has all the facts, because the console shows nothing else.
     pub fn check(&self, flags: &str, mirror: &str) -> Result<(), Failure> {
-        let loses = self.older.retained > 0 || self.older.stricter_configs().is_some();
+        let loses = self.older.exceeds(OlderConsent::default());
         if !loses && self.unknown.is_none() {
             return Ok(());
         }

@@ -17,7 +17,7 @@ use crate::security::sasl::ScramHash;
 use super::commands::{CommandResult, Effect};
 use super::features::{KnownLevels, METADATA_LEVEL};
 use super::fields::{NeedsLevel, Reader, Writer};
-use super::mirror_mode::{Drill, Pause};
+use super::mirror_mode::{Drill, Overdue, Pause};
 use super::quotas::{Entity, Name, Quota};
 use super::record::*;
 use super::scram::ScramCredential;
@@ -218,11 +218,13 @@ fn samples() -> Vec<MetadataRecord> {
                     topics: vec![TOPIC],
                 }),
                 patterns_stopped: true,
+                overdue: Some(Overdue { topic: "t".into(), loss: "loss".into() }),
             },
         },
         R::DeletedTopic { topic_id },
         R::HighEpoch { topic_id, leader_epoch: LeaderEpoch(1_500_000) },
         R::SkipOffsets { after: MetadataOffset(397) },
+        R::CutLimit { topic_id, partition, limit: Some(OffsetRange { from: Offset(100), end: Offset(120) }) },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {
@@ -268,6 +270,7 @@ fn samples() -> Vec<MetadataRecord> {
                 release: Some(release()),
                 history: vec![release()],
                 checked_source_cut: Some(CutId(12)),
+                cut_limit: Some(OffsetRange { from: Offset(100), end: Offset(120) }),
             },
         },
         R::DeletedTopicEpochs { leader_epoch: LeaderEpoch(9), partition_epoch: PartitionEpoch(10) },
@@ -375,6 +378,9 @@ fn a_batch_and_a_snapshot_keep_their_bytes() {
     for record in &mut records {
         if let MetadataRecord::TopicMirror { mirror, .. } = record {
             (mirror.undo, mirror.no_salvage) = (false, false);
+        }
+        if let MetadataRecord::PartitionMirror { mirror, .. } = record {
+            mirror.cut_limit = None;
         }
     }
     let partition = MetadataRecord::Partition { topic_id: TOPIC, partition: 0, registration: registration() };

@@ -14,6 +14,8 @@ use super::record::MetadataRecord;
 
 /// The first metadata level with pauses, drills, patterns and the history.
 pub const OPERATIONS_LEVEL: i16 = 2;
+/// The first metadata level that keeps a typed answer, and an overdue pause.
+pub const CONSENT_LEVEL: i16 = 3;
 const REMEMBERED_DELETIONS: usize = 100_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,9 +24,21 @@ pub struct MirrorMode {
     pub drill: Option<Drill>,
     /// The whole mirror was failed over, so `mirror.topics.include` adds no topic.
     pub patterns_stopped: bool,
+    /// The time of the pause is over. The pause ends as soon as a broker finds that its end deletes nothing.
+    pub overdue: Option<Overdue>,
 }
 
-fields!(MirrorMode { pause, drill, patterns_stopped });
+fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue });
+
+/// Why a pause goes on. Both fields are empty until a broker has counted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Overdue {
+    /// One of the topics that would lose records.
+    pub topic: String,
+    pub loss: String,
+}
+
+fields!(Overdue { topic, loss });
 
 /// The times are those of the active controller's wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

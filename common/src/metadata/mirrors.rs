@@ -104,6 +104,15 @@ pub struct Release {
 
 fields!(Release { association, offset, source_cluster_id, checked_cut_id, released_at, preparing_cut });
 
+/// `end` is exclusive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OffsetRange {
+    pub from: Offset,
+    pub end: Offset,
+}
+
+fields!(OffsetRange { from, end });
+
 /// Cuts and releases of one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PartitionMirror {
@@ -120,9 +129,11 @@ pub struct PartitionMirror {
     pub history: Vec<Release>,
     /// The newest of the source's cuts that the newest association has checked.
     pub checked_source_cut: Option<CutId>,
+    /// The PREPARING cut that is still to come may take only these offsets, which a person has seen.
+    pub cut_limit: Option<OffsetRange>,
 }
 
-fields!(PartitionMirror { cuts, preparing_cut, stopping_cut, release, history, checked_source_cut });
+fields!(PartitionMirror { cuts, preparing_cut, stopping_cut, release, history, checked_source_cut, @3 cut_limit });
 
 impl PartitionMirror {
     /// The newest cut made here.
@@ -168,7 +179,7 @@ impl PartitionMirror {
             _ => earlier.offset < cut.offset,
         });
         match cut.kind {
-            CutKind::Preparing => self.preparing_cut = Some(cut.clone()),
+            CutKind::Preparing => (self.preparing_cut, self.cut_limit) = (Some(cut.clone()), None),
             CutKind::Stopping => self.stopping_cut = Some(cut.clone()),
             CutKind::Loss | CutKind::Source => {}
         }
@@ -423,6 +434,7 @@ impl MetadataImage {
         self.change_partition(id, delta, |image| {
             let preparing_cut = image.mirror.preparing_cut.as_ref().map(|cut| cut.id);
             let offset = release.offset.filter(|_| preparing_cut.is_some());
+            image.mirror.cut_limit = None;
             image.mirror.release = Some(Release { offset, preparing_cut, ..release });
         })
     }

@@ -19,7 +19,9 @@ use super::features::KnownLevels;
 use super::fences::Fence;
 use super::fields::{FieldError, Reader, Writer, put_field, take_field};
 pub use super::mirror_mode::MirrorMode;
-pub use super::mirrors::{CreatedMirror, Cut, CutKind, MirrorImage, PartitionMirror, Release, TopicMirror};
+pub use super::mirrors::{
+    CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, Release, TopicMirror,
+};
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
@@ -251,6 +253,9 @@ records! {
 
     /// Stands alone in a batch that follows the batch at `after`. The offsets between them are never used (ADR 53).
     37 @3 SkipOffsets { after: MetadataOffset },
+
+    /// A typed answer limits the PREPARING cut of the newest association. `None`: the flags alone decide again.
+    38 @3 CutLimit { topic_id: TopicId, partition: i32, limit: Option<OffsetRange> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

@@ -193,6 +193,11 @@ impl MetadataImage {
             R::MirrorDeleteLocal { topic_id, association } => {
                 self.mark_association(*topic_id, *association, |mirror| mirror.delete_local = true, delta)?;
             }
+            R::CutLimit { topic_id, partition, limit } => {
+                self.change_partition(id(*topic_id, *partition), delta, |image| {
+                    image.mirror.cut_limit = *limit
+                })?;
+            }
             R::MirrorSourceGone { topic_id, association, gone } => {
                 let mark = |mirror: &mut TopicMirror| mirror.source_gone = Some(*gone);
                 self.mark_association(*topic_id, *association, mark, delta)?;

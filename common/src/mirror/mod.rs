@@ -1,4 +1,5 @@
 //! PURE: the decisions on mirrors that brokers, controllers and the command share.
 
+pub mod loss;
 pub mod readiness;
 pub mod reason;

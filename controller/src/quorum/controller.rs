@@ -534,7 +534,7 @@ impl Writer {
             }));
         }
         self.run_operation(Operation::internal("the pause is over", |context| {
-            mirror::mode::resume_lapsed(context.image, context.wall_ms)
+            mirror::overdue::time_passed(context.image, context.wall_ms)
         }));
         if wants_state_topic {
             self.run_operation(Operation::internal("mirror state topic", |context| {

@@ -29,6 +29,8 @@ structure! {
         6 => delete_older_records: bool,
         /// If the request only prepares: the mirror that will get the topics. The client needs ALTER on that mirror.
         7 => prepares_for: StrBytes,
+        /// The answer of PlanMirror to which a person has agreed. The flags then allow no more than that plan deletes.
+        8 => shown: Option<Vec<super::plan_mirror::PlannedTopic>>,
     }
 
     pub struct TopicState {

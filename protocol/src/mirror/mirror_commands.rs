@@ -17,6 +17,9 @@ pub mod action {
     pub const CHECK_DRILL: i8 = 4;
     /// Tells the history of a failover that has found its topics writable already.
     pub const CONFIRM_FAILOVER: i8 = 5;
+    /// Only from a broker itself: what the end of an overdue pause would delete. `result` names a topic, and `missing`
+    /// the loss. If both are empty, the pause ends.
+    pub const REPORT_LOSS: i8 = 6;
 }
 
 structure! {
@@ -48,6 +51,17 @@ structure! {
         result: StrBytes,
         missing: StrBytes,
         report: StrBytes,
+    }
+    tagged {
+        /// RESUME. Null: the end of the pause may delete nothing.
+        0 => consent: Option<ResumeConsent>,
+    }
+
+    pub struct ResumeConsent {
+        /// The copy may take the log start and the configs of its source, although they delete records.
+        delete_older_records: bool,
+        /// As in AddTopicsToMirror.
+        shown: Option<Vec<super::plan_mirror::PlannedTopic>>,
     }
 
     pub struct ControlMirrorResponse {
@@ -122,5 +136,17 @@ structure! {
         1 => peer_cluster_id: StrBytes,
         /// The entry is the undo with which a drill has ended itself.
         2 => ends_drill: bool,
+    }
+}
+
+impl ControlMirrorRequest {
+    /// Whether this is a resume whose loss the cluster must count first.
+    pub fn needs_count(&self, client_id: Option<&str>) -> bool {
+        let accepts_any = match &self.consent {
+            Some(consent) => consent.delete_older_records && consent.shown.is_none(),
+            // The command and the console of older releases count by themselves, and cannot send their flag.
+            None => matches!(client_id, Some("kagami" | "kagami-console")),
+        };
+        self.action == action::RESUME && !accepts_any
     }
 }

@@ -86,6 +86,8 @@ structure! {
         6 => stricter_configs: Vec<StricterConfig>,
         /// If the cut empties the log: what the source has below the cut, counted by offsets. No broker copies it.
         7 => uncopied_records: i64,
+        /// The leader epoch of the last record of the cut. -1: not told.
+        8 => last_epoch: i32 = -1,
     }
 
     /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are

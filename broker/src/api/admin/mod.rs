@@ -55,6 +55,17 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
             return refusal(&request, version, error);
         }
     }
+    if let Request::ControlMirror(control) = &request
+        && control.needs_count(call.header.client_id.as_deref())
+    {
+        let checked = async {
+            catch_up(call, broker).await?;
+            mirror::resume::check(call, broker, control).await
+        };
+        if let Err(error) = Box::pin(checked).await {
+            return refusal(&request, version, error);
+        }
+    }
     let changed_listeners = match stores::check(call, broker, &request).await {
         Ok(listeners) => listeners,
         Err(error) => return refusal(&request, version, error),

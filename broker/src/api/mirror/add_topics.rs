@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
+use common::mirror::loss::{Loss, LossKind, LossKinds, Losses};
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::StrBytes;
@@ -35,6 +36,8 @@ pub async fn refusal(
         refused.extend(request.topics.iter().map(|topic| (topic.topic_name.0.to_string(), why.clone())));
         return Some(response(&request.topics, &refused));
     }
+    let kinds = LossKinds::of_request(request);
+    let shown = request.shown.as_deref().map(|plan| Losses::of_addition(plan, LossKind::Local));
     for (mirror, topics) in to_plan(&image, request) {
         let plan = PlanMirrorRequest {
             mirror_name: mirror,
@@ -50,14 +53,10 @@ pub async fn refusal(
             let why = plan.error_message.as_deref().unwrap_or_default();
             refused.extend(topics.iter().map(|topic| (topic.name.to_string(), (code, why.to_owned()))));
         }
-        let refusals = plan.topics.iter().filter_map(|topic| {
-            let why = match request.undo {
-                true => refusal_of(topic, true).or_else(|| obstacle_to_undo(topic)),
-                false => refusal_of(topic, request.delete_local_records),
-            };
-            let why = why.or_else(|| refusal_for_older(topic).filter(|_| !request.delete_older_records))?;
-            Some((topic.name.0.to_string(), why))
-        });
+        let refusals = plan
+            .topics
+            .iter()
+            .filter_map(|topic| Some((topic.name.0.to_string(), refusal_of(topic, kinds, shown.as_ref())?)));
         refused.extend(refusals);
     }
     if refused.is_empty() { None } else { Some(response(&request.topics, &refused)) }
@@ -87,36 +86,54 @@ fn to_plan(
     by_mirror
 }
 
-fn refusal_of(topic: &PlannedTopic, may_delete: bool) -> Option<Refusal> {
-    let message =
-        |message: &Option<StrBytes>| message.as_ref().map_or(String::new(), |text| text.to_string());
-    let code = |code: i16| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+fn message(message: &Option<StrBytes>) -> String {
+    message.as_deref().unwrap_or_default().to_owned()
+}
+
+fn code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+fn refusal_of(topic: &PlannedTopic, kinds: LossKinds, shown: Option<&Losses>) -> Option<Refusal> {
     if topic.error_code != 0 {
         return Some((code(topic.error_code), message(&topic.error_message)));
     }
-    if may_delete {
-        return None;
+    let is_undo = kinds.has(LossKind::SinceFailover);
+    if is_undo && let Some(obstacle) = obstacle_to_undo(topic) {
+        return Some(obstacle);
     }
+    let cut = if is_undo { LossKind::SinceFailover } else { LossKind::Local };
+    let uncovered = Losses::of_addition(std::slice::from_ref(topic), cut).beyond(kinds, shown);
+    let (_, first) = uncovered.described().next()?;
+    Some(if !kinds.has(cut) && uncovered.any(|loss| loss.cut.is_some()) {
+        refusal_for_cut(topic)
+    } else if !kinds.has(LossKind::Older) && uncovered.any(Loss::takes_older) {
+        refusal_for_older(topic)
+    } else {
+        let why = format!("the preview is out of date: it did not show all {first}. Run the command again");
+        (ErrorCode::InvalidRequest, why)
+    })
+}
+
+fn refusal_for_cut(topic: &PlannedTopic) -> Refusal {
     if let Some(partition) = topic.partitions.iter().find(|partition| partition.error_code != 0) {
         let why = format!(
             "what would be deleted here is not known: partition {}: {}",
             partition.partition_index,
             message(&partition.error_message)
         );
-        return Some((code(partition.error_code), why));
+        return (code(partition.error_code), why);
     }
     let records: i64 = topic.partitions.iter().map(|partition| partition.records_to_delete.max(0)).sum();
-    (records > 0).then(|| {
-        let why = format!(
-            "{records} records exist only in this cluster, and copying would delete them. They stay as long as the \
-             topic is not added; only an add with --delete-local-records deletes them"
-        );
-        (ErrorCode::InvalidRequest, why)
-    })
+    let why = format!(
+        "{records} records exist only in this cluster, and copying would delete them. They stay as long as the \
+         topic is not added; only an add with --delete-local-records deletes them"
+    );
+    (ErrorCode::InvalidRequest, why)
 }
 
 /// A copy follows its source's log start. Consumers cannot read what the leader saves before that.
-fn refusal_for_older(topic: &PlannedTopic) -> Option<Refusal> {
+fn refusal_for_older(topic: &PlannedTopic) -> Refusal {
     // A topic of another id is never copied, so it loses nothing.
     let mut copied =
         topic.partitions.iter().filter(|one| one.error_code != ErrorCode::InconsistentTopicId.code());
@@ -131,7 +148,7 @@ fn refusal_for_older(topic: &PlannedTopic) -> Option<Refusal> {
              --delete-older-records",
             partition.partition_index,
         );
-        return Some((code, why));
+        return (code, why);
     }
     let stricter = topic.partitions.iter().flat_map(|partition| &partition.stricter_configs);
     let stricter = Vec::from_iter(stricter.map(ToString::to_string).collect::<BTreeSet<_>>());
@@ -147,16 +164,14 @@ fn refusal_for_older(topic: &PlannedTopic) -> Option<Refusal> {
              --delete-older-records",
             stricter.join(", ")
         );
-        return Some((ErrorCode::InvalidRequest, why));
+        return (ErrorCode::InvalidRequest, why);
     }
-    (records > 0).then(|| {
-        let why = format!(
-            "the source's log begins later than the log here. Copying would delete up to {records} older records \
-             that only this cluster has. The brokers first save them in salvage files. To allow that, give \
-             --delete-older-records"
-        );
-        (ErrorCode::InvalidRequest, why)
-    })
+    let why = format!(
+        "the source's log begins later than the log here. Copying would delete up to {records} older records \
+         that only this cluster has. The brokers first save them in salvage files. To allow that, give \
+         --delete-older-records"
+    );
+    (ErrorCode::InvalidRequest, why)
 }
 
 /// An undo makes no topic read-only that would not be copied afterwards.
@@ -209,29 +224,45 @@ mod tests {
         PlannedTopic { name, partitions: (0..).zip(records).map(partition).collect(), ..Default::default() }
     }
 
+    fn with_flag(topic: &PlannedTopic, may_cut: bool) -> Option<Refusal> {
+        refusal_of(topic, LossKinds::only(LossKind::Older).with(LossKind::Local, may_cut), None)
+    }
+
+    fn without_older(topic: &PlannedTopic) -> Option<Refusal> {
+        refusal_of(topic, LossKinds::only(LossKind::Local), None)
+    }
+
+    #[test]
+    fn a_loss_that_has_outgrown_its_preview_is_refused() {
+        let shown = Losses::of_addition(&[topic(&[30, 0])], LossKind::Local);
+        let refusal = |records| refusal_of(&topic(records), LossKinds::only(LossKind::Local), Some(&shown));
+        assert_eq!(refusal(&[30, 0]), None);
+        assert!(refusal(&[30, 1]).unwrap().1.contains("did not show all records to cut in t-1"));
+    }
+
     #[test]
     fn what_would_be_deleted_is_refused_with_its_number_unless_it_was_allowed() {
-        let (code, why) = refusal_of(&topic(&[0, 30, -1, 20]), false).unwrap();
+        let (code, why) = with_flag(&topic(&[0, 30, -1, 20]), false).unwrap();
         assert_eq!(code, ErrorCode::InvalidRequest);
         assert!(why.starts_with("50 records exist only in this cluster"), "{why}");
-        assert_eq!(refusal_of(&topic(&[0, 30]), true), None);
-        assert_eq!(refusal_of(&topic(&[0, -1]), false), None, "waits for --recopy");
+        assert_eq!(with_flag(&topic(&[0, 30]), true), None);
+        assert_eq!(with_flag(&topic(&[0, -1]), false), None, "waits for --recopy");
         let mut not_known = topic(&[0]);
         not_known.partitions[0].error_code = ErrorCode::NetworkException.code();
-        assert_eq!(refusal_of(&not_known, false).unwrap().0, ErrorCode::NetworkException);
-        assert_eq!(refusal_of(&not_known, true), None);
+        assert_eq!(with_flag(&not_known, false).unwrap().0, ErrorCode::NetworkException);
+        assert_eq!(with_flag(&not_known, true), None);
         assert_eq!(
-            refusal_for_older(&not_known).unwrap().0,
+            without_older(&not_known).unwrap().0,
             ErrorCode::NetworkException,
             "another flag's matter"
         );
-        assert_eq!(refusal_for_older(&topic(&[0, 30])), None);
+        assert_eq!(without_older(&topic(&[0, 30])), None);
         let mut of_old_leader = topic(&[0]);
         of_old_leader.partitions[0].older_records = -1;
-        assert_eq!(refusal_for_older(&of_old_leader).unwrap().0, ErrorCode::UnsupportedVersion);
+        assert_eq!(without_older(&of_old_leader).unwrap().0, ErrorCode::UnsupportedVersion);
         // A topic that the source copies from here stays as it is, whatever may be deleted.
         let copied = PlannedTopic { error_code: ErrorCode::InvalidRequest.code(), ..topic(&[0]) };
-        assert!(refusal_of(&copied, true).is_some());
+        assert!(with_flag(&copied, true).is_some());
     }
 
     #[test]

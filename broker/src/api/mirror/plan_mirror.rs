@@ -15,6 +15,7 @@ use common::config::BrokerConfig;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::mirror::loss::{Consent, LossKind, LossKinds};
 use common::process::task::spawn_on;
 use common::service::Call;
 use futures::future::join_all;
@@ -86,6 +87,21 @@ async fn answer(
         timeout(PEER_TIMEOUT, plan.run()).await.map_err(|_| too_late())
     };
     spawn_on(&mirroring.runtime, "mirror-plan", planning).await.map_err(|_| given_up())?
+}
+
+/// What the end of a pause deletes in these topics.
+pub(super) async fn of_resume(
+    broker: &BrokerContext,
+    mirror: &str,
+    topics: Vec<TopicToPlan>,
+) -> Result<Vec<PlannedTopic>, Refusal> {
+    let (mirroring, defaults) = (broker.mirroring.clone(), broker.config.current());
+    let request = PlanMirrorRequest { mirror_name: text(mirror), topics, resume: true, ..Default::default() };
+    let (image, mirror) = (mirroring.cache.image(), Arc::<str>::from(mirror));
+    let client = mirroring.manager.source(&mirror, &image).ok_or_else(given_up)?;
+    let plan = Plan { mirroring, client, image, defaults, mirror, request, has_configs: false };
+    let planned = spawn_on(&broker.mirroring.runtime, "mirror-plan", plan.run()).await;
+    planned.map(|plan| plan.topics).map_err(|_| given_up())
 }
 
 fn too_late() -> Refusal {
@@ -195,8 +211,12 @@ impl Plan {
                 }
                 let recopy = facts.recopy || self.request.recopy;
                 // The number is what is asked for: the plan is made as if everything were allowed.
-                let (undo, delete_local) = (self.request.undo, facts.delete_local || !self.request.undo);
-                let facts = Arc::new(MirrorFacts { recopy, delete_local, undo, ..facts });
+                let undo = self.request.undo;
+                let kinds = LossKinds::NONE
+                    .with(LossKind::SinceFailover, undo)
+                    .with(LossKind::Local, !undo || facts.consent.kinds().has(LossKind::Local))
+                    .with(LossKind::Unshared, recopy);
+                let facts = Arc::new(MirrorFacts { recopy, consent: Consent::Any(kinds), ..facts });
                 asked.push(Planned { id, facts, local });
             }
         }
@@ -211,7 +231,9 @@ impl Plan {
             let planned = match positions.remove(&one.id) {
                 Some(Ok(position)) => {
                     let source = SourceBounds { log_start: position.log_start, log_end: position.log_end };
-                    let planned = planned(index, &position, &one.facts);
+                    let last_epoch =
+                        one.local.epoch_at(position.local.log_end.plus(-1)).map_or(-1, |epoch| epoch.0);
+                    let planned = PlannedPartition { last_epoch, ..planned(index, &position, &one.facts) };
                     let planned = self.with_retained(one.id, position.local.log_start, source, planned).await;
                     self.with_cleaners(&one, &position, told, planned).await
                 }
@@ -460,7 +482,10 @@ mod tests {
             local,
             shared_end: shared_end.map(Offset),
         };
-        let facts = MirrorFacts { delete_local: true, ..crate::mirror::testing::facts() };
+        let facts = MirrorFacts {
+            consent: Consent::Any(LossKinds::only(LossKind::Local)),
+            ..crate::mirror::testing::facts()
+        };
         let numbers = |planned: &PlannedPartition| {
             (planned.log_end_offset, planned.keeps_up_to, planned.records_to_delete)
         };
@@ -469,7 +494,7 @@ mod tests {
         let waits = planned(0, &position(None), &facts);
         assert_eq!(numbers(&waits), (150, -1, -1));
         assert!(waits.error_message.is_some_and(|why| why.contains("150 records")));
-        let anew = MirrorFacts { recopy: true, ..facts };
+        let anew = MirrorFacts { consent: Consent::Any(LossKinds::ALL), ..facts };
         assert_eq!(numbers(&planned(0, &position(None), &anew)), (150, 0, 150));
         let older = |shared_end| planned(0, &position(shared_end), &anew).older_records;
         assert_eq!([Some(150), Some(100), None].map(older), [120, 100, 0], "no record counts twice");

@@ -2,6 +2,7 @@
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::mirror::loss::LossKind;
 use common::mirror_state::MirrorState;
 
 use super::effect::MirrorEffect;
@@ -45,7 +46,7 @@ impl MirrorPartition {
     }
 
     pub(super) fn salvage_effect(&self, cut: PlannedCut) -> MirrorEffect {
-        let is_optional = cut.kind == CutKind::Stopping || self.facts.no_salvage;
+        let is_optional = cut.kind == CutKind::Stopping || self.facts.consent.kinds().has(LossKind::Unsaved);
         let PlannedCut { kind, offset, later_source, .. } = cut;
         MirrorEffect::Salvage { token: self.token(), kind, offset, later_source, is_optional }
     }
@@ -76,7 +77,7 @@ impl MirrorPartition {
             Ok(()) => cut.offset,
             // The failover goes on and keeps the whole log (rules.md#copied-transactions-end).
             Err(failure) if cut.kind == CutKind::Stopping => failure.log_end,
-            Err(_) if self.facts.no_salvage => cut.offset,
+            Err(_) if self.facts.consent.kinds().has(LossKind::Unsaved) => cut.offset,
             Err(NotSaved { why, .. }) => {
                 let why = format!(
                     "{NOT_SAVED}: {why}. Nothing is cut, and the leader tries again. Make room in \

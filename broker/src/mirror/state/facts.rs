@@ -5,6 +5,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::image::{MetadataImage, TopicImage};
 use common::metadata::record::{Cut, LeaderRecoveryState, TopicMirror};
+use common::mirror::loss::Consent;
 use common::mirror_state::SourceGone;
 
 use super::shared::{OwnRelease, releases_of};
@@ -35,14 +36,10 @@ pub struct MirrorFacts {
     pub source_gone: Option<SourceGone>,
     /// An operator has paused the mirror, and this topic is not failed over.
     pub paused: bool,
-    /// `--recopy` was accepted for this association.
+    /// `--recopy`: the comparison of the logs trusts only equal batches.
     pub recopy: bool,
-    /// `--delete-local-records` was accepted for this association.
-    pub delete_local: bool,
-    /// This association undoes a failover.
-    pub undo: bool,
-    /// `--no-salvage` was accepted for this association.
-    pub no_salvage: bool,
+    /// What the PREPARING cut may delete.
+    pub consent: Consent,
     pub leader_epoch: LeaderEpoch,
     pub preparing_cut: Option<CutFact>,
     pub stopping_cut: Option<CutFact>,
@@ -62,8 +59,8 @@ pub struct MirrorFacts {
 }
 
 impl MirrorFacts {
-    pub(super) fn permissions(&self) -> [bool; 4] {
-        [self.recopy, self.delete_local, self.undo, self.no_salvage]
+    pub(super) fn permissions(&self) -> &Consent {
+        &self.consent
     }
 
     /// The facts of a partition if `broker` leads it and its topic belongs to a mirror.
@@ -89,9 +86,7 @@ impl MirrorFacts {
             source_gone: mirror.source_gone,
             paused: false,
             recopy: mirror.recopy,
-            delete_local: mirror.delete_local,
-            undo: mirror.undo,
-            no_salvage: mirror.no_salvage,
+            consent: Consent::stored(mirror, &image.mirror),
             leader_epoch: image.registration.leader_epoch,
             preparing_cut: image.mirror.preparing_cut.as_ref().filter(ours).map(CutFact::from),
             stopping_cut: image.mirror.stopping_cut.as_ref().filter(ours).map(CutFact::from),

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use common::ids::*;
-use common::metadata::record::CutKind;
+use common::metadata::record::{CutKind, OffsetRange};
+use common::mirror::loss::{Loss, LossKind};
 use common::mirror::reason::ReasonCode;
 
 use super::cutting::PlannedCut;
@@ -36,6 +37,11 @@ pub enum Waiting {
         records: i64,
         from: Offset,
     },
+    /// The cut would take records that the person who agreed has not seen.
+    NotShown {
+        records: i64,
+        from: Offset,
+    },
     /// An undo would cut records that were copied before the failover.
     SourceLostRecords {
         from: Offset,
@@ -60,6 +66,12 @@ impl fmt::Display for Waiting {
                 "the source no longer has what was copied from offset {from} up to the failover at offset {released}. \
                  An undo never cuts these records; only an add with --delete-local-records deletes them"
             ),
+            Waiting::NotShown { records, from } => write!(
+                f,
+                "{}: the preview did not show all {records} records from offset {from} on. They stay when the topic \
+                 is removed from the mirror. To see and cut them, run the command again",
+                ReasonCode::NeedsConsent.text()
+            ),
             Waiting::SharesNothing { records } => write!(
                 f,
                 "nothing recorded tells what the {records} records here share with the source. They stay when the \
@@ -82,45 +94,50 @@ pub fn decide_cut(position: &SourcePosition, facts: &MirrorFacts) -> CutDecision
     if local.log_end <= Offset::ZERO {
         return CutDecision::Cut(Offset::ZERO);
     }
+    let kinds = facts.consent.kinds();
+    let if_covered = |kind, offset, without_flag| {
+        let records = deleted_by(local, offset);
+        let from = local.log_end.plus(-records);
+        match facts.consent.covers(&Loss::of_cut(kind, OffsetRange { from, end: local.log_end })) {
+            Ok(()) => CutDecision::Cut(offset),
+            Err(_) if kinds.has(kind) => CutDecision::Wait(Waiting::NotShown { records, from }),
+            Err(_) => CutDecision::Wait(without_flag),
+        }
+    };
+    let has_local = |from| Waiting::HasLocalRecords { records: deleted_by(local, from), from };
     // rules.md#undo: the records from this offset on were written here.
-    let released = facts.releases.first().filter(|_| facts.undo).map(|release| release.offset);
+    let released =
+        facts.releases.first().filter(|_| kinds.has(LossKind::SinceFailover)).map(|release| release.offset);
     // A source that lost its log would take the last copy with it. So a release at offset 0 must show that both logs
     // never shared a record (ADR 6).
     if position.log_end <= Offset::ZERO {
         let is_writable = !matches!(position.last_mirrored, LastMirrored::NotWritable { .. });
-        if is_writable && released == Some(Offset::ZERO) {
-            return CutDecision::Cut(Offset::ZERO);
-        }
         let was_always_empty = position.last_mirrored == LastMirrored::Recorded(Offset::ZERO)
             && facts.releases.iter().all(|release| release.offset == Offset::ZERO);
-        let (records, from) = (deleted_by(local, Offset::ZERO), Offset::ZERO);
-        return match (was_always_empty, facts.delete_local) {
-            (true, true) => CutDecision::Cut(from),
-            (true, false) => CutDecision::Wait(Waiting::HasLocalRecords { records, from }),
-            (false, _) => CutDecision::Wait(Waiting::SourceIsEmpty),
+        let kind = match released {
+            Some(Offset::ZERO) if is_writable => LossKind::SinceFailover,
+            _ if was_always_empty => LossKind::Local,
+            _ => return CutDecision::Wait(Waiting::SourceIsEmpty),
         };
+        return if_covered(kind, Offset::ZERO, has_local(Offset::ZERO));
     }
-    match position.last_mirrored {
-        LastMirrored::NotWritable { mirrors_other: true } if facts.recopy => {
-            return CutDecision::Cut(Offset::ZERO);
+    match (position.last_mirrored, position.shared_end) {
+        (LastMirrored::NotWritable { mirrors_other: true }, _) => {
+            if_covered(LossKind::Unshared, Offset::ZERO, Waiting::SourceIsReadOnly)
         }
-        LastMirrored::NotWritable { .. } => return CutDecision::Wait(Waiting::SourceIsReadOnly),
-        _ => {}
-    }
-    match position.shared_end {
-        Some(from) => match deleted_by(local, from) {
-            records if records > 0 && !facts.delete_local => match released {
-                Some(released) if from >= released => CutDecision::Cut(from),
-                Some(released) => CutDecision::Wait(Waiting::SourceLostRecords { from, released }),
-                None => CutDecision::Wait(Waiting::HasLocalRecords { records, from }),
-            },
-            _ => CutDecision::Cut(from),
-        },
-        None if facts.recopy => CutDecision::Cut(Offset::ZERO),
-        None => {
+        (LastMirrored::NotWritable { .. }, _) => CutDecision::Wait(Waiting::SourceIsReadOnly),
+        (_, None) => {
             let records = deleted_by(local, Offset::ZERO);
-            CutDecision::Wait(Waiting::SharesNothing { records })
+            if_covered(LossKind::Unshared, Offset::ZERO, Waiting::SharesNothing { records })
         }
+        (_, Some(from)) if deleted_by(local, from) == 0 => CutDecision::Cut(from),
+        (_, Some(from)) => match released {
+            Some(released) if from >= released => if_covered(LossKind::SinceFailover, from, has_local(from)),
+            Some(released) => {
+                if_covered(LossKind::Local, from, Waiting::SourceLostRecords { from, released })
+            }
+            None => if_covered(LossKind::Local, from, has_local(from)),
+        },
     }
 }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use protocol::messages::TopicName;
 use protocol::mirror::add_topics_to_mirror::{AddTopicsToMirrorRequest, TopicState};
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
+use protocol::mirror::plan_mirror::PlannedTopic;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -46,6 +47,8 @@ struct Rejoin {
     may_cut: MayCut,
     no_salvage: bool,
     older: OlderConsent,
+    /// The plan to which a person has agreed.
+    shown: Option<Vec<PlannedTopic>>,
     /// The drill that had some of the topics when the command began.
     drill: Option<Drilled>,
     /// When each topic was failed over, as far as a history tells that.
@@ -87,6 +90,7 @@ impl Rejoin {
             topics,
             may_cut,
             no_salvage: false,
+            shown: None,
             drill: None,
             failed_over_ms: BTreeMap::new(),
             unfinished: BTreeSet::new(),
@@ -152,6 +156,7 @@ impl Rejoin {
             undo: self.may_cut == MayCut::SinceTheFailover,
             no_salvage: self.no_salvage,
             delete_older_records: self.older.delete_older_records,
+            shown: self.shown,
             skip_mirrored: true,
             command: command.note(),
             ..Default::default()

@@ -53,7 +53,7 @@ impl Rejoin {
 
     /// `question`: what a person must type, and that text.
     pub(super) async fn run(
-        self,
+        mut self,
         session: &mut Session,
         verb: &'static str,
         consent: Consent,
@@ -93,6 +93,7 @@ impl Rejoin {
             self.plan(session).await
         };
         let plan = consent.ask(session, question, plan, look_again).await?;
+        self.shown = consent.will_ask().then(|| plan.0.clone());
         let status = session.site().status_command();
         interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
         let command = match &self.drill {

@@ -2,6 +2,7 @@
 
 use common::ids::TopicId;
 use common::metadata::commands::{Effect, MirrorCommand};
+use common::metadata::mirror_mode::Overdue;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
@@ -18,9 +19,12 @@ use super::{failure, text};
 use crate::api::ApiContext;
 use crate::control::mirror::delete::delete_mirror;
 use crate::control::mirror::history::{self, Asker};
-use crate::control::mirror::mode;
+use crate::control::mirror::{mode, overdue};
 use crate::control::{ControlError, ControllerResult};
 use crate::quorum::WriteError;
+
+/// In characters. A topic's name and a config fit in.
+const LONGEST_LOSS: usize = 1000;
 
 /// If a broker has sent the request on, the asker is still the broker's client.
 pub fn asker(call: &Call) -> Asker {
@@ -61,6 +65,9 @@ pub async fn control(
     request: ControlMirrorRequest,
 ) -> ControlMirrorResponse {
     let (allowed, asker) = (require_rights(call, &request), noted_asker(call, &request.command));
+    // A broker counts the loss before it sends a resume on.
+    let is_uncounted =
+        call.session.sent_on_by.is_none() && request.needs_count(call.header.client_id.as_deref());
     let call = call.clone();
     let written = context.controller.write("ControlMirror", move |op| {
         allowed.map_err(denial)?;
@@ -71,6 +78,9 @@ pub async fn control(
                 let paused = mode::pause(op.image, &asker, op.wall_ms, mirror, duration_ms)?;
                 response.pause = Some(paused.response.described());
                 paused.records
+            }
+            action::RESUME if is_uncounted => {
+                overdue::resume_uncounted(op.image, &asker, op.wall_ms, mirror)?
             }
             action::RESUME => mode::resume(op.image, &asker, op.wall_ms, mirror)?,
             action::REPORT_END => history::ended(op.image, &asker, &request)?,
@@ -96,6 +106,17 @@ pub async fn control(
         let (error_code, error_message) = failure(&error);
         ControlMirrorResponse { error_code, error_message, ..Default::default() }
     })
+}
+
+/// A broker repeats its report until its image shows the effect.
+pub async fn report_loss(context: &ApiContext, request: ControlMirrorRequest) -> ControlMirrorResponse {
+    let short = |text: &str| text.chars().take(LONGEST_LOSS).collect();
+    let found = Overdue { topic: short(&request.result), loss: short(&request.missing) };
+    let written = context.controller.write("the pause is over", move |op| {
+        Ok(ControllerResult::new(overdue::counted(op.image, op.wall_ms, &request.mirror_name, found), ()))
+    });
+    let (error_code, error_message) = written.await.err().as_ref().map(failure).unwrap_or_default();
+    ControlMirrorResponse { error_code, error_message, ..Default::default() }
 }
 
 pub fn describe(

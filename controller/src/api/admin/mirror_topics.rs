@@ -2,6 +2,7 @@
 //! refused as a whole; the results of the topics follow in a tagged field.
 
 use common::ids::TopicId;
+use common::mirror::loss::{LossKind, LossKinds, Losses};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::mirrors::{denied_addition, denied_removal};
@@ -18,6 +19,7 @@ use uuid::Uuid;
 use super::{commands, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::mirror::before_add::{needed_state_topic, not_compared};
+use crate::control::mirror::cut_limits::cut_limits;
 use crate::control::mirror::late::{Change, require_unopposed};
 use crate::control::mirror::mode::{after_addition, after_removal, copied_or_pending, not_listed};
 use crate::control::mirror::repeated::add_again;
@@ -38,6 +40,8 @@ pub async fn add(
     let skip_mirrored = request.skip_mirrored;
     let only_prepares = request.only_prepares();
     let asker = commands::noted_asker(call, &request.command);
+    let kinds = LossKinds::of_request(&request);
+    let shown = request.shown.as_deref().map(|plan| Losses::of_addition(plan, LossKind::Local));
     let allowed = AddPermissions {
         recopy: request.recopy,
         delete_local_records: request.delete_local_records,
@@ -68,11 +72,13 @@ pub async fn add(
             }
             let add = |topics: &[TopicState]| add_topics(op.image, topics, allowed);
             let mut added = if skip_mirrored { add_again(op.image, &topics, add) } else { add(&topics) };
+            if added.response.iter().all(Result::is_ok) {
+                added.records.extend(cut_limits(op.image, &topics, kinds, shown.as_ref()));
+            }
             if !added.records.is_empty() {
                 added.records.append(&mut state_topic);
             }
-            let deletes = allowed.recopy || allowed.delete_local_records || allowed.undo;
-            after_addition(op.image, &asker, op.wall_ms, (&topics, deletes), added)
+            after_addition(op.image, &asker, op.wall_ms, (&topics, kinds.allows_a_cut()), added)
         })
         .await;
     let head = head(&outcome, &names);

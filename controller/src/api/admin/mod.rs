@@ -35,6 +35,7 @@ use common::metadata::MetadataImage;
 use common::network::Frame;
 use common::service::{Answer, Call, Node, Service, forwarding, gate, repeats};
 use protocol::error_code::ErrorCode;
+use protocol::mirror::mirror_commands::action::REPORT_LOSS;
 use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
 use tonic::Status;
@@ -158,7 +159,12 @@ async fn answer_forwarded(
     }
     let decoded = call.decode(request.body).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let not_served = || Status::invalid_argument(format!("{} is not served here", call.spec.name));
-    let mut response = answer_within_rights(&call, context, decoded).await.ok_or_else(not_served)?;
+    let mut response = match decoded {
+        Request::ControlMirror(report) if request.for_the_broker && report.action == REPORT_LOSS => {
+            commands::report_loss(context, report).await.into()
+        }
+        decoded => answer_within_rights(&call, context, decoded).await.ok_or_else(not_served)?,
+    };
     response.set_throttle_time(call.session.throttle_time_ms());
     let body = encode_response(&response, call.spec.key, call.version())
         .map_err(|error| Status::internal(error.to_string()))?;

@@ -22,7 +22,7 @@ const LONGEST_MS: i64 = 366 * 24 * 3_600_000;
 /// People see this principal in the entry of a pause that has ended in time.
 const TIMER: &str = "(timer)";
 
-fn known<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a MirrorImage, ControlError> {
+pub(super) fn known<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a MirrorImage, ControlError> {
     match image.mirrors.get(validate_mirror_name(Some(name))?) {
         Some(mirror) => Ok(mirror),
         None => refuse(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'")),
@@ -112,13 +112,15 @@ pub fn pause(
         since_ms: mirror.mode.pause.map_or(now_ms, |pause| pause.since_ms.min(now_ms)),
         until_ms: duration_ms.map(|ms| end_of(now_ms, ms)).transpose()?,
     };
-    // The timer resumes without a check, so an earlier end takes a pause back as a resume does.
+    // An earlier end takes a pause back as a resume does.
     let end_ms = |pause: Pause| pause.until_ms.unwrap_or(i64::MAX);
     if mirror.mode.pause.is_some_and(|running| end_ms(pause) < end_ms(running)) {
         require_unopposed(image, asker, Change::Resume(name))?;
     }
-    let mut records =
-        Vec::from_iter(changed(mirror, MirrorMode { pause: Some(pause), ..mirror.mode.clone() }));
+    let mut records = Vec::from_iter(changed(
+        mirror,
+        MirrorMode { pause: Some(pause), overdue: None, ..mirror.mode.clone() },
+    ));
     let effect = if mirror.mode.pause.is_some() { Effect::Confirms } else { Effect::Plain };
     let length = duration_ms.map(|ms| format!("for {:?}", Duration::from_millis(ms.unsigned_abs())));
     records.extend(history::of_pause(
@@ -158,21 +160,33 @@ fn end_pause(
     mirror: &MirrorImage,
     effect: Effect,
 ) -> Vec<MetadataRecord> {
-    let mut records = Vec::from_iter(changed(mirror, MirrorMode { pause: None, ..mirror.mode.clone() }));
+    let mut records =
+        Vec::from_iter(changed(mirror, MirrorMode { pause: None, overdue: None, ..mirror.mode.clone() }));
     records.extend(history::of_pause(image, asker, now_ms, &mirror.name, "resume", String::new(), effect));
     records
 }
 
-/// If the clock was set back by more than the length of a pause, that pause ends too (rules.md#steady-time).
-pub fn resume_lapsed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> {
-    let is_over = |pause: Pause| {
+/// If the clock was set back by more than the length of a pause, its time is over too (rules.md#steady-time).
+pub(super) fn lapsed(image: &MetadataImage, now_ms: i64) -> impl Iterator<Item = &MirrorImage> {
+    let is_over = move |pause: Pause| {
         pause.until_ms.is_some_and(|until| now_ms.abs_diff(pause.since_ms) >= until.abs_diff(pause.since_ms))
     };
-    let mut records = Vec::new();
-    for mirror in image.mirrors.values().filter(|mirror| mirror.mode.pause.is_some_and(is_over)) {
-        let timer = Asker { principal: TIMER.to_owned(), ..Asker::default() };
-        records.extend(end_pause(image, &timer, now_ms, mirror, Effect::EndsPause));
-    }
+    image
+        .mirrors
+        .values()
+        .map(|mirror| &**mirror)
+        .filter(move |mirror| mirror.mode.pause.is_some_and(is_over))
+}
+
+pub(super) fn end_by_timer(image: &MetadataImage, now_ms: i64, mirror: &MirrorImage) -> Vec<MetadataRecord> {
+    let timer = Asker { principal: TIMER.to_owned(), ..Asker::default() };
+    end_pause(image, &timer, now_ms, mirror, Effect::EndsPause)
+}
+
+/// Without a count of the loss, for a cluster whose brokers may be too old to count.
+pub fn resume_lapsed(image: &MetadataImage, now_ms: i64) -> Vec<MetadataRecord> {
+    let mut records =
+        Vec::from_iter(lapsed(image, now_ms).flat_map(|mirror| end_by_timer(image, now_ms, mirror)));
     history::renumber(image, &mut records);
     records
 }
@@ -232,7 +246,7 @@ pub fn after_removal(
     }
     if all || (!ids.is_empty() && copied(image, name).all(|topic| ids.contains(&topic.id))) {
         mode.patterns_stopped |= has_active_patterns(image, name);
-        mode.pause = None;
+        (mode.pause, mode.overdue) = (None, None);
     }
     decided.records.extend(changed(mirror, mode));
     if !decided.records.is_empty() {

@@ -10,6 +10,7 @@ use broker::replica::state::ReplicaEvent;
 use common::ids::*;
 use common::metadata::record::{Cut, CutKind, LeaderRecoveryState};
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::loss::{Consent, LossKind};
 use common::mirror_state::MirrorState;
 use controller::control::broker::Sender;
 use controller::control::mirror::propose::Proposal;
@@ -175,9 +176,11 @@ impl World {
     }
 
     pub fn mutated_facts(&self, mut facts: MirrorFacts) -> MirrorFacts {
-        if self.is(Mutation::LocalRecordsGoUnseen) || (facts.undo && self.is(Mutation::UndoCutsCopiedRecords))
+        if self.is(Mutation::LocalRecordsGoUnseen)
+            || (facts.consent.kinds().has(LossKind::SinceFailover)
+                && self.is(Mutation::UndoCutsCopiedRecords))
         {
-            facts.delete_local = true;
+            facts.consent = Consent::Any(facts.consent.kinds().with(LossKind::Local, true));
         }
         if self.is(Mutation::PauseIsIgnored) {
             facts.paused = false;

@@ -9,7 +9,7 @@ fn starts_fetch(effect: &MirrorEffect) -> bool {
 /// A cut request that arrives, or an answer to it, after another leadership began: nothing follows.
 #[test]
 fn counterexample_4_late_answers_of_an_earlier_leadership_change_nothing() {
-    let mut old = Machine::asking(MirrorFacts { delete_local: true, ..added() }, 80);
+    let mut old = Machine::asking(MirrorFacts { consent: allowing(LossKind::Local), ..added() }, 80);
     old.answered(position(LastMirrored::Recorded(Offset(60)), 90));
     let late = old.token();
     let mut new = Machine::lead(MirrorFacts { leader_epoch: LeaderEpoch(9), ..released() });
@@ -183,13 +183,13 @@ fn counterexample_17_recopy_is_for_those_that_wait() {
     waiting.answered(position(LastMirrored::NotSupported, 600));
     assert_eq!(waiting.cut_wanted(), None);
     assert!(waiting.state().shown().reason.contains("--recopy"));
-    waiting.facts(MirrorFacts { recopy: true, ..added() });
+    waiting.facts(MirrorFacts { consent: allowing(LossKind::Unshared), ..added() });
     waiting.quiesced(500);
     waiting.answered(position(LastMirrored::NotSupported, 600));
     assert_eq!(waiting.cut_wanted(), Some((CutKind::Preparing, Offset(0))));
     let mut mirroring = Machine::mirroring();
     mirroring.fetched();
-    assert_eq!(mirroring.facts(MirrorFacts { recopy: true, ..cut() }), []);
+    assert_eq!(mirroring.facts(MirrorFacts { consent: allowing(LossKind::Unshared), ..cut() }), []);
 }
 
 /// STOPPED(100) was durable, then an unclean election and its cut to 80, and the release only then.
@@ -292,7 +292,7 @@ fn counterexample_25_a_cut_source_is_not_tried_again() {
 /// C, stopped with data and added again while B stays a mirror of A, goes on with `--recopy`.
 #[test]
 fn counterexample_26_recopy_from_a_source_that_mirrors_a_third() {
-    let mut machine = Machine::asking(MirrorFacts { recopy: true, ..added() }, 80);
+    let mut machine = Machine::asking(MirrorFacts { consent: allowing(LossKind::Unshared), ..added() }, 80);
     machine.answered(position(LastMirrored::NotWritable { mirrors_other: true }, 90));
     assert_eq!(machine.cut_wanted(), Some((CutKind::Preparing, Offset(0))));
 }
@@ -306,7 +306,7 @@ fn counterexample_34_a_release_above_what_both_share_does_not_wait_for_ever() {
     machine.answered(compared.clone());
     assert_eq!(machine.cut_wanted(), None);
     assert!(machine.state().shown().reason.contains("40 records from offset 80"));
-    machine.facts(MirrorFacts { delete_local: true, ..added() });
+    machine.facts(MirrorFacts { consent: allowing(LossKind::Local), ..added() });
     machine.quiesced(120);
     machine.answered(compared);
     assert_eq!(machine.cut_wanted(), Some((CutKind::Preparing, Offset(80))));

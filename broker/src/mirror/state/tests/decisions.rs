@@ -54,7 +54,8 @@ fn what_a_preparing_partition_cuts_to() {
         (copied_from_other, 0, 80, None, true, true, empty),
     ];
     for (said, log_end, local_end, shared_end, recopy, delete_local, expected) in table {
-        let facts = MirrorFacts { recopy, delete_local, ..added() };
+        let kinds = LossKinds::NONE.with(LossKind::Unshared, recopy).with(LossKind::Local, delete_local);
+        let facts = MirrorFacts { consent: Consent::Any(kinds), ..added() };
         let shared_end = shared_end.map(Offset);
         let position = SourcePosition { local: log(local_end), shared_end, ..position(said, log_end) };
         assert_eq!(

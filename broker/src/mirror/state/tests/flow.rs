@@ -62,7 +62,7 @@ fn from_added_to_mirroring_to_released() {
 /// Case 15: nothing is cut while the source cannot be asked, for however long.
 #[test]
 fn case_15_a_source_that_cannot_be_asked_cuts_nothing() {
-    let mut machine = Machine::asking(MirrorFacts { delete_local: true, ..added() }, 80);
+    let mut machine = Machine::asking(MirrorFacts { consent: allowing(LossKind::Local), ..added() }, 80);
     for _ in 0..50 {
         let token = machine.token();
         let result = Err(SourceFailure::CouldNotAsk("timeout".to_owned()));

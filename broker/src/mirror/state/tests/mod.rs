@@ -13,6 +13,7 @@ mod time;
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::mirror::loss::{Consent, LossKind, LossKinds};
 use common::mirror_state::MirrorState;
 use uuid::Uuid;
 
@@ -30,6 +31,10 @@ pub(super) fn id() -> TopicIdPartition {
     TopicIdPartition::new(TopicId(Uuid::from_bytes([1; 16])), 0)
 }
 
+pub(super) fn allowing(kind: LossKind) -> Consent {
+    Consent::Any(LossKinds::only(kind))
+}
+
 pub(super) fn at(now_ms: i64) -> Moment {
     Moment { now_ms, steady_ms: now_ms, random: u32::MAX / 2, retry: RetryPolicy::default() }
 }
@@ -44,9 +49,7 @@ pub(super) fn added() -> MirrorFacts {
         source_gone: None,
         paused: false,
         recopy: false,
-        delete_local: false,
-        undo: false,
-        no_salvage: false,
+        consent: Consent::Nothing,
         leader_epoch: LeaderEpoch(5),
         preparing_cut: None,
         stopping_cut: None,

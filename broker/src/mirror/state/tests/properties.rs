@@ -55,8 +55,10 @@ impl World {
                 facts.stopping_cut = Some(CutFact { leader_epoch: raised, ..STOPPING_CUT });
                 facts.leader_epoch = raised;
             }
-            4 if choice % 12 == 4 => facts.recopy = true,
-            4 => facts.delete_local = true,
+            4 if choice % 12 == 4 => {
+                facts.consent = Consent::Any(facts.consent.kinds().with(LossKind::Unshared, true))
+            }
+            4 => facts.consent = Consent::Any(facts.consent.kinds().with(LossKind::Local, true)),
             5 if facts.released => {
                 let association = Association(facts.association.0 + 100);
                 facts = MirrorFacts { association, leader_epoch: raised, ..added() };

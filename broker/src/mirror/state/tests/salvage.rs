@@ -15,7 +15,8 @@ fn cut_after_failure(machine: &mut Machine) -> Option<i64> {
 #[test]
 fn what_follows_when_the_records_cannot_be_saved() {
     for (no_salvage, expected) in [(false, None), (true, Some(100))] {
-        let mut machine = Machine::asking(MirrorFacts { delete_local: true, no_salvage, ..added() }, 120);
+        let consent = Consent::Any(LossKinds::only(LossKind::Local).with(LossKind::Unsaved, no_salvage));
+        let mut machine = Machine::asking(MirrorFacts { consent, ..added() }, 120);
         let told = SourcePosition { local: log(120), ..position(LastMirrored::Recorded(Offset(100)), 300) };
         machine.send_only(MirrorEvent::SourceAnswered { token: machine.token(), result: Ok(told) });
         assert_eq!(cut_after_failure(&mut machine), expected);
@@ -58,7 +59,8 @@ fn an_undo_cuts_only_what_was_written_after_the_release() {
     for (released, source_end, shared_end, expected) in table {
         let release =
             OwnRelease { source_cluster_id: "a".into(), offset: Offset(released), checked_source_cut: None };
-        let facts = MirrorFacts { undo: true, releases: vec![release], ..added() };
+        let facts =
+            MirrorFacts { consent: allowing(LossKind::SinceFailover), releases: vec![release], ..added() };
         let shared_end = shared_end.map(Offset);
         let told = SourcePosition {
             local: log(120),

@@ -253,6 +253,7 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::RemoveMirror { name: "m1".into() }],
         vec![MetadataRecord::Cluster { cluster_id: "here".into() }],
         vec![MetadataRecord::SkipOffsets { after: image().offset }],
+        vec![MetadataRecord::CutLimit { topic_id: COPIES, partition: 0, limit: None }],
         vec![MetadataRecord::ProducerIds { broker_id, broker_epoch, next_producer_id: ProducerId(5000) }],
         vec![
             MetadataRecord::DeletedTopicEpochs {
