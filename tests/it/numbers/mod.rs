@@ -1,1 +1,4 @@
 //! No number is handed out twice, and no cut goes beyond its consent.
+
+mod consent;
+mod forgetting;
