@@ -60,6 +60,8 @@ pub struct MirrorPartition {
     lower_epoch_since_ms: Option<i64>,
     /// A batch epoch above what the source said of itself: asked again once before it counts as damage.
     doubted_epoch: Option<LeaderEpoch>,
+    /// The log end at the last check, and how often the source's epoch has overtaken ours at that end.
+    idle_raises: (Offset, u32),
     /// The last fetch was out of range: the next check asks for the source's bounds.
     bounds_wanted: bool,
     /// The source did not have our last batch: until a fetch succeeds, each check compares the logs.
@@ -177,6 +179,7 @@ impl MirrorPartition {
             tracked_epoch: LeaderEpoch::UNKNOWN,
             lower_epoch_since_ms: None,
             doubted_epoch: None,
+            idle_raises: (Offset::ZERO, 0),
             bounds_wanted: false,
             comparison_wanted: false,
             source_compacts: false,

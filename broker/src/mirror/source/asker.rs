@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::state::{
-    Comparison, EpochEnd, LastMirrored, MirrorEvent, MirrorFacts, SourceBounds, SourceCheck, SourceFailure,
-    SourceHistory, SourceLeader, SourcePosition, Token,
+    Comparison, EpochEnd, FailureKind, FailureReason, LastMirrored, MirrorEvent, MirrorFacts, SourceBounds,
+    SourceCheck, SourceFailure, SourceHistory, SourceLeader, SourcePosition, Token,
 };
 
 use super::client::SourceClient;
@@ -248,6 +248,7 @@ async fn ask_leader(client: &SourceClient, address: String, pending: Vec<Pending
         let asked = stream::iter(positions.into_iter().zip(bounds));
         asked.map(answer).buffer_unordered(COMPARED_AT_ONCE).collect::<()>().await;
     }
+    let checks = without_rings(client, &address, checks, answers).await;
     if checks.is_empty() {
         return;
     }
@@ -260,6 +261,36 @@ async fn ask_leader(client: &SourceClient, address: String, pending: Vec<Pending
         let token = pending.question.token;
         answers(Answer::Event(id, MirrorEvent::SourceChecked { token, result }));
     }
+}
+
+/// Fails the partitions that the source copies from here, as after the restore of a cluster from before its failover.
+async fn without_rings(
+    client: &SourceClient,
+    address: &str,
+    mut checks: Vec<Pending>,
+    answers: &Answers,
+) -> Vec<Pending> {
+    let is_read_only = |pending: &Pending| {
+        pending
+            .recorded
+            .is_some_and(|recorded| matches!(recorded.last_mirrored, LastMirrored::NotWritable { .. }))
+    };
+    if checks.iter().any(is_read_only) {
+        let copied = position::copied_back(client, address).await;
+        let is_in_ring = |pending: &mut Pending| {
+            is_read_only(pending)
+                && copied.contains(&(pending.question.topic.clone(), pending.question.id.partition))
+        };
+        let advice = "run `kagami mirror failover` at the cluster that has the newest records";
+        for pending in checks.extract_if(.., is_in_ring) {
+            fail(
+                answers,
+                &pending.question,
+                SourceFailure::Failed(FailureReason::new(FailureKind::NoWritableSide, advice)),
+            );
+        }
+    }
+    checks
 }
 
 async fn position_of(

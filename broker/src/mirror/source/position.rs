@@ -148,6 +148,28 @@ pub async fn mirrors_other(
     }
 }
 
+/// The partitions that this leader of the source copies from this cluster, or tries to. A partition that is PREPARING
+/// there waits for a failover here, as it may. If the source does not tell, the set is empty.
+pub async fn copied_back(client: &SourceClient, leader: &str) -> HashSet<(Arc<str>, i32)> {
+    let request = Request::DescribeMirrors(DescribeMirrorsRequest::default());
+    let Ok((Response::DescribeMirrors(answer), _)) = client.call_at(leader, request).await else {
+        return HashSet::new();
+    };
+    let identity = client.identity();
+    let from_here = answer
+        .mirrors
+        .iter()
+        .filter(|mirror| mirror.source_cluster_id.as_deref() == Some(&*identity.own_cluster_id));
+    let mut found = HashSet::new();
+    for topic in from_here.flat_map(|mirror| &mirror.topics) {
+        let name: Arc<str> = topic.topic_name.0.as_str().into();
+        let copying =
+            topic.partitions.iter().filter(|one| matches!(one.state.as_str(), "MIRRORING" | "FAILED"));
+        found.extend(copying.map(|one| (name.clone(), one.partition_index)));
+    }
+    found
+}
+
 /// Why this cluster, and not the source, has the production of a topic. Each variant names the source's mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Copying {

@@ -15,6 +15,8 @@ use super::{Action, Effects, LEADERSHIP_MOVES, MirrorPartition, Phase, Then};
 /// How far above the source's epoch ours is raised, so that a rolling restart of the source costs few
 /// raises (rules.md#byte-identical).
 const RAISE_MARGIN: i32 = 10;
+/// In a ring of copies each raise causes the next one. So after this many raises without a new record, the margin goes.
+const IDLE_RAISES_WITH_MARGIN: u32 = 3;
 /// A larger jump can only be damage: batch epochs are not covered by the CRC.
 const LARGEST_EPOCH_JUMP: i32 = 1_000_000;
 /// Stale metadata passes within a broker's session. A source that tells a lower epoch for longer was restored.
@@ -99,6 +101,9 @@ impl MirrorPartition {
             );
             return self.pause(Action::CheckSource, why, at, out);
         }
+        let overtakes = check.leader.epoch > self.tracked_epoch.max(self.facts.leader_epoch);
+        let earlier = if self.idle_raises.0 == check.local_end { self.idle_raises.1 } else { 0 };
+        self.idle_raises = (check.local_end, earlier.saturating_add(overtakes.into()));
         self.tracked_epoch = check.leader.epoch;
         match decide_check(&check) {
             CheckDecision::Fail(reason) => return self.fail(reason, at, out),
@@ -175,7 +180,8 @@ impl MirrorPartition {
         }
         // With the margin it may lie no further ahead than the controller lets it.
         let furthest = own.0.saturating_add(LARGEST_EPOCH_JUMP).min(ceiling.0);
-        let minimum = LeaderEpoch(wanted.0.saturating_add(RAISE_MARGIN).min(furthest));
+        let margin = if self.idle_raises.1 > IDLE_RAISES_WITH_MARGIN { 0 } else { RAISE_MARGIN };
+        let minimum = LeaderEpoch(wanted.0.saturating_add(margin).min(furthest));
         self.begin(Action::Raise { minimum, source }, out);
     }
 

@@ -45,3 +45,21 @@ fn a_recorded_retry_is_never_further_away_than_the_setting_allows() {
     machine.tick_after(longest_ms);
     assert_eq!(machine.saving().map(|record| record.state), Some(MirrorState::Mirroring));
 }
+
+#[test]
+fn epochs_in_a_ring_of_copies_come_to_rest() {
+    let mut machine = Machine::mirroring();
+    let mut margins = Vec::new();
+    for epoch in [100, 200, 300, 400] {
+        machine.fetched();
+        machine.stopped(FetchStop::SourceMoved { epoch: Some(LeaderEpoch(epoch)) });
+        let raised = machine.checked(check(epoch, 50)).iter().find_map(|effect| match effect {
+            MirrorEffect::ProposeRaise { minimum, .. } => Some(*minimum),
+            _ => None,
+        });
+        let leader_epoch = raised.expect("a raise");
+        margins.push(leader_epoch.0 - epoch);
+        machine.facts(MirrorFacts { leader_epoch, ..cut() });
+    }
+    assert_eq!(margins, [10, 10, 10, 0]);
+}
