@@ -277,8 +277,12 @@ fn alter_partition(
     }
     let isr: Vec<BrokerId> = proposal.new_isr.iter().map(|(member, _)| *member).collect();
     let distinct: HashSet<BrokerId> = isr.iter().copied().collect();
+    // A leader with a damaged log leaves the ISR, and one of the other members is elected.
+    let resigns = !isr.is_empty()
+        && isr.iter().all(|member| current.isr.contains(member))
+        && current.leader_epoch != LeaderEpoch::LAST;
     if distinct.len() != isr.len()
-        || !isr.contains(&leader)
+        || !(isr.contains(&leader) || resigns)
         || !isr.iter().all(|member| current.replicas.contains(member))
     {
         return refuse(

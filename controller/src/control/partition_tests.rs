@@ -32,6 +32,15 @@ fn alter(image: &MetadataImage, proposal: IsrProposal) -> Result<PartitionRegist
 }
 
 #[test]
+fn a_leader_that_leaves_the_isr_hands_the_lead_to_a_member() {
+    let image = image();
+    let resignation = proposal(&image, &[2]);
+    let next = alter(&image, resignation.clone()).unwrap();
+    assert_eq!((next.leader, next.isr), (Some(BrokerId(2)), ids(&[2])));
+    assert_eq!(next.leader_epoch, resignation.leader_epoch.next());
+}
+
+#[test]
 fn isr_changes_are_fenced_in_every_way() {
     let mut image = image();
     let epoch = epoch_of(&image, 3).0;
@@ -61,7 +70,7 @@ fn isr_changes_are_fenced_in_every_way() {
             IsrProposal { partition_epoch: PartitionEpoch(8), ..base.clone() },
             ErrorCode::NotController,
         ),
-        ("without the leader", proposal(&image, &[2]), ErrorCode::InvalidRequest),
+        ("empty", proposal(&image, &[]), ErrorCode::InvalidRequest),
         ("no replica", proposal(&image, &[1, 4]), ErrorCode::InvalidRequest),
         ("twice", proposal(&image, &[1, 1]), ErrorCode::InvalidRequest),
         ("fenced", proposal(&image, &[1, 2, 3]), ErrorCode::IneligibleReplica),
