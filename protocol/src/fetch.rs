@@ -21,6 +21,11 @@ const FIRST_VERSION_WITH_PREFERRED_REPLICA: i16 = 11;
 const FIRST_VERSION_WITH_TOPIC_ID: i16 = 13;
 const FIRST_VERSION_WITH_ENDPOINTS: i16 = 16;
 
+/// Kafka's replica id of a consumer that may read from any replica.
+pub const ANY_REPLICA_READER: i32 = -2;
+/// Our own tagged field of a partition, far above Kafka's tags. It travels in `unknown_tagged_fields`.
+pub const MISSED_CLEANING_TAG: u16 = 10_000;
+
 /// The records of one partition, which the caller sends itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordsPlaceholder {
@@ -149,7 +154,8 @@ fn write_partition_tags(writer: &mut Writer<'_>, partition: &PartitionData) -> R
     let diverging = partition.diverging_epoch != EpochEndOffset::default();
     let leader = partition.current_leader != LeaderIdAndEpoch::default();
     let snapshot = partition.snapshot_id != SnapshotId::default();
-    writer.unsigned_varint(u32::from(diverging) + u32::from(leader) + u32::from(snapshot));
+    let missed = partition.unknown_tagged_fields.get(&MISSED_CLEANING_TAG.into());
+    writer.unsigned_varint([diverging, leader, snapshot, missed.is_some()].into_iter().map(u32::from).sum());
     if diverging {
         writer.tag(0, |content| {
             content.out.put_i32(partition.diverging_epoch.epoch);
@@ -171,6 +177,12 @@ fn write_partition_tags(writer: &mut Writer<'_>, partition: &PartitionData) -> R
             content.out.put_i64(partition.snapshot_id.end_offset);
             content.out.put_i32(partition.snapshot_id.epoch);
             content.no_tags();
+            Ok(())
+        })?;
+    }
+    if let Some(missed) = missed {
+        writer.tag(MISSED_CLEANING_TAG.into(), |content| {
+            content.out.put_slice(missed);
             Ok(())
         })?;
     }
@@ -284,6 +296,12 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionData, DecodeError>
             2 => {
                 partition.snapshot_id.end_offset = content.i64()?;
                 partition.snapshot_id.epoch = content.i32()?;
+            }
+            _ if tag == u32::from(MISSED_CLEANING_TAG) => {
+                let (below, is_stale) = (content.i64()?.to_be_bytes(), content.i8()?.to_be_bytes());
+                let field = below.into_iter().chain(is_stale).collect();
+                partition.unknown_tagged_fields.insert(MISSED_CLEANING_TAG.into(), field);
+                return Ok(true);
             }
             _ => return Ok(false),
         }

@@ -15,7 +15,7 @@ use common::network::{Chunk, Share};
 use common::security::acl::{Operation, Resource};
 use common::service::{Answer, Call};
 use protocol::ErrorCode;
-use protocol::fetch::{Piece, RecordsPlaceholder, encode_fetch_response_frame};
+use protocol::fetch::{ANY_REPLICA_READER, Piece, RecordsPlaceholder, encode_fetch_response_frame};
 use protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
@@ -69,7 +69,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
         call.session.move_to(replicas.copy_runtime());
     }
     let quotas = &broker.node.quotas;
-    if let Some(allowance) = quotas.fetch_allowance(call) {
+    if let Some(allowance) = quotas.fetch_allowance(call).filter(|_| !params.is_refill) {
         // Else a client could escape its mute by a new connection, and get one more batch each time.
         if allowance.overdrawn && session.session_epoch <= 0 {
             quotas.charge(call, Quota::FetchedBytes, 0);
@@ -142,6 +142,9 @@ fn params<'a>(call: &'a Call, request: &FetchRequest, request_bytes: usize) -> F
     };
     FetchParams {
         call,
+        is_refill: replica_id == ANY_REPLICA_READER
+            && call.session.is_meant_for_this_node()
+            && call.may_quietly(Operation::ClusterAction, Resource::Cluster),
         reader: if replica_id >= 0 {
             FetchReader::Follower {
                 broker_id: BrokerId(replica_id),
@@ -280,6 +283,9 @@ fn found(partition: i32, read: ReadResult) -> (PartitionData, Option<LogSlice>) 
         .with_log_start_offset(read.log_start_offset.0);
     if let Some(replica) = read.preferred_read_replica {
         data.preferred_read_replica = WireBrokerId(replica.0);
+    }
+    if let Some(missed) = read.missed {
+        missed.tell_in(&mut data);
     }
     if let Some(diverging) = read.diverging {
         data.diverging_epoch =

@@ -275,16 +275,6 @@ impl LogManager {
         Ok(true)
     }
 
-    /// A log in which batches are missing gives way, too, where the leader has them all. False: it is no such log.
-    pub fn set_aside_incomplete(&self, id: TopicIdPartition) -> Result<bool, LogError> {
-        let has_hole = |log: &Arc<SharedLog>| log.read().hole().is_some();
-        let Some(log) = self.log(id).filter(has_hole) else { return Ok(false) };
-        self.cancel_future(id)?;
-        let renamed = log.reporting(self.retire(&log, "stray"))?;
-        tracing::warn!(log = %renamed.display(), "a log with a hole is set aside: it is copied anew from its leader");
-        Ok(true)
-    }
-
     /// Takes the log out of service at once; its files go with the next `maintain`. False: there is none.
     pub fn delete(&self, id: TopicIdPartition) -> Result<bool, LogError> {
         self.set_aside_refused(id)?;

@@ -36,6 +36,13 @@ impl Retention {
         self.ms.map(|ms| now_ms.saturating_sub(ms).saturating_add(CLOCKS_DIFFER_MS).max(0))
     }
 
+    /// Whether a batch of this time is kept below so many newer bytes. A negative time tells no age.
+    pub fn keeps(self, timestamp_ms: i64, newer_bytes: u64, now_ms: i64) -> bool {
+        let has_expired =
+            self.ms.is_some_and(|ms| timestamp_ms >= 0 && now_ms.saturating_sub(timestamp_ms) > ms);
+        !has_expired && !self.is_filled_by(newer_bytes)
+    }
+
     /// Whether so many newer bytes push all older records out.
     pub fn is_filled_by(self, bytes: u64) -> bool {
         self.bytes.is_some_and(|limit| bytes >= limit)
@@ -83,8 +90,19 @@ impl Log {
     /// Returns the number of segments that went.
     pub fn delete_old_segments(&mut self, now_ms: i64, high_watermark: Offset) -> Result<usize, LogError> {
         self.check_online()?;
-        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
         let count = self.deletable(now_ms, high_watermark.0)?;
+        self.delete_segments(count, now_ms)
+    }
+
+    /// For a replica that takes its log start from another log (rules.md#one-log-start).
+    pub fn delete_segments_below_start(&mut self, now_ms: i64) -> Result<usize, LogError> {
+        self.check_online()?;
+        let takes_active = self.is_empty() && self.active().size_bytes() > 0;
+        self.delete_segments(self.segment_for(self.log_start) + usize::from(takes_active), now_ms)
+    }
+
+    fn delete_segments(&mut self, count: usize, now_ms: i64) -> Result<usize, LogError> {
+        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
         if count == 0 {
             return Ok(0);
         }
@@ -98,6 +116,7 @@ impl Log {
             limit if limit >= 0 && self.config.delete => self.size_bytes() as i64 - limit,
             _ => -1,
         };
+        let missing = self.first_missing_range();
         let mut count = 0;
         for (index, segment) in self.segments.iter().enumerate() {
             let end = self.segment_end(index);
@@ -108,6 +127,11 @@ impl Log {
             }
             // If the cleaner emptied a segment, retention deletes that segment together with the next segment.
             if segment.size_bytes() == 0 && end > self.log_start {
+                continue;
+            }
+            // The age of lost records is unknown, so they go only with a newer segment.
+            if missing.as_ref().is_some_and(|range| range.start.0 < end && end <= range.end.0) {
+                excess -= segment.size_bytes() as i64;
                 continue;
             }
             let below_start = end <= self.log_start && !is_active;
@@ -142,14 +166,11 @@ impl Log {
             }
         }
         let start = self.segments[count].base_offset();
+        self.increase_log_start_offset(Offset(start));
         for segment in self.segments.drain(..count) {
             segment.delete()?;
         }
         self.directory_changed = true;
-        if start > self.log_start {
-            self.log_start = start;
-            self.epochs.truncate_from_start(Offset(start));
-        }
         self.recovery_point = self.recovery_point.max(start);
         // Snapshots below the first segment can no longer be begun with.
         let below = self.snapshots.partition_point(|offset| offset.0 < start);

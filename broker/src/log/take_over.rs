@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use common::ids::Offset;
+use common::process::fault;
 
 use super::checkpoint::Durability;
 use super::disk;
@@ -19,6 +20,14 @@ use super::startup::aside_name;
 
 /// Stands for a log that was emptied: nothing that was copied of it counts.
 const EVERYTHING: i64 = i64::MIN;
+
+/// What becomes of the folder of a log that was replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OldFolder {
+    Deleted,
+    /// As `-stray`, because it may hold records that the new log lacks.
+    Kept,
+}
 
 impl Log {
     /// The lowest offset to which the log was cut since this was asked last.
@@ -37,7 +46,6 @@ impl Log {
     /// A copy that holds the same batches takes what is not in them: where the log starts, epochs that brought no
     /// batch, producers whose batches are gone, how far the cleaner has been.
     pub(super) fn take_over(&mut self, old: &Log) -> Result<(), LogError> {
-        old.check_online()?;
         self.increase_log_start_offset(old.log_start_offset());
         if self.end_of_batches() != old.end_of_batches() || self.log_start != old.log_start {
             return Err(LogError::corrupt(
@@ -51,14 +59,23 @@ impl Log {
                 ),
             ));
         }
+        self.epochs.take_over(&old.epochs);
+        self.producers = old.producers.clone();
+        self.cleaned_to = old.cleaned_to;
+        old.missed_cleaning().map_or(Ok(()), |missed| self.store_missed_cleaning(missed))
+    }
+
+    /// What every log takes from the log that it replaces. The batches of both logs end at the same offset.
+    fn succeed(&mut self, old: &Log) -> Result<(), LogError> {
         self.log_end = old.log_end;
         self.gap_start = old.gap_start;
         self.config = old.config.clone();
-        self.epochs.take_over(&old.epochs);
-        self.producers = old.producers.clone();
         self.note_mirror_cut(Offset(old.mirror_cut.load(Ordering::Relaxed)));
         self.note_compacted(old.compacted_end)?;
-        self.cleaned_to = old.cleaned_to;
+        self.note_applied_cut(old.applied_cut);
+        if let Some(lost) = old.lost_end() {
+            self.note_lost_end(lost.start.0..lost.end.0)?;
+        }
         if old.replaces_lost_log() {
             lost::mark(&self.directory)?;
         }
@@ -96,6 +113,26 @@ impl LogManager {
         current: &Arc<SharedLog>,
         future: &Arc<SharedLog>,
     ) -> Result<(), MoveError> {
+        self.replace(current, future, OldFolder::Deleted, Log::take_over)?;
+        let (from, to, id) = (current.directory(), future.directory(), current.id());
+        from.logs.fetch_sub(1, Ordering::Relaxed);
+        self.futures.write().remove(&id);
+        // Should it fail: it is forgotten before a log is made under this id (`create_in`).
+        let forgotten = from.cuts.lock().forget(id);
+        drop(from.reporting(forgotten));
+        tracing::info!(topic = %current.topic(), partition = id.partition, from = %from.path().display(),
+            to = %to.path().display(), "the replica has moved");
+        Ok(())
+    }
+
+    /// Swaps the folders, which may lie in the same directory. `prepare` gets the new log and the old log.
+    pub(super) fn replace(
+        &self,
+        current: &Arc<SharedLog>,
+        future: &Arc<SharedLog>,
+        old_folder: OldFolder,
+        prepare: impl FnOnce(&mut Log, &Log) -> Result<(), LogError>,
+    ) -> Result<(), MoveError> {
         let (from, to, id) = (current.directory(), future.directory(), current.id());
         // Write the high watermark before a start can find the new log: that start would take an older high watermark
         // for the committed end. Also write it before locking the logs, because a writer of checkpoints takes those
@@ -107,7 +144,9 @@ impl LogManager {
         let name = format!("{}-{}", current.topic(), id.partition);
         let (complete, live) = (to.path().join(aside_name(&name, COMPLETE)), to.path().join(&name));
         let prepared = (|| {
-            new.take_over(&old)?;
+            old.check_online()?;
+            prepare(&mut new, &old)?;
+            new.succeed(&old)?;
             let end = new.log_end_offset().0;
             let job = new.begin_flush(end, true)?;
             let synced = job.run();
@@ -117,7 +156,7 @@ impl LogManager {
                 Some(cut) => to.cuts.lock().note([(id, cut)])?,
                 None => to.cuts.lock().forget(id)?,
             }
-            if live.exists() {
+            if live.exists() && live != old.directory() {
                 // Of another topic, or half made when the broker died.
                 self.set_aside(to, &live, "stray")?;
             }
@@ -126,30 +165,28 @@ impl LogManager {
             disk::sync_directory(to.path())
         })();
         to.reporting(prepared).map_err(MoveError::Future)?;
-        let retired = from.path().join(aside_name(&name, "delete"));
+        let suffix = if old_folder == OldFolder::Kept { "stray" } else { "delete" };
+        let retired = from.path().join(aside_name(&name, suffix));
         let given_up = disk::rename(old.directory(), &retired).and_then(|()| {
             old.set_offline();
             disk::sync_directory(from.path())
         });
         from.reporting(given_up).map_err(MoveError::Current)?;
+        fault::point_blocking("log.replace.rename", id);
         let named = disk::rename(&complete, &live).and_then(|()| {
             new.relocate(&live);
             disk::sync_directory(to.path())
         });
         to.reporting(named).map_err(MoveError::Future)?;
         drop((old, new));
-        from.logs.fetch_sub(1, Ordering::Relaxed);
         self.logs.write().insert(id, future.clone());
-        self.futures.write().remove(&id);
         // What was written while it was a copy stands on nobody's list any more.
         future.untouch();
         future.touch();
-        self.deleted.lock().push(retired);
-        // Should it fail: it is forgotten before a log is made under this id (`create_in`).
-        let forgotten = from.cuts.lock().forget(id);
-        drop(from.reporting(forgotten));
-        tracing::info!(topic = %current.topic(), partition = id.partition,
-            from = %from.path().display(), to = %to.path().display(), "the replica has moved");
+        match old_folder {
+            OldFolder::Deleted => self.deleted.lock().push(retired),
+            OldFolder::Kept => tracing::warn!(folder = %retired.display(), "the replaced log is set aside"),
+        }
         Ok(())
     }
 }

@@ -257,15 +257,22 @@ impl LogManager {
     /// Every `log.retention.check.interval.ms`: rolls and deletes segments that are due, gives back
     /// descriptors nobody uses, removes the files of deleted logs.
     pub fn maintain(&self, now_ms: i64) {
+        self.maintain_where(now_ms, |_| true);
+    }
+
+    /// The same, but only the logs that `runs_retention` names delete by time and size.
+    pub fn maintain_where(&self, now_ms: i64, runs_retention: impl Fn(TopicIdPartition) -> bool) {
         for log in self.logs() {
             if !log.directory().is_online() {
                 continue;
             }
             let high_watermark = log.high_watermark();
+            let runs_retention = runs_retention(log.id());
             let mut guard = log.maintain();
-            let result = guard
-                .roll_if_due(now_ms)
-                .and_then(|rolled| Ok((rolled, guard.delete_old_segments(now_ms, high_watermark)?)));
+            let result = guard.roll_if_due(now_ms).and_then(|rolled| match runs_retention {
+                true => Ok((rolled, guard.delete_old_segments(now_ms, high_watermark)?)),
+                false => Ok((rolled, guard.delete_segments_below_start(now_ms)?)),
+            });
             guard.close_idle_files();
             drop(guard);
             log.read().report_removed_segments();

@@ -14,7 +14,9 @@ use thiserror::Error;
 
 use super::coordinator::record::{StateEpoch, StateKey, StateRecord};
 use super::state::FailureReason;
+use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange, Unended};
+use crate::replica::repair::MirrorSource;
 use common::client::{NodeIdentity, Security};
 
 /// What a led partition's log looks like at one moment.
@@ -51,6 +53,12 @@ pub trait LocalPartition: Send + Sync {
     /// Whether a cleaner works in the log, or ever did.
     fn compacts(&self) -> bool;
     fn unended_transactions(&self) -> Vec<Unended>;
+    /// `delete.retention.ms`, if the topic is compacted here.
+    fn delete_retention_ms(&self) -> Option<i64>;
+    /// From there the replica copies again what it lacks.
+    fn set_source(&self, source: MirrorSource);
+    fn note_source_start(&self, start: Offset);
+    fn note_missed_cleaning(&self, told: MissedCleaning) -> Result<(), MirrorAppendError>;
     /// Whole batches from the one that holds `from`, up to `upper`, at most `max_bytes` but at least
     /// one batch. Empty at the end.
     fn read(&self, from: Offset, upper: Offset, max_bytes: usize) -> Result<Bytes, LocalReadError>;

@@ -42,6 +42,8 @@ struct Known {
     begun_ms: i64,
     /// When the copy last had everything that the source had then.
     complete_ms: Option<i64>,
+    /// When this leader last appended to an empty log.
+    empty_ms: Option<i64>,
     /// When the question was sent whose answer told `source`.
     vouched_ms: i64,
     /// An end of the source that the copy has not reached yet, with its time. Under load the copy never reaches the
@@ -199,6 +201,7 @@ impl Lag {
             told_ms: now_ms,
             begun_ms: now_ms,
             complete_ms: None,
+            empty_ms: None,
             vouched_ms: now_ms,
             goal: None,
             first_seen: None,
@@ -313,6 +316,15 @@ impl Lag {
         let mut known = self.known.lock();
         known.destination = Some(log_end);
         known.pursue_goal();
+    }
+
+    /// How long the source's cleaner has had to remove what follows the records here. `None`: not known.
+    pub fn behind_ms(&self, is_empty: bool) -> Option<i64> {
+        let mut known = self.known.lock();
+        if is_empty {
+            known.empty_ms = Some(known.told_ms);
+        }
+        Some(known.told_ms - known.complete_ms.max(known.empty_ms)?)
     }
 
     pub fn fetched(&self, bytes: u64) {

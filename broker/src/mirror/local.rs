@@ -11,8 +11,10 @@ use protocol::api::ApiKey;
 use protocol::proto::controller::{ProposeMirrorRequest, ProposeMirrorResponse, ReportMirrorRequest};
 use protocol::{Request, Response};
 
+use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange, Unended};
 use crate::metadata::ControllerChannel;
+use crate::replica::repair::MirrorSource;
 use crate::replica::{MirrorAppendError as ReplicaMirrorError, Partition, ReadFailure};
 use common::client::{ClientError, Connection, Dialer, Reach, Timeouts};
 use common::security::reach::AllowedHosts;
@@ -134,6 +136,24 @@ impl LocalPartition for Partition {
 
     fn unended_transactions(&self) -> Vec<Unended> {
         Partition::unended_transactions(self)
+    }
+
+    fn delete_retention_ms(&self) -> Option<i64> {
+        let (config, _) = self.cleaning();
+        config.compact.then_some(config.delete_retention_ms)
+    }
+
+    fn set_source(&self, source: MirrorSource) {
+        Partition::set_source(self, source);
+    }
+
+    fn note_source_start(&self, start: Offset) {
+        Partition::note_source_start(self, start);
+    }
+
+    fn note_missed_cleaning(&self, told: MissedCleaning) -> Result<(), MirrorAppendError> {
+        Partition::note_missed_cleaning(self, told)
+            .map_err(|error| MirrorAppendError::Storage(error.to_string()))
     }
 
     fn compacts(&self) -> bool {

@@ -27,7 +27,9 @@ use uuid::Uuid;
 use super::deps::*;
 use super::source::{SourceClient, SourceIdentity, SourceSettings};
 use super::state::MirrorFacts;
+use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange};
+use crate::replica::repair::MirrorSource;
 
 pub const TOPIC: &str = "t";
 pub const SOURCE_CLUSTER: &str = "source-cluster";
@@ -456,6 +458,18 @@ impl LocalPartition for FakePartition {
 
     fn unended_transactions(&self) -> Vec<crate::log::Unended> {
         Vec::new()
+    }
+
+    fn delete_retention_ms(&self) -> Option<i64> {
+        None
+    }
+
+    fn set_source(&self, _: MirrorSource) {}
+
+    fn note_source_start(&self, _: Offset) {}
+
+    fn note_missed_cleaning(&self, _: MissedCleaning) -> Result<(), MirrorAppendError> {
+        Ok(())
     }
 
     fn compacts(&self) -> bool {

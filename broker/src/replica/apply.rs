@@ -17,7 +17,7 @@ use tracing::{error, info, warn};
 
 use super::cut::{self, LossPart};
 use super::manager::{ReplicaManager, TopicSettings};
-use super::partition::{Inner, Partition};
+use super::partition::Partition;
 use super::state::{Assignment, ReplicaEffect, ReplicaEvent, ReplicaSettings};
 use crate::log::{FoundLog, LogError, LogPlacement, PendingCut};
 use crate::replica::fetcher::manager::FetchAssignment;
@@ -125,9 +125,7 @@ impl ReplicaManager {
         settings: &mut SettingsByTopic,
     ) -> Vec<(&'a LocalReplica, Arc<Partition>)> {
         let mut missing = Vec::new();
-        let mut replaced = Vec::new();
         for replica in local {
-            replaced.extend(self.give_up_incomplete(replica));
             if self.partition(replica.id).is_none() {
                 let resolved = self.topic_settings(settings, image, replica.topic.id, &replica.topic.name);
                 missing.push((replica, resolved));
@@ -135,9 +133,6 @@ impl ReplicaManager {
         }
         let made = self.make_partitions(&missing);
         self.partitions.write().extend(made.into_iter().map(|partition| (partition.id(), partition)));
-        for partition in replaced {
-            partition.visible_change(&mut partition.lock());
-        }
         let partitions = self.partitions.read();
         local.iter().filter_map(|replica| Some((replica, partitions.get(&replica.id)?.clone()))).collect()
     }
@@ -148,27 +143,6 @@ impl ReplicaManager {
         registration.leader.is_some_and(|leader| leader != self.broker_id())
             && !registration.isr.contains(&self.broker_id())
             && !registration.elr.contains(&self.broker_id())
-    }
-
-    /// A fetch from the end of such a log would bring the replica into the ISR with its hole.
-    fn needs_new_copy(&self, replica: &LocalReplica, inner: &Inner) -> bool {
-        !inner.offline && self.may_begin_anew(replica) && inner.log.read().hole().is_some()
-    }
-
-    /// Takes a partition that needs a new copy out of service, so that `make` sets its log aside. That needs a leader
-    /// epoch under which the replica has not fetched. Otherwise the leader may be about to add the replica to the ISR
-    /// for an earlier fetch, and the ISR would get an empty log.
-    fn give_up_incomplete(&self, replica: &LocalReplica) -> Option<Arc<Partition>> {
-        let partition = self.partition(replica.id)?;
-        let mut inner = partition.lock();
-        let is_new_epoch = inner.state.leader_epoch() < replica.partition.registration.leader_epoch;
-        if !is_new_epoch || !self.needs_new_copy(replica, &inner) {
-            return None;
-        }
-        partition.apply(&mut inner, ReplicaEvent::Removed);
-        drop(inner);
-        self.fetchers.remove([replica.id]);
-        self.partitions.write().remove(&replica.id)
     }
 
     fn make_partitions(&self, missing: &[(&LocalReplica, TopicSettings)]) -> Vec<Arc<Partition>> {
@@ -212,9 +186,6 @@ impl ReplicaManager {
         };
         let now_ms = self.context.clock.now_ms();
         let may_begin_anew = self.may_begin_anew(replica);
-        if may_begin_anew {
-            self.log_manager.set_aside_incomplete(replica.id)?;
-        }
         let log = match self.log_manager.create(placement.clone(), now_ms) {
             Err(LogError::Corrupt { .. })
                 if may_begin_anew && self.log_manager.set_aside_refused(replica.id)? =>
@@ -363,12 +334,6 @@ impl ReplicaManager {
                 }
             }
             if inner.offline {
-                continue;
-            }
-            if self.needs_new_copy(replica, &inner) {
-                warn!(%partition, "the log has a hole, and the replica has left the ISR: restart this broker, so \
-                    that it copies the log again");
-                partition.apply(&mut inner, ReplicaEvent::Suspended);
                 continue;
             }
             inner.log.read().note_mirror_cut(cut::newest_offset(&replica.partition.mirror.cuts));

@@ -63,6 +63,16 @@ impl Partition {
             let log = inner.log.read();
             comparison.answered(range_of(&log), answer, |from| log.marks_from(from, MARKS_AT_ONCE))
         };
+        let hole = inner.log.read().first_missing_range();
+        if let (Err(LogError::Corrupt { .. }), Some(hole)) = (&compared, hole) {
+            // The search has come down to damage. The follower keeps what lies below, and compares again.
+            if self.has_tried_to_save(&mut inner, hole.end)
+                && let Err(error) = self.cut_to_agreement(&mut inner, hole.start)
+            {
+                return self.comparison_failed(&mut inner, &error);
+            }
+            return Compared::Pause;
+        }
         match compared {
             Ok(None) => Compared::Ask,
             // After a restart the high watermark is old, so records above it may have been acknowledged too.

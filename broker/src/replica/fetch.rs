@@ -22,6 +22,8 @@ pub struct FetchParams<'a> {
     /// Each read checks the right of a consumer. The caller has checked the right of a follower.
     pub call: &'a Call,
     pub reader: FetchReader,
+    /// A broker reads as a consumer for a refill. It has the right of a follower, and needs no other right.
+    pub is_refill: bool,
     /// The consumer's rack, empty where it has none; `None`: it reads from leaders only (KIP-392).
     pub rack: Option<StrBytes>,
     pub min_bytes: usize,

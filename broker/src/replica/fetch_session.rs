@@ -203,6 +203,7 @@ impl FetchSet {
         let known = self.slots.get_mut(slot as usize)?.as_mut()?;
         let key = &known.wanted.key;
         if !params.reader.is_follower()
+            && !params.is_refill
             && let Err(failure) = check_reader(params.call, key.topic.as_ref(), key.topic_id)
         {
             return Some(FetchedPartition { key: key.clone(), result: Err(failure) });

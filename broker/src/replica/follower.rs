@@ -6,7 +6,7 @@ use common::ids::*;
 use tracing::{debug, info, warn};
 
 use super::partition::{Inner, Partition};
-use super::state::{ReplicaEvent, Role};
+use super::state::{DAMAGED_LOG_START, ReplicaEvent, Role};
 use crate::log::{AppendError, LogError, Unended};
 use crate::replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, epoch_above, truncation_offset,
@@ -145,6 +145,7 @@ impl Partition {
             inner.version += 1;
             self.notify_changed();
         }
+        self.note_upstream_start(inner, answer.log_start_offset);
         let target = answer.log_start_offset.min(inner.state.high_watermark());
         if target > inner.log.read().log_start_offset() {
             inner.log.write().increase_log_start_offset(target);
@@ -222,7 +223,7 @@ fn request(inner: &Inner) -> PartitionRequest {
     let log = inner.log.read();
     PartitionRequest {
         fetch_offset: log.log_end_offset(),
-        log_start_offset: log.log_start_offset(),
+        log_start_offset: log.first_missing_range().map_or(log.log_start_offset(), |_| DAMAGED_LOG_START),
         leader_epoch: inner.state.leader_epoch(),
         last_fetched_epoch: log.latest_epoch(),
     }

@@ -28,6 +28,7 @@ pub mod position;
 pub mod purgatory;
 pub mod read;
 mod read_replica;
+pub mod repair;
 pub mod salvage;
 pub mod session_cache;
 pub mod state;

@@ -18,6 +18,7 @@ use super::error::{PartitionError, WaitFailure};
 use super::manager::Context;
 use super::permits::Permits;
 use super::purgatory::{FetchWatch, Interest, ProduceWaiters, Watchers};
+use super::repair::Repair;
 use super::salvage::Saving;
 use super::state::*;
 use super::{IsrProposalItem, LossCut, ReplicaLogEnd};
@@ -96,6 +97,9 @@ pub(super) struct Inner {
     pub(super) compares_for: Option<CutId>,
     /// The salvage file that a follower's next truncation waits for.
     pub(super) saving: Option<Saving>,
+    pub(super) repair: Repair,
+    /// As it was after the last pass of retention.
+    pub(super) noticed_log_start: Offset,
     /// The log has lost records, or replaces a log that others counted on. The replica has not been in sync since.
     replaces_lost_log: bool,
 }
@@ -116,6 +120,7 @@ impl Partition {
             (log.log_start_offset(), log.log_end_offset(), log.replaces_lost_log())
         };
         let state = ReplicaState::new(context.local, settings, start, end, log.high_watermark());
+        let repair = Repair::new(log.read().missed_cleaning());
         let inner = Inner {
             state,
             log,
@@ -135,6 +140,8 @@ impl Partition {
             tenure: LeaderEpoch::UNKNOWN,
             compares_for: None,
             saving: None,
+            repair,
+            noticed_log_start: start,
             replaces_lost_log,
         };
         Partition { id, topic, context, inner: Mutex::new(inner), changed: Notify::new() }
@@ -208,6 +215,7 @@ impl Partition {
                 ReplicaEffect::LeadershipLost => {
                     info!(partition = %self, leader_epoch = %inner.state.leader_epoch(), "no longer leads");
                     inner.waiters.fail_all(WaitFailure::NotLeader);
+                    inner.repair.forget_source();
                     self.visible_change(inner);
                 }
                 ReplicaEffect::HighWatermarkMoved(to) => {
@@ -403,6 +411,7 @@ impl Partition {
             }
         }
         if was != mirroring {
+            inner.repair.forget_source();
             self.changed.notify_waiters();
         }
     }

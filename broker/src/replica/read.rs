@@ -8,6 +8,7 @@ use super::partition::{Inner, Partition};
 use super::position::{FollowerPosition, PositionQuestion, follower_position};
 use super::read_replica::nearest;
 use super::state::{FollowerFetch, ReplicaEvent};
+use crate::log::refill::MissedCleaning;
 use crate::log::{AbortedTransaction, ActiveProducer, LogSlice, SharedLog};
 use crate::replica::fetcher::fetch_state::DivergingEpoch;
 
@@ -61,6 +62,8 @@ pub struct ReadResult {
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// The consumer should ask this replica instead.
     pub preferred_read_replica: Option<BrokerId>,
+    /// Told with records from below its offset.
+    pub missed: Option<MissedCleaning>,
     /// Nothing was read because of a throttle: worth another look after so many milliseconds.
     pub throttled_ms: Option<u64>,
     /// Records wait, but the answer has no room for their first batch.
@@ -137,6 +140,10 @@ impl Partition {
         let mut result = position(inner);
         let upper = match request.reader {
             Reader::Consumer(Isolation::ReadUncommitted) => result.high_watermark,
+            // A later marker may have decided a transaction whose own marker was missed.
+            Reader::Consumer(Isolation::ReadCommitted) if inner.mirroring && inner.repair.is_stale() => {
+                result.log_start_offset
+            }
             Reader::Consumer(Isolation::ReadCommitted) => result.last_stable_offset,
             Reader::Follower { .. } => inner.state.log_end_offset(),
         };
@@ -145,6 +152,9 @@ impl Partition {
         let until =
             if request.max_bytes == 0 && !request.min_one_batch { request.fetch_offset } else { upper };
         result.records = log.read(request.fetch_offset, request.max_bytes, until, request.min_one_batch)?;
+        result.missed = inner
+            .missed_cleaning(&log)
+            .filter(|missed| request.fetch_offset < missed.below && !result.is_empty());
         result.lacks_room = result.is_empty() && !request.min_one_batch && request.fetch_offset < upper;
         if let Reader::Consumer(Isolation::ReadCommitted) = request.reader {
             result.aborted = Some(match &result.records {
@@ -286,6 +296,7 @@ fn position(inner: &Inner) -> ReadResult {
         log_start_offset: log.log_start_offset(),
         aborted: None,
         preferred_read_replica: None,
+        missed: None,
         throttled_ms: None,
         lacks_room: false,
         version: inner.version,

@@ -13,7 +13,7 @@ use common::ids::*;
 use super::error::PartitionError;
 
 pub use event::{Assignment, Ignored, IsrOutcome, ReplicaEffect, ReplicaEvent};
-pub use leader::{FollowerFetch, IsrMember, IsrProposal, LeaderState};
+pub use leader::{DAMAGED_LOG_START, FollowerFetch, IsrMember, IsrProposal, LeaderState};
 
 /// Configs that the rules depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,7 @@ pub struct ReplicaState {
     log_end_offset: Offset,
     high_watermark: Offset,
     role: Role,
+    is_damaged: bool,
 }
 
 impl ReplicaState {
@@ -67,6 +68,7 @@ impl ReplicaState {
             log_end_offset,
             high_watermark: high_watermark.min(log_end_offset).max(log_start_offset),
             role: Role::None,
+            is_damaged: false,
         }
     }
 
@@ -80,6 +82,10 @@ impl ReplicaState {
             Role::Leader(leader) => Some(leader),
             _ => None,
         }
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
     }
 
     pub fn is_leader(&self) -> bool {
@@ -168,6 +174,7 @@ impl ReplicaState {
                 self.isr_answered(leader_epoch, partition_epoch, outcome, now_ms)
             }
             ReplicaEvent::LagCheck { now_ms, active } => self.lag_check(now_ms, &active),
+            ReplicaEvent::LogChecked { is_damaged } => self.log_checked(is_damaged),
             ReplicaEvent::SettingsChanged(settings) => {
                 self.settings = settings;
                 Vec::new()

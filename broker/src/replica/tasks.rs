@@ -24,8 +24,11 @@ impl ReplicaManager {
             manager.host_what_had_no_room();
         });
         self.move_replicas();
+        self.repair_replicas();
         self.every("log-retention", config.retention_check_interval, true, |manager| {
-            manager.log_manager.maintain(manager.context.clock.now_ms());
+            let runs_retention =
+                |id| manager.partition(id).is_some_and(|partition| partition.runs_retention());
+            manager.log_manager.maintain_where(manager.context.clock.now_ms(), runs_retention);
             manager.notice_log_starts();
         });
     }
@@ -114,6 +117,10 @@ impl ReplicaManager {
             let mut inner = partition.lock();
             let log_start_offset = inner.log.read().log_start_offset();
             partition.apply(&mut inner, ReplicaEvent::LogStartRaised { log_start_offset });
+            // Followers and copies delete only what they are told, also where the partition is idle.
+            if std::mem::replace(&mut inner.noticed_log_start, log_start_offset) != log_start_offset {
+                partition.visible_change(&mut inner);
+            }
         }
     }
 

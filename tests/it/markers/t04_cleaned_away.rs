@@ -4,11 +4,12 @@
 use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::segments;
 use kagami_tests::transactional::{Producer, Version};
 use protocol::record_batch::BatchHeader;
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::support::{LIMIT, MIRROR, Pair, Side, Wanted, keyed, records_of};
+use crate::support::{LIMIT, MIRROR, MIRROR_RESOURCE, Pair, Side, TOPIC_RESOURCE, keyed, records_of};
 
 const TOPIC: &str = "orders";
 const CONFIGS: [(&str, &str); 4] = [
@@ -95,10 +96,10 @@ async fn a_follower_copies_the_transaction_again() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_mirror_fails_before_it_copies_the_next_commit() -> Result<()> {
+async fn a_copy_that_has_missed_a_marker_is_copied_anew() -> Result<()> {
     let mut pair = Pair::start(cleans(1), cleans(1)).await?;
     pair.source.client.create_topic(TOPIC, 1, 1, &CONFIGS).await?;
-    let mut producer = begin(&pair.source, "aborted", Version::Two).await?;
+    let mut producer = begin(&pair.source, "aborted", Version::One).await?;
     // This transaction holds the last stable offset between the first record and its marker.
     let mut overlapping = begin(&pair.source, "overlapping", Version::Two).await?;
     let end = abort(&mut pair.source, &mut producer).await?;
@@ -111,10 +112,69 @@ async fn a_mirror_fails_before_it_copies_the_next_commit() -> Result<()> {
 
     pair.here.restart(1)?;
     pair.here.await_start().await?;
-    let failed = pair.here.await_partitions(MIRROR, TOPIC, 1, Wanted::State("FAILED")).await?;
-    let shown = failed[0].reason.clone().unwrap_or_default();
-    ensure!(shown.contains("marker of the transaction at offset 0") && shown.contains("--recopy"), "{shown}");
-    let copied = keys(&pair.here, 1)?;
-    ensure!(copied.iter().all(|key| key != "committed"), "{copied:?}");
+    await_keys(&pair.here, "committed", "aborted").await?;
+    let end = pair.caught_up(TOPIC, 0).await?;
+    ensure!(pair.here.client.end_offset(TOPIC, 0, true).await? == end, "no transaction stays open");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copy_that_stops_compacting_gets_back_what_only_its_cleaner_removed() -> Result<()> {
+    let mut pair = Pair::start(cleans(1), cleans(1)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &CONFIGS[1..]).await?;
+    pair.here
+        .set_config(MIRROR_RESOURCE, MIRROR, "mirror.topic.properties.exclude", "cleanup.policy")
+        .await?;
+    pair.mirror(TOPIC, 1).await?;
+    pair.here.set_config(TOPIC_RESOURCE, TOPIC, "cleanup.policy", "compact").await?;
+    let here = &pair.here;
+    write_until(&mut pair.source, "the copy is compacted", async |_: &mut Side| {
+        let bytes = here.replica(1, TOPIC, 0).unwrap_or_default();
+        BatchHeader::parse(&bytes).is_ok_and(|first| first.base_offset > 0)
+    })
+    .await?;
+    pair.here.set_config(TOPIC_RESOURCE, TOPIC, "cleanup.policy", "delete").await?;
+    let whole = pair.source.replica(1, TOPIC, 0)?;
+    eventually("all records", LIMIT, || async {
+        Ok((pair.here.replica(1, TOPIC, 0)? == whole).then_some(()))
+    })
+    .await
+}
+
+async fn await_keys(side: &Side, present: &str, absent: &str) -> Result<()> {
+    let probe = || async {
+        for broker in side.cluster.brokers() {
+            let keys = keys(side, broker)?;
+            ensure!(
+                keys.iter().any(|key| key == present) && keys.iter().all(|key| key != absent),
+                "{broker}: {keys:?}"
+            );
+        }
+        Ok(Some(()))
+    };
+    eventually("the keys of all replicas", LIMIT, probe).await
+}
+
+#[tokio::test]
+async fn a_copy_that_has_missed_a_tombstone_is_saved_and_copied_anew_on_all_replicas() -> Result<()> {
+    let mut pair = Pair::start(cleans(1), cleans(2)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &CONFIGS).await?;
+    pair.source.write(TOPIC, 0, keyed(&[("deleted", Some("value"))])).await?;
+    pair.mirror(TOPIC, 1).await?;
+    await_keys(&pair.here, "deleted", "filler").await?;
+    [1, 2].into_iter().try_for_each(|broker| pair.here.stop(broker))?;
+    pair.source.write(TOPIC, 0, keyed(&[("deleted", None)])).await?;
+    clean_up_to(&mut pair.source, 2).await?;
+
+    [1, 2].into_iter().try_for_each(|broker| pair.here.restart(broker))?;
+    await_keys(&pair.here, "filler", "deleted").await?;
+    let mut saved = Vec::new();
+    for entry in std::fs::read_dir(pair.here.cluster.data_directory(1))? {
+        let folder = entry?.path();
+        if folder.to_string_lossy().ends_with("-stray") {
+            saved.extend(records_of(&segments::read(&folder)?)?);
+        }
+    }
+    ensure!(saved.iter().any(|(_, key, _)| key == "deleted"), "{saved:?}");
     Ok(())
 }

@@ -320,12 +320,10 @@ fn a_closed_segment_without_its_end_is_noticed_at_the_start() {
             assert!(found.good.contains_key(offset), "{length} bytes: {offset} was whole");
         }
         assert!(!found.errors.is_empty());
-        // A follower takes all of it anew from its leader.
-        assert!(manager.set_aside_incomplete(id()).unwrap() && manager.log(id()).is_none());
     }
     stopped.restore();
     let manager = open_one(stopped.directory.path());
-    assert!(manager.was_clean_shutdown() && !manager.set_aside_incomplete(id()).unwrap());
+    assert!(manager.was_clean_shutdown() && manager.log(id()).unwrap().read().hole().is_none());
 }
 
 #[test]

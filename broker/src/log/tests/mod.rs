@@ -22,6 +22,7 @@ mod power_cuts;
 mod reading;
 mod recompressing;
 mod recovering;
+mod refilling;
 mod replacing;
 mod restarting;
 mod retaining;

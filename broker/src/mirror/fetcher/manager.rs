@@ -21,11 +21,15 @@ use crate::mirror::lag::Lag;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::SourceClient;
 use crate::mirror::state::{FetchStop, SourceLeader, Token};
+use crate::replica::repair::MirrorSource;
 
 use super::budget::FetchBudget;
+use super::donor::SourceDonor;
 use super::slot::{EventSink, FetchSlot};
 use super::throttle::{SharedRate, ThrottledTopics};
 use super::worker::Worker;
+
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct FetcherKey {
@@ -132,10 +136,19 @@ impl FetcherManager {
             source.epoch,
             leader_epoch,
             source_compacts,
-            partition,
+            partition.clone(),
             lag,
             self.events.clone(),
         ));
+        let donor = Arc::new(SourceDonor {
+            slot: Arc::downgrade(&slot),
+            client: Arc::downgrade(client),
+            address: source.address(),
+            rate: key.throttled.then(|| self.rate.clone()),
+            clock: self.clock.clone(),
+        });
+        let has_own_retention = RETENTION_KEYS.iter().any(|key| client.settings().excludes(key));
+        partition.set_source(MirrorSource { donor, has_own_retention });
         let mut state = self.state.lock();
         let fetcher = state.fetchers.entry(key.clone()).or_insert_with(|| self.spawn(&key, client));
         fetcher.partitions += 1;

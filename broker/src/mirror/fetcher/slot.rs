@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use protocol::record_batch::batches;
 
 use crate::log::MarkerWatch;
+use crate::log::refill::{MissedCleaning, shows_cleaning};
 use crate::mirror::deps::{LocalPartition, MirrorAppendError};
 use crate::mirror::lag::{Contact, Lag};
 use crate::mirror::state::{FailureKind, FailureReason, FetchStop, MirrorEvent, Token};
@@ -37,7 +38,7 @@ pub struct FetchSlot {
     events: EventSink,
     open: AtomicBool,
     succeeded: AtomicBool,
-    /// The highest log start the source told, and up to where ours followed it.
+    /// The log start that the source told last, and up to where ours followed it.
     source_log_start: AtomicI64,
     followed_log_start: AtomicI64,
     /// The fetcher holds this lock while it appends. After a caller has closed the slot and taken this lock once, the
@@ -46,6 +47,8 @@ pub struct FetchSlot {
     /// As the source last told.
     source: Mutex<Option<SourceEnds>>,
     markers: Mutex<MarkerWatch>,
+    /// Gaps below this offset are noted already.
+    stale_below: AtomicI64,
 }
 
 impl FetchSlot {
@@ -74,16 +77,22 @@ impl FetchSlot {
             events,
             open: AtomicBool::new(true),
             succeeded: AtomicBool::new(false),
-            source_log_start: AtomicI64::new(0),
+            source_log_start: AtomicI64::new(-1),
             followed_log_start: AtomicI64::new(0),
             appending: Mutex::new(()),
             source: Mutex::new(None),
             markers: Mutex::new(markers),
+            stale_below: AtomicI64::new(0),
         }
     }
 
     pub fn is_open(&self) -> bool {
         self.open.load(Ordering::Acquire)
+    }
+
+    /// The source has answered, and the fetch goes on.
+    pub fn is_fetching(&self) -> bool {
+        self.is_open() && self.succeeded.load(Ordering::Acquire)
     }
 
     /// Copying begins at the local log end, whatever was planned before.
@@ -131,9 +140,16 @@ impl FetchSlot {
 
     /// An answer without error arrived.
     pub fn succeeded(&self, source: SourceEnds, now_ms: i64) {
+        // Before the lag is known, so that a copy without the older records never looks complete.
+        if self.source_log_start.swap(source.log_start.0, Ordering::AcqRel) != source.log_start.0
+            && self.is_open()
+        {
+            self.partition.note_source_start(source.log_start);
+            // A refill may have lowered the log start here.
+            self.followed_log_start.store(0, Ordering::Release);
+        }
         self.lag.source_is_at(self.token.step, source.high_watermark, source.last_stable, now_ms);
         *self.source.lock() = Some(source);
-        self.source_log_start.fetch_max(source.log_start.0, Ordering::AcqRel);
         self.follow_log_start();
         if !self.succeeded.swap(true, Ordering::AcqRel) && self.is_open() {
             self.lag.destination_is_at(self.partition.status().log_end_offset);
@@ -170,13 +186,47 @@ impl FetchSlot {
         let mut rest = records.clone();
         while !rest.is_empty() {
             let piece = rest.split_to(piece_bytes(&rest, LOCKED_BYTES));
-            if let Some(reason) = self.missed_marker(from, &piece) {
-                return self.stop(FetchStop::Failed(reason));
+            match (self.missed_marker(from, &piece), self.partition.delete_retention_ms()) {
+                (Some(reason), None) => return self.stop(FetchStop::Failed(reason)),
+                (missed, Some(retention_ms))
+                    if missed.is_some() || self.may_miss_tombstones(from, &piece, retention_ms) =>
+                {
+                    self.mark_stale(from)
+                }
+                _ => {}
             }
             match self.append_piece(from, &piece) {
                 Some(log_end) => from = log_end,
                 None => return,
             }
+        }
+    }
+
+    fn may_miss_tombstones(&self, from: Offset, records: &[u8], delete_retention_ms: i64) -> bool {
+        let log = self.partition.log_range();
+        let behind_ms = self.lag.behind_ms(log.log_start >= log.log_end);
+        behind_ms.is_none_or(|behind_ms| behind_ms > delete_retention_ms) && shows_cleaning(from, records)
+    }
+
+    /// The replica will copy the log anew, which also ends the transactions whose markers are gone.
+    fn mark_stale(&self, from: Offset) {
+        *self.markers.lock() = MarkerWatch::new(Vec::new(), true);
+        let source = *self.source.lock();
+        if let Some(source) = source
+            && from.0 >= self.stale_below.load(Ordering::Acquire)
+        {
+            self.stale_below.store(source.last_stable.0, Ordering::Release);
+            self.note_missed_cleaning(MissedCleaning { below: source.last_stable, is_stale: true });
+        }
+    }
+
+    /// If the note cannot be stored, the slot stops, and nothing is appended behind the gap.
+    pub fn note_missed_cleaning(&self, told: MissedCleaning) {
+        if self.is_open()
+            && self.partition.delete_retention_ms().is_some()
+            && let Err(error) = self.partition.note_missed_cleaning(told)
+        {
+            self.stop(self.stop_for(error, self.start_offset()));
         }
     }
 

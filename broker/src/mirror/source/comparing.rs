@@ -167,7 +167,7 @@ impl Compared<'_> {
         if from >= end {
             return Ok(Vec::new());
         }
-        let request = Request::Fetch(self.request(from));
+        let request = Request::Fetch(fetch_request(self.at, self.topic_id, from, HEADERS_BYTES));
         let answer = match self.client.call_at(self.address, request).await? {
             (Response::Fetch(answer), _) => answer,
             _ => return Err(unexpected("Fetch")),
@@ -193,31 +193,31 @@ impl Compared<'_> {
         }
         Ok(marks)
     }
+}
 
-    /// Named by id and by name: which of the two is sent depends on the source's version.
-    fn request(&self, from: Offset) -> FetchRequest {
-        let mut partition = FetchPartition::default();
-        partition.partition = self.at.partition;
-        partition.current_leader_epoch = self.at.epoch.0;
-        partition.fetch_offset = from.0;
-        partition.last_fetched_epoch = -1;
-        partition.log_start_offset = -1;
-        partition.partition_max_bytes = HEADERS_BYTES;
-        let mut topic = FetchTopic::default();
-        topic.topic = TopicName(StrBytes::from_string(self.at.topic.to_string()));
-        topic.topic_id = self.topic_id.0;
-        topic.partitions = vec![partition];
-        let mut request = FetchRequest::default();
-        request.replica_id = WireBroker(CONSUMER);
-        request.max_wait_ms = WAIT_MS;
-        request.min_bytes = 1;
-        request.max_bytes = HEADERS_BYTES;
-        // Up to the high watermark: whether a transaction is decided makes no difference to its bytes.
-        request.isolation_level = 0;
-        request.session_epoch = -1;
-        request.topics = vec![topic];
-        request
-    }
+/// Named by id and by name: which of the two is sent depends on the source's version.
+pub fn fetch_request(at: &At, topic_id: TopicId, from: Offset, max_bytes: i32) -> FetchRequest {
+    let mut partition = FetchPartition::default();
+    partition.partition = at.partition;
+    partition.current_leader_epoch = at.epoch.0;
+    partition.fetch_offset = from.0;
+    partition.last_fetched_epoch = -1;
+    partition.log_start_offset = -1;
+    partition.partition_max_bytes = max_bytes;
+    let mut topic = FetchTopic::default();
+    topic.topic = TopicName(StrBytes::from_string(at.topic.to_string()));
+    topic.topic_id = topic_id.0;
+    topic.partitions = vec![partition];
+    let mut request = FetchRequest::default();
+    request.replica_id = WireBroker(CONSUMER);
+    request.max_wait_ms = WAIT_MS;
+    request.min_bytes = 1;
+    request.max_bytes = max_bytes;
+    // Up to the high watermark: whether a transaction is decided makes no difference to its bytes.
+    request.isolation_level = 0;
+    request.session_epoch = -1;
+    request.topics = vec![topic];
+    request
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ pub(super) enum Command {
     Forget(TopicIdPartition),
     /// A `Follow` comes soon.
     Expect(TopicIdPartition),
+    Refresh(TopicIdPartition),
 }
 
 /// How the manager talks to a fetcher. Bounded by the number of partitions: what is not taken yet is
@@ -162,6 +163,8 @@ impl Fetcher {
                 Command::Follow { partition, leader_epoch } => self.follow(partition, leader_epoch),
                 Command::Forget(id) => self.forget(id),
                 Command::Expect(id) => self.expect_command(id),
+                Command::Refresh(id) if self.session.contains(id) => self.begin(id),
+                Command::Refresh(_) => {}
             }
         }
     }
@@ -302,6 +305,13 @@ impl Fetcher {
         for answered in response.partitions {
             let Some(followed) = self.followed.get_mut(&answered.id) else { continue };
             let Some((epoch, offset)) = followed.asked else { continue };
+            if let Some(Err(error)) =
+                answered.missed.map(|told| followed.partition.note_missed_cleaning(told))
+            {
+                warn!(partition = %followed.partition, %error, "cannot note that the log is stale");
+                self.pause(answered.id);
+                continue;
+            }
             let outcome =
                 followed.partition.apply_fetched(epoch, offset, &answered.answer, &answered.records);
             match outcome {

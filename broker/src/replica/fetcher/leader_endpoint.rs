@@ -16,6 +16,7 @@ use protocol::{ApiKey, ErrorCode, Request, Response};
 
 use super::fetch_state::{DivergingEpoch, LeaderAnswer};
 use super::session::SessionRequest;
+use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange};
 use crate::replica::comparison::LeaderBatches;
 use common::client::{ClientError, Connection, Dialer, NodeIdentity};
@@ -44,6 +45,7 @@ pub struct PartitionAnswer {
     pub id: TopicIdPartition,
     pub answer: LeaderAnswer,
     pub records: Bytes,
+    pub missed: Option<MissedCleaning>,
 }
 
 /// What a replica asks that compares its log with the leader's.
@@ -284,6 +286,7 @@ pub fn decode_response(response: FetchResponse) -> LeaderResponse {
             let diverging = &partition.diverging_epoch;
             // The field's default is an end offset of -1 with an epoch of -1.
             let diverges = diverging.end_offset >= 0 || diverging.epoch >= 0;
+            let missed = MissedCleaning::told_in(&partition);
             let records = partition.records.unwrap_or_default();
             partitions.push(PartitionAnswer {
                 id: TopicIdPartition::new(TopicId(topic.topic_id), partition.partition_index),
@@ -298,6 +301,7 @@ pub fn decode_response(response: FetchResponse) -> LeaderResponse {
                     has_records: !records.is_empty(),
                 },
                 records,
+                missed,
             });
         }
     }

@@ -12,11 +12,13 @@ use common::process::task::TaskGroup;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+use super::donor::ReplicaDonor;
 use super::fetcher::{Command, Fetcher, Inbox};
 use super::leader_endpoint::{FollowerIdentity, LeaderConnector};
 use crate::log::LogManager;
 use crate::metadata::peer_address;
 use crate::replica::Partition;
+use crate::replica::repair::donor::Donor;
 
 #[derive(Clone, Copy, Debug)]
 pub struct FetcherConfig {
@@ -147,6 +149,19 @@ impl FetcherManager {
                 running.inbox.send(Command::Expect(id));
             }
         }
+    }
+
+    /// The leader hears the partition's log start again, even if the partition is idle.
+    pub fn refresh(&self, id: TopicIdPartition) {
+        let state = self.state.lock();
+        if let Some(running) = state.assigned.get(&id).and_then(|key| state.running.get(key)) {
+            running.inbox.send(Command::Refresh(id));
+        }
+    }
+
+    pub fn donor(&self, broker: BrokerId, id: TopicIdPartition, leader_epoch: LeaderEpoch) -> Arc<dyn Donor> {
+        let context = self.context.clone();
+        Arc::new(ReplicaDonor { context, broker, id, leader_epoch, endpoint: Default::default() })
     }
 
     pub fn remove(&self, ids: impl IntoIterator<Item = TopicIdPartition>) {

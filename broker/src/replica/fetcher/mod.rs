@@ -2,6 +2,7 @@
 
 pub mod backoff;
 mod comparing;
+mod donor;
 pub mod fetch_state;
 // The folder is about fetching; this file is one fetcher.
 #[allow(clippy::module_inception)]

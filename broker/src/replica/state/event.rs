@@ -65,6 +65,10 @@ pub enum ReplicaEvent {
         now_ms: i64,
         active: Vec<(BrokerId, BrokerEpoch)>,
     },
+    /// Told every second: whether the log lacks records above its start.
+    LogChecked {
+        is_damaged: bool,
+    },
     SettingsChanged(ReplicaSettings),
 }
 

@@ -13,6 +13,9 @@ use crate::replica::read_replica::FollowerView;
 /// at all does so well within this, and a dead one then delays acknowledgements by no more.
 const JOIN_WAIT_MS: i64 = 1_000;
 
+/// The log start that a follower with a hole tells. The leader sends no consumer there, and keeps it out of the ISR.
+pub const DAMAGED_LOG_START: Offset = Offset(i64::MAX);
+
 /// A follower's fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
@@ -276,11 +279,32 @@ impl ReplicaState {
         let caught_up = progress
             .log_end_offset
             .is_some_and(|end| end >= self.high_watermark && end >= leader.epoch_start_offset);
-        if caught_up && progress.eligible {
+        // Under a damaged leader nobody may be whole. Then the replicas join, and fill each other's holes.
+        let is_whole_enough = self.is_damaged || progress.log_start_offset != Some(DAMAGED_LOG_START);
+        if caught_up && progress.eligible && is_whole_enough {
             let mut members = self.isr.clone();
             members.push(follower);
             self.propose(members, effects);
         }
+    }
+
+    /// A damaged leader proposes an ISR of the whole followers, if they are enough to take writes.
+    pub(super) fn log_checked(&mut self, is_damaged: bool) -> Vec<ReplicaEffect> {
+        self.is_damaged = is_damaged;
+        let mut effects = Vec::new();
+        let Some(leader) = self.leader().filter(|leader| is_damaged && leader.pending.is_none()) else {
+            return effects;
+        };
+        // A member that has not fetched yet may be whole, and must not lose its place.
+        let others = self.isr.iter().filter(|member| **member != self.local);
+        let starts: Option<Vec<_>> =
+            others.map(|member| Some((*member, leader.follower_log_start_offset(*member)?))).collect();
+        let whole = starts.into_iter().flatten().filter(|(_, start)| *start != DAMAGED_LOG_START);
+        let whole: Vec<BrokerId> = whole.map(|(member, _)| member).collect();
+        if whole.len() >= self.effective_min_isr() {
+            self.propose(whole, &mut effects);
+        }
+        effects
     }
 
     fn propose(&mut self, members: Vec<BrokerId>, effects: &mut Vec<ReplicaEffect>) {

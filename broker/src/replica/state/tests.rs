@@ -1,5 +1,6 @@
 //! Tables, named interleavings, and properties of the replica's state. Whole effect lists are compared.
 
+mod damage;
 mod interleavings;
 mod properties;
 mod tables;

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, Lane, MOST_REFUSALS, Taken, Worker};
+use crate::log::refill::MissedCleaning;
 use crate::mirror::fetcher::answer::{Outcome, interpret};
 use crate::mirror::state::FetchStop;
 use crate::replica::fetcher::fetch_state::epoch_above;
@@ -87,6 +88,9 @@ impl Worker {
                                 }
                             },
                         };
+                        if let Some(told) = MissedCleaning::told_in(&answer) {
+                            fetching.slot.note_missed_cleaning(told);
+                        }
                         fetching.refusals = 0;
                         fetching.slot.succeeded(source, now_ms);
                         self.metrics.bytes.fetch_add(records.len() as u64, Ordering::Relaxed);

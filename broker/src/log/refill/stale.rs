@@ -1,0 +1,72 @@
+//! The note that a compacted copy may have missed tombstones or markers. It is a file in the log's folder. Fetch
+//! answers carry it to the followers and to the next cluster of a chain, which have missed the same records.
+
+use bytes::Bytes;
+use common::ids::Offset;
+use protocol::fetch::MISSED_CLEANING_TAG;
+use protocol::messages::fetch_response::PartitionData;
+use protocol::record_batch::batches;
+
+use crate::log::checkpoint::{Durability, replace_file};
+use crate::log::{BatchMark, Log, LogError, disk};
+
+const FILE: &str = "missed-cleaning";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MissedCleaning {
+    /// Below this offset, the source's cleaner has removed records before they were copied.
+    pub below: Offset,
+    /// The log has not been copied anew since.
+    pub is_stale: bool,
+}
+
+impl MissedCleaning {
+    pub fn told_in(answer: &PartitionData) -> Option<MissedCleaning> {
+        MissedCleaning::decode(answer.unknown_tagged_fields.get(&MISSED_CLEANING_TAG.into())?)
+    }
+
+    pub fn tell_in(self, answer: &mut PartitionData) {
+        answer.unknown_tagged_fields.insert(MISSED_CLEANING_TAG.into(), self.encode());
+    }
+
+    /// The note of a log that has the note `own`, and appends what a log with this note has sent.
+    pub fn passed_to(self, own: Option<MissedCleaning>, is_empty: bool) -> MissedCleaning {
+        match own {
+            _ if is_empty => self,
+            Some(own) if own.below == self.below || (own.is_stale && own.below > self.below) => own,
+            _ => MissedCleaning { is_stale: true, ..self },
+        }
+    }
+
+    /// All bits of the flag are equal, so one flipped bit does not make a stale log look whole.
+    fn encode(self) -> Bytes {
+        self.below.0.to_be_bytes().into_iter().chain([if self.is_stale { u8::MAX } else { 0 }]).collect()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<MissedCleaning> {
+        let (below, rest) = bytes.split_first_chunk()?;
+        Some(MissedCleaning { below: Offset(i64::from_be_bytes(*below)), is_stale: *rest.first()? != 0 })
+    }
+}
+
+/// Whether a cleaner has removed something from `records`, which follow `log_end`.
+pub fn shows_cleaning(mut log_end: Offset, records: &[u8]) -> bool {
+    batches(records).map_while(Result::ok).any(|batch| {
+        let mark = BatchMark::from(&batch.header);
+        mark.base_offset > std::mem::replace(&mut log_end, mark.end_offset()) || !mark.has_all_records()
+    })
+}
+
+impl Log {
+    /// Asks the disk. If the note is there and cannot be read, the log counts as stale.
+    pub fn missed_cleaning(&self) -> Option<MissedCleaning> {
+        let path = Some(self.directory.join(FILE)).filter(|path| path.exists())?;
+        let stored = disk::read_file(&path).ok().flatten().and_then(|bytes| MissedCleaning::decode(&bytes));
+        stored.or(Some(MissedCleaning { below: self.log_end_offset(), is_stale: true }))
+    }
+
+    pub fn store_missed_cleaning(&self, missed: MissedCleaning) -> Result<(), LogError> {
+        self.check_online()?;
+        replace_file(&self.directory.join(FILE), &missed.encode(), Durability::Power)
+    }
+}

@@ -1,0 +1,84 @@
+//! Another replica as the donor of a refill. The reads have their own connection, and move no high watermark.
+
+use std::fmt;
+use std::sync::Arc;
+
+use common::ids::*;
+use futures::future::BoxFuture;
+use protocol::ErrorCode;
+use protocol::fetch::ANY_REPLICA_READER;
+use tokio::sync::Mutex;
+
+use super::leader_endpoint::{EndpointError, FollowerIdentity, LeaderEndpoint};
+use super::manager::FetcherContext;
+use super::session::{PartitionRequest, SessionRequest};
+use crate::replica::fetch::SessionMetadata;
+use crate::replica::repair::donor::{Donation, Donor};
+
+pub(super) struct ReplicaDonor {
+    pub(super) context: Arc<FetcherContext>,
+    pub(super) broker: BrokerId,
+    pub(super) id: TopicIdPartition,
+    /// A replica that answers under this epoch has applied the same cuts.
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) endpoint: Mutex<Option<Box<dyn LeaderEndpoint>>>,
+}
+
+impl ReplicaDonor {
+    async fn fetch(&self, from: Offset, max_bytes: usize) -> Result<Donation, EndpointError> {
+        let mut kept = self.endpoint.lock().await;
+        let mut endpoint = match kept.take() {
+            Some(endpoint) => endpoint,
+            None => {
+                let address = self.context.address(self.broker).ok_or(EndpointError::NoAddress)?;
+                self.context.connector.connect(self.broker, address, false).await?
+            }
+        };
+        let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
+        let identity = FollowerIdentity {
+            broker_id: BrokerId(ANY_REPLICA_READER),
+            broker_epoch: BrokerEpoch(-1),
+            max_wait_ms: 0,
+            min_bytes: 0,
+            max_bytes,
+            partition_max_bytes: max_bytes,
+        };
+        let wanted = PartitionRequest {
+            fetch_offset: from,
+            log_start_offset: Offset(-1),
+            leader_epoch: self.leader_epoch,
+            last_fetched_epoch: None,
+        };
+        let SessionMetadata { session_id, session_epoch } = SessionMetadata::NONE;
+        let partitions = vec![(self.id, wanted)];
+        let request = SessionRequest { session_id, session_epoch, partitions, forgotten: Vec::new() };
+        let found = endpoint.fetch(identity, &request).await?.partitions.pop();
+        *kept = Some(endpoint);
+        let found = found.ok_or(EndpointError::UnexpectedResponse)?;
+        match found.answer.error {
+            ErrorCode::None => Ok(Donation {
+                records: found.records,
+                end: found.answer.high_watermark,
+                missed: found.missed,
+            }),
+            error => Err(EndpointError::Refused(error)),
+        }
+    }
+}
+
+impl Donor for ReplicaDonor {
+    fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'_, Result<Donation, String>> {
+        Box::pin(async move {
+            self.fetch(from, max_bytes).await.map_err(|error| match error {
+                EndpointError::Refused(code) => format!("{} at offset {from}", code.name()),
+                error => error.to_string(),
+            })
+        })
+    }
+}
+
+impl fmt::Display for ReplicaDonor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "broker {}", self.broker)
+    }
+}

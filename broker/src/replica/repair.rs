@@ -1,0 +1,205 @@
+//! What a replica lacks, and when it copies that again (rules.md#replaced-when-whole). Its *upstream* is the log that
+//! it follows: the leader of a follower, or the source of a mirror partition's leader.
+
+mod attempt;
+pub mod donor;
+mod task;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use common::ids::*;
+use common::mirror::reason::{Reason, ReasonCode};
+use tracing::warn;
+
+use super::partition::{Inner, Partition};
+use super::state::Role;
+use crate::log::refill::MissedCleaning;
+use crate::log::{Log, LogError, Retention};
+use donor::Donor;
+
+/// The source of a mirror partition that this broker leads.
+pub struct MirrorSource {
+    pub donor: Arc<dyn Donor>,
+    /// The operator has excluded a key of the retention from the copied configs.
+    pub has_own_retention: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Repair {
+    missed: Option<MissedCleaning>,
+    /// The leader under which the upstream has told its log start, and that log start.
+    upstream: Option<(BrokerId, Offset)>,
+    source: Option<MirrorSource>,
+    older: Older,
+    /// The log start before the last refill lowered it. Followers that start there still have to copy.
+    lowered_from: Option<Offset>,
+    is_running: bool,
+    failure: Option<Failure>,
+}
+
+/// What is known of the upstream's records below the log start here.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Older {
+    #[default]
+    Unseen,
+    Wanted,
+    /// This retention gives up all of them. A wrong clock may be the cause, so the finding lapses.
+    Expired {
+        retention: Retention,
+        until_ms: i64,
+    },
+}
+
+struct Failure {
+    why: String,
+    count: u32,
+    under: LeaderEpoch,
+    retry_at_ms: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Lacks {
+    missing: Option<Range<Offset>>,
+    /// From the upstream's log start to the log start here.
+    older: Option<Range<Offset>>,
+    is_stale: bool,
+}
+
+impl Repair {
+    pub(super) fn new(missed: Option<MissedCleaning>) -> Repair {
+        Repair { missed, ..Repair::default() }
+    }
+
+    pub(super) fn is_stale(&self) -> bool {
+        self.missed.is_some_and(|missed| missed.is_stale)
+    }
+
+    pub(super) fn forget_source(&mut self) {
+        if self.source.take().is_some() {
+            (self.upstream, self.lowered_from, self.older) = (None, None, Older::Unseen);
+        }
+    }
+
+    fn has_own_retention(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.has_own_retention)
+    }
+}
+
+impl Inner {
+    /// The stored note. A copy is also stale if its own cleaner has removed records under a policy that no longer holds.
+    pub(super) fn missed_cleaning(&self, log: &Log) -> Option<MissedCleaning> {
+        let below = log.compacted_end();
+        let has_stopped = self.mirroring && log.was_compacted() && !log.config().compact;
+        if has_stopped && self.repair.missed.is_none_or(|missed| missed.below < below) {
+            return Some(MissedCleaning { below, is_stale: true });
+        }
+        self.repair.missed
+    }
+}
+
+impl Partition {
+    /// Whether this replica deletes by time and size (rules.md#one-log-start).
+    pub(super) fn runs_retention(&self) -> bool {
+        let inner = self.lock();
+        inner.state.is_serving() && (!inner.mirroring || inner.repair.has_own_retention())
+    }
+
+    pub fn set_source(&self, source: MirrorSource) {
+        let mut inner = self.lock();
+        if inner.mirroring && inner.state.is_leader() {
+            inner.repair.source = Some(source);
+        }
+    }
+
+    pub fn note_source_start(&self, start: Offset) {
+        let mut inner = self.lock();
+        if inner.repair.source.is_some() {
+            self.note_upstream_start(&mut inner, start);
+        }
+    }
+
+    pub(super) fn note_upstream_start(&self, inner: &mut Inner, start: Offset) {
+        inner.repair.upstream = self.settled_leader(inner).zip(Some(start).filter(|start| start.0 >= 0));
+    }
+
+    /// To be called before the append of the records that have come with `told`.
+    pub fn note_missed_cleaning(&self, told: MissedCleaning) -> Result<(), LogError> {
+        let mut inner = self.lock();
+        let missed = told.passed_to(inner.repair.missed, inner.log.read().is_empty());
+        if inner.repair.missed != Some(missed) {
+            inner.log.reporting(inner.log.read().store_missed_cleaning(missed))?;
+            if missed.is_stale {
+                warn!(partition = %self, below = %missed.below, "the log may have missed tombstones or markers");
+            }
+            inner.repair.missed = Some(missed);
+        }
+        Ok(())
+    }
+
+    /// How the records of this led mirror partition differ from the source's, apart from lag and damage.
+    pub fn difference_from_source(&self) -> Option<Reason> {
+        let inner = self.lock();
+        let (repair, start) = (&inner.repair, inner.log.read().log_start_offset());
+        let progress = || match &repair.failure {
+            Some(failure) => format!("the leader cannot copy the records again: {}", failure.why),
+            None => "the leader copies the records again".to_owned(),
+        };
+        let missed = inner.missed_cleaning(&inner.log.read());
+        if let Some(missed) = missed.filter(|missed| missed.is_stale) {
+            let detail =
+                format!("the logs were cleaned differently below offset {}, {}", missed.below, progress());
+            return Some(Reason::new(ReasonCode::StaleCompaction, detail));
+        }
+        let lags = |member: &&BrokerId| {
+            let theirs = inner.state.leader().and_then(|leader| leader.follower_log_start_offset(**member));
+            repair.lowered_from.is_some_and(|before| start < before && theirs >= Some(before))
+        };
+        if let Some(follower) = inner.state.isr().iter().find(lags) {
+            let detail = format!("broker {follower} has not copied them from the leader yet");
+            return Some(Reason::new(ReasonCode::StartsAboveSource, detail));
+        }
+        let source_start = self.upstream_start(&inner).filter(|source_start| *source_start < start)?;
+        let offsets = format!("offsets {source_start} to {}", start.plus(-1));
+        let is_given_up = match repair.older {
+            Older::Unseen => repair.has_own_retention(),
+            Older::Wanted => false,
+            Older::Expired { retention, .. } => retention == Retention::of(inner.log.read().config()),
+        };
+        Some(if is_given_up {
+            Reason::new(ReasonCode::ShorterRetention, offsets)
+        } else {
+            Reason::new(ReasonCode::StartsAboveSource, format!("{offsets}, {}", progress()))
+        })
+    }
+
+    /// Why the last attempt to copy records again has failed.
+    pub fn repair_failure(&self) -> Option<String> {
+        self.lock().repair.failure.as_ref().map(|failure| failure.why.clone())
+    }
+
+    /// `None`: the replica has no role, or a cut may be due.
+    fn settled_leader(&self, inner: &Inner) -> Option<BrokerId> {
+        match inner.state.role() {
+            Role::Follower { leader } if inner.compares_for.is_none() => *leader,
+            _ => inner.state.is_serving().then_some(self.context.local),
+        }
+    }
+
+    fn upstream_start(&self, inner: &Inner) -> Option<Offset> {
+        let (leader, start) = inner.repair.upstream?;
+        (Some(leader) == self.settled_leader(inner)).then_some(start)
+    }
+
+    fn lacks(&self, inner: &Inner, steady_ms: i64) -> Lacks {
+        let log = inner.log.read();
+        let has_expired = matches!(inner.repair.older, Older::Expired { retention, until_ms }
+            if steady_ms < until_ms && retention == Retention::of(log.config()));
+        let older = self.upstream_start(inner).map(|start| start..log.log_start_offset());
+        Lacks {
+            missing: log.first_missing_range(),
+            older: older.filter(|older| !older.is_empty() && !has_expired),
+            is_stale: inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),
+        }
+    }
+}

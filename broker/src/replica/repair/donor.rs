@@ -1,0 +1,21 @@
+//! A log from which a refill reads: another replica, or the source of a mirror.
+
+use std::fmt;
+
+use bytes::Bytes;
+use common::ids::*;
+use futures::future::BoxFuture;
+
+use crate::log::refill::MissedCleaning;
+
+pub struct Donation {
+    pub records: Bytes,
+    /// The donor gives out the offsets below this offset.
+    pub end: Offset,
+    pub missed: Option<MissedCleaning>,
+}
+
+pub trait Donor: fmt::Display + Send + Sync {
+    /// Committed batches from the batch that holds `from`. The first batch comes even if it is larger than `max_bytes`.
+    fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'_, Result<Donation, String>>;
+}

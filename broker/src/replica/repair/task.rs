@@ -1,0 +1,120 @@
+//! Finds the replicas that lack records, and tries their donors in turn.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::attempt::Attempt;
+use super::donor::Donor;
+use super::{Failure, Lacks};
+use crate::replica::partition::Inner;
+use crate::replica::state::ReplicaEvent;
+use crate::replica::{Partition, ReplicaManager};
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const AT_ONCE: usize = 4;
+const LONGEST_PAUSE_MS: i64 = 30_000;
+/// An attempt that fails late has copied much. The pause is at least so many times as long as the attempt.
+const PAUSE_FACTOR: i64 = 2;
+
+impl ReplicaManager {
+    pub(in crate::replica) fn repair_replicas(self: &Arc<Self>) {
+        let (manager, token) = (Arc::downgrade(self), self.tasks.shutdown_token());
+        let turns = Arc::new(Semaphore::new(AT_ONCE));
+        self.tasks.spawn("replica-repairs", async move {
+            while token.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
+                let Some(manager) = manager.upgrade() else { return };
+                let steady_ms = manager.context.steady_ms();
+                for partition in manager.partitions() {
+                    if manager.claim_for_repair(&partition, steady_ms) {
+                        manager
+                            .tasks
+                            .spawn("replica-repair", manager.clone().repair(partition, turns.clone()));
+                    }
+                }
+            }
+        });
+    }
+
+    fn claim_for_repair(&self, partition: &Partition, steady_ms: i64) -> bool {
+        let mut inner = partition.lock();
+        let lacks = partition.lacks(&inner, steady_ms);
+        let is_damaged = lacks.missing.is_some();
+        let is_news = inner.state.is_damaged() != is_damaged;
+        partition.apply(&mut inner, ReplicaEvent::LogChecked { is_damaged });
+        // A follower waits for an answer of its leader, which shows that the logs do not diverge.
+        let is_settled = inner.state.is_serving() || partition.upstream_start(&inner).is_some();
+        let (is_whole, epoch) = (lacks == Lacks::default(), inner.state.leader_epoch());
+        let repair = &mut inner.repair;
+        repair.failure.take_if(|failure| is_whole || failure.under != epoch);
+        let pauses = repair.failure.as_ref().is_some_and(|failure| steady_ms < failure.retry_at_ms);
+        let is_due = is_settled && !is_whole && !pauses && !repair.is_running;
+        repair.is_running |= is_due;
+        drop(inner);
+        if is_news {
+            self.fetchers.refresh(partition.id());
+        }
+        is_due
+    }
+
+    async fn repair(self: Arc<Self>, partition: Arc<Partition>, turns: Arc<Semaphore>) {
+        let stop = self.tasks.shutdown_token().child_token();
+        let _stops = stop.clone().drop_guard();
+        let Some(_turn) = stop.run_until_cancelled(turns.acquire()).await else { return };
+        let (under, began_ms) = (partition.status().leader_epoch, self.context.steady_ms());
+        let repaired = partition.clone();
+        let result = spawn_blocking(move || self.try_donors(&repaired, &stop)).await;
+        let now_ms = partition.context.steady_ms();
+        let repair = &mut partition.lock().repair;
+        repair.is_running = false;
+        let earlier = repair.failure.take();
+        if let Err(why) = result.unwrap_or_else(|error| Err(error.to_string())) {
+            if earlier.as_ref().is_none_or(|earlier| earlier.why != why) {
+                warn!(%partition, why, "cannot copy the missing records now");
+            }
+            let count = earlier.map_or(0, |earlier| earlier.count.saturating_add(1));
+            let pause_ms = LONGEST_PAUSE_MS.min(250 << count.min(10)).max(PAUSE_FACTOR * (now_ms - began_ms));
+            repair.failure = Some(Failure { why, count, under, retry_at_ms: now_ms + pause_ms });
+        }
+    }
+
+    fn try_donors(&self, partition: &Partition, stop: &CancellationToken) -> Result<(), String> {
+        let inner = partition.lock();
+        let (log, under) = (inner.log.clone(), inner.state.leader_epoch());
+        let missed = inner.missed_cleaning(&log.read());
+        let lacks = partition.lacks(&inner, self.context.steady_ms());
+        let donors = self.donors(partition, &inner, lacks);
+        drop(inner);
+        let mut failures = Vec::new();
+        for (donor, lacks) in donors {
+            let donor = &*donor;
+            match (Attempt { manager: self, partition, log: &log, under, missed, lacks, donor, stop }).run() {
+                Ok(()) => return Ok(()),
+                Err(error) => failures.push(format!("from {donor}: {error}")),
+            }
+        }
+        Err(if failures.is_empty() { "no other log can give them".to_owned() } else { failures.join(", ") })
+    }
+
+    /// Each donor with what it can mend. Any member of the ISR can fill a hole. The rest takes the upstream.
+    fn donors(&self, partition: &Partition, inner: &Inner, lacks: Lacks) -> Vec<(Arc<dyn Donor>, Lacks)> {
+        let replica = |broker| self.fetchers.donor(broker, partition.id(), inner.state.leader_epoch());
+        let (local, mut donors) = (self.context.local, Vec::new());
+        let Some(leader) = partition.settled_leader(inner) else { return donors };
+        if lacks.missing.is_some() {
+            let hole = Lacks { missing: lacks.missing.clone(), ..Lacks::default() };
+            let members = inner.state.isr().iter().filter(|member| **member != local);
+            donors.extend(members.map(|member| (replica(*member), hole.clone())));
+        }
+        if leader == local {
+            donors.extend(inner.repair.source.as_ref().map(|source| (source.donor.clone(), lacks)));
+        } else if lacks.missing.is_none() {
+            donors.push((replica(leader), lacks));
+        }
+        donors
+    }
+}
