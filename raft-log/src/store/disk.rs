@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
 use crate::crash;
 use crate::error::OpenError;
+use crate::store::blobs::Blobs;
 use crate::store::damaged;
 use crate::store::database::{Batch, Database, Visit};
 use crate::store::guard::{self, UNREADABLE, caught, guarded};
@@ -20,13 +23,16 @@ const LOCK_PATIENCE: Duration = Duration::from_secs(2);
 /// there and the store is empty, the store has lost everything, and the voter must not start.
 pub(crate) const CREATED_MARK: &str = "store.created";
 /// The number of the last durable batch.
-const WATERMARK: &str = "store.watermark";
+pub(crate) const WATERMARK: &str = "store.watermark";
+pub(crate) const STORE: &str = "store";
 
 pub struct Disk {
     /// `None` only while it is dropped.
     database: Option<sled::Db>,
     /// sled's own file, opened a second time: its `flush` does not reach the disk on Linux.
     file: File,
+    /// Locked during each call of sled.
+    blobs: Mutex<Blobs>,
     watermark: Watermark,
 }
 
@@ -38,28 +44,44 @@ impl Disk {
         let database = open_database(&path)?;
         let file = File::open(path.join("db")).map_err(io_error)?;
         let watermark = Watermark::open(&directory.join(WATERMARK)).map_err(io_error)?;
-        Ok(Disk { database: Some(database), file, watermark })
+        Ok(Disk { database: Some(database), file, blobs: Mutex::new(Blobs::of(&path)), watermark })
     }
 
     fn database(&self) -> io::Result<&sled::Db> {
         self.database.as_ref().ok_or_else(|| damaged(UNREADABLE))
     }
 
-    /// Whether the store holds something, or held something before.
-    pub fn is_used(&self, directory: &Path) -> io::Result<bool> {
-        guarded(|| Ok(directory.join(CREATED_MARK).exists() || !self.database()?.is_empty()))
+    /// Even a read can rewrite a page. Its blob is synced before a flush writes the pointer to it: if a pointer has no
+    /// blob, sled skips that page and keeps the rest of the batch.
+    fn with_pages<T>(&self, work: impl FnOnce(&sled::Db) -> io::Result<T>) -> io::Result<T> {
+        let mut blobs = self.blobs.lock();
+        let result = guarded(|| work(self.database()?));
+        blobs.sync_new()?;
+        result
     }
 
-    /// The files of the store, their names, and those of their directories are durable on return. Each start syncs the
-    /// directories, because the first one may have been killed before it did.
+    /// Whether the store holds something, or held something before.
+    pub fn is_used(&self, directory: &Path) -> io::Result<bool> {
+        let was_used =
+            directory.join(CREATED_MARK).exists() || matches!(self.watermark.read(), Ok(Some(1..)));
+        self.with_pages(|database| Ok(was_used || !database.is_empty()))
+    }
+
+    /// The files of the store, their names, and those of their directories are durable on return. Each start syncs
+    /// them, because the process before may have been killed before it did.
     pub fn mark_created(
         &self,
         directory: &Path,
         sync: &mut dyn FnMut(&Path) -> io::Result<()>,
     ) -> io::Result<()> {
         let created = directory.join(CREATED_MARK);
+        self.file.sync_all()?;
+        for file in [store_path(directory).join("conf"), directory.join(WATERMARK)] {
+            File::open(file)?.sync_all()?;
+        }
         if !created.exists() {
-            self.file.sync_all()?;
+            // A mark without its store would count as damage.
+            store_path(directory).ancestors().take(2).try_for_each(sync_directory)?;
             File::create(&created)?.sync_all()?;
         }
         // `store`, `quorum`, and the log directory, which has the name of `quorum`.
@@ -68,7 +90,7 @@ impl Disk {
 }
 
 pub fn store_path(directory: &Path) -> PathBuf {
-    directory.join("store")
+    directory.join(STORE)
 }
 
 impl Drop for Disk {
@@ -79,12 +101,12 @@ impl Drop for Disk {
 
 impl Database for Disk {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        guarded(|| Ok(self.database()?.get(key)?.map(|value| value.to_vec())))
+        self.with_pages(|database| Ok(database.get(key)?.map(|value| value.to_vec())))
     }
 
     fn scan(&self, start: &[u8], end: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
-        guarded(|| {
-            for item in self.database()?.range(start..end) {
+        self.with_pages(|database| {
+            for item in database.range(start..end) {
                 let (key, value) = item?;
                 if !visit(&key, &value)? {
                     break;
@@ -103,13 +125,15 @@ impl Database for Disk {
             }
         }
         crash::point();
-        guarded(|| Ok(self.database()?.apply_batch(all)?))
+        self.with_pages(|database| Ok(database.apply_batch(all)?))
     }
 
     /// sled's flush alone is safe against a crash of the process, not of the machine.
     fn sync(&self, number: u64) -> io::Result<()> {
         crash::point();
+        let blobs = self.blobs.lock();
         guarded(|| Ok(self.database()?.flush().map(drop)?))?;
+        drop(blobs);
         crash::point();
         self.file.sync_data()?;
         crash::point();

@@ -1,8 +1,9 @@
 //! Log, vote and marks in a database. A small cache in front keeps the tail of the log, so replication and
 //! application rarely read the disk; one writer thread makes everything durable.
 
+mod blobs;
 pub(crate) mod database;
-mod disk;
+pub(crate) mod disk;
 pub(crate) mod format;
 mod guard;
 pub(crate) mod keys;
