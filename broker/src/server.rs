@@ -295,7 +295,7 @@ impl BrokerServer {
         let listeners = TaskGroup::new();
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
         let addresses = bound.addresses();
-        serve_listeners(&config, bound.listeners, context, &metrics, caught_up, &listeners);
+        serve_listeners(&config, bound.listeners, context, &metrics, &listeners);
         let http = TaskGroup::new();
         let status = StatusPages {
             cache: applied,

@@ -10,7 +10,6 @@ use common::process::task::TaskGroup;
 use common::process::telemetry::{Metrics, Status, serve_http};
 use common::service::Dispatcher;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
 
 use super::StartError;
 use crate::api::BrokerContext;
@@ -24,7 +23,6 @@ pub(super) fn serve_listeners(
     bound: Vec<(String, TcpListener, SocketAddr)>,
     context: Arc<BrokerContext>,
     metrics: &Metrics,
-    caught_up: watch::Receiver<bool>,
     group: &TaskGroup,
 ) {
     let in_flight_bytes =
@@ -41,10 +39,13 @@ pub(super) fn serve_listeners(
             ..Limits::default()
         };
         let (dispatcher, shutdown) = (dispatcher.clone(), group.shutdown_token());
-        let mut caught_up = caught_up.clone();
+        let (mut images, channel, me) =
+            (context.metadata.watch(), context.controller.clone(), config.node_id);
         group.spawn(format!("listener-{name}"), async move {
-            // Before that an answer would come from an empty image: clients wait in the backlog.
-            let wait = async { caught_up.wait_for(|caught_up| *caught_up).await.is_ok() };
+            // Before that, Metadata might name no broker at all. Clients wait in the backlog, as in Kafka.
+            let wait = async {
+                images.wait_for(|image| is_unfenced(image, me, channel.broker_epoch())).await.is_ok()
+            };
             if shutdown.run_until_cancelled(wait).await == Some(true) {
                 network::serve(listener, entrance, dispatcher, limits, shutdown).await;
             }
