@@ -1,5 +1,6 @@
 //! Logs, metrics, and the small HTTP server that shows them.
 
+mod deprecated;
 mod http;
 mod line_limit;
 mod logging;
