@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use common::config::ControllerConfig;
 use common::metadata::record::Endpoint;
+use common::metadata::{first_release, snapshot};
 use common::network::grpc::{Transport, TransportError};
 use common::network::{self, InFlightBytes, Limits};
 use common::process::clock::SystemClock;
@@ -24,6 +25,7 @@ use protocol::frame::MAX_REQUEST_BYTES;
 use protocol::proto::controller::controller_server::ControllerServer as ControllerService;
 use protocol::proto::controller::peers_server::PeersServer;
 use protocol::proto::metadata::metadata_server::MetadataServer;
+use raft_log::first_release::{Converters, migrate};
 use raft_log::{OpenError, RaftLog, RaftLogConfig, RaftLogError, VoterId};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -142,7 +144,9 @@ impl ControllerServer {
 
         let client_threads = ClientThreads::new().map_err(StartError::Threads)?;
         let listener = MetadataListener::new();
-        let raft = RaftLog::open(raft_config(&config, &meta, &transport), listener.clone()).await?;
+        let raft_config = raft_config(&config, &meta, &transport);
+        migrate_first_release(raft_config.clone()).await?;
+        let raft = RaftLog::open(raft_config, listener.clone()).await?;
         let tasks = TaskGroup::new();
         let shutdown = tasks.shutdown_token();
         let settings =
@@ -328,6 +332,19 @@ pub(crate) fn voter_id(meta: &storage::MetaProperties) -> VoterId {
 pub(crate) fn configured_voters(config: &ControllerConfig) -> Vec<(u64, String)> {
     let voters = config.controller_quorum_voters.iter();
     voters.map(|voter| (node_id(voter.node_id), voter.address.to_string())).collect()
+}
+
+async fn migrate_first_release(config: RaftLogConfig) -> Result<(), OpenError> {
+    let converters = Converters {
+        payload: |bytes| first_release::convert_batches(bytes).map_err(|error| error.to_string()),
+        snapshot: |bytes| {
+            let image = first_release::read_snapshot(bytes).map_err(|error| error.to_string())?;
+            Ok(snapshot::write(&image))
+        },
+        term: first_release::term,
+    };
+    let migrated = tokio::task::spawn_blocking(move || migrate(&config, converters)).await;
+    migrated.map_err(|error| OpenError::Consensus(error.to_string()))?
 }
 
 fn raft_config(

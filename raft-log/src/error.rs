@@ -28,6 +28,18 @@ pub enum OpenError {
     GivenUp { path: PathBuf, recovery: u64 },
     #[error("the quorum's store in {path} belongs to voter {stored} of cluster {stored_cluster_id}")]
     NotOurs { path: PathBuf, stored: VoterId, stored_cluster_id: String },
+    #[error(
+        "this controller has no log of a quorum, and does not understand {path}. It founds no quorum beside that data. \
+         Put the store back in its place, or start the version that wrote it. If this controller shall begin empty, \
+         move {path} out of the log directory"
+    )]
+    UnknownData { path: PathBuf },
+    #[error(
+        "there are two stores of a quorum: that of the first release in {old}, and one in {new} that a later release \
+         began empty. To get the topics of the first release back, move everything else out of {new}. To go on with \
+         the later store, move {old} out of the log directory. Choose the same on all controllers"
+    )]
+    TwoStores { old: PathBuf, new: PathBuf },
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error("consensus: {0}")]

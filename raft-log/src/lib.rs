@@ -13,6 +13,7 @@ mod contact;
 mod crash;
 mod error;
 mod files;
+pub mod first_release;
 mod founding;
 mod gate;
 mod history;
@@ -34,6 +35,7 @@ mod status;
 mod store;
 mod term;
 mod type_config;
+mod unknown_data;
 
 pub use config::{RaftLogConfig, VoterId};
 pub use error::{AppendError, MembershipError, OpenError, RaftLogError, ReadIndexError};

@@ -192,7 +192,7 @@ impl Snapshots {
     }
 }
 
-fn write(files: &dyn Files, name: &str, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
+pub(crate) fn write(files: &dyn Files, name: &str, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
     let mut description = Vec::new();
     format::encode(meta, &mut description);
     let meta_length = u32::try_from(description.len()).map_err(io::Error::other)?;
@@ -206,6 +206,13 @@ fn write(files: &dyn Files, name: &str, meta: &SnapshotMeta, data: &[u8]) -> io:
 
 /// Reads and checks a whole snapshot.
 pub(crate) fn read(contents: &dyn Contents) -> io::Result<(SnapshotMeta, Vec<u8>)> {
+    let (meta, data) = read_parts(contents)?;
+    let meta = format::decode(&meta).map_err(|error| unreadable("its description".to_owned(), error))?;
+    Ok((meta, data))
+}
+
+/// The checked bytes of the description and of the data.
+pub(crate) fn read_parts(contents: &dyn Contents) -> io::Result<(Vec<u8>, Vec<u8>)> {
     let length = contents.length()?;
     let mut header = [0; HEADER_BYTES];
     contents.read_at(&mut header, 0)?;
@@ -236,7 +243,6 @@ pub(crate) fn read(contents: &dyn Contents) -> io::Result<(SnapshotMeta, Vec<u8>
     if crc(&[&meta, &data]) != u32::from_be_bytes(expected) {
         return Err(invalid("it does not match its checksum"));
     }
-    let meta = format::decode(&meta).map_err(|error| unreadable("its description".to_owned(), error))?;
     Ok((meta, data))
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::MetadataOffset;
-use common::metadata::{MetadataImage, snapshot};
+use common::metadata::{MetadataImage, first_release, snapshot};
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
@@ -55,7 +55,8 @@ impl MetadataStore {
                 return MetadataImage::default();
             }
         };
-        match snapshot::read(&bytes) {
+        match snapshot::read(&bytes).or_else(|error| first_release::read_snapshot(&bytes).map_err(|_| error))
+        {
             Ok(image) => {
                 info!(offset = image.offset.0, term = image.term.0, "metadata of the last run loaded");
                 image

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::ids::{MetadataOffset, Term};
 
 use super::fields::{Field, FieldError, Reader, Writer};
+use super::first_release::in_lineage;
 use super::image::MetadataImage;
 
 /// Terms that are remembered. A node that comes back after more elections than that cannot be compared any more.
@@ -32,6 +33,7 @@ pub enum History {
 impl Lineage {
     /// A batch of this term was replayed.
     pub(super) fn written(&mut self, offset: MetadataOffset, term: Term) {
+        let term = in_lineage(term);
         if self.0.last().is_some_and(|(_, last)| *last == term) {
             return;
         }
@@ -75,7 +77,11 @@ impl MetadataImage {
         if offset > self.offset {
             return History::Ahead;
         }
-        let here = if offset == self.offset { Some(self.term) } else { self.lineage.term_at(offset) };
+        let (here, term) = if offset == self.offset {
+            (Some(self.term), term)
+        } else {
+            (self.lineage.term_at(offset), in_lineage(term))
+        };
         if here == Some(term) { History::Shared } else { History::Other(here) }
     }
 }

@@ -14,6 +14,7 @@ pub mod delta;
 pub mod features;
 pub mod fences;
 mod fields;
+pub mod first_release;
 pub mod high_epochs;
 pub mod image;
 pub mod lineage;

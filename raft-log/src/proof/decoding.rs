@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::{ME, identity, log_id};
 use crate::config::{Identity, VoterId};
+use crate::first_release::{Converters, values};
 use crate::network::decode;
 use crate::recovery::{Position, Recovered};
 use crate::store::crc;
@@ -40,6 +41,8 @@ pub enum Kind {
     AppendCall,
     TransferCall,
     SnapshotCall,
+    /// Each value of a store of the first release, without its checksum.
+    FirstRelease,
 }
 
 /// Index of the entries that are read.
@@ -48,7 +51,7 @@ const INDEX: u64 = 7;
 const ENTRY_HEADER_BYTES: usize = 8;
 
 impl Kind {
-    pub const ALL: [Kind; 14] = [
+    pub const ALL: [Kind; 15] = [
         Kind::Identity,
         Kind::Founding,
         Kind::Vote,
@@ -63,6 +66,7 @@ impl Kind {
         Kind::AppendCall,
         Kind::TransferCall,
         Kind::SnapshotCall,
+        Kind::FirstRelease,
     ];
 
     fn mark(self) -> Option<&'static [u8]> {
@@ -98,6 +102,7 @@ impl Kind {
             Kind::AppendCall => call::<AppendEntriesRequest<TypeConfig>>(bytes),
             Kind::TransferCall => call::<TransferLeaderRequest<TypeConfig>>(bytes),
             Kind::SnapshotCall => call::<(Vote, SnapshotMeta, u64)>(bytes),
+            Kind::FirstRelease => first_release(bytes),
         }
     }
 
@@ -122,6 +127,21 @@ fn mark<T: Stored>(name: &[u8], bytes: &[u8]) -> Result<(), String> {
 
 fn call<T: DeserializeOwned>(bytes: &[u8]) -> Result<(), String> {
     decode::<T>(bytes).map(drop).map_err(|error| error.to_string())
+}
+
+fn first_release(bytes: &[u8]) -> Result<(), String> {
+    let same = Converters {
+        payload: |bytes| Ok(bytes.to_vec()),
+        snapshot: |bytes| Ok(bytes.to_vec()),
+        term: |term| term,
+    };
+    let sealed = |name: &[u8]| [&crc(&[name, bytes]).to_be_bytes()[..], bytes].concat();
+    let marks = Kind::ALL.into_iter().filter_map(Kind::mark).chain([keys::GIVEN_UP]);
+    let marks = marks.map(|name| values::mark(name, &sealed(name), same).map(drop));
+    let others =
+        [values::manifest(&sealed(MANIFEST)).map(drop), values::snapshot_meta(bytes, same).map(drop)];
+    let entry = values::entry(INDEX, bytes, same).map(drop);
+    marks.chain(others).fold(entry, Result::or).map_err(|error| error.to_string())
 }
 
 fn entry(parts: &[&[u8]]) -> Result<(), String> {
@@ -184,6 +204,10 @@ pub fn samples() -> Vec<(Kind, Vec<u8>)> {
         postcard::to_allocvec(message).map_err(io::Error::other)
     }
     let last_log_id = Some(log_id(4, INDEX));
+    // The first release stored what voters send each other.
+    entries.iter().for_each(|entry| add(Kind::FirstRelease, body(entry)));
+    add(Kind::FirstRelease, body(&vote));
+    add(Kind::FirstRelease, body(&SnapshotMeta { last_log_id, ..SnapshotMeta::default() }));
     add(Kind::VoteCall, body(&VoteRequest::<TypeConfig>::new(vote, last_log_id)));
     let append = AppendEntriesRequest::<TypeConfig> {
         vote,

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::appends::{self, Appends};
 use super::{CONTACT_TIMEOUTS, Inner, RaftLog, compaction};
 use crate::announce::Announcer;
-use crate::config::{Identity, RaftLogConfig};
+use crate::config::{Identity, RaftLogConfig, quorum_directory};
 use crate::contact::Contact;
 use crate::error::OpenError;
 use crate::founding::Founding;
@@ -31,15 +31,17 @@ use crate::network::server;
 use crate::snapshot::Snapshots;
 use crate::state_machine::StateMachine;
 use crate::store::Store;
+use crate::store::disk::{CREATED_MARK, store_path};
 use crate::term;
 use crate::type_config::Raft;
+use crate::unknown_data;
 
 pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result<RaftLog, OpenError> {
     let raft_config = Arc::new(config.consensus()?);
     let identity = Identity { cluster_id: config.cluster_id.clone(), voter: config.voter };
     let (store, snapshots) = {
-        let (directory, identity) = (config.quorum_directory(), identity.clone());
-        let opened = tokio::task::spawn_blocking(move || open_files(&directory, &identity));
+        let (data_dir, identity) = (config.data_dir.clone(), identity.clone());
+        let opened = tokio::task::spawn_blocking(move || open_files(&data_dir, &identity));
         opened.await.map_err(|error| OpenError::Consensus(error.to_string()))??
     };
 
@@ -160,8 +162,16 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
     Ok(RaftLog { inner: Arc::new(inner) })
 }
 
-fn open_files(directory: &Path, identity: &Identity) -> Result<(Store, Snapshots), OpenError> {
+fn open_files(data_dir: &Path, identity: &Identity) -> Result<(Store, Snapshots), OpenError> {
+    let directory = &quorum_directory(data_dir);
+    // Before a new store takes the place of a store that was moved.
+    if !store_path(directory).exists() && !directory.join(CREATED_MARK).exists() {
+        unknown_data::refuse(data_dir)?;
+    }
     let store = Store::open(directory, identity)?;
+    if !store.has_log() {
+        unknown_data::refuse(data_dir).inspect_err(|_| store.close())?;
+    }
     let snapshots = Snapshots::open(directory.join("snapshots"), store.clone()).and_then(|snapshots| {
         store.check_complete(snapshots.current().and_then(|(meta, _)| meta.last_log_id))?;
         Ok(snapshots)

@@ -2,7 +2,7 @@
 //!
 //! All values are in one tree, because sled writes a batch to one tree as a whole or not at all. The key of a mark is
 //! `m` and its name, the key of an entry is `l`, its index and the number of a part. An entry has several parts if it
-//! is large: sled keeps a value above the size of a page in a file of its own, and never syncs that file.
+//! is large, because sled rewrites whole pages.
 
 use std::io;
 
@@ -97,6 +97,13 @@ impl EntryDecoder {
 
     /// The next part; the entry once it is whole.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> io::Result<Option<(u64, Entry)>> {
+        let Some((index, data)) = self.assemble(key, value)? else { return Ok(None) };
+        let entry = format::decode_entry(index, &data.into());
+        entry.map(|entry| Some((index, entry))).map_err(|error| unreadable(format!("entry {index}"), error))
+    }
+
+    /// The next part; the checked bytes of the entry once it is whole.
+    pub fn assemble(&mut self, key: &[u8], value: &[u8]) -> io::Result<Option<(u64, Vec<u8>)>> {
         let (index, part) = parse_entry_key(key)?;
         let pending = match self.pending.take() {
             None => {
@@ -129,8 +136,7 @@ impl EntryDecoder {
         }
         // The payload stays in it, for as long as the entry is in the cache.
         data.shrink_to_fit();
-        let entry = format::decode_entry(index, &data.into());
-        entry.map(|entry| Some((index, entry))).map_err(|error| unreadable(format!("entry {index}"), error))
+        Ok(Some((index, data)))
     }
 
     /// To be called after the last part.
@@ -162,12 +168,19 @@ pub fn seal(name: &[u8], value: &impl Stored) -> Vec<u8> {
 }
 
 pub fn unseal<T: Stored>(name: &[u8], sealed: &[u8]) -> io::Result<T> {
-    let mark = || format!("the mark \"{}\"", String::from_utf8_lossy(name.get(1..).unwrap_or_default()));
+    format::decode(checked_body(name, sealed)?).map_err(|error| unreadable(mark(name), error))
+}
+
+fn mark(name: &[u8]) -> String {
+    format!("the mark \"{}\"", String::from_utf8_lossy(name.get(1..).unwrap_or_default()))
+}
+
+pub fn checked_body<'a>(name: &[u8], sealed: &'a [u8]) -> io::Result<&'a [u8]> {
     let Some((expected, body)) = sealed.split_first_chunk::<MARK_HEADER_BYTES>() else {
-        return Err(damaged(format!("{} is cut off", mark())));
+        return Err(damaged(format!("{} is cut off", mark(name))));
     };
     if crc(&[name, body]) != u32::from_be_bytes(*expected) {
-        return Err(damaged(format!("{} does not match its checksum", mark())));
+        return Err(damaged(format!("{} does not match its checksum", mark(name))));
     }
-    format::decode(body).map_err(|error| unreadable(mark(), error))
+    Ok(body)
 }

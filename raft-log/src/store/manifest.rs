@@ -62,6 +62,12 @@ impl Manifest {
             return Err(damaged("it has lost its manifest"));
         };
         let manifest: Manifest = keys::unseal(MANIFEST, &sealed)?;
+        manifest.check_stored(database)?;
+        Ok(manifest)
+    }
+
+    /// An error: the database has other marks, or has lost a later batch.
+    pub fn check_stored(&self, database: &dyn Database) -> io::Result<()> {
         let mut found = BTreeMap::new();
         database.scan(keys::MARKS, &keys::marks_end(), &mut |name, sealed| {
             if name != MANIFEST {
@@ -69,10 +75,13 @@ impl Manifest {
             }
             Ok(true)
         })?;
-        if found != manifest.marks {
+        if found != self.marks {
             return Err(damaged("its marks are not those that were written last"));
         }
-        Ok(manifest)
+        if database.durable_number()?.is_some_and(|durable| durable > self.number) {
+            return Err(damaged("what was written last is missing"));
+        }
+        Ok(())
     }
 
     /// The log that was loaded.

@@ -89,9 +89,6 @@ pub fn open_on(
 ) -> Result<(Store, Writer, mpsc::UnboundedReceiver<Job>), OpenError> {
     let check = damage_in(path);
     let manifest = Manifest::load(database.as_ref()).map_err(&check)?;
-    if database.durable_number().map_err(&check)?.is_some_and(|durable| durable > manifest.number) {
-        return Err(check(damaged("what was written last is missing")));
-    }
     let memory = load(database.as_ref()).map_err(&check)?;
     manifest.check_log(memory.first_index(), memory.end_index()).map_err(&check)?;
     let durable_end = Arc::new(AtomicU64::new(memory.end_index()));
