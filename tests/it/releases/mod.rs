@@ -1,1 +1,7 @@
 //! What a release stored or promised still holds.
+
+mod data;
+mod fixture;
+mod interface;
+mod migration;
+mod true_answers;

@@ -1,10 +1,11 @@
 //! The metadata log: batches of records and their replay, and snapshots of the image.
 //!
-//! An input is one byte, then frames: batches where it is even, a snapshot where it is odd.
+//! An input is one byte, then frames: batches where it is even, a snapshot where it is odd. If its second bit is set,
+//! the frames are those of the first release.
 
 use bytes::Bytes;
 use common::metadata::features::METADATA_LEVEL;
-use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, codec, snapshot};
+use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, codec, first_release, snapshot};
 
 use super::metadata_samples;
 use crate::fuzz::{Target, Trail, bound};
@@ -12,6 +13,7 @@ use crate::simulation::random::Random;
 
 /// Of a frame: version, length, checksum.
 const FRAME_HEADER_BYTES: usize = 9;
+const FIRST_RELEASE_SNAPSHOT: &[u8] = include_bytes!("../../../../releases/6d36317/metadata.snapshot");
 
 fn encode(batch: &MetadataBatch) -> Bytes {
     codec::encode(batch, METADATA_LEVEL).unwrap_or_else(|error| panic!("what was read, written: {error}"))
@@ -59,6 +61,10 @@ impl Target for Metadata {
             .collect();
         seeds.push([&[1], &snapshot::write(&self.image)[..]].concat());
         seeds.push([&[1], &snapshot::write(&MetadataImage::default())[..]].concat());
+        // Term 1, offset 1, no predecessor, time 0, and the record that creates the mirror "x".
+        let body = [1, 2, 0, 0, 1, 9, 1, b'x'];
+        seeds.push([&[2, 1, 0, 0, 0, 8][..], &crc_fast::crc32_iscsi(&body).to_be_bytes(), &body].concat());
+        seeds.push([&[3], FIRST_RELEASE_SNAPSHOT].concat());
         seeds
     }
 
@@ -96,10 +102,15 @@ impl Target for Metadata {
     fn run(&mut self, input: &[u8]) -> Trail {
         let mut trail = Trail::default();
         let Some((&selector, bytes)) = input.split_first() else { return trail };
-        trail.note(selector & 1);
-        if selector & 1 == 0 {
+        trail.note(selector & 3);
+        let read_snapshot = if selector & 2 == 0 { snapshot::read } else { first_release::read_snapshot };
+        if selector & 3 == 0 {
             self.batches(bytes, &mut trail);
-        } else if let Some(image) = trail.result(snapshot::read(bytes)) {
+        } else if selector & 3 == 2 {
+            if let Some(converted) = trail.result(first_release::convert_batches(bytes)) {
+                self.batches(&converted, &mut trail);
+            }
+        } else if let Some(image) = trail.result(read_snapshot(bytes)) {
             trail.accept();
             trail.size(image.topics.by_id.len());
         }

@@ -1,0 +1,239 @@
+#!/usr/bin/env python3
+"""Writes tests/releases/COMMIT: the data directories and the interface of a release. Needs kcat.
+
+The cluster berlin copies the cluster paris. tests/it/releases opens their directories with today's programs.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import socket
+import struct
+import subprocess
+import tarfile
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+RELEASES = Path(__file__).resolve().parent.parent / "tests" / "releases"
+PROGRAMS = ["kagami", "kagami-broker", "kagami-controller"]
+HIDDEN_VERBS = ["kagami verify", "kagami mirror remove"]
+SNAPSHOT_ENTRIES = 10_000
+TOPIC_RESOURCE = 2
+BROKER_RESOURCE = 4
+# They run in this order against berlin. A release records those whose verb it has.
+COMMANDS = [
+    "mirror add --mirror dr --topic spare --wait",
+    "status --wait",
+    "topic list",
+    "topic describe",
+    "topic create --topic fresh",
+    "topic delete --topic fresh",
+    "quorum describe",
+    "quorum upgrade --dry-run",
+    "mirror list",
+    "mirror describe",
+    "mirror history",
+    "verify --mirror dr --topic orders",
+    "mirror alter --mirror dr --config request.timeout.ms=25000",
+    "mirror pause --mirror dr",
+    "mirror resume --mirror dr",
+    "mirror remove --mirror dr --topic spare --wait",
+    "mirror failover --mirror dr --topic orders",
+    "mirror create --mirror second --source {paris}",
+    "mirror delete --mirror second",
+]
+
+
+def run(*command: str | Path, stdin: str = "") -> str:
+    return subprocess.run(command, input=stdin, stdout=subprocess.PIPE, text=True, check=True, timeout=120).stdout
+
+
+def kafka_string(text: str) -> bytes:
+    return struct.pack(">h", len(text)) + text.encode()
+
+
+class Cluster:
+    """One broker and its controllers, with the node ids and ports of tests/src/cluster.rs."""
+
+    def __init__(self, programs: Path, folder: Path, host: str, controllers: int) -> None:
+        self.programs, self.folder, self.host = programs, folder, host
+        self.bootstrap = f"{host}:9092"
+        self.nodes = [*range(101, 101 + controllers), 1]
+        voters = ",".join(f"{101 + index}@{host}:{9290 + index}" for index in range(controllers))
+        cluster_id = run(programs / "kagami", "storage", "random-uuid").strip()
+        for node in self.nodes:
+            (folder / str(node)).mkdir(parents=True)
+            lines = [
+                f"node.id={node}",
+                f"log.dirs={folder / str(node)}",
+                f"controller.quorum.voters={voters}",
+                f"metrics.listener={self.metrics_address(node)}",
+                "mirror.state.topic.num.partitions=3",
+                "mirror.state.topic.replication.factor=1",
+                "mirror.state.topic.min.isr=1",
+                "offsets.topic.num.partitions=3",
+                "offsets.topic.replication.factor=1",
+            ]
+            if node == 1:
+                lines.append(f"listeners=PLAINTEXT://{self.bootstrap}")
+            else:
+                lines += [f"listeners=CONTROLLER://{host}:{9089 + node}", f"quorum.listener={host}:{9189 + node}"]
+            config = folder / f"{node}.properties"
+            config.write_text("\n".join(lines) + "\n")
+            run(programs / "kagami", "storage", "format", "--config", config, "--cluster-id", cluster_id)
+
+    def metrics_address(self, node: int) -> str:
+        return f"{self.host}:{9391 if node == 1 else 9339 + node}"
+
+    def page(self, node: int, path: str) -> str:
+        """Waits until the node answers without an error."""
+        deadline = time.monotonic() + 60
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        while True:
+            try:
+                with direct.open(f"http://{self.metrics_address(node)}{path}", timeout=10) as answer:
+                    return str(answer.read().decode())
+            except OSError:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.1)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        processes = []
+        try:
+            for node in self.nodes:
+                program = self.programs / ("kagami-broker" if node == 1 else "kagami-controller")
+                command = [str(program), "--config", str(self.folder / f"{node}.properties")]
+                processes.append(subprocess.Popen(command, env={"RUST_LOG": "error"}))
+            for node in self.nodes:
+                self.page(node, "/readyz")
+            yield
+        finally:
+            for process in reversed(processes):
+                process.terminate()
+                process.wait()
+
+    def kagami(self, line: str) -> str:
+        return run(self.programs / "kagami", *line.split(), "--bootstrap-server", self.bootstrap)
+
+    def create(self, topic: str, flags: str = "") -> None:
+        # The records must outlive any retention.
+        self.kagami(f"topic create --topic {topic} --config retention.ms=-1 {flags}")
+
+    def produce(self, topic: str, *values: str) -> None:
+        command = f"kcat -P -b {self.bootstrap} -t {topic} -p 0 -K : -X enable.idempotence=true"
+        run(*command.split(), stdin="".join(f"{value}:{value}\n" for value in values))
+
+    def await_records(self, topic: str, count: int) -> None:
+        run(*f"kcat -C -q -b {self.bootstrap} -t {topic} -p 0 -o beginning -c {count}".split())
+
+    def set_config(self, resource: int, name: str, key: str, values: list[str]) -> None:
+        """One IncrementalAlterConfigs for each value."""
+        with socket.create_connection((self.host, 9092), timeout=60) as line, line.makefile("rb") as answers:
+            for value in values:
+                request = struct.pack(">hhihib", 44, 0, 0, -1, 1, resource) + kafka_string(name)
+                request += struct.pack(">i", 1) + kafka_string(key) + b"\0" + kafka_string(value) + b"\0"
+                line.sendall(struct.pack(">i", len(request)) + request)
+                answer = answers.read(int.from_bytes(answers.read(4), "big"))
+                if answer[12:14] != b"\0\0":
+                    raise RuntimeError(f"{key}={value} was refused: {answer!r}")
+
+
+def fill(paris: Cluster, berlin: Cluster) -> None:
+    def fail_over(topic: str) -> None:
+        berlin.kagami(f"mirror add --mirror dr --topic {topic} --wait")
+        berlin.await_records(topic, 2)
+        berlin.kagami(f"mirror remove --mirror dr --topic {topic} --wait")
+        berlin.produce(topic, "after")
+
+    for topic in ["orders", "payments", "refunds", "spare"]:
+        paris.create(topic, "--partitions 2")
+        paris.produce(topic, "a", "b")
+    berlin.create("local", "--config cleanup.policy=compact")
+    berlin.produce("local", "a", "b")
+    for cluster in [paris, berlin]:
+        cluster.set_config(BROKER_RESOURCE, "", "message.max.bytes", ["2000000"])
+        for topic in ["deleted-1", "deleted-2"]:
+            cluster.create(topic)
+            cluster.kagami(f"topic delete --topic {topic}")
+    berlin.kagami(f"mirror create --mirror dr --source {paris.bootstrap}")
+    berlin.kagami("mirror add --mirror dr --topic orders --wait")
+    berlin.await_records("orders", 2)
+    # One failover is in the snapshot of berlin's controller, and the other is only in its log.
+    fail_over("payments")
+    berlin.set_config(TOPIC_RESOURCE, "local", "flush.ms", ["8000", "9000"] * (SNAPSHOT_ENTRIES // 2))
+    fail_over("refunds")
+
+
+def flags(programs: Path, words: list[str]) -> Iterator[tuple[str, str]]:
+    text = run(programs / words[0], *words[1:], "--help")
+    found = re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE)
+    yield " ".join(words), " ".join(sorted({flag for pair in found for flag in pair if flag}))
+    verbs = text.partition("Commands:\n")[2].partition("\n\n")[0]
+    for verb in re.findall(r"^  ([a-z][\w-]*)", verbs, re.MULTILINE):
+        if verb != "help":
+            yield from flags(programs, [*words, verb])
+
+
+def fields(value: object, path: str) -> Iterator[str]:
+    """Each path, with the type of its value. A null has any type."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from fields(inner, f"{path}.{key}")
+    elif isinstance(value, list) and value:
+        for inner in value:
+            yield from fields(inner, f"{path}[]")
+    else:
+        yield path + {bool: ":bool", str: ":text", int: ":number", float: ":number"}.get(type(value), "")
+
+
+def interface(programs: Path, paris: Cluster, berlin: Cluster) -> dict[str, object]:
+    known = {verb: names for line in PROGRAMS + HIDDEN_VERBS for verb, names in flags(programs, line.split())}
+    commands = []
+    for line in COMMANDS:
+        verb = line.partition(" --")[0]
+        if f"kagami {verb}" in known:
+            full = line.format(paris=paris.bootstrap) + " --json"
+            commands.append({"line": full, "fields": sorted(set(fields(json.loads(berlin.kagami(full)), "")))})
+    pages = {node: berlin.page(node, "/metrics") for node in berlin.nodes}
+    metrics = {node: sorted(re.findall(r"# TYPE (.*)", page)) for node, page in pages.items()}
+    return {"paris": paris.host, "berlin": berlin.host, "flags": known, "commands": commands, "metrics": metrics}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("commit", help="a line of tests/releases/commits")
+    parser.add_argument("programs", type=Path, help="the folder with the three programs of that commit; a debug build is slow")
+    arguments = parser.parse_args()
+    commits = (RELEASES / "commits").read_text().split()
+    if arguments.commit not in commits:
+        parser.error(f"append {arguments.commit} to {RELEASES / 'commits'} first")
+    # The directories name these addresses. No other test uses them.
+    network = f"127.61.{commits.index(arguments.commit) + 1}"
+    target, programs = RELEASES / arguments.commit, arguments.programs.resolve()
+    target.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory() as scratch:
+        paris = Cluster(programs, Path(scratch, "paris"), f"{network}.1", controllers=3)
+        berlin = Cluster(programs, Path(scratch, "berlin"), f"{network}.2", controllers=1)
+        with paris.running(), berlin.running():
+            fill(paris, berlin)
+        if not any((berlin.folder / "101").rglob("*.snapshot")):
+            raise RuntimeError("the controller of berlin has made no snapshot")
+        for cluster in [paris, berlin]:
+            with tarfile.open(target / f"{cluster.folder.name}.tar.gz", "w:gz") as archive:
+                for node in cluster.nodes:
+                    archive.add(cluster.folder / str(node), str(node))
+        # A seed for the fuzzer.
+        shutil.copy(berlin.folder / "1" / "metadata.snapshot", target)
+        with paris.running(), berlin.running():
+            (target / "interface.json").write_text(json.dumps(interface(programs, paris, berlin), indent=1) + "\n")
+
+
+if __name__ == "__main__":
+    main()

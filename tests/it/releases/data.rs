@@ -1,0 +1,76 @@
+//! Today's programs open the directories of each release.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use common::metadata::features::METADATA_LEVEL;
+use common::metadata::snapshot;
+use kagami_tests::eventually::eventually;
+use kagami_tests::http::get;
+
+use super::fixture::{Fixture, commits, kagami, nodes, start, values};
+use crate::support::{LIMIT, Side, TOPIC_RESOURCE, batch};
+
+#[tokio::test]
+async fn the_directories_of_each_release_open_whole_and_can_be_upgraded() -> Result<()> {
+    for commit in commits() {
+        Box::pin(open_and_upgrade(commit)).await.context(commit)?;
+    }
+    Ok(())
+}
+
+async fn open_and_upgrade(commit: &str) -> Result<()> {
+    let mut fixture = Fixture::start(commit).await?;
+    let Fixture { paris, berlin, .. } = &mut fixture;
+    let topics = kagami(berlin, "topic list").await?;
+    ensure!(topics.contains("local") && !topics.contains("deleted"), "{topics}");
+    assert_eq!(values(berlin, "local").await?, ["a", "b"]);
+    let configs = berlin.configs(TOPIC_RESOURCE, "local", None).await?;
+    for (key, value) in
+        [("cleanup.policy", "compact"), ("flush.ms", "9000"), ("max.message.bytes", "2000000")]
+    {
+        assert_eq!(configs[key].as_deref(), Some(value), "{key}");
+    }
+    write_to_both(paris, berlin, &["old level"]).await?;
+    for side in [&*berlin, &*paris] {
+        await_equal_metadata(side).await?;
+        kagami(side, "status --wait").await?;
+        kagami(side, "quorum upgrade").await?;
+    }
+
+    nodes(berlin).into_iter().rev().try_for_each(|node| berlin.stop(node))?;
+    let stored = std::fs::read(berlin.cluster.data_directory(1).join("metadata.snapshot"))?;
+    assert_eq!(snapshot::read(&stored)?.metadata_level(), METADATA_LEVEL);
+    start(berlin).await?;
+    write_to_both(paris, berlin, &["old level", "new level"]).await
+}
+
+/// Writes the last value. The mirror copies on, and the topics that were failed over keep and take their own records.
+async fn write_to_both(paris: &mut Side, berlin: &mut Side, written: &[&str]) -> Result<()> {
+    let record = batch(&written[written.len() - 1..]);
+    for topic in ["payments", "refunds"] {
+        berlin.write(topic, 0, record.clone()).await?;
+        assert_eq!(values(berlin, topic).await?, [&["a", "b", "after"], written].concat(), "{topic}");
+    }
+    let offset = paris.write("orders", 0, record.clone()).await?;
+    eventually("the copy of the record", LIMIT, || async {
+        Ok((berlin.client.another().end_offset("orders", 0, true).await? > offset).then_some(()))
+    })
+    .await?;
+    assert_eq!(values(berlin, "orders").await?, [&["a", "b"], written].concat());
+    berlin.refusal("orders", 0, record).await.map(drop)
+}
+
+/// The broker goes on from its stored image, and the controllers replay their logs. So two readers must agree.
+async fn await_equal_metadata(side: &Side) -> Result<()> {
+    ensure!(side.cluster.log(1).contains("metadata of the last run loaded"), "the broker dropped its image");
+    eventually("equal metadata", LIMIT, || async {
+        let mut digests = BTreeSet::new();
+        for node in nodes(side) {
+            digests.insert(get(&side.cluster.metrics_address(node), "/metadata").await?.body);
+        }
+        ensure!(digests.len() == 1, "{digests:?}");
+        Ok(Some(()))
+    })
+    .await
+}

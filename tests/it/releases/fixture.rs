@@ -1,0 +1,113 @@
+//! The clusters that `scripts/release-fixture.py` has stored in `tests/releases`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::{Cluster, ClusterSpec};
+use serde::Deserialize;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::structure::root;
+use crate::support::{Side, slots, values_of};
+
+pub const FIRST_RELEASE: &str = "6d36317";
+
+pub fn commits() -> impl Iterator<Item = &'static str> {
+    include_str!("../../releases/commits").lines()
+}
+
+fn file(commit: &str, name: &str) -> PathBuf {
+    root().join("tests/releases").join(commit).join(name)
+}
+
+#[derive(Deserialize)]
+pub struct Interface {
+    paris: String,
+    berlin: String,
+    /// By program and verb.
+    pub flags: BTreeMap<String, String>,
+    pub commands: Vec<Recorded>,
+    /// Name and type, by node.
+    pub metrics: BTreeMap<i32, Vec<String>>,
+}
+
+#[derive(Deserialize)]
+pub struct Recorded {
+    pub line: String,
+    pub fields: Vec<String>,
+}
+
+impl Interface {
+    pub fn of(commit: &str) -> Result<Interface> {
+        Ok(serde_json::from_slice(&fs::read(file(commit, "interface.json"))?)?)
+    }
+}
+
+pub struct Fixture {
+    pub paris: Side,
+    pub berlin: Side,
+    _room: OwnedSemaphorePermit,
+    /// The directories name their addresses, so only one test on this machine can run them at a time.
+    _addresses: File,
+}
+
+impl Fixture {
+    /// No node runs.
+    pub async fn unpack(commit: &str) -> Result<Fixture> {
+        let lock = File::create(std::env::temp_dir().join(format!("kagami-release-{commit}.lock")))?;
+        let _addresses = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await??;
+        let hosts = Interface::of(commit)?;
+        let (paris, berlin) =
+            (ClusterSpec::new(3, 1).at(&hosts.paris), ClusterSpec::new(1, 1).at(&hosts.berlin));
+        let _room = slots::take(&[&paris, &berlin]).await?;
+        Ok(Fixture {
+            paris: unpack(commit, "paris", paris)?,
+            berlin: unpack(commit, "berlin", berlin)?,
+            _room,
+            _addresses,
+        })
+    }
+
+    pub async fn start(commit: &str) -> Result<Fixture> {
+        let mut fixture = Fixture::unpack(commit).await?;
+        start(&mut fixture.paris).await?;
+        start(&mut fixture.berlin).await?;
+        Ok(fixture)
+    }
+}
+
+fn unpack(commit: &str, name: &str, spec: ClusterSpec) -> Result<Side> {
+    let side = Side::of(Cluster::format(spec.with("broker.session.timeout.ms", "9000"))?);
+    for node in nodes(&side) {
+        let data = side.cluster.data_directory(node);
+        fs::remove_dir_all(&data)?;
+        fs::create_dir(&data)?;
+        let mut tar = Command::new("tar");
+        tar.arg("-xzmf").arg(file(commit, &format!("{name}.tar.gz"))).arg("-C").arg(data);
+        ensure!(tar.args(["--strip-components=1", &node.to_string()]).status()?.success(), "{tar:?}");
+    }
+    Ok(side)
+}
+
+pub fn nodes(side: &Side) -> Vec<i32> {
+    [side.cluster.controllers(), side.cluster.brokers()].concat()
+}
+
+pub async fn start(side: &mut Side) -> Result<()> {
+    nodes(side).into_iter().try_for_each(|node| side.restart(node))?;
+    side.await_start().await
+}
+
+pub async fn kagami(side: &Side, line: &str) -> Result<String> {
+    let line = format!("{line} --bootstrap-server {}", side.bootstrap());
+    side.kagami(&line.split(' ').collect::<Vec<_>>()).await
+}
+
+/// Of partition 0.
+pub async fn values(side: &mut Side, topic: &str) -> Result<Vec<String>> {
+    side.end(topic, 0).await?;
+    values_of(&side.consume(topic, 0).await?)
+}

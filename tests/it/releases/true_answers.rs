@@ -1,0 +1,95 @@
+//! A node answers only when its answer is true.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use kagami_tests::cluster::ClusterSpec;
+
+use super::fixture::{nodes, start};
+use crate::structure::root;
+use crate::support::Side;
+
+/// Takes away the names and the ends of files that no sync has covered.
+fn cut_power(folder: &Path, syncs: &str) -> Result<()> {
+    let noted = |path: &Path| -> Result<Vec<&str>> {
+        let inode = format!("{} ", fs::metadata(path)?.ino());
+        Ok(syncs.lines().filter_map(|line| line.strip_prefix(inode.as_str())).collect())
+    };
+    let names = noted(folder)?;
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        match (names.iter().any(|name| path.ends_with(name)), path.is_dir()) {
+            (false, true) => fs::remove_dir_all(path)?,
+            (false, false) => fs::remove_file(path)?,
+            (true, true) => cut_power(&path, syncs)?,
+            (true, false) => {
+                let synced: u64 = noted(&path)?.last().map_or(Ok(0), |bytes| bytes.parse())?;
+                File::options().write(true).open(&path)?.set_len(synced.min(fs::metadata(&path)?.len()))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_quorum_survives_a_power_cut_of_all_nodes_after_large_changes() -> Result<()> {
+    const TOPICS: usize = 24;
+    let scratch = tempfile::tempdir()?;
+    let (library, syncs) = (scratch.path().join("note_syncs.so"), scratch.path().join("syncs"));
+    let mut compile = Command::new("cc");
+    compile.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(root().join("tests/it/releases/note_syncs.c"));
+    ensure!(compile.status()?.success(), "{compile:?}");
+    let spec = ClusterSpec::new(3, 1)
+        .with_environment("LD_PRELOAD", &library.to_string_lossy())
+        .with_environment("KAGAMI_SYNCS", &syncs.to_string_lossy());
+    let mut side = Side::start(spec).await?;
+    // Each entry is small, but a page of such entries is above 128 KiB.
+    let large = (0..4_000).map(|partition| format!("{partition}:1")).collect::<Vec<_>>().join(",");
+    for number in 0..TOPICS {
+        let configs = [("leader.replication.throttled.replicas", large.as_str())];
+        side.client.create_topic(&format!("t{number}"), 1, 1, &configs).await?;
+    }
+    nodes(&side).into_iter().try_for_each(|node| side.kill(node))?;
+    let mut blobs = 0;
+    for node in side.cluster.controllers() {
+        let quorum = side.cluster.data_directory(node).join("quorum");
+        blobs += fs::read_dir(quorum.join("store/blobs"))?.count();
+        cut_power(&quorum, &fs::read_to_string(&syncs)?)?;
+    }
+    ensure!(blobs > 0, "no page was large enough for a blob");
+    start(&mut side).await?;
+    assert_eq!(side.client.metadata(None).await?.topics.len(), TOPICS);
+    Ok(())
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn a_broker_that_starts_before_its_controller_names_itself_in_its_first_answer() -> Result<()> {
+    use std::time::Duration;
+
+    use kagami_tests::client::Client;
+    use kagami_tests::cluster::Cluster;
+    use kagami_tests::eventually::eventually;
+    use kagami_tests::http::get;
+
+    use crate::support::LIMIT;
+
+    let mut cluster = Cluster::format(ClusterSpec::new(1, 1))?;
+    cluster.faults(1).hold("broker.heartbeat")?;
+    cluster.start_node(1)?;
+    cluster.start_node(101)?;
+    eventually("a broker that has caught up", LIMIT, || async {
+        Ok(get(&cluster.metrics_address(1), "/readyz").await?.body.contains("fenced").then_some(()))
+    })
+    .await?;
+    let mut client = Client::new(&cluster.bootstrap());
+    let mut asking = Box::pin(client.metadata(None));
+    let early = tokio::time::timeout(Duration::from_millis(500), &mut asking).await;
+    ensure!(early.is_err(), "the fenced broker answered: {early:?}");
+    cluster.faults(1).release("broker.heartbeat")?;
+    assert_eq!(asking.await?.brokers.len(), 1);
+    Ok(())
+}
