@@ -1,5 +1,6 @@
 //! The configuration of a topic.
 
+pub mod copying;
 pub mod deleting;
 
 use std::collections::BTreeMap;
