@@ -15,6 +15,7 @@ use protocol::{Request, Response};
 use tracing::{debug, info, warn};
 
 use super::FORWARD_TIMEOUT;
+use super::reserved_names::ReservedNames;
 use crate::api::{BrokerContext, topic_names};
 
 const VERSION: i16 = 7;
@@ -27,6 +28,7 @@ pub struct InFlight {
     names: Mutex<HashSet<Arc<str>>>,
     /// Internal topics whose refusal is in the log. Clients ask again and again, and one warning is enough.
     warned: Mutex<HashSet<String>>,
+    reserved: ReservedNames,
 }
 
 impl InFlight {
@@ -60,6 +62,7 @@ pub async fn create_topics(call: &Call, broker: &BrokerContext, wanted: Vec<Arc<
         replication_factor: -1,
         ..CreatableTopic::default()
     };
+    let wanted = broker.auto_creation.reserved.free(&broker.mirroring, &call.image, wanted).await;
     create(call, broker, wanted, default).await;
 }
 

@@ -3,6 +3,7 @@
 
 pub mod auto_create;
 pub mod coordinator_topics;
+mod reserved_names;
 mod stores;
 
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The standing patterns of a mirror: which new topics of the source are copied without a command (ADR 38).
 
 use super::Patterns;
+use crate::config::Properties;
 use crate::config::definition::{ConfigDef, ValueType, split_list};
 use crate::ids::TopicId;
 use crate::metadata::MetadataImage;
@@ -44,6 +45,13 @@ pub fn stopped_patterns<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'
     Some(value(image, mirror, INCLUDE)).filter(|value| is_stopped && expressions(value).next().is_some())
 }
 
+/// The replicas of a new copy: as at the source, as far as there are brokers. `None`: the node's file decides.
+pub fn replication_factor(image: &MetadataImage, file: &Properties, at_source: usize) -> Option<i16> {
+    let brokers = image.brokers.values().filter(|broker| broker.is_active()).count();
+    let replicas = i16::try_from(at_source.min(brokers).max(1)).ok();
+    replicas.filter(|_| file.get("default.replication.factor").is_none())
+}
+
 #[derive(Clone, Debug)]
 pub struct StandingPatterns {
     include: Patterns,
@@ -53,16 +61,35 @@ pub struct StandingPatterns {
 impl StandingPatterns {
     /// `None`: the mirror adds no topic by itself now.
     pub fn in_force(image: &MetadataImage, mirror: &str) -> Option<StandingPatterns> {
-        if !has_active_patterns(image, mirror) || image.is_paused(mirror) {
-            return None;
-        }
-        let parse = |key| Patterns::parse(key, value(image, mirror, key)).ok();
-        Some(StandingPatterns { include: parse(INCLUDE)?, exclude: parse(EXCLUDE)? })
+        if image.is_paused(mirror) { None } else { StandingPatterns::active(image, mirror) }
     }
 
-    /// Names that begin with two underscores belong to the brokers of the source.
+    /// Also during a pause.
+    pub fn active(image: &MetadataImage, mirror: &str) -> Option<StandingPatterns> {
+        if !has_active_patterns(image, mirror) {
+            return None;
+        }
+        StandingPatterns::parse(value(image, mirror, INCLUDE), value(image, mirror, EXCLUDE))
+    }
+
+    pub fn parse(include: &str, exclude: &str) -> Option<StandingPatterns> {
+        let (include, exclude) =
+            (Patterns::parse(INCLUDE, include).ok()?, Patterns::parse(EXCLUDE, exclude).ok()?);
+        Some(StandingPatterns { include, exclude })
+    }
+
+    /// Names that begin with two underscores mostly belong to the brokers of the source.
     pub fn fits(&self, name: &str) -> bool {
-        !name.starts_with("__") && self.include.is_match(name) && !self.exclude.is_match(name)
+        !name.starts_with("__") && self.include.is_match(name) && !self.excludes(name)
+    }
+
+    /// Only its two underscores keep the name from fitting.
+    pub fn leaves_out(&self, name: &str) -> bool {
+        name.starts_with("__") && self.include.is_match(name) && !self.excludes(name)
+    }
+
+    pub fn excludes(&self, name: &str) -> bool {
+        self.exclude.is_match(name)
     }
 
     /// A pattern only creates a topic that this cluster has never had. So a pattern cuts nothing and takes back no
