@@ -66,7 +66,8 @@ pub(super) const DEFAULT_REPLICATION_FACTOR: ConfigDef = ConfigDef::new(
     "default.replication.factor",
     types::int_range(1, 32767),
     Some("1"),
-    "Replicas of a topic created without a count.",
+    "Replicas of a topic created without a count. If the controllers do not set this key, a mirror topic gets as \
+     many replicas as at its source.",
 );
 pub(super) const DELETE_TOPIC_ENABLE: ConfigDef =
     ConfigDef::new("delete.topic.enable", ValueType::Boolean, Some("true"), "Whether topics can be deleted.");

@@ -98,6 +98,7 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
             mirror: create.mirror,
             name: create.topic,
             partitions: create.partitions,
+            replication_factor: create.replication_factor as usize,
             configs: create.configs.into_iter().collect(),
         }));
     }

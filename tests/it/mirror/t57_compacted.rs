@@ -10,7 +10,7 @@ use protocol::record_batch::batches;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::support::{LIMIT, MIRROR, Pair, keyed, records_of};
+use crate::support::{LIMIT, MIRROR, MIRROR_RESOURCE, Pair, keyed, records_of};
 
 const TOPIC: &str = "orders";
 const CONFIGS: [(&str, &str); 4] = [
@@ -83,11 +83,13 @@ async fn logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> 
     Ok(())
 }
 
-/// Compaction by the broker's default at the source; here nothing is compacted.
+/// Compaction by the broker's default at the source; the operator excludes that key, so here nothing is compacted.
 #[tokio::test]
 async fn a_source_that_compacts_by_default() -> Result<()> {
     let source = cleans().with("log.cleanup.policy", "compact");
     let mut pair = Pair::start(source, cleans()).await?;
+    super::set(&mut pair.here, MIRROR_RESOURCE, MIRROR, "mirror.topic.properties.exclude", "cleanup.policy")
+        .await?;
     pair.source.client.create_topic(TOPIC, 1, 1, &CONFIGS[1..]).await?;
     pair.mirror(TOPIC, 1).await?;
     write_until(&mut pair, "the source is compacted", |there, here| only_in(here, there)).await?;

@@ -188,6 +188,18 @@ async fn case_59_threat_a_hostile_source_gets_no_power_over_the_cluster() -> Res
 }
 
 #[tokio::test]
+async fn a_topic_whose_only_acl_names_a_super_user_is_closed_at_the_copy_too() -> Result<()> {
+    let only = [Acl::allow("User:admin", All, ORDERS)];
+    let stage = Stage::start(small_cluster().with("allow.everyone.if.no.acl.found", "true"), &only).await?;
+    stage.mirror("admin").await?;
+    await_report(&stage.here, |told| told["round"]["skipped"] == 1).await?;
+    let told = stage.here.client(SASL, "alice")?.metadata(Some("orders")).await?;
+    assert_eq!(told.topics[0].error_code, protocol::ErrorCode::TopicAuthorizationFailed.code());
+    stage.script.play(vec![Reply::Whole(listing(&[]))]).await?;
+    await_exactly(&stage.here, &[]).await
+}
+
+#[tokio::test]
 async fn threat_the_creator_of_a_mirror_gets_no_rights_from_an_own_source() -> Result<()> {
     let all = [
         Acl::allow("User:alice", All, Resource::Mirror("*")),

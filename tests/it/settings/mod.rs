@@ -1,1 +1,4 @@
 //! A copy behaves as its source does.
+
+mod configs;
+mod first_use;

@@ -11,6 +11,7 @@ use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::mirror::reason::Reason;
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::{AclReport, GroupOffsets, SkippedTopic};
@@ -22,7 +23,10 @@ use tracing::info;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::asker::{Answer, Answers};
 use crate::mirror::source::{Asker, SourceClient, SourceIdentity, SourceSettings, Trouble};
+use crate::mirror::sync::acls::uncopied::{self, AclWatch};
 use crate::mirror::sync::acls::{self, AclSync};
+use crate::mirror::sync::defaults::BrokerDefaults;
+use crate::mirror::sync::findings::Differences;
 use crate::mirror::sync::offsets::{OffsetSync, Report};
 use crate::mirror::sync::refresh::Refresh;
 use crate::mirror::sync::runner::Runner;
@@ -53,12 +57,15 @@ struct RunningMirror {
 struct SyncHandle {
     stop: CancellationToken,
     waiting: Arc<WaitingTopics>,
+    differences: Arc<Mutex<Differences>>,
     wake: Arc<tokio::sync::Notify>,
     /// Ends the job that copies group offsets. Other settings get a new job, and the report stays.
     offsets_job: Option<DropGuard>,
     offsets_report: Arc<Mutex<Report>>,
     offsets_wake: Arc<tokio::sync::Notify>,
     acls_job: Option<DropGuard>,
+    /// Runs in place of `acls_job` if this cluster cannot take ACLs.
+    acls_watch: Option<DropGuard>,
     acls_report: Arc<Mutex<acls::Report>>,
     acls_wake: Arc<tokio::sync::Notify>,
 }
@@ -175,6 +182,8 @@ impl Mirrors {
             {
                 sync.offsets_job = None;
                 sync.acls_job = None;
+                sync.acls_watch = None;
+                sync.differences.lock().of_groups.clear();
             }
             mirror.client.reconfigure(settings, identity);
         }
@@ -198,12 +207,17 @@ impl Mirrors {
                 sync.offsets_report.lock().obstacle = started.as_ref().err().map(|why| (*why).to_owned());
                 sync.offsets_job = started.ok();
             }
-            if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.acls_job.is_none()) {
+            if let Some(sync) =
+                mirror.sync.as_mut().filter(|sync| sync.acls_job.is_none() && sync.acls_watch.is_none())
+            {
                 // What an earlier job has announced does not hold under other settings.
                 sync.acls_report = Arc::default();
                 match acls::planner(image, &mirror.client, self.config.own_rights.as_deref()) {
                     Ok(planner) => sync.acls_job = Some(self.start_acls(name, image, planner, sync)),
-                    Err(why) => sync.acls_report.lock().obstacle = Some(why),
+                    Err(why) => {
+                        sync.acls_report.lock().obstacle = Some(why);
+                        sync.acls_watch = self.start_acl_watch(name, image, sync);
+                    }
                 }
             }
         }
@@ -214,16 +228,22 @@ impl Mirrors {
         let stop = mirror.stop.child_token();
         let wake = Arc::new(tokio::sync::Notify::new());
         let waiting = Arc::<WaitingTopics>::default();
+        let differences = Arc::<Mutex<Differences>>::default();
+        let may_ask_peers = self.config.own_rights.as_ref().is_none_or(|own| own.is_super_user());
         let refresh = Refresh {
             mirror: name.clone(),
-            broker: self.config.broker,
-            file: self.config.file.clone(),
+            defaults: BrokerDefaults {
+                broker: self.config.broker,
+                file: self.config.file.clone(),
+                peers: may_ask_peers.then(|| self.deps.peers.clone()),
+            },
             client: mirror.client.clone(),
             metadata: self.deps.metadata.clone(),
             controller: self.deps.controller.clone(),
             states: self.deps.states.clone(),
             metrics: self.metrics.clone(),
             waiting: waiting.clone(),
+            differences: differences.clone(),
         };
         let runner = Runner {
             mirror: name.clone(),
@@ -236,11 +256,13 @@ impl Mirrors {
         SyncHandle {
             stop,
             waiting,
+            differences,
             wake,
             offsets_job: None,
             offsets_report: Arc::default(),
             offsets_wake: Arc::default(),
             acls_job: None,
+            acls_watch: None,
             acls_report: Arc::default(),
             acls_wake: Arc::default(),
         }
@@ -272,6 +294,7 @@ impl Mirrors {
             peers: self.deps.peers.clone(),
             clock: self.deps.clock.clone(),
             report: sync.offsets_report.clone(),
+            differences: sync.differences.clone(),
         };
         spawn_on(&self.runtime, "mirror-group-offsets", runner.run(job));
         Ok(stop.drop_guard())
@@ -300,6 +323,7 @@ impl Mirrors {
         let (stop, interval) = (sync.stop.child_token(), self.config.refresh_interval);
         let runner =
             Runner { mirror: name.clone(), interval, wake: sync.acls_wake.clone(), stop: stop.clone() };
+        sync.acls_report.lock().failure = Some(uncopied::not_checked());
         let job = AclSync {
             client: self.new_client(name, image),
             planner: Arc::new(planner),
@@ -309,6 +333,39 @@ impl Mirrors {
         };
         spawn_on(&self.runtime, "mirror-acls", runner.run(job));
         stop.drop_guard()
+    }
+
+    /// What holds for a mirror with these configs if its source has ACLs.
+    pub fn acl_obstacle(&self, configs: &ConfigMap) -> Option<Reason> {
+        uncopied::obstacle(configs, self.config.own_rights.as_deref())
+    }
+
+    fn start_acl_watch(
+        &self,
+        name: &Arc<str>,
+        image: &MetadataImage,
+        sync: &SyncHandle,
+    ) -> Option<DropGuard> {
+        image.mirrors.get(name)?.source_cluster_id.as_ref()?;
+        let obstacle = self.acl_obstacle(image.config(ConfigResourceType::Mirror, name)?)?;
+        let (stop, interval) = (sync.stop.child_token(), self.config.refresh_interval);
+        let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
+        sync.acls_report.lock().failure = Some(uncopied::not_checked());
+        let job =
+            AclWatch { client: self.new_client(name, image), obstacle, report: sync.acls_report.clone() };
+        spawn_on(&self.runtime, "mirror-acls", runner.run(job));
+        Some(stop.drop_guard())
+    }
+
+    /// `None`: as for `group_offsets`, or the mirror is paused.
+    pub fn differences(&self, mirror: &str) -> Option<Differences> {
+        let running = self.running.lock();
+        let sync = running.get(mirror)?.sync.as_ref()?;
+        let mut differences = sync.differences.lock().clone();
+        let acls = sync.acls_report.lock();
+        differences.reasons.extend(acls.failure.clone());
+        differences.of_acls.clone_from(&acls.differences);
+        Some(differences)
     }
 
     /// `None`: as for `group_offsets`.

@@ -38,6 +38,7 @@ pub struct SourcePartition {
     pub leader: Option<i32>,
     /// `None`: not told (Metadata below 7).
     pub epoch: Option<LeaderEpoch>,
+    pub replicas: usize,
     pub error: Option<ErrorCode>,
 }
 
@@ -93,7 +94,10 @@ pub fn parse(response: &MetadataResponse, version: i16) -> Result<SourceMetadata
                 (version >= 7 && partition.leader_epoch >= 0).then_some(LeaderEpoch(partition.leader_epoch));
             let leader = (partition.leader_id.0 >= 0).then_some(partition.leader_id.0);
             let error = error(partition.error_code);
-            (partition.partition_index, SourcePartition { leader, epoch, error })
+            (
+                partition.partition_index,
+                SourcePartition { leader, epoch, replicas: partition.replica_nodes.len(), error },
+            )
         });
         let id = (version >= 10 && !topic.topic_id.is_nil()).then_some(TopicId(topic.topic_id));
         let parsed = SourceTopic {
@@ -164,6 +168,11 @@ pub fn by_leader<T>(questions: impl IntoIterator<Item = (SourceLeader, T)>) -> B
 }
 
 impl SourceTopic {
+    /// The lowest count, because a partition has more replicas during a reassignment.
+    pub fn replication_factor(&self) -> usize {
+        self.partitions.values().map(|partition| partition.replicas).min().unwrap_or(0)
+    }
+
     /// S5 of the fault list: an id that changes is another topic, never merged. Without ids (before
     /// Kafka 2.8) the name has to do.
     pub fn check_id(&self, expected: TopicId) -> Result<(), SourceFailure> {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use common::config::topic::copying::DescribedTopic;
 use common::config::topic::deleting;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
@@ -14,7 +15,7 @@ use super::configs;
 use super::topics::{self, Gone};
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceTopic, metadata};
 
-pub type Configs = HashMap<Arc<str>, BTreeMap<String, String>>;
+pub type Configs = HashMap<Arc<str>, DescribedTopic>;
 
 /// Keeps the topics that are gone for all brokers. The next cycle asks for the other topics again.
 pub async fn gone(client: &SourceClient, image: &MetadataImage, mut gone: Vec<Gone>) -> Vec<Gone> {
@@ -61,7 +62,7 @@ enum OnError {
 
 /// The new topics that have to wait. They have no records to lose, so they do not wait for brokers that are silent.
 pub async fn disputed_creations(client: &SourceClient, found: &Configs) -> Vec<Arc<str>> {
-    let topics = found.iter().filter(|(_, set)| deleting::keys().any(|key| set.contains_key(key)));
+    let topics = found.iter().filter(|(_, told)| deleting::keys().any(|key| told.own.contains_key(key)));
     let names: Vec<Arc<str>> = topics.map(|(name, _)| name.clone()).collect();
     disputed(client, &names, found, OnError::Agree).await.unwrap_or_default()
 }
@@ -107,7 +108,7 @@ async fn disputed(
         let is_excluded = |key: &str| settings.excludes(key);
         found
             .get(*name)
-            .is_some_and(|wanted| of_topic.any(|result| differs(wanted, result, on_error, is_excluded)))
+            .is_some_and(|wanted| of_topic.any(|result| differs(&wanted.own, result, on_error, is_excluded)))
     };
     Some(names.iter().filter(is_disputed).cloned().collect())
 }
@@ -121,8 +122,8 @@ fn differs(
     if configs::refusal(told).is_some() {
         return on_error == OnError::Dispute;
     }
-    let theirs = configs::wanted(told, is_excluded);
-    deleting::keys().any(|key| theirs.get(key) != wanted.get(key))
+    let theirs = DescribedTopic::of(told).own;
+    deleting::keys().any(|key| !is_excluded(key) && theirs.get(key) != wanted.get(key))
 }
 
 #[cfg(test)]
@@ -200,7 +201,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_takes_no_deleting_config_of_a_topic_that_is_gone_or_made_anew() {
-        let found = Configs::from([(Arc::from(TOPIC), BTreeMap::new())]);
+        let found = Configs::from([(Arc::from(TOPIC), DescribedTopic::default())]);
         for (error, next_id, waits) in [
             (ErrorCode::None, topic_id(), false),
             (ErrorCode::UnknownTopicOrPartition, topic_id(), true),

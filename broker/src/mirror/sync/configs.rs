@@ -1,21 +1,18 @@
-//! PURE: topic configs of the source against ours, key by key.
+//! PURE: the question for the configs of the source's topics, and what the operator is told of the answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use common::config::topic::deleting;
-use common::config::{TopicConfig, TopicConfigSources};
-use common::metadata::image::ConfigMap;
+use common::config::topic::copying::{ConfigPlan, DescribedTopic, LocalTopic, Obstacle, is_record_key};
+use common::config::topic::validate_topic_config;
+use common::mirror::reason::{BOOTSTRAP, Reason, ReasonCode};
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::{ErrorCode, StrBytes};
 
+use super::findings::{printable, shell_word};
+
 const TOPIC: i8 = 2;
-/// Set on the topic itself, not inherited.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
-/// What a source may make us store of one topic; the controller validates each value besides.
-const MOST_KEYS: usize = 1_000;
-const LONGEST_VALUE: usize = 64 * 1024;
 
 pub fn request(topics: &[std::sync::Arc<str>]) -> DescribeConfigsRequest {
     let mut request = DescribeConfigsRequest::default();
@@ -40,77 +37,71 @@ pub fn refusal(result: &DescribeConfigsResult) -> Option<String> {
     (code != 0).then(name)
 }
 
-/// What is set on the source's topic and copied.
-pub fn wanted(
-    result: &DescribeConfigsResult,
-    is_excluded: impl Fn(&str) -> bool,
-) -> BTreeMap<String, String> {
-    result
-        .configs
-        .iter()
-        .filter(|entry| entry.config_source == DYNAMIC_TOPIC_CONFIG && !entry.is_sensitive)
-        .filter_map(|entry| Some((entry.name.to_string(), entry.value.as_ref()?.to_string())))
-        .filter(|(key, value)| !is_excluded(key) && value.len() <= LONGEST_VALUE && key.len() <= 249)
-        .take(MOST_KEYS)
-        .collect()
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConfigChange {
-    pub set: BTreeMap<String, String>,
-    pub unset: Vec<String>,
-}
-
-/// What makes ours equal to the source's; `None` if it is.
-pub fn difference(
-    wanted: &BTreeMap<String, String>,
-    current: Option<&ConfigMap>,
-    is_excluded: impl Fn(&str) -> bool,
-) -> Option<ConfigChange> {
-    let value_here = |key: &String| current.and_then(|current| current.get(key));
-    let set: BTreeMap<String, String> = wanted
-        .iter()
-        .filter(|(key, value)| value_here(key) != Some(value))
-        .map(|(key, value)| (key.clone(), value.clone()))
-        .collect();
-    let unset: Vec<String> = current
-        .into_iter()
-        .flat_map(|current| current.keys())
-        .filter(|key| !is_excluded(key) && !wanted.contains_key(*key))
-        .cloned()
-        .collect();
-    (!set.is_empty() || !unset.is_empty()).then_some(ConfigChange { set, unset })
-}
-
-impl ConfigChange {
-    /// The keys that would delete more records after this change, with the old and the new value.
-    pub fn stricter(&self, here: TopicConfigSources<'_>) -> Vec<(&'static str, String, String)> {
-        let mut copied = here.topic.cloned().unwrap_or_default();
-        copied.retain(|key, _| !self.unset.contains(key));
-        copied.extend(self.set.clone());
-        let new = TopicConfig::resolve(&TopicConfigSources { topic: Some(&copied), ..here });
-        deleting::stricter(&TopicConfig::resolve(&here), &new)
+/// The differences that stay after the plan: one reason for all keys with the same cause.
+pub fn reasons(topic: &str, source: &DescribedTopic, here: LocalTopic<'_>, plan: &ConfigPlan) -> Vec<Reason> {
+    if plan.differing.is_empty() {
+        return Vec::new();
     }
-
-    /// For a topic in which some leader has not made its PREPARING cut. With the source's retention or compaction, that
-    /// leader would give records up before it has saved them. A limit that keeps more passes, because the other
-    /// partitions may be copying already. `None`: nothing else changes.
-    pub fn without_retention(mut self, current: Option<&ConfigMap>) -> Option<ConfigChange> {
-        let may_change = |key: &str| deleting::keys().all(|deleting| deleting != key);
-        let keeps_more = |key: &str, value: &str| {
-            let old = current.and_then(|configs| configs.get(key)?.parse::<i64>().ok());
-            value.parse::<i64>().is_ok_and(|new| new < 0 || old.is_some_and(|old| (0..=new).contains(&old)))
-        };
-        self.set.retain(|key, value| may_change(key) || keeps_more(key, value));
-        self.unset.retain(|key| may_change(key));
-        (self != ConfigChange::default()).then_some(self)
+    let own = plan.applied_to(here.own);
+    let here = LocalTopic { own: &own, ..here };
+    let mut by_cause = BTreeMap::<_, Vec<&str>>::new();
+    for (key, obstacle) in &plan.differing {
+        by_cause.entry(cause(key, *obstacle, source)).or_default().push(key);
     }
+    let reason = |((code, why), keys): ((ReasonCode, &str), Vec<&str>)| {
+        let values = Vec::from_iter(keys.iter().map(|key| both_values(key, source, here)));
+        let reason = Reason::new(code, printable(&format!("{} ({why})", values.join(", "))));
+        Reason { command: command(topic, &keys, source), ..reason.of_topic(topic) }
+    };
+    by_cause.into_iter().map(reason).collect()
+}
+
+fn cause(key: &str, obstacle: Obstacle, source: &DescribedTopic) -> (ReasonCode, &'static str) {
+    const REFUSED: &str =
+        "this cluster refuses the value; to accept that, use mirror.topic.properties.exclude";
+    match obstacle {
+        Obstacle::Excluded => (ReasonCode::ConfigDiffers, "in mirror.topic.properties.exclude"),
+        // Kafka before 4.0 allows smaller segments than Kagami. A larger segment refuses no more batches.
+        Obstacle::Refused if is_record_key(key) && key != "segment.bytes" => {
+            (ReasonCode::ConfigNotCopied, REFUSED)
+        }
+        Obstacle::Refused => (ReasonCode::ConfigDiffers, REFUSED),
+        Obstacle::KeepsLess if source.own.contains_key(key) => {
+            (ReasonCode::ConfigDiffers, "waits for the first cut here, or until the source's brokers agree")
+        }
+        Obstacle::KeepsLess => (ReasonCode::SourceKeepsLess, "the source's value can delete records here"),
+    }
+}
+
+fn both_values(key: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> String {
+    fn shown(value: &str) -> &str {
+        if value.is_empty() { "empty" } else { value }
+    }
+    let here = Vec::from_iter(BTreeSet::from_iter(here.values(key).map(String::as_str))).join(" or ");
+    format!(
+        "{key} is {} here and {} there",
+        shown(&here),
+        shown(source.value(key).map_or("", String::as_str))
+    )
+}
+
+fn command(topic: &str, keys: &[&str], source: &DescribedTopic) -> Option<String> {
+    let pair = |key: &&str| {
+        let value = source.value(key).filter(|value| validate_topic_config(key, value).is_ok())?;
+        Some(if value.contains(',') { format!("{key}=[{value}]") } else { format!("{key}={value}") })
+    };
+    let pairs = shell_word(&keys.iter().map(pair).collect::<Option<Vec<_>>>()?.join(","))?;
+    Some(format!(
+        "kafka-configs.sh --bootstrap-server {BOOTSTRAP} --alter --topic {topic} --add-config {pairs}"
+    ))
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
     use crate::mirror::source::SourceSettings;
+    use common::config::topic::copying::MayKeepLess;
+    use common::metadata::image::ConfigMap;
     use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
     /// What a source describes: key, value, where it comes from.
@@ -148,13 +139,16 @@ pub(crate) mod tests {
             ("segment.bytes", "1073741824", 5),
             ("mirror.name", "x", 1),
         ]);
-        let wanted = wanted(&source, &excluded);
-        assert_eq!(wanted, here(&[("retention.ms", "60000")]));
-        let current =
-            here(&[("min.insync.replicas", "1"), ("cleanup.policy", "compact"), ("mirror.name", "m")]);
-        let change = difference(&wanted, Some(&current), &excluded).unwrap();
-        assert_eq!(change.set, here(&[("retention.ms", "60000")]));
-        assert_eq!(change.unset, ["cleanup.policy"]);
+        let own = here(&[("min.insync.replicas", "1"), ("segment.ms", "5"), ("mirror.name", "m")]);
+        let defaults = [here(&[("segment.bytes", "1073741824"), ("message.timestamp.type", "CreateTime")])];
+        let (source, copy) = (DescribedTopic::of(&source), LocalTopic { own: &own, defaults: &defaults });
+        let plan = copy.plan(&source, excluded, MayKeepLess::OwnValues);
+        let expected = [("min.insync.replicas", "1"), ("retention.ms", "60000"), ("mirror.name", "m")];
+        assert_eq!(plan.applied_to(&own), here(&expected));
+        let told = reasons("t", &source, copy, &plan).remove(0);
+        assert!(told.detail.contains("min.insync.replicas is 1 here and 2 there"), "{told}");
+        let mend = "--topic t --add-config message.timestamp.type=LogAppendTime,min.insync.replicas=2";
+        assert!(told.command.unwrap().ends_with(mend));
     }
 
     #[test]
@@ -166,34 +160,16 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn before_the_preparing_cut_only_the_other_keys_change() {
-        let change = |wanted| {
-            let current = here(&[("retention.bytes", "-1"), ("cleanup.policy", "compact")]);
-            let change = difference(&here(wanted), Some(&current), default_exclusion());
-            change.unwrap().without_retention(Some(&current))
-        };
-        assert_eq!(change(&[("retention.ms", "1")]), None);
-        assert_eq!(change(&[("min.compaction.lag.ms", "0"), ("delete.retention.ms", "0")]), None);
-        let other = ConfigChange { set: here(&[("segment.ms", "5")]), unset: Vec::new() };
-        assert_eq!(change(&[("retention.ms", "1"), ("segment.ms", "5")]), Some(other));
-    }
-
-    #[test]
-    fn before_the_preparing_cut_a_longer_retention_is_copied() {
-        for (old, new, passes) in
-            [("10", "20", true), ("10", "-1", true), ("10", "5", false), ("-1", "20", false)]
-        {
-            let change = ConfigChange { set: here(&[("retention.ms", new)]), unset: Vec::new() };
-            let passed = change.without_retention(Some(&here(&[("retention.ms", old)])));
-            assert_eq!(passed.is_some(), passes, "{old} to {new}");
+    fn a_refused_value_fails_only_if_it_decides_on_records() {
+        for (key, code) in [
+            ("cleanup.policy", ReasonCode::ConfigNotCopied),
+            ("segment.bytes", ReasonCode::ConfigDiffers),
+            ("only.in.kafka", ReasonCode::ConfigDiffers),
+        ] {
+            let source = DescribedTopic::of(&source(&[(key, "100", 1)]));
+            let copy = LocalTopic { own: &ConfigMap::new(), defaults: &[ConfigMap::new()] };
+            let told = reasons("t", &source, copy, &copy.plan(&source, |_| false, MayKeepLess::OwnValues));
+            assert_eq!((told[0].code, &told[0].command), (code, &None));
         }
-    }
-
-    #[test]
-    fn equal_configs_make_no_change() {
-        let excluded = default_exclusion();
-        let same = here(&[("retention.ms", "1")]);
-        assert_eq!(difference(&same, Some(&same), &excluded), None);
-        assert_eq!(difference(&ConfigMap::new(), None, &excluded), None);
     }
 }

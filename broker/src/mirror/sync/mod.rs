@@ -4,6 +4,9 @@
 pub mod acls;
 mod agreement;
 pub mod configs;
+pub mod coverage;
+pub mod defaults;
+pub mod findings;
 pub mod offsets;
 pub mod refresh;
 mod remarks;

@@ -1,21 +1,25 @@
-//! The sync job for topics, partitions and configs. What is to be done is computed in `topics` and `configs`.
+//! The sync job for topics, partitions and configs. What is to be done is computed in `topics` and `copying`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use common::config::Properties;
 use common::config::mirror::topics::has_active_patterns;
-use common::ids::{BrokerId, MetadataOffset};
+use common::config::topic::copying::{ConfigPlan, DescribedTopic, LocalTopic, MayKeepLess, is_record_key};
+use common::ids::{Association, MetadataOffset};
 use common::metadata::MetadataImage;
-use common::metadata::record::{ConfigResource, ConfigResourceType};
+use common::metadata::image::{ConfigMap, TopicImage};
+use common::metadata::record::ConfigResourceType;
+use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::SourceGone;
 use common::process::fault;
+use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use protocol::{Request, Response};
 use tracing::{info, warn};
 
-use crate::metadata::{MetadataCache, topic_config_sources};
+use crate::metadata::MetadataCache;
 use crate::mirror::coordinator::MirrorStateService;
 use crate::mirror::local::MirrorController;
 use crate::mirror::metrics::MirrorMetrics;
@@ -24,25 +28,25 @@ use crate::mirror::state::SourceFailure;
 
 use super::APPLY_TIMEOUT;
 use super::agreement::{self, Configs};
-use super::configs;
+use super::defaults::{BrokerDefaults, KnownFiles};
+use super::findings::{Differences, bounded};
 use super::remarks::Remarks;
 use super::runner::SyncJob;
 use super::topics::{self, Gone, MissingTopics, TopicPlan};
 use super::waiting::WaitingTopics;
+use super::{configs, coverage};
 
 /// Topics in one DescribeConfigs, and creations in one proposal.
 const CHUNK: usize = 100;
 /// The source tells all keys of a topic, which is dear. The topics of a large mirror take turns.
 const CHUNKS_IN_A_CYCLE: usize = 2;
 /// A new topic that fits a pattern should be copied within 5 s.
-const PAUSE_WITH_PATTERNS: Duration = Duration::from_secs(3);
+const SHORT_PAUSE: Duration = Duration::from_secs(3);
 
 /// Brings topics, partitions and configs of one mirror in line with the source.
 pub struct Refresh {
     pub mirror: Arc<str>,
-    pub broker: BrokerId,
-    /// This broker's configuration file, which has defaults for topics.
-    pub file: Arc<Properties>,
+    pub defaults: BrokerDefaults,
     pub client: Arc<SourceClient>,
     pub metadata: Arc<MetadataCache>,
     pub controller: MirrorController,
@@ -50,6 +54,7 @@ pub struct Refresh {
     pub metrics: Arc<MirrorMetrics>,
     /// Why topics are not created yet.
     pub waiting: Arc<WaitingTopics>,
+    pub differences: Arc<Mutex<Differences>>,
 }
 
 #[derive(Default)]
@@ -58,6 +63,26 @@ pub struct Memory {
     remarks: Remarks,
     /// The configs of this chunk of topics are compared next.
     next_chunk: usize,
+    files: KnownFiles,
+    compared: BTreeMap<Arc<str>, Compared>,
+}
+
+/// The newest comparison of a topic's configs.
+struct Compared {
+    /// `None`: the comparison is due again, and does not wait for its turn.
+    settled_for: Option<Association>,
+    reasons: Vec<Reason>,
+}
+
+/// The configs that the source has told, and why it has not told the others.
+#[derive(Default)]
+struct Told {
+    configs: Configs,
+    refusals: BTreeMap<Arc<str>, String>,
+}
+
+fn association(image: &MetadataImage, topic: &str) -> Option<Association> {
+    Some(image.topic(topic)?.mirror.as_ref()?.association)
 }
 
 impl SyncJob for Refresh {
@@ -71,13 +96,13 @@ impl SyncJob for Refresh {
         if !self.states.coordinates_mirror(&self.mirror) {
             return Ok(());
         }
-        let Memory { missing, remarks, next_chunk } = memory;
+        let Memory { missing, remarks, files, .. } = memory;
         let listing = self.listing(remarks).await.inspect_err(|_| {
             missing.no_listing();
             self.metrics.of(&self.mirror).topic_metadata_refresh_errors.fetch_add(1, Ordering::Relaxed);
         })?;
         let image = self.metadata.image();
-        let plan = topics::plan(&image, &self.mirror, &listing);
+        let mut plan = topics::plan(&image, &self.mirror, &listing);
         self.waiting.listed(&plan.waits);
         for complaint in &plan.complaints {
             if remarks.is_new(complaint) {
@@ -93,29 +118,35 @@ impl SyncJob for Refresh {
             let gone = agreement::gone(&self.client, &image, gone).await;
             self.report_gone(gone, remarks).await;
         }
-        let has_configs = self.create_and_grow(&plan, remarks).await;
+        let defaults = self.defaults.distinct(&image, files).await;
+        let has_configs = self.create_and_grow(&plan, &listing, &defaults, remarks).await;
         self.waiting.tried(&plan, |name| image.pending_mirror_topics.contains_key(name));
-        self.sync_configs(&plan, *next_chunk, remarks).await;
-        *next_chunk += CHUNKS_IN_A_CYCLE;
-        if *next_chunk * CHUNK >= plan.present.len() {
-            *next_chunk = 0;
-            remarks.next_cycle();
-        }
+        // The new topics belong to this round. Otherwise their differences would show only after the interval.
+        let image = self.metadata.image();
+        let created = plan.creates.iter().filter(|(_, id, _)| image.topic_by_id(*id).is_some());
+        plan.present.extend(created.map(|(name, ..)| name.clone()));
+        plan.present.sort();
+        let has_compared = self.sync_configs(&plan.present, &defaults, memory).await;
+        let of_configs = memory.compared.values().flat_map(|compared| &compared.reasons).cloned();
+        let of_topics = coverage::reasons(&image, &self.mirror, &listing, &plan);
+        self.publish(bounded(of_topics.into_iter().chain(of_configs)));
         // After a failed cycle the runner tries again soon. A new topic must not wait for the whole interval.
-        let why = || SourceFailure::CouldNotAsk("it has not told the configs of new topics".to_owned());
-        has_configs.then_some(()).ok_or_else(why)
+        let why = || SourceFailure::CouldNotAsk("the configs of some topics have not arrived".to_owned());
+        (has_configs && has_compared).then_some(()).ok_or_else(why)
     }
 
-    /// Topics that wait to be created, and patterns that were just set.
+    /// Topics that were just added, and patterns that were just set.
     fn urgent(&self) -> usize {
         let image = self.metadata.image();
         image.pending_mirror_topics.values().filter(|mirror| **mirror == self.mirror).count()
+            + topics::mirrored(&image, &self.mirror).count()
             + usize::from(has_active_patterns(&image, &self.mirror))
     }
 
-    fn longest_pause(&self, _memory: &Memory) -> Duration {
-        if has_active_patterns(&self.metadata.image(), &self.mirror) {
-            PAUSE_WITH_PATTERNS
+    fn longest_pause(&self, memory: &Memory) -> Duration {
+        let is_unsettled = memory.compared.values().any(|compared| compared.settled_for.is_none());
+        if is_unsettled || has_active_patterns(&self.metadata.image(), &self.mirror) {
+            SHORT_PAUSE
         } else {
             Duration::MAX
         }
@@ -123,6 +154,15 @@ impl SyncJob for Refresh {
 }
 
 impl Refresh {
+    fn publish(&self, reasons: Vec<Reason>) {
+        let mut differences = self.differences.lock();
+        for reason in reasons.iter().filter(|reason| !differences.reasons.contains(reason)) {
+            let topic = reason.topic.as_deref().unwrap_or_default();
+            info!(mirror = %self.mirror, topic, %reason, "the copy differs from its source");
+        }
+        (differences.is_complete, differences.reasons) = (true, reasons);
+    }
+
     /// The first contact is recorded before anything is done with what the source says.
     async fn listing(&self, remarks: &mut Remarks) -> Result<SourceMetadata, SourceFailure> {
         let found = self.client.metadata(None).await?;
@@ -133,10 +173,7 @@ impl Refresh {
             let source =
                 wire::MirrorSource { mirror: self.mirror.to_string(), source_cluster_id: cluster_id.clone() };
             let request = ProposeMirrorRequest { sources: vec![source], ..Default::default() };
-            if let Some(committed) = self.propose("first contact", &[], request, remarks).await {
-                // The controller's answer comes before its record does.
-                self.metadata.wait_for(committed, APPLY_TIMEOUT).await;
-            }
+            self.propose("first contact", &[], request, remarks).await;
             let image = self.metadata.image();
             let recorded =
                 image.mirrors.get(&self.mirror).and_then(|mirror| mirror.source_cluster_id.clone());
@@ -194,12 +231,19 @@ impl Refresh {
     }
 
     /// `false`: the source could not be asked for the configs of some new topics.
-    async fn create_and_grow(&self, plan: &TopicPlan, remarks: &mut Remarks) -> bool {
-        let mut has_configs = true;
+    async fn create_and_grow(
+        &self,
+        plan: &TopicPlan,
+        listing: &SourceMetadata,
+        defaults: &[ConfigMap],
+        remarks: &mut Remarks,
+    ) -> bool {
+        let (mut has_configs, settings) = (true, self.client.settings());
+        let new_topic = LocalTopic { own: &ConfigMap::new(), defaults };
         for chunk in plan.creates.chunks(CHUNK) {
             let names: Vec<Arc<str>> = chunk.iter().map(|(name, ..)| name.clone()).collect();
             // Created with its configs, or later: never with the wrong ones.
-            let Some(configs) = self.configs_of(&names, remarks).await else {
+            let Some(Told { configs, .. }) = self.configs_of(&names, remarks).await else {
                 has_configs = false;
                 continue;
             };
@@ -212,12 +256,15 @@ impl Refresh {
                     continue;
                 };
                 created.push(name.clone());
+                let configs = new_topic.plan(configs, |key| settings.excludes(key), MayKeepLess::AnyValue);
+                let replicas = listing.topics.get(name).map_or(0, |there| there.replication_factor());
                 creates.push(wire::Create {
                     mirror: self.mirror.to_string(),
                     topic: name.to_string(),
                     topic_id: bytes::Bytes::copy_from_slice(topic_id.0.as_bytes()),
                     partitions: *partitions,
-                    configs: configs.clone().into_iter().collect(),
+                    configs: configs.applied_to(new_topic.own).into_iter().collect(),
+                    replication_factor: u32::try_from(replicas).unwrap_or(u32::MAX),
                 });
             }
             if creates.is_empty() {
@@ -239,56 +286,109 @@ impl Refresh {
         has_configs
     }
 
-    async fn sync_configs(&self, plan: &TopicPlan, first_chunk: usize, remarks: &mut Remarks) {
-        let excluded = self.client.settings();
-        for chunk in plan.present.chunks(CHUNK).skip(first_chunk).take(CHUNKS_IN_A_CYCLE) {
-            let Some(found) = self.configs_of(chunk, remarks).await else { continue };
-            let image = self.metadata.image();
-            let (mut planned, mut deleting) = (Vec::new(), Vec::new());
-            for (name, wanted) in &found {
-                let resource =
-                    ConfigResource { resource_type: ConfigResourceType::Topic, name: name.clone() };
-                let current = image.configs.get(&resource).map(|configs| &**configs);
-                let Some(topic) = image.topic(name) else { continue };
-                let mut change = configs::difference(wanted, current, |key| excluded.excludes(key));
-                if topic.partitions.iter().any(|partition| partition.mirror.preparing_cut.is_none()) {
-                    change = change.and_then(|change| change.without_retention(current));
-                }
-                let Some(change) = change else { continue };
-                let harmless = change.clone().without_retention(current);
-                if !change.stricter(topic_config_sources(&image, self.broker, &self.file, name)).is_empty() {
-                    deleting.push((name.clone(), topic.id));
-                }
-                planned.push((name, topic, change, harmless));
+    /// Compares the topics that are new in the mirror, and those whose turn it is. `present` is sorted.
+    /// `false`: the source has not answered.
+    async fn sync_configs(&self, present: &[Arc<str>], defaults: &[ConfigMap], memory: &mut Memory) -> bool {
+        let image = self.metadata.image();
+        memory.compared.retain(|name, _| present.binary_search(name).is_ok());
+        let turn = memory.next_chunk..memory.next_chunk + CHUNKS_IN_A_CYCLE;
+        let mut due = Vec::new();
+        for (place, name) in present.iter().enumerate() {
+            let settled_for = memory.compared.get(name).and_then(|compared| compared.settled_for);
+            if turn.contains(&(place / CHUNK)) || settled_for != association(&image, name) {
+                due.push(name.clone());
             }
-            let disputed = agreement::disputed_changes(&self.client, &deleting, &found).await;
-            let (mut changes, mut changed) = (Vec::new(), Vec::new());
-            for (name, topic, change, harmless) in planned {
-                let is_agreed = !disputed.contains(name);
-                if !is_agreed && remarks.is_new(&format!("{name}: disputed")) {
-                    warn!(mirror = %self.mirror, topic = &**name,
-                        "a config that deletes more waits until two brokers of the source answer, and all agree");
-                }
-                if let Some(change) = if is_agreed { Some(change) } else { harmless } {
-                    changed.push(name.clone());
-                    changes.push(wire::Configs {
-                        mirror: self.mirror.to_string(),
-                        topic_id: bytes::Bytes::copy_from_slice(topic.id.0.as_bytes()),
-                        set: change.set.into_iter().collect(),
-                        unset: change.unset,
-                    });
-                }
+        }
+        let mut is_answered = true;
+        for chunk in due.chunks(CHUNK) {
+            // At a source that hangs, each question would wait again.
+            let told = if is_answered { self.configs_of(chunk, &mut memory.remarks).await } else { None };
+            is_answered = told.is_some();
+            let Told { configs, mut refusals } = told.unwrap_or_default();
+            for name in chunk.iter().filter(|name| !configs.contains_key(*name)) {
+                let why = refusals.remove(name).unwrap_or_else(|| "no answer".to_owned());
+                let reasons = vec![Reason::new(ReasonCode::ConfigsUnreadable, why).of_topic(name.clone())];
+                let settled_for = association(&image, name).filter(|_| is_answered);
+                memory.compared.insert(name.clone(), Compared { settled_for, reasons });
             }
-            if !changes.is_empty() {
-                let request = ProposeMirrorRequest { configs: changes, ..Default::default() };
-                self.propose("configs", &changed, request, remarks).await;
+            self.copy_configs(&configs, defaults, memory).await;
+        }
+        memory.next_chunk = turn.end;
+        if turn.end * CHUNK >= present.len() {
+            memory.next_chunk = 0;
+            memory.remarks.next_cycle();
+        }
+        is_answered
+    }
+
+    async fn copy_configs(&self, found: &Configs, defaults: &[ConfigMap], memory: &mut Memory) {
+        let (image, settings) = (self.metadata.image(), self.client.settings());
+        let is_excluded = |key: &str| settings.excludes(key);
+        let (mut planned, mut deleting) = (Vec::new(), Vec::new());
+        for (name, source) in found {
+            let (Some(topic), Some(own)) = (image.topic(name), image.config(ConfigResourceType::Topic, name))
+            else {
+                continue;
+            };
+            let here = LocalTopic { own, defaults };
+            let plan = here.plan(source, is_excluded, MayKeepLess::OwnValues);
+            let is_cut = topic.partitions.iter().all(|partition| partition.mirror.preparing_cut.is_some());
+            if is_cut && !here.stricter(&plan).is_empty() {
+                deleting.push((name.clone(), topic.id));
+            }
+            planned.push((topic, source, here, plan, is_cut));
+        }
+        let disputed = agreement::disputed_changes(&self.client, &deleting, found).await;
+        let (mut request, mut changed, mut plans) = (ProposeMirrorRequest::default(), Vec::new(), Vec::new());
+        for (topic, source, here, full_plan, is_cut) in planned {
+            let name = &topic.name;
+            let is_agreed = !disputed.contains(name);
+            if !is_agreed && memory.remarks.is_new(&format!("{name}: disputed")) {
+                warn!(mirror = %self.mirror, topic = &**name,
+                    "a config that deletes more waits until two brokers of the source answer, and all agree");
+            }
+            let cautious =
+                (!is_cut || !is_agreed).then(|| here.plan(source, is_excluded, MayKeepLess::NoValue));
+            let is_settled = cautious.as_ref().is_none_or(|plan| plan.changes == full_plan.changes);
+            let plan = cautious.unwrap_or(full_plan);
+            let compared = Compared {
+                settled_for: association(&image, name).filter(|_| is_settled),
+                reasons: configs::reasons(name, source, here, &plan),
+            };
+            memory.compared.insert(name.clone(), compared);
+            if !plan.changes.is_empty() {
+                request.configs.push(self.proposal(topic, &plan));
+                changed.push(name.clone());
+                plans.push(plan);
+            }
+        }
+        if changed.is_empty() {
+            return;
+        }
+        self.propose("configs", &changed, request, &mut memory.remarks).await;
+        let image = self.metadata.image();
+        for (name, plan) in changed.iter().zip(&plans) {
+            if let (Some(reason), Some(compared)) =
+                (not_stored(&image, name, plan), memory.compared.get_mut(name))
+            {
+                compared.reasons.push(reason);
+                compared.settled_for = None;
             }
         }
     }
 
+    fn proposal(&self, topic: &TopicImage, plan: &ConfigPlan) -> wire::Configs {
+        let unset = plan.changes.iter().filter(|(_, value)| value.is_none());
+        wire::Configs {
+            mirror: self.mirror.to_string(),
+            topic_id: bytes::Bytes::copy_from_slice(topic.id.0.as_bytes()),
+            set: plan.applied_to(&ConfigMap::new()).into_iter().collect(),
+            unset: unset.map(|(key, _)| key.clone()).collect(),
+        }
+    }
+
     /// A topic whose configs the source does not tell is left out: it is not created with the wrong ones.
-    async fn configs_of(&self, topics: &[Arc<str>], remarks: &mut Remarks) -> Option<Configs> {
-        let excluded = self.client.settings();
+    async fn configs_of(&self, topics: &[Arc<str>], remarks: &mut Remarks) -> Option<Told> {
         let not_read = |topic: &str, why: String, remarks: &mut Remarks| {
             self.metrics.of(&self.mirror).topic_config_sync_errors.fetch_add(1, Ordering::Relaxed);
             if remarks.is_new(&format!("{topic}: {why}")) {
@@ -297,17 +397,20 @@ impl Refresh {
         };
         match self.client.call(Request::DescribeConfigs(configs::request(topics))).await {
             Ok((Response::DescribeConfigs(answer), _)) => {
-                let mut found = Configs::new();
+                let mut told = Told::default();
                 for result in &answer.results {
-                    let topic: Arc<str> = Arc::from(result.resource_name.as_str());
-                    match configs::refusal(result) {
-                        Some(why) => not_read(&topic, why, remarks),
-                        None => {
-                            drop(found.insert(topic, configs::wanted(result, |key| excluded.excludes(key))))
-                        }
+                    let name = result.resource_name.as_str();
+                    let Some(topic) = topics.iter().find(|asked| ***asked == *name).cloned() else {
+                        continue;
+                    };
+                    if let Some(why) = configs::refusal(result) {
+                        not_read(&topic, why.clone(), remarks);
+                        told.refusals.insert(topic, why);
+                    } else {
+                        told.configs.insert(topic, DescribedTopic::of(result));
                     }
                 }
-                Some(found)
+                Some(told)
             }
             Ok(_) => None,
             Err(why) => {
@@ -318,14 +421,14 @@ impl Refresh {
     }
 
     /// One bad item never blocks the rest: each has a result of its own, in the order of `topics`.
-    /// Returns the offset at which the accepted items are committed.
+    /// The controller's answer comes before its records do, so this waits for them.
     async fn propose(
         &self,
         what: &str,
         topics: &[Arc<str>],
         request: ProposeMirrorRequest,
         remarks: &mut Remarks,
-    ) -> Option<MetadataOffset> {
+    ) {
         match self.controller.propose(request).await {
             Ok(answer) if answer.error_code == 0 => {
                 for (index, result) in answer.results.iter().enumerate() {
@@ -344,13 +447,20 @@ impl Refresh {
                         warn!(mirror = %self.mirror, what, topic, remark = why, "mirror change is incomplete");
                     }
                 }
-                return Some(MetadataOffset(answer.metadata_offset));
+                self.metadata.wait_for(MetadataOffset(answer.metadata_offset), APPLY_TIMEOUT).await;
             }
             Ok(answer) => {
                 warn!(mirror = %self.mirror, what, code = answer.error_code, "mirror change is refused")
             }
             Err(why) => warn!(mirror = %self.mirror, what, why, "mirror change is not committed"),
         }
-        None
     }
+}
+
+fn not_stored(image: &MetadataImage, topic: &str, plan: &ConfigPlan) -> Option<Reason> {
+    let own = image.config(ConfigResourceType::Topic, topic)?;
+    let lacking = plan.changes.iter().filter(|(key, value)| own.get(*key) != value.as_ref());
+    let (key, _) = lacking.max_by_key(|(key, _)| is_record_key(key))?;
+    let code = if is_record_key(key) { ReasonCode::ConfigNotCopied } else { ReasonCode::ConfigDiffers };
+    Some(Reason::new(code, format!("the controller has not stored {key}")).of_topic(topic))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::config::mirror::TopicPropertiesExclude;
-use common::config::topic::validate_topic_config;
+use common::config::topic::copying::{DescribedTopic, LocalTopic, MayKeepLess};
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::mirror::alter_fence::TopicStanding;
@@ -19,14 +19,10 @@ use crate::session::Session;
 use crate::terminal;
 use crate::topic::TOPIC_RESOURCE;
 
-/// The source of a config that is set on the topic itself.
-const TOPIC_CONFIG: i8 = 1;
 /// An answer has all keys of each topic.
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 /// The wait ends so long before the time limit. Otherwise a request would fail, and would not name the config.
 pub const LAST_LOOK: Duration = Duration::from_secs(1);
-
-type Configs = BTreeMap<String, String>;
 
 #[derive(Clone)]
 pub struct Comparison {
@@ -44,8 +40,8 @@ impl Comparison {
     /// Says what the copy still lacks. `None`: nothing.
     pub async fn hindrance(&mut self, pair: &mut Pair) -> Result<Option<String>, Failure> {
         let (there, here) = tokio::try_join!(
-            Box::pin(own_configs(&mut pair.source, &self.open)),
-            Box::pin(own_configs(&mut pair.copy, &self.open))
+            Box::pin(described(&mut pair.source, &self.open)),
+            Box::pin(described(&mut pair.copy, &self.open))
         )?;
         let mut first = None;
         for ((topic, there), here) in std::mem::take(&mut self.open).into_iter().zip(&there).zip(&here) {
@@ -79,21 +75,18 @@ pub async fn await_equal(pair: &mut Pair, topics: &[TopicStanding]) -> Result<()
     Ok(())
 }
 
-/// The mirror never copies an excluded key, or a value of Apache Kafka that Kagami refuses.
-fn differing_key<'a>(
-    there: &'a Configs,
-    here: &'a Configs,
+/// A key that the mirror is going to change.
+fn differing_key(
+    there: &DescribedTopic,
+    here: &DescribedTopic,
     excluded: &TopicPropertiesExclude,
-) -> Option<&'a str> {
-    there.keys().chain(here.keys()).map(String::as_str).find(|key| {
-        there.get(*key) != here.get(*key)
-            && !excluded.is_excluded(key)
-            && there.get(*key).is_none_or(|value| validate_topic_config(key, value).is_ok())
-    })
+) -> Option<String> {
+    let here = LocalTopic { own: &here.own, defaults: std::slice::from_ref(&here.inherited) };
+    here.plan(there, |key| excluded.is_excluded(key), MayKeepLess::OwnValues).changes.into_keys().next()
 }
 
-/// What is set on each topic itself, in the order of `topics`.
-async fn own_configs(session: &mut Session, topics: &[String]) -> Result<Vec<Configs>, Failure> {
+/// In the order of `topics`.
+async fn described(session: &mut Session, topics: &[String]) -> Result<Vec<DescribedTopic>, Failure> {
     let mut all = Vec::new();
     for chunk in topics.chunks(TOPICS_IN_A_REQUEST) {
         let resource = DescribeConfigsResource::default()
@@ -108,11 +101,7 @@ async fn own_configs(session: &mut Session, topics: &[String]) -> Result<Vec<Con
             let what = format!("the configs of topic {topic} at {}", session.site().name());
             let result = by_name.get(topic.as_str()).ok_or_else(|| Failure::not_told(&what))?;
             Failure::check(&what, result.error_code, result.error_message.as_deref())?;
-            let own = result.configs.iter().filter(|config| config.config_source == TOPIC_CONFIG);
-            let own = own.filter_map(|config| {
-                Some((config.name.to_string(), config.value.as_ref()?.trim().to_owned()))
-            });
-            all.push(own.collect());
+            all.push(DescribedTopic::of(result));
         }
     }
     Ok(all)
@@ -124,9 +113,10 @@ mod tests {
 
     #[test]
     fn a_switchover_waits_only_for_configs_that_the_mirror_copies() {
-        let configs = |list: &str| -> Configs {
+        let configs = |list: &str| {
             let pairs = list.split(' ').filter_map(|pair| pair.split_once('='));
-            pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+            let own = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            DescribedTopic { own, ..Default::default() }
         };
         for (there, here, list, key) in [
             ("retention.ms=2", "retention.ms=2", None, None),
@@ -139,7 +129,11 @@ mod tests {
             ("only.in.kafka=1 retention.ms=x", "retention.ms=1", None, None),
         ] {
             let excluded = excluded(list.map(str::to_owned)).unwrap();
-            assert_eq!(differing_key(&configs(there), &configs(here), &excluded), key, "{there} | {here}");
+            assert_eq!(
+                differing_key(&configs(there), &configs(here), &excluded).as_deref(),
+                key,
+                "{there} | {here}"
+            );
         }
     }
 }

@@ -44,6 +44,12 @@ impl Policy {
         self.super_users.iter().any(|name| &**name == principal)
     }
 
+    /// Whether everybody may do everything, because no ACL fits.
+    pub fn is_open(&self, acls: &Acls, resource: Resource<'_>) -> bool {
+        let (kind, name) = resource.parts();
+        self.allow_if_no_acl && acls.fitting(kind, name).next().is_none()
+    }
+
     pub fn decide<'a>(
         &self,
         acls: &'a Acls,

@@ -2,11 +2,31 @@
 
 use std::str::FromStr;
 
-use super::{Acl, BadAcl, Operation, Permission, Policy, ResourceType, WILDCARD};
+use super::{Acl, BadAcl, Host, Operation, Permission, Policy, ResourceType, WILDCARD};
 use crate::expression::{Alternative, Expression};
 
 const MOST_RULES: usize = 64;
 const PROGRAM_BYTES: usize = 128 << 10;
+
+/// Each principal of a client has the type User.
+const NOBODY: &str = "Nobody:skipped-by-mirror";
+
+impl Acl {
+    /// An ACL on the same resources that fits no client. It only ends `allow.everyone.if.no.acl.found` for them.
+    pub fn placeholder(&self) -> Acl {
+        Acl {
+            principal: NOBODY.into(),
+            host: Host::new(WILDCARD),
+            operation: Operation::All,
+            permission: Permission::Deny,
+            ..self.clone()
+        }
+    }
+
+    pub fn is_placeholder(&self) -> bool {
+        &*self.principal == NOBODY && self.permission == Permission::Deny
+    }
+}
 
 /// `None` means any value.
 #[derive(Clone, Debug)]
@@ -52,11 +72,16 @@ impl Rule {
     }
 
     fn matches(&self, acl: &Acl) -> bool {
+        let matches_entry = || {
+            self.operation.is_none_or(|wanted| wanted == acl.operation)
+                && self.permission.is_none_or(|wanted| wanted == acl.permission)
+                && self.principal.as_ref().is_none_or(|wanted| wanted.is_match(&acl.principal))
+        };
+        // A placeholder on the cluster would lock the operators out, so only a whole rule chooses that one.
+        let closes_data = acl.is_placeholder() && acl.resource_type != ResourceType::Cluster;
         self.resource_type.is_none_or(|wanted| wanted == acl.resource_type)
-            && self.operation.is_none_or(|wanted| wanted == acl.operation)
-            && self.permission.is_none_or(|wanted| wanted == acl.permission)
             && self.name.as_ref().is_none_or(|wanted| wanted.is_match(&acl.name))
-            && self.principal.as_ref().is_none_or(|wanted| wanted.is_match(&acl.principal))
+            && (closes_data || matches_entry())
     }
 }
 

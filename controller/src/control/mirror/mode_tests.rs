@@ -508,6 +508,7 @@ fn the_topics_of_one_proposal_share_the_compiled_patterns() {
         name: "c".into(),
         topic_id: topic_id(3),
         partitions: 1,
+        replication_factor: 1,
         configs: Default::default(),
     };
     // A second compilation would see that the pattern no longer fits.

@@ -331,6 +331,7 @@ fn source_topic() -> SourceTopic {
         name: "new".to_owned(),
         topic_id: topic_id(42),
         partitions: 3,
+        replication_factor: 1,
         configs: [("retention.ms", "5"), ("no.such.key", "1")]
             .into_iter()
             .map(|(k, v)| (k.to_owned(), v.to_owned()))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::config::mirror::topics::StandingPatterns;
+use common::config::mirror::topics::{StandingPatterns, replication_factor};
 use common::ids::*;
 use common::metadata::image::TopicImage;
 use common::metadata::record::ConfigResourceType;
@@ -101,6 +101,8 @@ pub struct SourceTopic {
     pub name: String,
     pub topic_id: TopicId,
     pub partitions: i32,
+    /// 0: an older broker has not told it.
+    pub replication_factor: usize,
     pub configs: BTreeMap<String, String>,
 }
 
@@ -155,7 +157,8 @@ pub fn create(
     let spec = PlacementSpec {
         first_partition: 0,
         partitions: request.partitions,
-        replication_factor: settings.default_replication_factor,
+        replication_factor: replication_factor(image, &settings.properties, request.replication_factor)
+            .unwrap_or(settings.default_replication_factor),
         only_active: true,
     };
     let replicas = place(image, spec, random.placement())?;

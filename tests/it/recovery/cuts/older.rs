@@ -8,13 +8,14 @@ use serde_json::Value;
 
 use super::{Caller, FullDisk, action, ensure_asks, ensure_refused, finish, saved, start};
 use crate::mirror::await_config;
-use crate::recovery::Stage;
-use crate::support::{TOPIC_RESOURCE, batch, values, values_of};
+use crate::recovery::{DR, Stage};
+use crate::support::{MIRROR_RESOURCE, TOPIC_RESOURCE, batch, values, values_of};
 
 const SWITCHOVER: &str = "switchover --cluster berlin --from paris";
 const FAILBACK: &str = "failback --cluster paris --from berlin --yes";
 const VERIFY: &str = "mirror verify --cluster berlin";
 const FLAG: &str = "--delete-older-records";
+const EXCLUDE: &str = "mirror.topic.properties.exclude";
 const BROKER_RESOURCE: i8 = 4;
 
 #[tokio::test]
@@ -34,6 +35,8 @@ async fn lose_older_records(caller: Caller) -> Result<()> {
         spec.with("log.retention.ms", "-1").with("log.initial.task.delay.ms", "3600000")
     };
     let mut stage = Stage::start(spec(), spec()).await?;
+    // Else the copy would fetch the older records again.
+    stage.berlin.faults(1).hold("replica.refill.swap")?;
     stage.mirror(&[("orders", 1)]).await?;
     stage.paris.write("orders", 0, batch(&values("old", 30))).await?;
     stage.paris.write("orders", 0, batch(&values("new", 10))).await?;
@@ -58,6 +61,7 @@ async fn lose_older_records(caller: Caller) -> Result<()> {
     ensure_asks(&stage, &format!("{SWITCHOVER} {FLAG}"), "paris deletes up to 30 older records").await?;
 
     // A shorter retention of the copy is told, and is no failure.
+    stage.berlin.set_config(MIRROR_RESOURCE, DR, EXCLUDE, "retention.ms").await?;
     stage.berlin.set_config(BROKER_RESOURCE, "", "log.retention.ms", "1").await?;
     let told = stage.sites.run_until(VERIFY, |told| told.code == 0).await?;
     ensure!(told.output.contains("only the source has 30 older offsets"), "{told:?}");
@@ -72,6 +76,7 @@ async fn lose_older_records(caller: Caller) -> Result<()> {
         .await?;
 
     // What retention gives up is no obstacle.
+    stage.berlin.set_config(MIRROR_RESOURCE, DR, EXCLUDE, "").await?;
     for key in ["retention.ms", "retention.bytes"] {
         stage.paris.set_config(TOPIC_RESOURCE, "orders", key, "1").await?;
         stage.sites.run_until(VERIFY, |told| told.code == 0).await?;

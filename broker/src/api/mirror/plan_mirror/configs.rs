@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::config::TopicConfigSources;
+use common::config::topic::copying::{self, DescribedTopic, LocalTopic, MayKeepLess};
 use common::config::topic::deleting;
 use common::ids::*;
 use common::metadata::image::TopicImage;
@@ -138,14 +139,15 @@ fn stricter(
         None => {}
     }
     let is_excluded = |key: &str| !keys.contains(&key);
-    let change =
-        configs::difference(&configs::wanted(told, is_excluded), here.topic, is_excluded).unwrap_or_default();
+    let (own, defaults) = (here.topic.cloned().unwrap_or_default(), [copying::defaults(here)]);
+    let here = LocalTopic { own: &own, defaults: &defaults };
+    let plan = here.plan(&DescribedTopic::of(told), is_excluded, MayKeepLess::OwnValues);
     let entry = |(name, old, new): (&str, String, String)| StricterConfig {
         name: text(name),
         old_value: text(old),
         new_value: text(new),
     };
-    Ok(change.stricter(here).into_iter().map(entry).collect())
+    Ok(here.stricter(&plan).into_iter().map(entry).collect())
 }
 
 #[cfg(test)]
@@ -176,17 +178,19 @@ mod tests {
         for (here, there, expected) in [
             ("", "", ""),
             ("", "cleanup.policy=compact", "cleanup.policy from delete to compact"),
-            ("cleanup.policy=compact", "", "cleanup.policy from compact to delete"),
+            ("cleanup.policy=compact", "", ""),
+            ("cleanup.policy=compact", "cleanup.policy=delete", "cleanup.policy from compact to delete"),
             ("cleanup.policy=compact", "retention.ms=-1", ""),
             ("cleanup.policy=compact,delete", "cleanup.policy=compact retention.ms=1", ""),
             ("", "retention.ms=49", "retention.ms from 50 to 49"),
-            ("retention.ms=-1", "", "retention.ms from -1 to 50"),
+            ("retention.ms=-1", "", ""),
+            ("retention.ms=-1", "retention.ms=50", "retention.ms from -1 to 50"),
             ("retention.ms=9 retention.bytes=9", "retention.ms=-1 retention.bytes=10", ""),
             ("", "retention.ms=50 retention.bytes=0", "retention.bytes from -1 to 0"),
             ("min.compaction.lag.ms=9", "delete.retention.ms=1", ""),
             (
                 "cleanup.policy=compact min.compaction.lag.ms=9",
-                "cleanup.policy=compact delete.retention.ms=1",
+                "cleanup.policy=compact delete.retention.ms=1 min.compaction.lag.ms=0",
                 "min.compaction.lag.ms from 9 to 0; delete.retention.ms from 86400000 to 1",
             ),
             (
@@ -201,7 +205,7 @@ mod tests {
             ),
             (
                 "cleanup.policy=compact min.cleanable.dirty.ratio=1 max.compaction.lag.ms=9",
-                "cleanup.policy=compact max.compaction.lag.ms=8",
+                "cleanup.policy=compact max.compaction.lag.ms=8 min.cleanable.dirty.ratio=0.5",
                 "min.cleanable.dirty.ratio from 1 to 0.5; max.compaction.lag.ms from 9 to 8",
             ),
         ] {

@@ -1,6 +1,8 @@
 //! Copies the ACLs of the source, in rounds (docs/run/acl-sync.md).
 
+mod differences;
 pub mod plan;
+pub mod uncopied;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,16 +12,20 @@ use common::config::mirror::acls::MirrorAcls;
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
+use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::MirrorState;
 use common::security::acl::{Acl, wire};
 use parking_lot::Mutex;
-use protocol::Response;
+use protocol::messages::DescribeAclsResponse;
 use protocol::mirror::describe_mirrors::{AclReport, AclRound};
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request};
+use protocol::{ErrorCode, Response};
 use tracing::{info, warn};
 
 use self::plan::{Missing, Plan, Planner};
+use super::findings::{bounded, printable};
 use super::runner::SyncJob;
+use super::topics::mirrored;
 use crate::mirror::coordinator::record::StateKey;
 use crate::mirror::manager::MirrorDeps;
 use crate::mirror::metrics::MirrorMetrics;
@@ -28,6 +34,8 @@ use crate::mirror::state::SourceFailure;
 use crate::own_rights::OwnRights;
 
 const STATES_AT_ONCE: usize = 32;
+/// Until the first round, a new topic can be open to everybody.
+const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_secs(1);
 
 /// What `mirror describe` shows.
 #[derive(Debug, Default)]
@@ -39,6 +47,10 @@ pub struct Report {
     tried_ms: Option<i64>,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
+    /// Why the ACLs of the source are not all here.
+    pub failure: Option<Reason>,
+    /// The single ACLs that differ.
+    pub differences: Vec<Reason>,
 }
 
 impl Report {
@@ -95,8 +107,23 @@ impl SyncJob for AclSync {
             return Ok(());
         }
         let began_ms = self.deps.clock.steady_ms();
-        let round = self.round(missing).await;
+        let listing = self.listing().await;
+        let has_no_authorizer =
+            listing.as_ref().is_ok_and(|told| told.error_code == ErrorCode::SecurityDisabled.code());
+        let round = match listing {
+            Ok(listing) => self.round(listing, missing).await,
+            Err(why) => Err(why),
+        };
+        let failure = match &round {
+            Ok(round) => (round.left_for_later > 0).then(|| format!("{} changes wait", round.left_for_later)),
+            Err(_) if has_no_authorizer => {
+                self.name_all_copies();
+                None
+            }
+            Err(why) => Some(printable(why)),
+        };
         let mut report = self.report.lock();
+        report.failure = failure.map(|why| Reason::new(ReasonCode::AclsNotCopied, why));
         report.tried_ms = Some(began_ms);
         match round {
             Ok(round) => (report.obstacle, report.round) = (None, Some((round, self.deps.clock.steady_ms()))),
@@ -113,6 +140,10 @@ impl SyncJob for AclSync {
 
     fn urgent(&self) -> usize {
         self.report.lock().hurried
+    }
+
+    fn longest_pause(&self, _: &Missing) -> Duration {
+        if self.report.lock().tried_ms.is_none() { PAUSE_BEFORE_FIRST_ROUND } else { Duration::MAX }
     }
 }
 
@@ -135,12 +166,22 @@ impl AclSync {
         false
     }
 
-    async fn round(&self, missing: &mut Missing) -> Result<AclRound, String> {
+    fn name_all_copies(&self) {
+        let image = self.deps.metadata.image();
+        let copies = image.acls.iter().filter(|(_, origin)| origin.has_mirror(&self.client.mirror));
+        self.report.lock().differences = bounded(copies.map(|(acl, _)| differences::only_here(acl)));
+    }
+
+    async fn listing(&self) -> Result<DescribeAclsResponse, String> {
         let request = wire::listing_for_mirror(&self.client.identity().own_cluster_id);
         let (answer, _) = self.client.call(request.into()).await.map_err(|why| why.to_string())?;
         let Response::DescribeAcls(listing) = answer else {
             return Err("the source gave another answer".to_owned());
         };
+        Ok(listing)
+    }
+
+    async fn round(&self, listing: DescribeAclsResponse, missing: &mut Missing) -> Result<AclRound, String> {
         let (planner, image, now_ms) =
             (self.planner.clone(), self.deps.metadata.image(), self.deps.clock.steady_ms());
         let mut lent = std::mem::take(missing);
@@ -162,7 +203,14 @@ impl AclSync {
         if !(plan.copy.is_empty() && plan.withdraw.is_empty()) {
             self.commit(&plan).await?;
         }
-        Ok(plan.round)
+        let (planner, image) = (self.planner.clone(), self.deps.metadata.image());
+        let naming = tokio::task::spawn_blocking(move || {
+            let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
+            (planner.differences(&plan, &image.acls, &topics), plan.round)
+        });
+        let (differences, round) = naming.await.map_err(|error| error.to_string())?;
+        self.report.lock().differences = differences;
+        Ok(round)
     }
 
     async fn commit(&self, plan: &Plan) -> Result<(), String> {

@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::config::mirror::acls::MirrorAcls;
-use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, wire};
+use common::mirror::reason::Reason;
+use common::security::acl::{Acl, Acls, Allowance, Permission, Policy, Resource, ResourceType, wire};
 use protocol::ErrorCode;
 use protocol::messages::DescribeAclsResponse;
 use protocol::mirror::describe_mirrors::AclRound;
+
+use super::differences;
+use crate::mirror::sync::findings::bounded;
 
 /// So many announced deletions are named to the operator.
 const MOST_NAMED: usize = 20;
@@ -21,6 +25,10 @@ pub struct Plan {
     pub newly_missing: usize,
     /// Holds when the changes are committed.
     pub round: AclRound,
+    /// The ACLs here that the source does not list, and that this round does not delete.
+    pub only_here: Vec<Acl>,
+    /// The ACLs of the source that the mirror does not copy.
+    pub skipped: Vec<Acl>,
 }
 
 /// The copies that the source no longer lists, each with the time of the first such listing.
@@ -44,12 +52,15 @@ impl Planner {
         now_ms: i64,
     ) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        let mut wanted = self.wanted(listing, &mut plan.round)?;
+        let (mut wanted, from_here) = self.wanted(listing, &mut plan)?;
         let missed_before = std::mem::take(&mut missing.0);
         let mut due = Vec::new();
         for (acl, origin) in here.iter().filter(|(acl, _)| self.config.include.admits(acl, &self.policy)) {
             if !origin.has_mirror(&self.mirror) {
                 plan.round.only_here += i32::from(!wanted.contains(acl));
+                if origin.mirrors.is_empty() && !wanted.contains(acl) && !from_here.contains(acl) {
+                    plan.only_here.push(acl.clone());
+                }
             } else if wanted.remove(acl) {
                 plan.round.copied += 1;
             } else {
@@ -61,6 +72,7 @@ impl Planner {
                 } else {
                     plan.newly_missing += usize::from(since_ms.is_none());
                     announce(&mut plan.round, acl, wait_ms);
+                    plan.only_here.push(acl.clone());
                 }
             }
         }
@@ -83,7 +95,39 @@ impl Planner {
         Ok(plan)
     }
 
-    fn wanted(&self, listing: &DescribeAclsResponse, round: &mut AclRound) -> Result<BTreeSet<Acl>, String> {
+    /// What differs when the plan is committed. `topics` are those that the mirror copies.
+    pub fn differences(&self, plan: &Plan, here: &Acls, topics: &BTreeSet<&str>) -> Vec<Reason> {
+        let mut tried = BTreeSet::new();
+        let allows_more = |acl: &&Acl| {
+            let denies = acl.permission == Permission::Deny
+                && !acl.is_placeholder()
+                && !self.policy.is_super_user(&acl.principal)
+                && here.origin(acl).is_none();
+            let differs_on = |resource: Resource<'_>| denies || self.policy.is_open(here, resource);
+            match acl.resource_type {
+                // Many ACLs can have one wildcard, and each would try all topics.
+                _ if !denies && !tried.insert(acl.placeholder()) => false,
+                ResourceType::Cluster => self.policy.is_open(here, Resource::Cluster),
+                ResourceType::Topic => {
+                    let first = if acl.fits_name("") { "" } else { &*acl.name };
+                    let mut fitting = topics.range(first..).take_while(|name| acl.fits_name(name));
+                    fitting.any(|name| differs_on(Resource::Topic(name)))
+                }
+                ResourceType::Group => differs_on(Resource::Group(&acl.name)),
+                ResourceType::TransactionalId => differs_on(Resource::TransactionalId(&acl.name)),
+                _ => false,
+            }
+        };
+        let skipped = plan.skipped.iter().filter(allows_more).map(differences::allows_more);
+        bounded(skipped.chain(plan.only_here.iter().map(differences::only_here)))
+    }
+
+    /// The ACLs to copy, and the ACLs that the source has from this cluster.
+    fn wanted(
+        &self,
+        listing: &DescribeAclsResponse,
+        plan: &mut Plan,
+    ) -> Result<(BTreeSet<Acl>, BTreeSet<Acl>), String> {
         // The source chooses the text of its error, so only the code is shown.
         match ErrorCode::from_code(listing.error_code) {
             Some(ErrorCode::None) => {}
@@ -98,19 +142,25 @@ impl Planner {
         if name_bytes.sum::<usize>() > MOST_NAME_BYTES {
             return Err("the source's list of ACLs is too large".to_owned());
         }
-        let mut wanted = BTreeSet::new();
+        let (mut wanted, mut from_here) = (BTreeSet::new(), BTreeSet::new());
         for listed in wire::listed(listing) {
             let listed =
                 listed.map_err(|error| format!("the source lists an ACL of an unknown kind: {error}"))?;
             if listed.came_from_asker {
-                round.came_from_here += 1;
+                plan.round.came_from_here += 1;
+                from_here.insert(listed.acl);
             } else if self.config.include.admits(&listed.acl, &self.policy) {
                 wanted.insert(listed.acl);
-            } else if listed.acl.check().is_err() || self.config.include.matches(&listed.acl) {
-                round.skipped += 1;
+            } else {
+                let acl = listed.acl;
+                plan.round.skipped += i32::from(acl.check().is_err() || self.config.include.matches(&acl));
+                // Any ACL closes its resource at the source. Without an ACL, the resource would be open here.
+                let placeholder = self.policy.allow_if_no_acl.then(|| acl.placeholder());
+                wanted.extend(placeholder.filter(|acl| self.config.include.admits(acl, &self.policy)));
+                plan.skipped.push(acl);
             }
         }
-        Ok(wanted)
+        Ok((wanted, from_here))
     }
 }
 
@@ -125,7 +175,7 @@ fn announce(round: &mut AclRound, acl: &Acl, wait_ms: i64) {
 
 #[cfg(test)]
 mod tests {
-    use common::security::acl::{MOST_CHANGES, Operation, Origin, Resource};
+    use common::security::acl::{MOST_CHANGES, Operation, Origin};
     use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 
     use super::*;
@@ -157,6 +207,33 @@ mod tests {
             [(0, 0, 0), (1, 1, 0), (0, 400_000, 0), (0, 699_999, 0), (0, 700_000, 1)]
         {
             assert_eq!(plan(readers, &here, &mut missing, now_ms).withdraw.len(), withdrawn, "at {now_ms}");
+        }
+    }
+
+    #[test]
+    fn a_skipped_acl_closes_its_resource_or_is_named() {
+        for (rules, principal, permission, is_open, named) in [
+            ("*", "User:admin", Permission::Allow, false, 0),
+            ("*", "no type", Permission::Allow, false, 0),
+            ("TOPIC;t;WRITE", "User:a", Permission::Allow, false, 0),
+            ("TOPIC;t;*;ALLOW", "User:a", Permission::Deny, false, 1),
+            ("TOPIC;other", "User:a", Permission::Allow, true, 1),
+        ] {
+            let entry = AclDescription::default().with_principal(principal.into()).with_host("*".into());
+            let entry = entry.with_operation(Operation::Read.code()).with_permission_type(permission.code());
+            let topic = DescribeAclsResource::default().with_resource_type(2).with_resource_name("t".into());
+            let listing = DescribeAclsResponse::default().with_resources(vec![topic.with_acls(vec![entry])]);
+            let planner = Planner {
+                mirror: "m".to_owned(),
+                config: MirrorAcls::of(&[("mirror.acl.include".to_owned(), rules.to_owned())].into())
+                    .unwrap(),
+                policy: Policy { super_users: vec!["User:admin".into()], allow_if_no_acl: true },
+            };
+            let mut here = Acls::default();
+            let plan = planner.plan(&listing, &here, &mut Missing::default(), 0).unwrap();
+            plan.copy.iter().for_each(|acl| here.set(acl.clone(), Origin::operator()));
+            assert_eq!(planner.policy.is_open(&here, Resource::Topic("t")), is_open, "{rules} {principal}");
+            assert_eq!(planner.differences(&plan, &here, &["t"].into()).len(), named, "{rules} {principal}");
         }
     }
 

@@ -4,6 +4,7 @@
 mod barrier;
 mod coordinators;
 mod here;
+mod leftovers;
 mod node;
 mod pace;
 mod plan;
@@ -30,6 +31,7 @@ use self::plan::{Difference, Group, Plan, Positions, Topics, left_by_undo};
 use self::renewals::Renewals;
 pub use self::report::Report;
 use self::report::{Cause, Round};
+use super::findings::Differences;
 use super::runner::SyncJob;
 use crate::coordinator::Peers;
 use crate::metadata::MetadataCache;
@@ -42,6 +44,10 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// The source may delete a new topic before the mirror has created it. So after this time a new round asks again.
 const COMING_TOPIC_MS: i64 = 10_000;
+/// The search for offsets that only this cluster has: its shortest pause, its limit, and its share of the time.
+const SEARCH_PAUSE_MS: i64 = 500;
+const SEARCH_PATIENCE: Duration = Duration::from_secs(2);
+const PAUSE_PER_SEARCH_TIME: i64 = 20;
 
 pub struct OffsetSync {
     pub broker: BrokerId,
@@ -54,6 +60,7 @@ pub struct OffsetSync {
     pub peers: Arc<Peers>,
     pub clock: Arc<dyn Clock>,
     pub report: Arc<Mutex<Report>>,
+    pub differences: Arc<Mutex<Differences>>,
 }
 
 #[derive(Default)]
@@ -62,6 +69,9 @@ pub struct Memory {
     sight: source::Sight,
     renewals: Renewals,
     pace: Pace,
+    next_search_ms: Option<i64>,
+    /// `Report::hurried` at the last round.
+    hurried: usize,
 }
 
 impl SyncJob for OffsetSync {
@@ -116,6 +126,11 @@ impl OffsetSync {
         let at_source = source::offsets(&self.client, &self.config, &topics, &mut round).await;
         let (at_source, coordinators) = at_source.inspect_err(|_| memory.barrier.source_lost())?;
         memory.sight.check(&self.client, &topics, self.clock.steady_ms(), &mut round).await;
+        if round.listing_failure.is_none()
+            && !matches!(round.left_alone.first(), Some((Cause::NotRead(_), _)))
+        {
+            self.name_leftovers(self.here(&began_with, &topics), &at_source, memory).await;
+        }
         let differences = self.compare(at_source, &topics, memory, &mut round).await?;
         if memory.barrier.needs_look(!differences.is_empty()) {
             let mut told_by: Vec<&str> =
@@ -131,6 +146,25 @@ impl OffsetSync {
             self.publish(self.here(&image, &topics), differences, memory, &mut round).await;
         }
         Ok(Some(round))
+    }
+
+    async fn name_leftovers(
+        &self,
+        here: Here<'_>,
+        at_source: &BTreeMap<Group, Positions>,
+        memory: &mut Memory,
+    ) {
+        let (began_ms, hurried) = (self.clock.steady_ms(), self.urgent());
+        let is_hurried = std::mem::replace(&mut memory.hurried, hurried) != hurried;
+        if is_hurried || Some(began_ms) < memory.next_search_ms {
+            return;
+        }
+        let search = leftovers::find(here, &self.config, at_source);
+        if let Ok(Some(found)) = tokio::time::timeout(SEARCH_PATIENCE, search).await {
+            self.differences.lock().of_groups = found;
+        }
+        let took_ms = self.clock.steady_ms() - began_ms;
+        memory.next_search_ms = Some(began_ms + SEARCH_PAUSE_MS.max(took_ms * PAUSE_PER_SEARCH_TIME));
     }
 
     fn here<'a>(&'a self, image: &'a MetadataImage, topics: &'a Topics) -> Here<'a> {

@@ -111,7 +111,7 @@ impl Sight {
 }
 
 /// A broker lists the groups that it coordinates. Gives the offsets of the chosen groups, and the other groups.
-async fn offsets_at(
+pub async fn offsets_at(
     node: Node<'_>,
     config: &MirrorGroups,
     topics: &Topics,

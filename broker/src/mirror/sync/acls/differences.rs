@@ -1,0 +1,38 @@
+//! PURE: the ACLs that differ between the clusters after a round, in words for the operator.
+
+use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use common::security::acl::{Acl, ResourceType};
+
+use crate::mirror::sync::findings::shell_word;
+
+/// After a failback, this cluster holds the original of an ACL whose copy somebody has deleted.
+pub fn only_here(acl: &Acl) -> Reason {
+    let reason = Reason::new(ReasonCode::RemovedAtSource, format!("only this cluster has the ACL {acl}"));
+    Reason { command: command("remove", acl), ..reason }
+}
+
+pub fn allows_more(skipped: &Acl) -> Reason {
+    let detail = format!("clients may do more here, because the mirror skips {skipped}");
+    Reason { command: command("add", skipped), ..Reason::new(ReasonCode::AclsDiffer, detail) }
+}
+
+fn command(verb: &str, acl: &Acl) -> Option<String> {
+    acl.check().ok()?;
+    let [name, principal, host] = acl.texts().map(shell_word);
+    let resource = match acl.resource_type {
+        ResourceType::Topic => format!("--topic={}", name?),
+        ResourceType::Group => format!("--group={}", name?),
+        ResourceType::TransactionalId => format!("--transactional-id={}", name?),
+        ResourceType::Cluster => "--cluster".to_owned(),
+        _ => return None,
+    };
+    Some(format!(
+        "kagami acl {verb} {CLUSTER_FLAGS} {resource} --pattern={} --principal={} --host={} --operation={} \
+         --permission={}",
+        acl.pattern.name(),
+        principal?,
+        host?,
+        acl.operation.name(),
+        acl.permission.name(),
+    ))
+}

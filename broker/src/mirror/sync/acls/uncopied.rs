@@ -1,0 +1,72 @@
+//! For a cluster that cannot take ACLs: whether the source has any. If so, a failover changes what clients may do.
+
+use std::sync::Arc;
+
+use common::config::mirror::acls::INCLUDE;
+use common::metadata::image::ConfigMap;
+use common::mirror::reason::{Reason, ReasonCode};
+use common::security::acl::{Include, wire};
+use parking_lot::Mutex;
+use protocol::{ApiKey, ErrorCode, Response};
+
+use super::Report;
+use crate::mirror::source::SourceClient;
+use crate::mirror::source::client::unexpected;
+use crate::mirror::state::SourceFailure;
+use crate::mirror::sync::runner::SyncJob;
+use crate::own_rights::OwnRights;
+
+/// What holds if the source has ACLs. `None`: the mirror can copy them, or the operator wants none.
+pub fn obstacle(mirror: &ConfigMap, own: Option<&OwnRights>) -> Option<Reason> {
+    let (code, advice) = match own {
+        _ if mirror.get(INCLUDE).is_some_and(|rules| Include::turns_off(rules)) => return None,
+        None => (ReasonCode::NoAuthorizer, "set authorizer.class.name on all nodes"),
+        Some(own) if own.is_super_user() => return None,
+        Some(_) => (ReasonCode::AclsNotCopied, "add the brokers' principals to super.users"),
+    };
+    Some(Reason::new(code, format!("{advice}, or set {INCLUDE}=NONE on the mirror")))
+}
+
+/// Holds until the source has answered once.
+pub fn not_checked() -> Reason {
+    Reason::new(ReasonCode::NotChecked, "the ACLs of the source")
+}
+
+pub async fn source_has_acls(client: &SourceClient) -> Result<bool, SourceFailure> {
+    if !client.serves(ApiKey::DescribeAcls).await? {
+        return Ok(false);
+    }
+    let request = wire::listing_for_mirror(&client.identity().own_cluster_id);
+    let (Response::DescribeAcls(listing), _) = client.call(request.into()).await? else {
+        return Err(unexpected("DescribeAcls"));
+    };
+    match ErrorCode::from_peer(listing.error_code) {
+        ErrorCode::None => Ok(!listing.resources.is_empty()),
+        ErrorCode::SecurityDisabled => Ok(false),
+        ErrorCode::ClusterAuthorizationFailed => Ok(true),
+        error => Err(SourceFailure::CouldNotAsk(format!("DescribeAcls: {}", error.name()))),
+    }
+}
+
+pub struct AclWatch {
+    pub client: SourceClient,
+    pub obstacle: Reason,
+    pub report: Arc<Mutex<Report>>,
+}
+
+impl SyncJob for AclWatch {
+    const NAME: &'static str = "uncopied ACLs";
+    type Memory = ();
+
+    /// If the source is lost, its last answer still holds.
+    async fn cycle(&self, _: &mut ()) -> Result<(), SourceFailure> {
+        if let Ok(has_acls) = source_has_acls(&self.client).await {
+            self.report.lock().failure = has_acls.then(|| self.obstacle.clone());
+        }
+        Ok(())
+    }
+
+    fn urgent(&self) -> usize {
+        0
+    }
+}

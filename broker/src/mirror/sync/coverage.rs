@@ -1,0 +1,140 @@
+//! PURE: the topics that an operator may believe to be copied in full, and that are not.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns, expressions, has_active_patterns};
+use common::metadata::MetadataImage;
+use common::metadata::image::ConfigMap;
+use common::metadata::record::ConfigResourceType;
+use common::mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
+use common::names::is_valid_topic_name;
+use common::topic_patterns::SubscriptionPattern;
+
+use super::topics::TopicPlan;
+use crate::mirror::source::SourceMetadata;
+
+/// So many expressions are tried alone against all names of the source. Plain names have no limit.
+const MOST_EXPRESSIONS: usize = 100;
+
+pub fn reasons(
+    image: &MetadataImage,
+    mirror: &str,
+    listing: &SourceMetadata,
+    plan: &TopicPlan,
+) -> Vec<Reason> {
+    let absent = plan.waits.iter().filter(|(name, _)| !listing.topics.contains_key(name));
+    let mut reasons = Vec::from_iter(absent.map(|(name, _)| {
+        not_found(name)
+            .mended_by(format!("kagami mirror remove {CLUSTER_FLAGS} --mirror {mirror} --topic {name}"))
+    }));
+    reasons.extend(plan.missing.iter().map(|name| {
+        Reason::new(ReasonCode::ConfigsUnreadable, "the source does not list the topic")
+            .of_topic(name.clone())
+    }));
+    reasons.extend(plan.present.iter().filter_map(|name| fewer_replicas(image, listing, name)));
+    let configs = image.config(ConfigResourceType::Mirror, mirror);
+    if let Some(configs) = configs.filter(|_| has_active_patterns(image, mirror)) {
+        reasons.extend(of_patterns(image, mirror, configs, listing));
+    }
+    reasons
+}
+
+fn not_found(name: &str) -> Reason {
+    Reason::new(ReasonCode::TopicNotFound, "check the name, and the rights of the mirror's user")
+        .of_topic(name)
+}
+
+fn fewer_replicas(image: &MetadataImage, listing: &SourceMetadata, name: &Arc<str>) -> Option<Reason> {
+    let there = listing.topics.get(name)?.replication_factor();
+    let here = image.topic(name)?.partitions.iter().map(|one| one.registration.replicas.len()).min()?;
+    (here < there).then(|| {
+        let first = if image.brokers.len() < there { "Add brokers. " } else { "" };
+        let detail = format!(
+            "{here} here, {there} there. {first}List {there} brokers for each partition in replicas.json"
+        );
+        Reason::new(ReasonCode::FewerReplicas, detail).of_topic(name.clone()).mended_by(format!(
+            "kafka-reassign-partitions.sh --bootstrap-server {BOOTSTRAP} --execute --reassignment-json-file \
+             replicas.json"
+        ))
+    })
+}
+
+/// `configs` are those of the mirror, which need not exist yet.
+pub fn of_patterns(
+    image: &MetadataImage,
+    mirror: &str,
+    configs: &ConfigMap,
+    listing: &SourceMetadata,
+) -> Vec<Reason> {
+    let list = |key: &str| configs.get(key).map_or("", String::as_str);
+    let Some(patterns) = StandingPatterns::parse(list(INCLUDE), list(EXCLUDE)) else { return Vec::new() };
+    let of_clients =
+        listing.topics.values().filter(|topic| !topic.internal && is_valid_topic_name(&topic.name));
+    let names: BTreeSet<&str> = of_clients.map(|topic| &*topic.name).collect();
+    let is_added = |name: &str| {
+        let id_there = listing.topics.get(name).and_then(|there| there.id);
+        image.pending_mirror_topics.contains_key(name)
+            || image.topic(name).is_some_and(|here| id_there.is_none_or(|id| id == here.id))
+    };
+    let mut reasons = Vec::new();
+    for name in names.iter().filter(|name| patterns.leaves_out(name) && !is_added(name)) {
+        let reason = Reason::new(ReasonCode::TopicLeftOut, format!("add the topic, or name it in {EXCLUDE}"));
+        let command = format!("kagami mirror add {CLUSTER_FLAGS} --mirror {mirror} --topic {name}");
+        reasons.push(reason.of_topic(*name).mended_by(command));
+    }
+    let mut tried = 0;
+    for (place, pattern) in (1..).zip(expressions(list(INCLUDE))) {
+        let name = pattern.replace(r"\.", ".");
+        if names.contains(name.as_str()) || is_added(&name) {
+            continue;
+        }
+        let is_name = is_valid_topic_name(&name);
+        if !is_name || pattern.replace(r"\.", "").contains('.') {
+            tried += 1;
+            let fits_a_topic =
+                |compiled: SubscriptionPattern| names.iter().any(|name| compiled.matches(name));
+            if tried > MOST_EXPRESSIONS || SubscriptionPattern::new(pattern).is_ok_and(fits_a_topic) {
+                continue;
+            }
+        }
+        // A client may see the reasons of a mirror without the right to read its patterns.
+        let reason = match is_name {
+            true if patterns.excludes(&name) => continue,
+            true => not_found(&name),
+            false => Reason::new(ReasonCode::PatternFitsNothing, format!("item {place} of {INCLUDE}")),
+        };
+        let command =
+            format!("kagami mirror alter {CLUSTER_FLAGS} --mirror {mirror} --config {INCLUDE}=LIST");
+        reasons.push(reason.mended_by(command));
+    }
+    reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::source::SourceTopic;
+
+    #[test]
+    fn mistyped_names_and_topics_that_only_look_internal_are_named() {
+        let topics = ["orders.v1", "__heartbeat", "__consumer_offsets"].map(|name| {
+            let (internal, partitions) = (name.ends_with("offsets"), Default::default());
+            (name.into(), SourceTopic { name: name.into(), id: None, internal, error: None, partitions })
+        });
+        let listing = SourceMetadata { topics: topics.into(), ..Default::default() };
+        for (include, exclude, expected) in [
+            (r"orders\.v1,ord.*,order..v1", "", ""),
+            (r"ord.*,odrers\.v1", "", "topic_not_found odrers.v1"),
+            ("gone", "gone", ""),
+            ("ord.*,pay.*", "", "pattern_fits_nothing "),
+            (".*", "", "topic_left_out __heartbeat"),
+            (".*", "__.*", ""),
+        ] {
+            let configs = [(INCLUDE.into(), include.into()), (EXCLUDE.into(), exclude.into())].into();
+            let found = of_patterns(&MetadataImage::default(), "m", &configs, &listing);
+            let shown = |one: &Reason| format!("{} {}", one.code.name(), one.topic.as_deref().unwrap_or(""));
+            assert_eq!(String::from_iter(found.iter().map(shown)), expected, "{include}");
+        }
+    }
+}

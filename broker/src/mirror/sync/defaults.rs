@@ -1,0 +1,64 @@
+//! The defaults for topics at each broker of this cluster. Only a broker itself knows its properties file.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::topic::copying;
+use common::config::{ConfigSource, Properties};
+use common::ids::BrokerId;
+use common::metadata::MetadataImage;
+use common::metadata::image::ConfigMap;
+use common::metadata::record::ConfigResourceType;
+use futures::future::join_all;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::{Response, StrBytes};
+
+use crate::coordinator::Peers;
+use crate::metadata::topic_config_sources;
+
+/// A broker that hangs must not hold up new topics for long.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The newest answer of each broker.
+pub type KnownFiles = HashMap<BrokerId, Properties>;
+
+pub struct BrokerDefaults {
+    pub broker: BrokerId,
+    pub file: Arc<Properties>,
+    /// `None`: this broker may lack the right to ask.
+    pub peers: Option<Arc<Peers>>,
+}
+
+impl BrokerDefaults {
+    /// Each distinct set of defaults. For a broker that has never answered, the file of this broker stands in.
+    pub async fn distinct(&self, image: &MetadataImage, known: &mut KnownFiles) -> Vec<ConfigMap> {
+        let others = image.brokers.iter().filter(|(id, broker)| **id != self.broker && !broker.fenced);
+        let asked: Vec<_> = others.map(|(id, _)| self.file_of(*id)).collect();
+        known.extend(join_all(asked).await.into_iter().flatten());
+        let all = image.brokers.keys().chain([&self.broker]).map(|id| {
+            copying::defaults(topic_config_sources(image, *id, known.get(id).unwrap_or(&self.file), ""))
+        });
+        Vec::from_iter(BTreeSet::from_iter(all))
+    }
+
+    async fn file_of(&self, broker: BrokerId) -> Option<(BrokerId, Properties)> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(ConfigResourceType::Broker.code())
+            .with_resource_name(broker.to_string().into())
+            .with_configuration_keys(Some(copying::broker_keys().map(StrBytes::from_static_str).collect()));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let answer = self.peers.as_ref()?.call(broker, request.into(), PATIENCE).await.ok()?;
+        let Response::DescribeConfigs(answer) = answer else { return None };
+        let mut file = (*self.file).clone();
+        for entry in &answer.results.iter().find(|result| result.error_code == 0)?.configs {
+            match entry.value.as_deref().filter(|_| entry.config_source == ConfigSource::StaticBroker.code())
+            {
+                Some(value) => file.set(entry.name.as_str(), value),
+                None => drop(file.remove(&entry.name)),
+            }
+        }
+        Some((broker, file))
+    }
+}
