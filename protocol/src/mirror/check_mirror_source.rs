@@ -62,6 +62,12 @@ structure! {
         hides_offsets_topic: bool,
         topics: Vec<SurveyedTopic>,
     }
+    tagged {
+        /// What a mirror with the given configs would leave out, in the words of the verdict on readiness.
+        0 => gaps: Vec<StrBytes>,
+        /// The most replicas that a surveyed topic gets here. 0: `default.replication.factor` decides.
+        1 => replication_factor: i16,
+    }
 
     pub struct SurveyedTopic {
         name: TopicName,

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::mirror::topics::replication_factor;
 use common::config::mirror::validate_mirror_configs;
 use common::ids::TopicId;
 use common::metadata::image::ConfigMap;
+use common::metadata::record::ConfigResourceType;
+use common::mirror::reason::Reason;
 use common::mirror_state::REMOVED_SUFFIX;
 use common::names::is_valid_topic_name;
 use common::process::task::spawn_on;
@@ -30,6 +33,8 @@ use crate::coordinator::search;
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, survey};
 use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
+use crate::mirror::sync::acls::uncopied::{not_checked, source_has_acls};
+use crate::mirror::sync::{coverage, findings};
 
 /// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
@@ -61,13 +66,24 @@ async fn check(
     let turn = take_turn().await?;
     let mirrors = mirroring.manager.mirrors();
     let stored = call.image.mirrors.contains_key(mirror).then(|| mirrors.settings_of(&call.image, mirror));
+    // A key that is not given keeps its stored value.
+    let filters = request.config.as_deref().map(|given| {
+        let stored = call.image.config(ConfigResourceType::Mirror, mirror);
+        let stored =
+            stored.filter(|_| call.may_quietly(Operation::DescribeConfigs, Resource::Mirror(mirror)));
+        stored
+            .into_iter()
+            .flat_map(|stored| (**stored).clone())
+            .chain(values_of(given))
+            .collect::<ConfigMap>()
+    });
     let settings = match request.config {
         Some(configs) => given_settings(mirror, configs).await?,
         None => stored
             .clone()
             .ok_or_else(|| (ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'")))?,
     };
-    let wanted = if request.with_survey { Some(Wanted::of(&request.patterns).await?) } else { None };
+    let wanted = if request.with_survey { Some(Wanted::of(&request.patterns, filters).await?) } else { None };
     let login = settings.login();
     let trial = try_source(mirroring.clone(), mirrors.trial_client(mirror, &call.image, settings), wanted);
     // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
@@ -82,6 +98,17 @@ async fn check(
     for topic in surveyed.filter(|topic| topic.partitions >= 0) {
         let id = listing.topics.get(topic.name.as_str()).and_then(|there| there.id);
         topic.obstacle = compare(call, mirror, id, topic).err().map(text);
+    }
+    if let Some(survey) = &mut response.survey {
+        let new = survey.topics.iter().filter(|topic| !topic.exists_here);
+        let at_source =
+            new.filter_map(|topic| Some(listing.topics.get(topic.name.as_str())?.replication_factor()));
+        let here = replication_factor(
+            &call.image,
+            &broker.config.current().properties,
+            at_source.max().unwrap_or(0),
+        );
+        survey.replication_factor = here.unwrap_or(0);
     }
     (response.disk_bytes, response.free_bytes) = disks(call, broker).await.unwrap_or((-1, -1));
     Ok(response)
@@ -100,12 +127,17 @@ pub(super) async fn given_settings(
         let why = format!("a mirror name is like a topic name, and does not end in '{REMOVED_SUFFIX}'");
         return Err((ErrorCode::InvalidMirrorName, why));
     }
-    let pair = |config: MirrorConfig| (config.name.to_string(), config.value.unwrap_or_default().to_string());
-    let values: ConfigMap = configs.into_iter().map(pair).collect();
+    let values = values_of(&configs);
     // Some values are regular expressions.
     let read =
         search::bounded(move |_| validate_mirror_configs(&values).map(|()| SourceSettings::of(&values)));
     read.await.ok_or_else(too_slow)?.map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))
+}
+
+fn values_of(configs: &[MirrorConfig]) -> ConfigMap {
+    let pair =
+        |config: &MirrorConfig| (config.name.to_string(), config.value.as_deref().unwrap_or("").to_owned());
+    configs.iter().map(pair).collect()
 }
 
 fn too_slow() -> Refusal {
@@ -116,15 +148,21 @@ struct Wanted {
     patterns: TopicPatterns,
     /// The patterns that can be names. A source tells of a missing right only if it is asked for the name.
     names: Vec<Arc<str>>,
+    /// The configs that choose topics and ACLs. `None`: they do not change, so `status` tells their gaps.
+    filters: Option<ConfigMap>,
 }
 
 impl Wanted {
-    async fn of(patterns: &[StrBytes]) -> Result<Wanted, Refusal> {
+    async fn of(patterns: &[StrBytes], filters: Option<ConfigMap>) -> Result<Wanted, Refusal> {
         let patterns: Vec<String> = patterns.iter().map(ToString::to_string).collect();
         let names =
             patterns.iter().filter(|name| is_valid_topic_name(name)).map(|name| Arc::from(&**name)).collect();
         let read = search::bounded(move |_| TopicPatterns::new(&patterns)).await.ok_or_else(too_slow)?;
-        Ok(Wanted { patterns: read.map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?, names })
+        Ok(Wanted {
+            patterns: read.map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?,
+            names,
+            filters,
+        })
     }
 
     fn among(self, listing: &SourceMetadata, has_time: &dyn Fn() -> bool) -> Vec<Arc<str>> {
@@ -173,9 +211,26 @@ async fn survey_topics(
     wanted: Wanted,
 ) -> Result<(SourceSurvey, SourceMetadata), SourceFailure> {
     let listing = client.metadata(None).await?;
-    let chosen = search::bounded(move |has_time| (wanted.among(&listing, has_time), listing)).await;
-    let (names, listing) = chosen.ok_or_else(|| SourceFailure::CouldNotAsk(too_slow().1))?;
-    Ok((survey::survey(client, nodes, &names, &*mirroring.clock).await?, listing))
+    let (image, mirror) = (mirroring.cache.image(), client.mirror.clone());
+    let of_acls =
+        wanted.filters.as_ref().and_then(|filters| mirroring.manager.mirrors().acl_obstacle(filters));
+    let chosen = search::bounded(move |has_time| {
+        let gaps =
+            wanted.filters.as_ref().map(|filters| coverage::of_patterns(&image, &mirror, filters, &listing));
+        (wanted.among(&listing, has_time), findings::bounded(gaps.unwrap_or_default()), listing)
+    });
+    let (names, mut gaps, listing) = chosen.await.ok_or_else(|| SourceFailure::CouldNotAsk(too_slow().1))?;
+    let mut survey = survey::survey(client, nodes, &names, &*mirroring.clock).await?;
+    if of_acls.is_some() {
+        match timeout(PATIENCE / 4, source_has_acls(client)).await {
+            Ok(Ok(has_acls)) => gaps.extend(of_acls.filter(|_| has_acls)),
+            _ => gaps.push(not_checked()),
+        }
+    }
+    let sentence =
+        |gap: &Reason| gap.topic.as_ref().map_or(gap.to_string(), |topic| format!("{topic}: {gap}"));
+    survey.gaps = gaps.iter().map(sentence).map(text).collect();
+    Ok((survey, listing))
 }
 
 /// Notes what this cluster has under the topic's name. The error is why the topic cannot be added.

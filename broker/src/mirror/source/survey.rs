@@ -96,6 +96,7 @@ pub async fn survey(
         cluster_operations: sight::cluster_operations(client).await?,
         hides_offsets_topic: offsets_topic.and_then(|topic| topic.error)
             == Some(ErrorCode::TopicAuthorizationFailed),
+        ..Default::default()
     })
 }
 

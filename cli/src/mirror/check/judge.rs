@@ -91,6 +91,8 @@ impl Facts {
             findings.push(("disk", of_survey(&|survey| self.disk(survey))));
             findings.push(("clock", of_survey(&clock)));
         }
+        let gaps = self.survey.iter().flat_map(|survey| &survey.gaps);
+        findings.extend(gaps.map(|gap| ("complete", (Grade::Warn, gap.to_string()))));
         findings.push(("way back", of_survey(&way_back)));
         findings.into_iter().map(|(check, (grade, detail))| Row::new(check, grade, detail)).collect()
     }

@@ -227,5 +227,5 @@ async fn replication_factor(session: &mut Session, survey: Option<&SourceSurvey>
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(true);
     let result = session.call(request).await.ok()?.topics.pop()?;
     (result.error_code == ErrorCode::None.code() && result.replication_factor > 0)
-        .then_some(result.replication_factor)
+        .then_some(result.replication_factor.max(survey?.replication_factor))
 }
