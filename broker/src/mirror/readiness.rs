@@ -3,9 +3,11 @@
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::mirror::loss::held_pause;
 use common::mirror::readiness::{Facts, judge};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::MIRROR_STATE_TOPIC;
+use common::security::acl::Resource;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 
@@ -13,20 +15,57 @@ use super::Mirroring;
 use crate::coordinator::locator::Locator;
 
 impl Mirroring {
-    /// This broker's part of the verdict.
-    pub fn readiness(&self, image: &MetadataImage, described: &DescribedMirror) -> Vec<DescribedReason> {
+    /// This broker's part of the verdict. `sees` tells what the client may describe.
+    pub fn readiness(
+        &self,
+        image: &MetadataImage,
+        described: &DescribedMirror,
+        sees: &dyn Fn(Resource<'_>) -> bool,
+    ) -> Vec<DescribedReason> {
         let (name, broker) = (described.mirror_name.as_str(), self.broker);
         let coordinator = Locator { broker, topic: MIRROR_STATE_TOPIC }.coordinator(image, name);
         let mut found = self.source_roles.reasons(name, image, self.clock.steady_ms());
         for topic in image.topics.by_id.values() {
             if topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name) {
-                found.extend(self.log_damage(topic));
+                found.extend(self.log_damage(topic).chain(self.differing_records(topic)));
             }
+        }
+        found.extend(image.mirrors.get(name).and_then(|mirror| held_pause(mirror)));
+        if let Some(differences) = self.manager.mirrors().differences(name) {
+            let unknown =
+                Reason::new(ReasonCode::NotKnown, "the mirror has not compared all topics and configs yet");
+            found
+                .extend(differences.reasons.into_iter().chain((!differences.is_complete).then_some(unknown)));
+            let shown = |reason: Reason, resource: Resource<'_>| match sees(resource) {
+                true => reason,
+                false => Reason::new(reason.code, "the details need DESCRIBE on the cluster or on a group"),
+            };
+            found.extend(differences.of_acls.into_iter().map(|reason| shown(reason, Resource::Cluster)));
+            found.extend(
+                differences
+                    .of_groups
+                    .into_iter()
+                    .map(|(group, reason)| shown(reason, Resource::Group(&group))),
+            );
         }
         let client = described.group_offsets.as_ref().and_then(|_| self.manager.source(name, image));
         let settings = client.map(|client| client.settings());
         let groups = settings.as_ref().and_then(|settings| settings.groups.as_ref());
         judge(Facts { image, broker, coordinator, described, groups, found })
+    }
+
+    fn differing_records<'a>(&'a self, topic: &'a TopicImage) -> impl Iterator<Item = Reason> + 'a {
+        let led = (0..).zip(topic.partitions.iter()).filter(|(_, partition)| {
+            partition.registration.leader == Some(self.broker) && !topic.is_failover_accepted()
+        });
+        led.filter_map(|(index, _)| {
+            let found =
+                self.replicas.partition(TopicIdPartition::new(topic.id, index))?.difference_from_source()?;
+            Some(
+                Reason { detail: format!("partition {index}, {}", found.detail), ..found }
+                    .of_topic(topic.name.clone()),
+            )
+        })
     }
 
     /// Of this broker's replicas of any topic.
@@ -37,12 +76,13 @@ impl Mirroring {
         (0..).take(topic.partitions.len()).filter_map(move |index| {
             let id = TopicIdPartition::new(topic.id, index);
             let detail = match self.replicas.partition(id) {
-                Some(_) => return None,
+                Some(replica) => replica.damage()?,
                 None if applied.partition(id)?.registration.leader == Some(broker) => {
-                    format!("broker {broker} leads partition {index} and has no log of it")
+                    "leads without a log. The log of the broker tells why".to_owned()
                 }
                 None => return None,
             };
+            let detail = format!("{}-{index} at broker {broker} {detail}", topic.name);
             Some(Reason::new(ReasonCode::LogDamaged, detail).of_topic(topic.name.clone()))
         })
     }

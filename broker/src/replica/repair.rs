@@ -173,9 +173,23 @@ impl Partition {
         })
     }
 
-    /// Why the last attempt to copy records again has failed.
-    pub fn repair_failure(&self) -> Option<String> {
-        self.lock().repair.failure.as_ref().map(|failure| failure.why.clone())
+    /// What this replica has lost, for the operator.
+    pub fn damage(&self) -> Option<String> {
+        let inner = self.lock();
+        let log = inner.log.read();
+        let offsets = |range: Range<Offset>| format!("offsets {} to {}", range.start, range.end.plus(-1));
+        if let Some(missing) = log.first_missing_range() {
+            let why = inner
+                .repair
+                .failure
+                .as_ref()
+                .map(|failure| format!(", and cannot copy them again: {}", failure.why));
+            return Some(format!("lacks {}{}", offsets(missing), why.unwrap_or_default()));
+        }
+        let lost = offsets(log.lost_end()?);
+        Some(format!(
+            "has lost {lost} at its end. To accept that, remove `lost-records` in the partition's folder"
+        ))
     }
 
     /// `None`: the replica has no role, or a cut may be due.

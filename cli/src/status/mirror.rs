@@ -334,7 +334,9 @@ impl MirrorStatus {
         self.verdict.clone().only(|reason| match code(reason) {
             Some(Paused | Drill | SourceSilent | Preparing | FailingOver | CatchingUp | Behind) => false,
             Some(ListingFails | PatternsStopped | TopicSkipped) => false,
-            Some(NotKnown) => self.count(Kind::Unknown) == 0,
+            // Groups come and go at a living source. That matters only at a change of sides.
+            Some(RemovedAtSource) => false,
+            Some(NotKnown) => [Kind::Unknown, Kind::Silent].iter().all(|kind| self.count(*kind) == 0),
             Some(code) => !self.of_kind(Kind::Failed).any(|group| group.codes.contains(&code)),
             None => true,
         })

@@ -77,6 +77,39 @@ async fn the_end_of_a_chain_is_not_ready_while_the_middle_is_paused() -> Result<
     await_ready(&rome).await
 }
 
+#[tokio::test]
+async fn a_copy_that_is_not_ready_fails_drill_and_switchover_but_no_failover() -> Result<()> {
+    let mut stage =
+        Stage::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1).with("log.scrub.interval.ms", "200"))
+            .await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&values("first", 3))).await?;
+    stage.caught_up("orders", 0).await?;
+    stage
+        .sites
+        .kagami("mirror alter --cluster berlin --mirror dr --config mirror.topics.include=oders")
+        .await?;
+    await_failure(&stage.berlin, ReasonCode::TopicNotFound, "oders").await?;
+    let drill = stage.sites.run("mirror drill --cluster berlin --for 1s --yes").await?;
+    ensure!(drill.code == 1 && drill.output.contains("NO: topic_not_found"), "{drill:?}");
+
+    stage.paris.write("orders", 0, batch(&values("second", 3))).await?;
+    stage.caught_up("orders", 0).await?;
+    stage.berlin.stop(1)?;
+    stage.berlin.faults(1).hold("replica.refill.swap")?;
+    let segment = stage.berlin.cluster.data_directory(1).join(format!("orders-0/{:020}.log", 0));
+    let mut bytes = std::fs::read(&segment)?;
+    bytes[70] ^= 1;
+    std::fs::write(&segment, bytes)?;
+    stage.berlin.restart(1)?;
+    await_failure(&stage.berlin, ReasonCode::LogDamaged, "orders-0").await?;
+    let switchover = stage.sites.run("mirror switchover --cluster berlin --from paris").await?;
+    ensure!(switchover.code == 1 && switchover.errors.contains("--accept-differences"), "{switchover:?}");
+    let page = stage.sites.kagami("mirror failover --cluster berlin --all").await?;
+    ensure!(page.contains(ReasonCode::LogDamaged.text()), "{page}");
+    stage.berlin.write("orders", 0, batch(&["taken"])).await.map(drop)
+}
+
 #[test]
 fn the_reference_has_each_code_with_its_effect() {
     let page = include_str!("../../../docs/reference/reasons.md");

@@ -42,7 +42,12 @@ pub async fn handle(
         let recorded =
             if leaderless(&image, &name) { mirroring.states.recorded_here(&name).await } else { Vec::new() };
         let recorded = recorded.into_iter().map(|(key, record)| (key.id(), record)).collect();
-        response.mirrors.push(describe(mirroring, &image, &name, &request, &recorded));
+        let mut described = describe(mirroring, &image, &name, &request, &recorded);
+        if request.include_readiness && described.error_code == ErrorCode::None.code() {
+            let sees = |resource: Resource<'_>| call.may_quietly(Operation::Describe, resource);
+            described.readiness = Some(mirroring.readiness(&image, &described, &sees));
+        }
+        response.mirrors.push(described);
     }
     if request.include_readiness {
         let ordinary =
@@ -68,8 +73,8 @@ pub async fn handle(
 /// Whether this broker's part of the verdict has no reason that fails.
 pub fn is_ready(mirroring: &Mirroring, image: &MetadataImage, name: &str) -> bool {
     let request = DescribeMirrorsRequest { include_readiness: true, ..Default::default() };
-    let readiness = describe(mirroring, image, name, &request, &HashMap::new()).readiness;
-    readiness.is_some_and(|reasons| reasons.iter().all(|reason| !reason.fails))
+    let described = describe(mirroring, image, name, &request, &HashMap::new());
+    mirroring.readiness(image, &described, &|_| true).iter().all(|reason| !reason.fails)
 }
 
 fn describe(
@@ -134,7 +139,6 @@ fn describe(
         }
     }
     described.topics.extend(pending(mirroring, image, name));
-    described.readiness = request.include_readiness.then(|| mirroring.readiness(image, &described));
     described
 }
 

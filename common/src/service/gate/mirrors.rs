@@ -21,6 +21,8 @@ use crate::mirror_summary::NAMED;
 use crate::security::acl::{Operation, Resource};
 use crate::service::Call;
 
+const DAMAGED_REPLICAS_NAMED: usize = 10;
+
 /// `None`: the client has its rights on all topics.
 pub fn denied_addition(call: &Call, request: &AddTopicsToMirrorRequest) -> Option<AddTopicsToMirrorResponse> {
     let asked = request.topics.iter().map(|topic| (topic.topic_id, &topic.topic_name));
@@ -110,7 +112,7 @@ pub fn shown(
         }
     }
     hide_topics(call, &mut response.log_damage);
-    response.log_damage = shortened(response.log_damage, NAMED);
+    response.log_damage = shortened(response.log_damage, DAMAGED_REPLICAS_NAMED);
     response
 }
 
