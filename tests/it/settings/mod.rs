@@ -1,4 +1,5 @@
 //! A copy behaves as its source does.
 
 mod configs;
+mod differences;
 mod first_use;

@@ -1,0 +1,147 @@
+//! What the sync jobs find reaches the operator, and the given commands mend it.
+
+use anyhow::{Context, Result, ensure};
+use common::mirror::reason::ReasonCode::{self, *};
+use common::security::acl::{Acl, Operation, Resource};
+use kagami_tests::acls::{self, SASL, small_cluster};
+use kagami_tests::client::text;
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::group_offset::GroupOffset;
+use kagami_tests::process::Outcome;
+use kagami_tests::secured::{ClientSettings, Secured, SecuredSpec};
+use protocol::messages::{DeleteGroupsRequest, GroupId};
+use serde_json::Value;
+
+use crate::recovery::Stage;
+use crate::support::{LIMIT, TOPIC_RESOURCE, batch, slots};
+
+const STATUS: &str = "status --cluster berlin -o json";
+const ORDERS: Resource<'static> = Resource::Topic("orders");
+
+fn reason(told: &Outcome, code: ReasonCode) -> Option<Value> {
+    let status: Value = serde_json::from_str(&told.output).ok()?;
+    let reasons = status["mirrors"][0]["readiness"]["reasons"].as_array()?;
+    reasons.iter().find(|reason| reason["code"] == code.name()).cloned()
+}
+
+async fn await_reason(stage: &Stage, code: ReasonCode, words: &str) -> Result<Value> {
+    let has_it = |told: &Outcome| reason(told, code).is_some_and(|found| found.to_string().contains(words));
+    reason(&stage.sites.run_until(STATUS, has_it).await?, code).context("no reason")
+}
+
+async fn await_ready_without(stage: &Stage, code: ReasonCode) -> Result<()> {
+    stage.sites.run_until(STATUS, |told| told.code == 0 && reason(told, code).is_none()).await.map(drop)
+}
+
+async fn mend(stage: &Stage, reason: &Value) -> Result<()> {
+    let line = reason["command"].as_str().and_then(|line| line.strip_prefix("kagami "));
+    stage.sites.kagami(line.with_context(|| format!("no command in {reason}"))?).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_mistyped_name_and_a_topic_that_looks_internal_are_named() -> Result<()> {
+    const HEARTBEAT: &str = "__debezium-heartbeat.shop";
+    let mut stage = Stage::small().await?;
+    for topic in ["orders", HEARTBEAT] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+    }
+    let create = "mirror create --cluster berlin --mirror dr --source paris --topic .* --topic odrers";
+    let told = stage.sites.kagami(create).await?;
+    ensure!(told.contains(HEARTBEAT) && told.contains(TopicNotFound.text()), "{told}");
+    await_reason(&stage, TopicNotFound, "odrers").await?;
+    mend(&stage, &await_reason(&stage, TopicLeftOut, HEARTBEAT).await?).await?;
+    stage.sites.kagami("mirror alter --cluster berlin --config mirror.topics.include=.*").await?;
+    stage.berlin.add("dr", "pyaments").await?;
+    mend(&stage, &await_reason(&stage, TopicNotFound, "pyaments").await?).await?;
+    await_ready_without(&stage, TopicLeftOut).await
+}
+
+#[tokio::test]
+async fn differing_settings_warn_until_the_operator_sets_them_here() -> Result<()> {
+    let paris = ClusterSpec::new(1, 2)
+        .with("min.insync.replicas", "2")
+        .with("log.message.timestamp.type", "LogAppendTime");
+    let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.set_config(4, "", "log.cleanup.policy", "compact").await?;
+    await_reason(&stage, FewerReplicas, "1 here, 2 there").await?;
+    for (code, configs) in [
+        (ConfigDiffers, "message.timestamp.type=LogAppendTime,min.insync.replicas=2"),
+        (SourceKeepsLess, "cleanup.policy=compact"),
+    ] {
+        await_reason(&stage, code, &format!("--topic orders --add-config {configs}")).await?;
+        for (key, value) in configs.split(',').filter_map(|pair| pair.split_once('=')) {
+            stage.berlin.set_config(TOPIC_RESOURCE, "orders", key, value).await?;
+        }
+        await_ready_without(&stage, code).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_change_of_sides_names_a_group_that_the_source_has_deleted() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&["a"])).await?;
+    let (paris, berlin) = (stage.paris.bootstrap(), stage.berlin.bootstrap());
+    let [deleted, kept] = ["deleted", "kept"].map(|group| GroupOffset { group, topic: "orders" });
+    for group in [deleted, kept] {
+        group.commit(&paris, 1, 0).await?;
+        group.becomes(&berlin, 1).await?;
+    }
+    deleted
+        .ask(&paris, DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("deleted"))]))
+        .await?;
+    let names_it = |told: &Outcome| {
+        let all = format!("{}{}", told.output, told.errors);
+        all.contains("group deleted") && !all.contains("group kept")
+    };
+    for verb in ["failover --all", "switchover --from paris"] {
+        stage.sites.run_until(&format!("mirror {verb} --cluster berlin --dry-run"), names_it).await?;
+    }
+    assert_eq!(deleted.read(&berlin).await?.0, 1);
+    Ok(())
+}
+
+async fn await_secured(here: &Secured, code: ReasonCode) -> Result<Value> {
+    eventually(code.name(), LIMIT, || async {
+        let told = here.kagami("admin", &["status", "-o", "json"]).await?;
+        reason(&told, code).with_context(|| format!("{told:?}")).map(Some)
+    })
+    .await
+}
+
+/// The mirror needs no login at the source, and may do everything there.
+async fn mirror_open_source(here: SecuredSpec) -> Result<(Secured, Secured, impl Sized)> {
+    let source = small_cluster().with("allow.everyone.if.no.acl.found", "true");
+    let room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    source.client(SASL, "admin")?.create_topic("orders", 1, 1, &[]).await?;
+    acls::set(&source, &[Acl::allow("User:*", Operation::All, ORDERS)]).await?;
+    acls::mirror(&here, "admin", source.cluster.broker_address(1), ClientSettings::new(), "orders").await?;
+    here.client(SASL, "admin")?.await_leaders("orders", 1).await?;
+    Ok((source, here, room))
+}
+
+#[tokio::test]
+async fn acls_without_an_authorizer_and_unreadable_configs_are_named() -> Result<()> {
+    let (source, here, _room) = mirror_open_source(SecuredSpec::new(1, 1)).await?;
+    await_secured(&here, NoAuthorizer).await?;
+    acls::set(&source, &[Acl::allow("User:*", Operation::Read, ORDERS)]).await?;
+    assert_eq!(await_secured(&here, ConfigsUnreadable).await?["topic"], "orders");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_acl_that_the_source_has_removed_is_named_with_its_command() -> Result<()> {
+    let (source, here, _room) = mirror_open_source(small_cluster()).await?;
+    acls::kagami(&here, "mirror alter --mirror dr --config mirror.acl.sync.delete.delay.ms=").await?;
+    acls::await_exactly(&here, &acls::list(&source).await?).await?;
+    acls::set(&source, &[]).await?;
+    let found = await_secured(&here, RemovedAtSource).await?;
+    let (_, flags) =
+        found["command"].as_str().and_then(|line| line.split_once("--topic")).context("no command")?;
+    acls::kagami(&here, &format!("acl remove --topic{}", flags.replace('\'', ""))).await?;
+    acls::await_exactly(&here, &[]).await
+}
