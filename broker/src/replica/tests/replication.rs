@@ -110,11 +110,7 @@ async fn too_few_in_sync_refuse_acks_all_before_anything_is_written() {
     let cluster = Cluster::start(2, 2).await;
     cluster.create_topic(1);
     cluster.produce_all(1, 1).await;
-    let alone = PartitionChange { isr: Some(vec![BrokerId(1)]), ..PartitionChange::default() };
-    // The follower is gone before the ISR shrinks, so it does not come back at once.
-    cluster.broker(2).replicas.fetchers.remove([id(0)]);
-    cluster.commit_silently(vec![Cluster::change(0, alone)]);
-    cluster.catch_up(1);
+    cluster.fence(2, true);
     let refused = cluster.produce(1, 1, -1).map(|_| ()).map_err(|error| error.code());
     assert_eq!(refused, Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(cluster.partition(1, 0).status().log_end_offset, Offset(1));
