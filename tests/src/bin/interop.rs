@@ -1,4 +1,4 @@
-//! `interop [NAME-REGEX] [--slow] [--list]`: runs the scenarios of `kagami_tests::interop` one after the other against
+//! `interop [NAME-REGEX] [--slow] [--jobs N] [--list]`: runs the scenarios of `kagami_tests::interop` against
 //! the daemons beside this program. Exit 1 where any failed.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
@@ -6,13 +6,16 @@
 // Its output is what it prints.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Parser;
+use futures::future::join_all;
 use kagami_tests::foreign;
-use kagami_tests::interop::{Scenario, scenarios, slow_scenarios};
+use kagami_tests::interop::{Machine, Scenario, scenarios, slow_scenarios};
 use regex::Regex;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -25,6 +28,9 @@ struct Arguments {
     /// Also the scenarios that take too long to run for every change.
     #[arg(long)]
     slow: bool,
+    /// Scenarios that run at a time. A scenario that needs the whole machine always runs alone.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
     /// Name the scenarios and end.
     #[arg(long)]
     list: bool,
@@ -46,34 +52,48 @@ fn main() -> Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    runtime.block_on(run(chosen))
+    let threads = 2 * usize::from(arguments.jobs);
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    runtime.block_on(run(chosen, arguments.jobs))
 }
 
-async fn run(chosen: Vec<Scenario>) -> Result<ExitCode> {
+async fn run(chosen: Vec<Scenario>, jobs: u8) -> Result<ExitCode> {
     foreign::prepare().await?;
-    let (mut passed, mut failed) = (0, 0);
-    for scenario in chosen {
+    let count = chosen.len();
+    let (shared, alone) = chosen.into_iter().partition(|scenario| scenario.machine == Machine::Shared);
+    let mut failed = Vec::new();
+    for (scenarios, jobs) in [(shared, jobs), (alone, 1)] {
+        let queue = RefCell::new(scenarios);
+        for outcome in join_all((0..jobs).map(|_| run_queued(&queue, jobs))).await {
+            failed.extend(outcome?);
+        }
+    }
+    println!("interop: {} passed, {} failed", count - failed.len(), failed.len());
+    failed.iter().for_each(|name| println!("  {name}"));
+    Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// One of `jobs` that share the queue and the processors. Returns the names of the scenarios that failed.
+async fn run_queued(queue: &RefCell<VecDeque<Scenario>>, jobs: u8) -> Result<Vec<&'static str>> {
+    let mut failed = Vec::new();
+    for scenario in std::iter::from_fn(|| queue.borrow_mut().pop_front()) {
         eprintln!("-- {}: {}", scenario.name, scenario.about);
         let begin = Instant::now();
-        match run_one(&scenario).await? {
-            Ok(()) => {
-                passed += 1;
-                println!("ok {} ({:.1} s)", scenario.name, begin.elapsed().as_secs_f64());
-            }
+        let outcome = run_one(&scenario, scenario.limit * u32::from(jobs)).await;
+        match outcome.inspect_err(|_| queue.borrow_mut().clear())? {
+            Ok(()) => println!("ok {} ({:.1} s)", scenario.name, begin.elapsed().as_secs_f64()),
             Err(error) => {
-                failed += 1;
+                failed.push(scenario.name);
                 println!("FAIL {}: {}", scenario.name, format!("{error:#}").replace('\n', " "));
             }
         }
     }
-    println!("interop: {passed} passed, {failed} failed");
-    Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(failed)
 }
 
 /// The scenario's own result inside; an error of its own when this program was told to end. The scenario is
 /// always unwound, so that what it started ends with it.
-async fn run_one(scenario: &Scenario) -> Result<Result<()>> {
+async fn run_one(scenario: &Scenario, limit: Duration) -> Result<Result<()>> {
     let mut task = tokio::spawn(scenario.run());
     let mut terminate = signal(SignalKind::terminate()).context("SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT")?;
@@ -82,7 +102,7 @@ async fn run_one(scenario: &Scenario) -> Result<Result<()>> {
             Ok(outcome) => return Ok(outcome),
             Err(error) => return Ok(Err(anyhow!("it panicked: {error}"))),
         },
-        () = tokio::time::sleep(scenario.limit) => Ok(Err(anyhow!("not done within {:?}", scenario.limit))),
+        () = tokio::time::sleep(limit) => Ok(Err(anyhow!("not done within {limit:?}"))),
         _ = terminate.recv() => Err(anyhow!("terminated")),
         _ = interrupt.recv() => Err(anyhow!("interrupted")),
     };

@@ -2,6 +2,7 @@
 //! nothing behind.
 
 mod bad_input;
+mod broker_defaults;
 mod chain;
 mod compare;
 mod console;
@@ -30,85 +31,100 @@ use anyhow::Result;
 
 type Run = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
+tokio::task_local! {
+    static RUNNING: &'static str;
+}
+
+/// Whether other scenarios may run at the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Machine {
+    Shared,
+    /// The scenario checks a time, or keeps all processors busy.
+    Whole,
+}
+
 pub struct Scenario {
     pub name: &'static str,
     pub about: &'static str,
-    /// A scenario that takes longer has failed.
+    /// A scenario that takes longer alone has failed.
     pub limit: Duration,
+    pub machine: Machine,
     run: fn() -> Run,
 }
 
 impl Scenario {
     pub fn run(&self) -> Run {
-        (self.run)()
+        Box::pin(RUNNING.scope(self.name, (self.run)()))
     }
 }
 
 macro_rules! scenarios {
-    ($($name:literal, $seconds:literal, $run:path, $about:literal;)*) => {
+    ($($name:literal, $seconds:literal, $machine:ident, $run:path, $about:literal;)*) => {
         vec![$(Scenario {
             name: $name,
             about: $about,
             limit: Duration::from_secs($seconds),
+            machine: Machine::$machine,
             run: || Box::pin($run()),
         },)*]
     };
 }
 
-/// The scenarios for every change, in the order in which they run.
+/// The scenarios for every change.
 pub fn scenarios() -> Vec<Scenario> {
     scenarios! {
-        "mirror-kafka-4.4", 420, mirror_kafka::kafka_4_4, "a topic of Kafka 4.4 mirrored, through kills, to a failover";
-        "mirror-kafka-3.6.2", 240, mirror_kafka::kafka_3_6, "the same in small with a source that answers no CurrentLeader";
-        "mirror-kafka-2.8.2", 180, mirror_kafka::kafka_2_8, "the same in small with a source whose Fetch knows no topic ids";
-        "mirror-kagami", 120, mirror_kagami::run, "Kagami as the source";
-        "transactions", 120, transactions::run, "open transactions of Kafka 4.4 while it is mirrored, and at a failover";
-        "consumer-moves", 300, consumer_moves::run, "stock consumers of each kind go on after a failover from Kafka 4.4, and between two Kagami clusters";
-        "switchover", 300, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
-        "switchover-kafka", 300, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
-        "chain", 180, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
-        "suite-clients", 420, tools::clients, "five stock clients: codecs, groups, transactions";
-        "suite-franz-go", 600, tools::franz_go, "the tests of the Go client";
-        "suite-java", 720, tools::case_30_java_clients_work_as_on_kafka, "Kafka's own tools";
-        "tools-replication", 600, tools_replication::replication, "Kafka's tools move replicas, elect leaders, change configurations";
-        "tools-quorum", 300, tools_quorum::run, "Kafka's tools for controllers, features and brokers";
-        "nearest-replica", 180, nearest_replica::run_all, "kcat and Kafka's consumer read from the follower in their rack";
-        "streams", 360, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
-        "dump-tool", 180, dump_tool::run, "Kafka's dump tool reads our files";
-        "compare", 300, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/protocol.md";
-        "security-tls", 400, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
-        "security-key-updates", 400, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
-        "security-roll", 420, security::roll::case_47_six_nodes_are_secured_under_load, "six nodes go from plaintext to mutual TLS and to an authorizer while Java producers write";
-        "security-mirror", 400, security::mirror::case_51_and_case_52_mirrors_of_a_secured_kafka, "mirrors of a secured Kafka 4.4: SCRAM, mutual TLS, rights, a restart, a changed password";
-        "security-rights", 400, security::rights::run, "every API with no, wrong and exact rights at Kafka 4.4 and at Kagami: the denials are equal";
-        "security-acls", 300, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
-        "security-page", 300, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
-        "security-sasl", 480, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
-        "monitoring", 240, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, a short stall fires none, and the dashboard has data";
-        "console", 420, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
-        "demo", 120, case_31_the_json_of_the_demo_fits, "`kagami demo -o json` fits its schema";
-        "kill-loop", 400, kill_loop, "kill -9 of every process in turn under acks=all load";
-        "bad-input", 180, bad_input::run, "what no client should send";
+        "mirror-kafka-4.4", 420, Whole, mirror_kafka::kafka_4_4, "a topic of Kafka 4.4 mirrored, through kills, to a failover";
+        "mirror-kafka-3.6.2", 240, Shared, mirror_kafka::kafka_3_6, "the same in small with a source that answers no CurrentLeader";
+        "mirror-kafka-2.8.2", 180, Shared, mirror_kafka::kafka_2_8, "the same in small with a source whose Fetch knows no topic ids";
+        "broker-defaults", 180, Shared, broker_defaults::a_failover_keeps_every_record_and_takes_every_write, "Kafka's brokers have 30 days of retention, compaction and 10 MB batches: a stock copy loses and refuses nothing";
+        "mirror-kagami", 120, Shared, mirror_kagami::run, "Kagami as the source";
+        "transactions", 120, Shared, transactions::run, "open transactions of Kafka 4.4 while it is mirrored, and at a failover";
+        "consumer-moves", 300, Whole, consumer_moves::run, "stock consumers of each kind go on after a failover from Kafka 4.4, and between two Kagami clusters";
+        "switchover", 300, Whole, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
+        "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
+        "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
+        "suite-clients", 420, Whole, tools::clients, "five stock clients: codecs, groups, transactions";
+        "suite-franz-go", 600, Whole, tools::franz_go, "the tests of the Go client";
+        "suite-java", 720, Whole, tools::case_30_java_clients_work_as_on_kafka, "Kafka's own tools";
+        "tools-replication", 600, Shared, tools_replication::replication, "Kafka's tools move replicas, elect leaders, change configurations";
+        "tools-quorum", 300, Shared, tools_quorum::run, "Kafka's tools for controllers, features and brokers";
+        "nearest-replica", 180, Shared, nearest_replica::run_all, "kcat and Kafka's consumer read from the follower in their rack";
+        "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
+        "dump-tool", 180, Shared, dump_tool::run, "Kafka's dump tool reads our files";
+        "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/protocol.md";
+        "security-tls", 400, Shared, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
+        "security-key-updates", 400, Shared, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
+        "security-roll", 420, Shared, security::roll::case_47_six_nodes_are_secured_under_load, "six nodes go from plaintext to mutual TLS and to an authorizer while Java producers write";
+        "security-mirror", 400, Shared, security::mirror::case_51_and_case_52_mirrors_of_a_secured_kafka, "mirrors of a secured Kafka 4.4: SCRAM, mutual TLS, rights, a restart, a changed password";
+        "security-rights", 400, Shared, security::rights::run, "every API with no, wrong and exact rights at Kafka 4.4 and at Kagami: the denials are equal";
+        "security-acls", 300, Shared, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
+        "security-page", 300, Shared, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
+        "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";
+        "monitoring", 240, Whole, monitoring::case_37_prometheus_takes_alerts_and_dashboard, "Prometheus scrapes two clusters: alerts fire and end, a short stall fires none, and the dashboard has data";
+        "console", 420, Shared, console::cases_32_33_35_in_a_browser, "the console in Chromium with axe-core; screenshots in target/console-screenshots";
+        "demo", 120, Shared, case_31_the_json_of_the_demo_fits, "`kagami demo -o json` fits its schema";
+        "kill-loop", 400, Shared, kill_loop, "kill -9 of every process in turn under acks=all load";
+        "bad-input", 180, Whole, bad_input::run, "what no client should send";
     }
 }
 
 /// Scenarios that take too long to run for every change.
 pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
-        "mirror-kafka-3.9.1", 420, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
-        "security-sasl-kafka", 300, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
-        "security-sasl-renewals", 300, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
-        "security-strict", 500, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
-        "security-lenient", 400, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
-        "security-quorum", 300, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
-        "rolling-upgrade", 900, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
-        "switchover-pause", 400, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
-        "status-times", 400, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
-        "console-times", 420, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
-        "tls-storm", 400, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
-        "tls-silence", 400, security::tls::threat_ten_thousand_silent_connections, "10,000 connections send nothing or a byte each second, beside a producer and 100 new clients";
-        "suite-trogdor", 600, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
-        "suite-librdkafka", 6600, tools::librdkafka, "the tests of librdkafka, built from its sources";
+        "mirror-kafka-3.9.1", 420, Whole, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
+        "security-sasl-kafka", 300, Whole, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
+        "security-sasl-renewals", 300, Whole, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
+        "security-strict", 500, Whole, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
+        "security-lenient", 400, Whole, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
+        "security-quorum", 300, Whole, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
+        "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
+        "switchover-pause", 400, Whole, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
+        "status-times", 400, Whole, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
+        "console-times", 420, Whole, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
+        "tls-storm", 400, Whole, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
+        "tls-silence", 400, Whole, security::tls::threat_ten_thousand_silent_connections, "10,000 connections send nothing or a byte each second, beside a producer and 100 new clients";
+        "suite-trogdor", 600, Whole, tools::trogdor, "Kafka's own workloads: every acknowledged record comes back";
+        "suite-librdkafka", 6600, Whole, tools::librdkafka, "the tests of librdkafka, built from its sources";
     }
 }
 
@@ -129,5 +145,8 @@ async fn kill_loop() -> Result<()> {
 /// Where a scenario is, on standard error: a line for a person who waits.
 #[allow(clippy::print_stderr)]
 pub fn note(line: &str) {
-    eprintln!("   {line}");
+    match RUNNING.try_with(|name| *name) {
+        Ok(scenario) => eprintln!("   {scenario}: {line}"),
+        Err(_) => eprintln!("   {line}"),
+    }
 }
