@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use common::process::clock::{Clock as _, SystemClock};
 use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
 use tokio::time::sleep;
 
 use super::LIMIT;
 use super::check::{Record, Remains, Site, records};
+use super::defaults::Defaults;
 use super::load::{PARTITIONS, TOPICS};
 use super::plan::{Disaster, Round, Trouble};
+use super::readiness::{self, ARCHIVE};
 use crate::client::{Client, text};
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
@@ -34,11 +37,16 @@ pub struct Floor {
     took: BTreeMap<&'static str, Duration>,
     /// Commands that had to be given again.
     pub repeated: usize,
+    /// Of the site that has made the topics.
+    first_defaults: Defaults,
+    /// How often a ready copy was compared with its source.
+    pub checked_verdicts: usize,
 }
 
 impl Floor {
     /// Berlin copies from paris. Both sites call their mirror `dr`.
-    pub async fn start() -> Result<Floor> {
+    pub async fn start(defaults: [Defaults; 2]) -> Result<Floor> {
+        note(&format!("the brokers of {NAMES:?} have {defaults:?}"));
         let spec = ClusterSpec { linked_quorum: true, ..ClusterSpec::new(3, REPLICAS) }
             .with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200")
             // A frozen broker must lose its session.
@@ -48,13 +56,29 @@ impl Floor {
             .with("quorum.election.timeout.ms", "600")
             // Cuts must meet the borders of segments too.
             .with("log.roll.ms", "5000");
-        let (sites, paris, berlin) = Sites::start(spec.clone(), spec).await?;
+        let [paris, berlin] = defaults.map(|defaults| defaults.set_in(spec.clone()));
+        let (sites, paris, berlin) = Sites::start(paris, berlin).await?;
+        let mut client = Client::new(&paris.bootstrap());
+        client.create_topic(ARCHIVE, 1, REPLICAS as i16, &[]).await?;
         for (topic, partitions) in TOPICS {
-            Client::new(&paris.bootstrap()).create_topic(topic, partitions, REPLICAS as i16, &[]).await?;
+            // Their records have no keys.
+            client.create_topic(topic, partitions, REPLICAS as i16, &[("cleanup.policy", "delete")]).await?;
         }
         let (clusters, disaster) = ([paris, berlin], Disaster::FalseAlarm);
-        let mut floor = Floor { sites, clusters, source: 0, disaster, took: BTreeMap::new(), repeated: 0 };
-        let source = format!("--source {} --topic orders --topic payments", floor.sites.far_address(PARIS));
+        let mut floor = Floor {
+            sites,
+            clusters,
+            source: 0,
+            disaster,
+            took: BTreeMap::new(),
+            repeated: 0,
+            first_defaults: defaults[0],
+            checked_verdicts: 0,
+        };
+        let source = format!(
+            "--source {} --topic orders --topic payments --topic {ARCHIVE}",
+            floor.sites.far_address(PARIS)
+        );
         floor.command(1, "create", &source, None).await?;
         Ok(floor)
     }
@@ -249,7 +273,10 @@ impl Floor {
     }
 
     /// Waits until consumers of the copy can read all that the source has now, and `status` finds both sites healthy.
+    /// The copy must then be ready and complete.
     pub async fn settle(&mut self) -> Result<()> {
+        let batch = || self.first_defaults.borderline_batch(SystemClock::new().now_ms());
+        readiness::write_to_archive(&self.client(self.source), &self.client(1 - self.source), batch).await?;
         let ends = self.ends(self.source, false, &[]).await?;
         self.ends(1 - self.source, true, &ends).await?;
         for (site, name) in NAMES.into_iter().enumerate() {
@@ -261,7 +288,20 @@ impl Floor {
             }
             self.sites.run_until(&format!("status --cluster {name}"), |outcome| outcome.code == 0).await?;
         }
+        eventually("the copy is ready", LIMIT, || async { self.ensure_ready().await.map(Some) }).await?;
+        self.check_ready_copy().await
+    }
+
+    pub async fn ensure_ready(&self) -> Result<()> {
+        let (_, status) = self.sites.json(&format!("status --cluster {}", NAMES[1 - self.source])).await?;
+        let verdict = &status["mirrors"][0]["readiness"];
+        ensure!(verdict["ready"] == true, "{verdict}");
         Ok(())
+    }
+
+    pub async fn check_ready_copy(&mut self) -> Result<()> {
+        self.checked_verdicts += 1;
+        readiness::ensure_complete(&self.client(self.source), &self.client(1 - self.source)).await
     }
 
     /// Gives the followers time to fetch the last records. Also fails if a node has logged a panic.

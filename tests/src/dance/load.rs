@@ -21,8 +21,7 @@ pub const TOPICS: [(&str, i32); 2] = [("orders", 3), ("payments", 1)];
 pub const PARTITIONS: [(&str, i32); 4] = [("orders", 0), ("orders", 1), ("orders", 2), ("payments", 0)];
 const TRANSACTIONAL: usize = 3;
 const RECORDS_PER_BATCH: u64 = 3;
-/// Debug programs bear less load.
-const PAUSE: Duration = Duration::from_millis(if cfg!(debug_assertions) { 40 } else { 10 });
+const PAUSE: Duration = Duration::from_millis(10);
 /// A kill can leave a transaction open. The copy then waits for this time-out.
 const TRANSACTION_TIMEOUT_MS: i32 = 1_500;
 

@@ -2,14 +2,17 @@
 //! sites, processes are killed and the link is cut. docs/development/dance.md lists what is checked.
 
 mod check;
+mod defaults;
 mod floor;
 mod load;
 mod plan;
+mod readiness;
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use check::{GivenUp, Journal, Moment, Site};
+use defaults::Defaults;
 use floor::{Floor, NAMES};
 use load::Load;
 use plan::{Disaster, Figure, Round};
@@ -30,7 +33,7 @@ struct Dance {
 
 /// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
 pub async fn run(seed: u64, until: Until) -> Result<String> {
-    let floor = Box::pin(Floor::start()).await?;
+    let floor = Box::pin(Floor::start(Defaults::of_sites(seed))).await?;
     let load = Load::start(floor.bootstraps(), seed);
     let mut dance = Dance { floor, load, journal: Journal::default(), read_only_since: Moment::ZERO };
     let outcome = Box::pin(dance.all(seed, until)).await;
@@ -66,12 +69,14 @@ impl Dance {
         ensure!(found.is_empty(), "{} violations", found.len());
         Ok(format!(
             "ok dance, seed {seed}: {rounds} rounds in {} s, {} commands given again, {} records acknowledged, \
-             {} of them cut and found in salvage files, {} records of open transactions likewise, logs equal",
+             {} of them cut and found in salvage files, {} records of open transactions likewise, logs equal, \
+             {} ready copies complete",
             self.load.now().as_secs(),
             self.floor.repeated,
             self.journal.acknowledged.len(),
             verdict.salvaged,
             verdict.salvaged_undecided,
+            self.floor.checked_verdicts,
         ))
     }
 
@@ -122,6 +127,10 @@ impl Dance {
                 self.load.await_writes(source).await?;
                 self.floor.command(copy, "resume", "", second).await?;
             }
+        }
+        // Before the sites have recovered from the trouble.
+        if self.floor.ensure_ready().await.is_ok() {
+            self.floor.check_ready_copy().await?;
         }
         self.settle().await
     }

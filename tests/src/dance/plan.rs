@@ -102,7 +102,7 @@ pub fn rounds(seed: u64) -> impl Iterator<Item = Round> {
     })
 }
 
-fn draw<T: Copy>(random: &mut Random, left: &mut Vec<T>, all: &[T]) -> T {
+pub fn draw<T: Copy>(random: &mut Random, left: &mut Vec<T>, all: &[T]) -> T {
     if left.is_empty() {
         left.extend_from_slice(all);
     }
