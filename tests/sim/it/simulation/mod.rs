@@ -1,5 +1,6 @@
 //! The deterministic simulation: a short run of seeds, and traces that are known to have broken others.
 
+mod readiness;
 mod t01_seeds;
 mod t02_replication;
 mod t03_unclean_elections;

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, verbs};
+use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, readiness, verbs};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -51,6 +51,12 @@ struct Options {
     /// Only this one of the coordinators.
     #[arg(long)]
     coordinator_seed: Option<u64>,
+    /// How many seeds of the verdict on readiness.
+    #[arg(long, default_value_t = 2_000)]
+    readiness_seeds: u64,
+    /// Only this one of the verdict on readiness.
+    #[arg(long)]
+    readiness_seed: Option<u64>,
     /// How many seeds of the quorum, after the others.
     #[arg(long, default_value_t = 500)]
     quorum_seeds: u64,
@@ -67,6 +73,10 @@ impl Options {
             minutes: None,
             ..self.clone()
         }
+    }
+
+    fn of_readiness(&self) -> Options {
+        Options { seeds: self.readiness_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_coordinators(&self) -> Options {
@@ -94,18 +104,26 @@ fn main() -> anyhow::Result<()> {
         return quorum::search(options.quorum_seeds, options.jobs, Some(mutation));
     }
     let of_coordinators = options.mutation.as_deref().and_then(coordinators::Mutation::named);
-    let mutation = match options.mutation.as_ref().filter(|_| of_coordinators.is_none()) {
-        Some(name) => Some(Mutation::named(name).ok_or_else(|| anyhow::anyhow!("no mutation '{name}'"))?),
-        None => None,
-    };
+    let of_readiness = options.mutation.as_deref().and_then(readiness::Mutation::named);
+    let mutation =
+        match options.mutation.as_ref().filter(|_| of_coordinators.is_none() && of_readiness.is_none()) {
+            Some(name) => Some(Mutation::named(name).ok_or_else(|| anyhow::anyhow!("no mutation '{name}'"))?),
+            None => None,
+        };
     if let Some(seed) = options.coordinator_seed {
         return show(&coordinators::run(seed, of_coordinators, options.trace));
+    }
+    if let Some(seed) = options.readiness_seed {
+        return show(&readiness::run(seed, of_readiness, options.trace));
     }
     if let Some(seed) = options.seed {
         return show(&Run { seed, steps: options.steps, mutation, trace: options.trace }.go());
     }
     if options.mutations {
         return find_mutations(&options);
+    }
+    if of_readiness.is_some() {
+        return check_readiness(&options, of_readiness);
     }
     if of_coordinators.is_none() {
         let run = |seed| Run { seed, steps: options.steps, mutation, trace: false }.go();
@@ -124,7 +142,14 @@ fn main() -> anyhow::Result<()> {
     if options.mutation.is_some() {
         return Ok(());
     }
+    check_readiness(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
+}
+
+#[allow(clippy::print_stdout)] // what it finds is its output
+fn check_readiness(options: &Options, mutation: Option<readiness::Mutation>) -> anyhow::Result<()> {
+    print!("readiness: ");
+    check_seeds(&options.of_readiness(), &|seed| readiness::run(seed, mutation, false), "--readiness-seed")
 }
 
 #[allow(clippy::print_stdout)]
@@ -179,11 +204,18 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| coordinators::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_coordinators(), &run, mutation.name(), mutation.rule())?);
     }
+    for &mutation in readiness::Mutation::ALL {
+        let run = |seed| readiness::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_readiness(), &run, mutation.name(), mutation.rule())?);
+    }
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     println!(
         "all {} mutations found",
-        Mutation::ALL.len() + coordinators::Mutation::ALL.len() + quorum::mutations()
+        Mutation::ALL.len()
+            + coordinators::Mutation::ALL.len()
+            + readiness::Mutation::ALL.len()
+            + quorum::mutations()
     );
     Ok(())
 }

@@ -27,6 +27,7 @@ pub mod quorum;
 // A type of this crate, so that it can implement the controller's trait.
 #[path = "../../../src/random.rs"]
 pub mod random;
+pub mod readiness;
 pub mod replica;
 pub mod requests;
 mod restored;
