@@ -3,6 +3,7 @@
 //! An input is one byte that chooses the file, then its content.
 
 use broker::log::proof;
+use broker::log::refill::MissedCleaning;
 use broker::log::{BatchContent, ProducerBatch, ProducerState};
 use common::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use common::process::storage;
@@ -12,7 +13,7 @@ use crate::fuzz::{Target, Trail, bound};
 use crate::simulation::random::Random;
 
 /// The choices of the first byte.
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "recovery-point-offset-checkpoint",
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
@@ -26,6 +27,7 @@ const FILES: [&str; 13] = [
     PRODUCER_SNAPSHOT,
     "log-manifest",
     "lost-records",
+    "missed-cleaning",
 ];
 const PRODUCER_SNAPSHOT: &str = "00000000000000000042.snapshot";
 /// Of a producer snapshot: version, then the checksum of what follows.
@@ -126,6 +128,7 @@ impl Target for Checkpoints {
                  segment 0 9 700 -1 5\nmissing 4 6\n"
             }
             "lost-records" => "20 1010\n",
+            "missed-cleaning" => "\0\0\0\0\0\0\0\x2a\0",
             "meta.properties" => meta,
             _ => offsets,
         };
@@ -207,6 +210,7 @@ impl Target for Checkpoints {
                     1
                 })
             }
+            "missed-cleaning" => MissedCleaning::decode(content).map(|missed| usize::from(missed.is_stale)),
             "compacted-end-checkpoint" => trail.result(proof::read_compacted_end(directory)).map(|_| 1),
             "partition.metadata" | "topic-record.metadata" => {
                 trail.result(proof::read_partition_metadata(directory)).map(usize::from)
