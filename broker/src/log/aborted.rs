@@ -51,6 +51,10 @@ impl Log {
                 entries.extend(producers.apply(batch));
                 ControlFlow::Continue(())
             })?;
+            // The cleaner keeps the entries of batches that it has removed, so the checksum cannot fit.
+            if offsets.end <= self.compacted_end && index + 1 < self.segments.len() {
+                return Ok(segment.keep_aborted_in_memory(entries));
+            }
             segment.restore_aborted(&entries).map(|()| entries)
         });
         if let Err(error @ LogError::Corrupt { .. }) = &rebuilt {

@@ -51,10 +51,10 @@ impl Checkpoints {
         noted.copied().unwrap_or(Offset::ZERO)
     }
 
-    /// The same, as far as no checkpoint contradicts it: one flipped bit is no loss of records.
-    pub fn surely_closed_at(&self, name: &TopicPartition) -> Offset {
-        let noted = self.recovery_points.get(name).into_iter().chain(self.high_watermarks.get(name));
-        noted.min().copied().unwrap_or(Offset::ZERO)
+    /// How far a log's committed records went. After an orderly stop, both checkpoints must say so.
+    pub fn committed_to(&self, name: &TopicPartition, clean_shutdown: bool) -> Offset {
+        let flushed = self.recovery_points.get(name).filter(|_| clean_shutdown);
+        flushed.into_iter().chain(self.high_watermarks.get(name)).min().copied().unwrap_or(Offset::ZERO)
     }
 
     pub fn of(&self, name: &TopicPartition) -> Noted {

@@ -175,7 +175,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Those that no neighbour misses: the first ones, and those between the cleaner's gaps.
+    /// Those that no neighbour misses: the first ones, and those between the cleaner's gaps. A file from before a
+    /// cleaning counts as lost too, because it brings deleted keys back.
     fn find_lost_segments(&mut self, manifest: Option<&Manifest>, now_ms: i64) -> Vec<CorruptSegment> {
         let mut lost = Vec::new();
         // If the cleaner has gone on since, the manifest is an old one.
@@ -184,7 +185,7 @@ impl Log {
             let found = &self.segments[self.segment_for(listed.offsets.start)];
             let size_bytes = if found.base_offset() == listed.offsets.start { found.size_bytes() } else { 0 };
             let end = listed.offsets.end;
-            if size_bytes < listed.size_bytes && self.log_start < end && end <= self.compacted_end {
+            if size_bytes != listed.size_bytes && self.log_start < end && end <= self.compacted_end {
                 lost.push(listed.offsets.clone());
             }
         }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use protocol::record_batch::BatchHeader;
 
@@ -51,6 +51,8 @@ pub(crate) struct Segment {
     offsets: OffsetIndex,
     times: TimeIndex,
     transactions: TransactionIndex,
+    /// Stands in for a damaged transaction index, until the next start rebuilds the file.
+    rebuilt_aborted: OnceLock<Vec<AbortedTransaction>>,
     /// Read once, so that retention does not depend on what happens to the time index later.
     max_timestamp: Option<MaxTimestamp>,
     /// The time index does not have it yet.
@@ -93,6 +95,7 @@ impl Segment {
             offsets: OffsetIndex::default(),
             times: TimeIndex::default(),
             transactions: TransactionIndex::default(),
+            rebuilt_aborted: OnceLock::new(),
             max_timestamp: None,
             times_behind: false,
             bytes_since_entry: 0,
@@ -257,8 +260,15 @@ impl Segment {
         self.transactions.restore(&self.path(TRANSACTION_INDEX), entries)
     }
 
+    /// Only for a segment that no append or cut changes any more.
+    pub fn keep_aborted_in_memory(&self, entries: Vec<AbortedTransaction>) -> Vec<AbortedTransaction> {
+        self.rebuilt_aborted.get_or_init(|| entries).clone()
+    }
+
     pub fn aborted(&self) -> Result<Vec<AbortedTransaction>, LogError> {
-        if self.transactions.is_empty() {
+        if let Some(entries) = self.rebuilt_aborted.get() {
+            Ok(entries.clone())
+        } else if self.transactions.is_empty() {
             Ok(Vec::new())
         } else {
             self.transactions.read(&self.path(TRANSACTION_INDEX))

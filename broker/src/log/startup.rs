@@ -443,7 +443,7 @@ fn open_one(
     let mut log = Log::open(&candidate.path, candidate.metadata.topic_id, config.clone(), state, now_ms)?;
     log.set_cleaned_to(checkpoints.cleaned.get(&candidate.name).copied());
     let name = &candidate.name;
-    let had_reached = if clean { checkpoints.surely_closed_at(name) } else { checkpoints.closed_at(name) };
+    let had_reached = checkpoints.committed_to(name, clean);
     if log.log_end_offset() < had_reached {
         unless_exhausted(log.note_lost_end(log.log_end..had_reached.0))?;
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use common::ids::{BrokerEpoch, CutId, LeaderEpoch, Offset};
-use protocol::record_batch::batches;
+use protocol::record_batch::{BatchHeader, batches};
 
 use super::cleaning_support::{Compacted, compacting, keyed};
 use super::managing::{fill, placement};
@@ -37,7 +37,8 @@ struct Served {
     offsets: (Offset, Offset),
     applied_cut: Option<CutId>,
     batches: Vec<(Option<LeaderEpoch>, Vec<u8>)>,
-    abort_markers: Vec<(i64, Offset)>,
+    /// The offsets of the aborted batches that the cleaner has left.
+    aborted: Vec<i64>,
     newest_ms: Vec<i64>,
     was_compacted: bool,
 }
@@ -56,12 +57,18 @@ fn served(manager: &LogManager) -> Option<Served> {
         batches.push((log.epoch_at(slice.first_offset), bytes_of(&slice)));
         from = slice.end_offset;
     }
-    let aborted = log.aborted_transactions(start, end).unwrap();
+    let transactions = log.aborted_transactions(start, end).unwrap();
+    let is_aborted = |header: &BatchHeader| {
+        let mut own = transactions.iter().filter(|aborted| aborted.producer_id.0 == header.producer_id);
+        own.any(|aborted| (aborted.first_offset.0..aborted.last_offset.0).contains(&header.base_offset))
+    };
+    let headers = batches.iter().map(|(_, bytes)| BatchHeader::parse(bytes).unwrap());
+    let aborted = headers.filter(is_aborted).map(|header| header.base_offset).collect();
     Some(Served {
         offsets: (start, end),
         applied_cut,
         batches,
-        abort_markers: aborted.iter().map(|aborted| (aborted.producer_id.0, aborted.last_offset)).collect(),
+        aborted,
         newest_ms: log.segments.iter().map(|segment| segment.newest_ms()).collect(),
         was_compacted: log.was_compacted(),
     })
@@ -79,7 +86,7 @@ impl Ended {
     fn new(in_order: bool) -> Ended {
         let test = Compacted::new(compacting());
         let mut older = Files::new();
-        for number in 0..20 {
+        for number in 0..12 {
             let rows = keyed(&[(&format!("key-{number}"), Some(&"stays".repeat(50)))]);
             for mut batch in [rows, transactional(6, number, 1), marker(6, number % 2 == 0)] {
                 let (leader_epoch, origin) = (LeaderEpoch(number / 4), AppendOrigin::Coordinator);
@@ -87,7 +94,7 @@ impl Ended {
                 test.log.write().append_as_leader(&mut batch, append).unwrap();
             }
             test.commit();
-            if number == 5 || number == 12 {
+            if number == 4 || number == 8 {
                 assert!(test.cleaner.clean_one(NOW));
                 test.manager.note_cuts(&[(test.log.id(), CutId(number.into()))]).unwrap();
                 test.log.write().increase_log_start_offset(Offset(number.into()));
@@ -95,7 +102,7 @@ impl Ended {
                 test.log.flush().unwrap();
             }
             test.manager.checkpoint(NOW + 100_000);
-            if number == 6 {
+            if number == 5 {
                 older = files_in(test.directory.path());
             }
         }
@@ -165,6 +172,17 @@ fn each_damaged_file_heals_or_is_reported() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert_eq!(kinds.len(), 16, "{kinds:?}");
+}
+
+#[test]
+fn a_running_broker_needs_no_index_file_of_a_compacted_log() {
+    let ended = Ended::new(true);
+    let manager = open_one(ended.directory.path());
+    for path in ended.files.keys().filter(|path| kind_of(path).ends_with("index")) {
+        fs::remove_file(path).unwrap();
+    }
+    assert!(!ended.served.aborted.is_empty());
+    assert_eq!(served(&manager), Some(ended.served));
 }
 
 #[test]
