@@ -129,7 +129,8 @@ impl MirrorShard {
         let state_epoch = recorded.map_or(StateEpoch::NONE, |record| record.state_epoch);
         let next = &write.record;
         if let Some(record) = recorded {
-            if next.leader_epoch < record.leader_epoch {
+            // Restored controllers give out lower leader epochs again, but no lower association (ADR 53).
+            if next.leader_epoch < record.leader_epoch && next.association <= record.association {
                 let (sent, recorded) = (next.leader_epoch, record.leader_epoch);
                 return Err(WriteRefusal::FencedLeaderEpoch { sent, recorded });
             }
