@@ -182,10 +182,16 @@ impl Log {
         // If the cleaner has gone on since, the manifest is an old one.
         let current = manifest.filter(|manifest| manifest.compacted_end == self.compacted_end);
         for listed in current.iter().flat_map(|manifest| &manifest.segments) {
-            let found = &self.segments[self.segment_for(listed.offsets.start)];
+            let index = self.segment_for(listed.offsets.start);
+            let found = &self.segments[index];
             let size_bytes = if found.base_offset() == listed.offsets.start { found.size_bytes() } else { 0 };
             let end = listed.offsets.end;
-            if size_bytes != listed.size_bytes && self.log_start < end && end <= self.compacted_end {
+            let has_grown = size_bytes > listed.size_bytes && self.segment_end(index) > end;
+            if size_bytes != listed.size_bytes
+                && !has_grown
+                && self.log_start < end
+                && end <= self.compacted_end
+            {
                 lost.push(listed.offsets.clone());
             }
         }

@@ -239,7 +239,10 @@ impl ReplicaManager {
             }
             let mut inner = partition.lock();
             let passed = cut::newest_passed(cuts, inner.log.read().last_record_epoch());
-            let applied = self.log_manager.applied_cut(replica.id).max(passed);
+            let noted = self.log_manager.applied_cut(replica.id);
+            // Retention may take the records that prove it.
+            note.extend(passed.filter(|_| passed > noted).map(|cut| (replica.id, cut)));
+            let applied = noted.max(passed);
             let planning = cut::CutReplica {
                 broker_id: self.broker_id(),
                 directory: inner.log.directory().id(),

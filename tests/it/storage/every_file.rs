@@ -231,6 +231,7 @@ async fn no_file_of_a_log_directory_costs_a_record_after_a_failover() -> Result<
         fs::remove_file(other.join(name))?;
     }
     serves_all(side).await.context("without both notes of the cut")?;
+    ensure!(other.join("cut-checkpoint").exists(), "the cut is not noted again");
 
     let identity = other.join("meta.properties");
     let sound = fs::read(&identity)?;

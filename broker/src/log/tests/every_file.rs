@@ -213,6 +213,18 @@ fn no_reader_skips_a_lost_segment_of_a_compacted_log() {
     assert_eq!(Some(from), log.hole());
 }
 
+/// The cleaner may rely on a marker at the log end.
+#[test]
+fn a_segment_that_has_grown_since_the_manifest_is_not_lost() {
+    let mut test = TestLog::new(config());
+    test.fill(1);
+    test.log.note_compacted(3).unwrap();
+    test.log.write_manifest().unwrap();
+    test.fill(1);
+    test.crash();
+    assert_eq!(test.log.first_missing_range(), None);
+}
+
 #[test]
 fn a_lost_abort_marker_does_not_commit_the_records_before_it() {
     let mut test = TestLog::new(config());
