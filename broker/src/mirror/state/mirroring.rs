@@ -101,7 +101,7 @@ impl MirrorPartition {
             );
             return self.pause(Action::CheckSource, why, at, out);
         }
-        let overtakes = check.leader.epoch > self.tracked_epoch.max(self.facts.leader_epoch);
+        let overtakes = check.leader.epoch > self.facts.leader_epoch;
         let earlier = if self.idle_raises.0 == check.local_end { self.idle_raises.1 } else { 0 };
         self.idle_raises = (check.local_end, earlier.saturating_add(overtakes.into()));
         self.tracked_epoch = check.leader.epoch;
