@@ -94,7 +94,11 @@ impl Inner {
         if has_stopped && self.repair.missed.is_none_or(|missed| missed.below < below) {
             return Some(MissedCleaning { below, is_stale: true });
         }
-        self.repair.missed
+        // After a failover no better log exists. Followers and new copies must not wait for one.
+        let is_original = !self.mirroring && self.state.is_leader();
+        self.repair
+            .missed
+            .map(|missed| MissedCleaning { is_stale: missed.is_stale && !is_original, ..missed })
     }
 }
 

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use common::ids::Offset;
 
 use super::cluster::*;
+use crate::log::refill::MissedCleaning;
 use crate::replica::Partition;
 
 /// Changes the last byte of the batch.
@@ -48,4 +49,18 @@ async fn a_leader_that_the_isr_cannot_spare_copies_from_its_follower() {
     assert_eq!(bytes_of(&leader), before);
     cluster.produce_all(1, 3).await;
     assert_eq!(bytes_of(&leader), bytes_of(&cluster.partition(2, 0)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_waits_for_the_refill_of_a_stale_log_that_takes_writes() {
+    let cluster = Cluster::start(2, 1).await;
+    cluster.create_topic(1);
+    cluster.produce_all(1, 3).await;
+    let stale = MissedCleaning { below: Offset(3), is_stale: true };
+    let (leader, follower) = (cluster.partition(1, 0), cluster.partition(2, 0));
+    leader.note_missed_cleaning(stale).unwrap();
+    follower.note_missed_cleaning(stale).unwrap();
+    let mended = Some(MissedCleaning { is_stale: false, ..stale });
+    until(&follower, "the refill", |_| follower.shared_log().read().missed_cleaning() == mended).await;
+    assert_eq!(bytes_of(&follower), bytes_of(&leader));
 }
