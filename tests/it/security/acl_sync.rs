@@ -260,12 +260,19 @@ async fn threat_the_creator_of_a_mirror_gets_no_rights_from_an_own_source() -> R
 
 #[tokio::test]
 async fn no_acl_is_copied_while_the_brokers_are_no_super_users() -> Result<()> {
-    let stage = Stage::start(small_cluster().with("super.users", "User:admin"), &[]).await?;
+    let sent = [Acl::allow("User:alice", Read, ORDERS)];
+    let stage = Stage::start(small_cluster().with("super.users", "User:admin"), &sent).await?;
     acls::set(&stage.here, &[Acl::allow("User:broker", ClusterAction, Resource::Cluster)]).await?;
     stage.mirror("admin").await?;
     await_obstacle(&stage.here, "super.users").await?;
-    assert_eq!(stage.script.asked.load(Ordering::SeqCst), 0);
-    Ok(())
+    stage.script.play(vec![Reply::Whole(listing(&sent)); 2]).await?;
+    assert!(!acls::list(&stage.here).await?.contains(&sent[0]));
+    eventually("the reason", LIMIT, || async {
+        let told = stage.here.kagami("admin", &["status", "-o", "json"]).await?;
+        ensure!(told.output.contains("acls_not_copied"), "{told:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 #[tokio::test]

@@ -46,12 +46,12 @@ async fn a_mistyped_name_and_a_topic_that_looks_internal_are_named() -> Result<(
     for topic in ["orders", HEARTBEAT] {
         stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
     }
-    let create = "mirror create --cluster berlin --mirror dr --source paris --topic .* --topic odrers";
+    let create = "mirror create --cluster berlin --mirror dr --source paris --topic '.*' --topic odrers";
     let told = stage.sites.kagami(create).await?;
     ensure!(told.contains(HEARTBEAT) && told.contains(TopicNotFound.text()), "{told}");
     await_reason(&stage, TopicNotFound, "odrers").await?;
     mend(&stage, &await_reason(&stage, TopicLeftOut, HEARTBEAT).await?).await?;
-    stage.sites.kagami("mirror alter --cluster berlin --config mirror.topics.include=.*").await?;
+    stage.sites.kagami("mirror alter --cluster berlin --config mirror.topics.include='.*'").await?;
     stage.berlin.add("dr", "pyaments").await?;
     mend(&stage, &await_reason(&stage, TopicNotFound, "pyaments").await?).await?;
     await_ready_without(&stage, TopicLeftOut).await

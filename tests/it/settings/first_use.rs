@@ -33,13 +33,16 @@ async fn use_topics(side: &Side, names: &[&'static str]) -> Result<Vec<&'static 
 #[tokio::test]
 async fn a_pattern_keeps_its_names_free_unless_the_clusters_copy_each_other() -> Result<()> {
     let mut stage = Stage::small().await?;
-    stage.sites.kagami("mirror create --cluster berlin --mirror dr --source paris --topic shop-.*").await?;
+    stage.sites.kagami("mirror create --cluster berlin --mirror dr --source paris --topic 'shop-.*'").await?;
     await_config(&mut stage.berlin, MIRROR_RESOURCE, DR, "mirror.topics.include", "shop-.*").await?;
     assert_eq!(use_topics(&stage.berlin, &["shop-early", "local"]).await?, ["local"]);
     stage.paris.client.create_topic("shop-early", 1, 1, &[]).await?;
     stage.berlin.await_partitions(DR, "shop-early", 1, Wanted::State("MIRRORING")).await?;
 
-    stage.sites.kagami("mirror create --cluster paris --mirror back --source berlin --topic shop-.*").await?;
+    stage
+        .sites
+        .kagami("mirror create --cluster paris --mirror back --source berlin --topic 'shop-.*'")
+        .await?;
     use_topics(&stage.berlin, &["shop-berlin"]).await?;
     stage.paris.await_partitions("back", "shop-berlin", 1, Wanted::State("MIRRORING")).await.map(drop)
 }
