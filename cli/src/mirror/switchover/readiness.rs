@@ -12,12 +12,13 @@ use crate::output;
 use crate::verdict::{Verdict, code, sentence};
 
 pub async fn require(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Failure> {
-    let (accepts_all, accepts_older) =
-        (pair.arguments.accept_differences, pair.arguments.older.delete_older_records);
+    let (accepts_all, source_keeps_records) =
+        (pair.arguments.accept_differences, pair.arguments.writers_stopped);
     let obstacles = |verdict: &Verdict| {
         verdict.clone().of_topics(|topic| moved.contains(topic)).only(|reason| match code(reason) {
             _ if accepts_all => false,
-            Some(ReasonCode::StartsAboveSource) => !accepts_older,
+            // If the source becomes a copy, `starts` counts these records and asks for their own consent.
+            Some(ReasonCode::StartsAboveSource) => source_keeps_records,
             // The drain ends a lag.
             code => reason.fails && code.is_none_or(|code| code.severity() != Severity::Lags),
         })
