@@ -74,8 +74,6 @@ async fn logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> 
     // The newest record of its key is lost here: no cleaner does that.
     pair.here.stop(1)?;
     let lost = drop_batch(&pair)?;
-    // Else the copy would fetch the record again.
-    pair.here.faults(1).hold("replica.refill.swap")?;
     pair.here.restart(1)?;
     pair.here.await_start().await?;
     pair.caught_up(TOPIC, 0).await?;
@@ -117,6 +115,8 @@ fn drop_batch(pair: &Pair) -> Result<i64> {
         for ending in ["index", "timeindex"] {
             let _ = std::fs::remove_file(path.with_extension(ending));
         }
+        // With its manifest, the broker would notice the loss and copy the batch again.
+        std::fs::remove_file(directory.join("log-manifest"))?;
         return Ok(lost);
     }
     bail!("no segment here has two batches")
