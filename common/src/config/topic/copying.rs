@@ -207,6 +207,24 @@ impl LocalTopic<'_> {
                 plan.differing.insert(key.to_owned(), Obstacle::KeepsLess);
             }
         }
+        // The source's value waits for one broker's sake, while another broker may keep less than the source.
+        for (key, _) in plan.differing.iter().filter(|(_, obstacle)| **obstacle == Obstacle::KeepsLess) {
+            if let Some(highest) = self.highest_limit(key)
+                && !self.values(key).all(|value| is_same(key, Some(value), highest))
+            {
+                plan.changes.insert(key.clone(), Some(highest.clone()));
+            }
+        }
+    }
+
+    /// Of a numeric key: the value in force that keeps most. A negative value means no limit.
+    fn highest_limit(&self, key: &str) -> Option<&String> {
+        let limits = self.defaults.iter().filter_map(|defaults| {
+            let value = self.own.get(key).or_else(|| defaults.get(key))?;
+            let limit: f64 = value.parse().ok()?;
+            Some((if limit < 0.0 { f64::INFINITY } else { limit }, value))
+        });
+        limits.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, value)| value)
     }
 
     /// The value in force at each broker.

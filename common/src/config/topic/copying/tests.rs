@@ -92,7 +92,7 @@ fn before_the_preparing_cut_a_copy_only_keeps_more() {
 fn the_defaults_of_every_broker_here_count() {
     let with = |other| outcome(&described("", broker("")), "", &[broker(""), broker(other)], OwnValues);
     assert_eq!(with("log.retention.hours=1"), "retention.ms=604800000");
-    assert_eq!(with("log.retention.hours=720"), "retention.ms:KeepsLess");
+    assert_eq!(with("log.retention.hours=720"), "retention.ms=2592000000 retention.ms:KeepsLess");
 }
 
 #[test]
