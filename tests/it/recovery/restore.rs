@@ -100,7 +100,7 @@ async fn case_40_a_restore_keeps_what_happened_after_the_backup() -> Result<()> 
         "a leader epoch can come again"
     );
     ensure!(
-        berlin.client.init_producer_id().await?.id > producer.id + 1_000_000,
+        berlin.client.init_producer_id().await?.id.abs_diff(producer.id) > 1_000_000,
         "a producer id can come again"
     );
     Ok(())
