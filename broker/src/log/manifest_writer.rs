@@ -30,6 +30,7 @@ struct Outline {
     log_start: i64,
     applied_cut: Option<CutId>,
     truncations: u64,
+    compacted_end: i64,
     segments: usize,
     active_base: i64,
 }
@@ -120,6 +121,7 @@ impl Log {
             log_start: self.log_start,
             applied_cut: self.applied_cut,
             truncations: self.truncations,
+            compacted_end: self.compacted_end,
             segments: self.segments.len(),
             active_base: self.active().base_offset(),
         }
