@@ -10,6 +10,7 @@ use common::ids::BrokerId;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::mirror::reason::{Reason, ReasonCode};
 use futures::future::join_all;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -41,6 +42,14 @@ impl BrokerDefaults {
             copying::defaults(topic_config_sources(image, *id, known.get(id).unwrap_or(&self.file), ""))
         });
         Vec::from_iter(BTreeSet::from_iter(all))
+    }
+
+    /// A running broker whose file is not known may keep less than the source.
+    pub fn unchecked(&self, image: &MetadataImage, known: &KnownFiles) -> Option<Reason> {
+        let mut others = image.brokers.iter().filter(|(id, broker)| **id != self.broker && !broker.fenced);
+        let (id, _) = others.find(|(id, _)| !known.contains_key(*id))?;
+        let why = if self.peers.is_some() { "it has not answered" } else { "the brokers are no super users" };
+        Some(Reason::new(ReasonCode::NotChecked, format!("the topic defaults of broker {id}, because {why}")))
     }
 
     async fn file_of(&self, broker: BrokerId) -> Option<(BrokerId, Properties)> {

@@ -129,7 +129,8 @@ impl SyncJob for Refresh {
         let has_compared = self.sync_configs(&plan.present, &defaults, memory).await;
         let of_configs = memory.compared.values().flat_map(|compared| &compared.reasons).cloned();
         let of_topics = coverage::reasons(&image, &self.mirror, &listing, &plan);
-        self.publish(bounded(of_topics.into_iter().chain(of_configs)));
+        let of_brokers = self.defaults.unchecked(&image, &memory.files);
+        self.publish(bounded(of_topics.into_iter().chain(of_configs).chain(of_brokers)));
         // After a failed cycle the runner tries again soon. A new topic must not wait for the whole interval.
         let why = || SourceFailure::CouldNotAsk("the configs of some topics have not arrived".to_owned());
         (has_configs && has_compared).then_some(()).ok_or_else(why)
