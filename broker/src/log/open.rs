@@ -212,7 +212,8 @@ impl Log {
     fn recall_missing(&mut self, listed: &[Range<i64>]) {
         for range in listed {
             let range = range.start.max(self.log_start)..range.end.min(self.log_end);
-            if !self.holds_all(&range) {
+            // A file from before a cleaning has all offsets, and is still the wrong one.
+            if range.start < self.compacted_end || !self.holds_all(&range) {
                 self.add_missing(range);
             }
         }
