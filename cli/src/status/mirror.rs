@@ -333,7 +333,8 @@ impl MirrorStatus {
         use ReasonCode::*;
         self.verdict.clone().only(|reason| match code(reason) {
             Some(Paused | Drill | SourceSilent | Preparing | FailingOver | CatchingUp | Behind) => false,
-            Some(ListingFails | PatternsStopped | TopicSkipped) => false,
+            Some(PatternsStopped | TopicSkipped) => false,
+            Some(ListingFails) => self.listing_error.is_none() && self.hears_source(),
             // Groups come and go at a living source. That matters only at a change of sides.
             Some(RemovedAtSource) => false,
             Some(NotKnown) => [Kind::Unknown, Kind::Silent].iter().all(|kind| self.count(*kind) == 0),

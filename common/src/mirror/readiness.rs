@@ -93,13 +93,19 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
     let copies = topics.any(|topic| !topic.removed && topic.source_gone.is_none());
     let has_patterns = has_active_patterns(image, name);
     let mode = image.mirrors.get(name).map(|mirror| &mirror.mode);
+    let should_sync = copies && facts.coordinator == Some(facts.broker) && !image.is_paused(name);
     let conditions = [
         (image.is_paused(name), ReasonCode::Paused, ""),
         (mode.is_some_and(|mode| mode.drill.is_some()), ReasonCode::Drill, ""),
         // After a failover of the whole mirror, nobody expects new topics.
         ((copies || is_empty) && stopped_patterns(image, name).is_some(), ReasonCode::PatternsStopped, ""),
-        (has_patterns && described.listing_fails, ReasonCode::ListingFails, ""),
+        ((has_patterns || copies) && described.listing_fails, ReasonCode::ListingFails, ""),
         (copies && facts.coordinator.is_none(), ReasonCode::Coordinator, "it has no leader"),
+        (
+            should_sync && described.group_offsets.is_none(),
+            ReasonCode::NotKnown,
+            "the coordinator has not begun its work",
+        ),
     ];
     let held = conditions.into_iter().filter(|(holds, ..)| *holds);
     let mut reasons = Vec::from_iter(held.map(|(_, code, detail)| Reason::new(code, detail)));

@@ -96,12 +96,12 @@ impl Findings {
     pub fn note_chain(
         &mut self,
         chained: &[Arc<TopicImage>],
-        told: &[DescribedMirror],
+        told: Option<&[DescribedMirror]>,
         own_cluster_id: &str,
     ) {
         let mut mirror_of: HashMap<&str, &DescribedMirror> = HashMap::new();
         let mut failures: HashMap<(&str, Option<&str>), BTreeSet<ReasonCode>> = HashMap::new();
-        for mirror in told {
+        for mirror in told.unwrap_or_default() {
             mirror_of.extend(mirror.topics.iter().map(|topic| (topic.topic_name.as_str(), mirror)));
             for reason in mirror.readiness.iter().flatten().filter(|reason| reason.fails) {
                 let code = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown);
@@ -114,6 +114,9 @@ impl Findings {
         let unchecked =
             |why| Some(Reason::new(ReasonCode::NotChecked, format!("the source is itself a copy, {why}")));
         let judge = |topic: &str| {
+            if told.is_none() {
+                return Some(Reason::new(ReasonCode::SourceNotReady, "one of its brokers does not answer"));
+            }
             let Some(mirror) = mirror_of.get(topic) else {
                 return unchecked("and the mirror's user may not describe the mirror there");
             };

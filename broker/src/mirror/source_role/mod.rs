@@ -98,11 +98,11 @@ async fn look(
         topics.into_iter().partition(|topic| topic.is_failover_accepted());
     released.retain(|topic| !copies.contains(&topic.id));
     chained.retain(|topic| copies.contains(&topic.id));
-    let verdicts = if chained.is_empty() { Vec::new() } else { verdicts(client).await? };
+    let verdicts = if chained.is_empty() { None } else { verdicts(client).await.ok() };
     let ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
     let mut all = mirroring.source_roles.0.lock();
     let found = all.entry(client.mirror.clone()).or_default();
-    found.note_chain(&chained, &verdicts, &client.identity().own_cluster_id);
+    found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
     found.note_ends(&released, &ends, mirroring.clock.steady_ms());
     Ok(())
 }
