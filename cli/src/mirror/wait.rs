@@ -262,6 +262,7 @@ mod tests {
         let led = |state: &str, reason: &str| DescribedPartition {
             leader: Some(1),
             reason: Some(reason.to_owned()),
+            reason_codes: common::mirror::reason::codes_in(reason),
             ..partition(state, -1, 0)
         };
         for (partition, is_awaited) in [
