@@ -83,7 +83,8 @@ impl Log {
                 return Err(LogError::corrupt(
                     &directory,
                     format!(
-                        "no segment is left, although offsets {}..{} were on disk",
+                        "no segment is left, although offsets {}..{} were on disk. If no replica has them, stop \
+                         the broker and move this folder out of the log directory",
                         state.log_start_offset, state.recovery_point
                     ),
                 ));
