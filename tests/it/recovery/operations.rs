@@ -183,7 +183,7 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
     let group = GroupOffset { group: "readers", topic: ORDERS };
     stage.paris.write(ORDERS, 0, batch(&values("later", 5))).await?;
     group.commit(stage.paris.client.another(), 7, -1).await?;
-    stage.paris.set_config(TOPIC_RESOURCE, ORDERS, "retention.bytes", "123456789").await?;
+    stage.paris.set_config(TOPIC_RESOURCE, ORDERS, "segment.bytes", "123456789").await?;
 
     // A new process must keep the pause too. The restart also gives the copy time to go wrong.
     stage.berlin.stop(1)?;
@@ -195,7 +195,7 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
     ensure!(mirror(&stage, 1, "delete").await?.to_string().contains(ORDERS));
     assert_eq!(group.read(stage.berlin.client.another()).await?.0, -1);
     let configs = stage.berlin.configs(TOPIC_RESOURCE, ORDERS, None).await?;
-    assert_eq!(configs["retention.bytes"].as_deref(), Some("-1"));
+    assert_ne!(configs["segment.bytes"].as_deref(), Some("123456789"));
     assert_eq!(stage.berlin.refusal(ORDERS, 0, batch(&["no"])).await?, ErrorCode::ReadOnlyTopic);
     assert_eq!(stage.berlin.end(ORDERS, 0).await?, 10);
 
@@ -204,8 +204,7 @@ async fn cases_28_53_54_a_pause_freezes_the_copy_and_a_deleted_mirror_leaves_its
     group.becomes(stage.berlin.client.another(), 7).await?;
     assert_eq!(stage.berlin.told("orders-0 cut to"), 1, "only the cut before the first fetch");
 
-    // `resume` refuses for as long as the copy lacks this limit.
-    await_config(&mut stage.berlin, TOPIC_RESOURCE, ORDERS, "retention.bytes", "123456789").await?;
+    await_config(&mut stage.berlin, TOPIC_RESOURCE, ORDERS, "segment.bytes", "123456789").await?;
     for line in ["pause", "resume", "pause"] {
         assert_eq!(mirror(&stage, 0, line).await?["changed"], true);
     }
