@@ -53,7 +53,7 @@ pub trait LocalPartition: Send + Sync {
     /// Whether a cleaner works in the log, or ever did.
     fn compacts(&self) -> bool;
     fn unended_transactions(&self) -> Vec<Unended>;
-    /// `delete.retention.ms`, if the topic is compacted here.
+    /// How long the copy may be behind without missing a tombstone. `None`: the topic is not compacted.
     fn delete_retention_ms(&self) -> Option<i64>;
     /// From there the replica copies again what it lacks.
     fn set_source(&self, source: MirrorSource);

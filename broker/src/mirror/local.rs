@@ -140,7 +140,8 @@ impl LocalPartition for Partition {
 
     fn delete_retention_ms(&self) -> Option<i64> {
         let (config, _) = self.cleaning();
-        config.compact.then_some(config.delete_retention_ms)
+        // With the empty policy, a copy waits for the consent to compact. The source's limit is not known then.
+        if config.compact { Some(config.delete_retention_ms) } else { (!config.delete).then_some(0) }
     }
 
     fn set_source(&self, source: MirrorSource) {

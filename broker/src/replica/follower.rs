@@ -125,6 +125,7 @@ impl Partition {
         answer: &LeaderAnswer,
         records: &[u8],
     ) -> Result<Progress, LogError> {
+        self.watch_for_cleaning(inner, answer.high_watermark, records)?;
         let mut progress = Progress::Continue;
         if !records.is_empty() {
             let appended = inner.log.write().append_as_follower(records, self.context.clock.now_ms());

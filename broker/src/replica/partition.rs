@@ -120,7 +120,7 @@ impl Partition {
             (log.log_start_offset(), log.log_end_offset(), log.replaces_lost_log())
         };
         let state = ReplicaState::new(context.local, settings, start, end, log.high_watermark());
-        let repair = Repair::new(log.read().missed_cleaning());
+        let repair = Repair::new(&log.read());
         let inner = Inner {
             state,
             log,

@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::partition::{Inner, Partition};
 use super::state::Role;
-use crate::log::refill::MissedCleaning;
+use crate::log::refill::{MissedCleaning, shows_cleaning};
 use crate::log::{Log, LogError, Retention};
 use donor::Donor;
 
@@ -31,6 +31,8 @@ pub(super) struct Repair {
     /// The leader under which the upstream has told its log start, and that log start.
     upstream: Option<(BrokerId, Offset)>,
     source: Option<MirrorSource>,
+    /// When the follower last had all committed records, or none. By the wall clock, which also counts a stop.
+    complete_ms: Option<i64>,
     older: Older,
     /// The log start before the last refill lowered it. Followers that start there still have to copy.
     lowered_from: Option<Offset>,
@@ -67,8 +69,8 @@ struct Lacks {
 }
 
 impl Repair {
-    pub(super) fn new(missed: Option<MissedCleaning>) -> Repair {
-        Repair { missed, ..Repair::default() }
+    pub(super) fn new(log: &Log) -> Repair {
+        Repair { missed: log.missed_cleaning(), complete_ms: log.last_written_ms(), ..Repair::default() }
     }
 
     pub(super) fn is_stale(&self) -> bool {
@@ -129,7 +131,39 @@ impl Partition {
 
     /// To be called before the append of the records that have come with `told`.
     pub fn note_missed_cleaning(&self, told: MissedCleaning) -> Result<(), LogError> {
-        let mut inner = self.lock();
+        self.take_note(&mut self.lock(), told)
+    }
+
+    /// Before a follower appends `records`. If it was behind for long, a gap in them may have held a tombstone.
+    pub(super) fn watch_for_cleaning(
+        &self,
+        inner: &mut Inner,
+        leader_high_watermark: Offset,
+        records: &[u8],
+    ) -> Result<(), LogError> {
+        let (log_end, is_empty, retention_ms) = {
+            let log = inner.log.read();
+            (
+                log.log_end_offset(),
+                log.is_empty(),
+                log.config().compact.then_some(log.config().delete_retention_ms),
+            )
+        };
+        let Some(retention_ms) = retention_ms else { return Ok(()) };
+        let now_ms = self.context.clock.now_ms();
+        if is_empty || log_end >= leader_high_watermark {
+            inner.repair.complete_ms = Some(now_ms);
+        }
+        let is_recent =
+            inner.repair.complete_ms.is_some_and(|at_ms| (0..=retention_ms).contains(&(now_ms - at_ms)));
+        let is_noted = inner.repair.missed.is_some_and(|missed| missed.is_stale && log_end < missed.below);
+        if is_recent || is_noted || !shows_cleaning(log_end, records) {
+            return Ok(());
+        }
+        self.take_note(inner, MissedCleaning { below: leader_high_watermark, is_stale: true })
+    }
+
+    fn take_note(&self, inner: &mut Inner, told: MissedCleaning) -> Result<(), LogError> {
         let missed = told.passed_to(inner.repair.missed, inner.log.read().is_empty());
         if inner.repair.missed != Some(missed) {
             inner.log.reporting(inner.log.read().store_missed_cleaning(missed))?;

@@ -141,6 +141,22 @@ async fn a_copy_that_stops_compacting_gets_back_what_only_its_cleaner_removed() 
     .await
 }
 
+#[tokio::test]
+async fn a_follower_that_has_missed_a_tombstone_is_copied_anew() -> Result<()> {
+    let mut side = Side::start(cleans(3)).await?;
+    side.client.create_topic(TOPIC, 1, 3, &CONFIGS).await?;
+    side.write(TOPIC, 0, keyed(&[("deleted", Some("value"))])).await?;
+    await_keys(&side, "deleted", "filler").await?;
+    let away = side.follower(TOPIC, 0).await?;
+    side.stop(away)?;
+    side.write(TOPIC, 0, keyed(&[("deleted", None)])).await?;
+    clean_up_to(&mut side, 2).await?;
+
+    side.restart(away)?;
+    let is_filler = |keys: Vec<String>| !keys.is_empty() && keys.iter().all(|key| key == "filler");
+    eventually("the key is gone", LIMIT, || async { Ok(is_filler(keys(&side, away)?).then_some(())) }).await
+}
+
 async fn await_keys(side: &Side, present: &str, absent: &str) -> Result<()> {
     let probe = || async {
         for broker in side.cluster.brokers() {

@@ -58,6 +58,11 @@ pub fn shows_cleaning(mut log_end: Offset, records: &[u8]) -> bool {
 }
 
 impl Log {
+    /// Right after a start: when this machine last wrote to the log. Later it tells an earlier time.
+    pub fn last_written_ms(&self) -> Option<i64> {
+        self.segments.iter().rfind(|segment| segment.size_bytes() > 0).map(|segment| segment.created_ms())
+    }
+
     /// Asks the disk. If the note is there and cannot be read, the log counts as stale.
     pub fn missed_cleaning(&self) -> Option<MissedCleaning> {
         let path = Some(self.directory.join(FILE)).filter(|path| path.exists())?;
