@@ -45,7 +45,7 @@ pub fn reasons(topic: &str, source: &DescribedTopic, here: LocalTopic<'_>, plan:
     let own = plan.applied_to(here.own);
     let here = LocalTopic { own: &own, ..here };
     let mut by_cause = BTreeMap::<_, Vec<&str>>::new();
-    for (key, obstacle) in &plan.differing {
+    for (key, obstacle) in plan.differing.iter().filter(|(key, _)| !is_safer_here(key, source, here)) {
         by_cause.entry(cause(key, *obstacle, source)).or_default().push(key);
     }
     let reason = |((code, why), keys): ((ReasonCode, &str), Vec<&str>)| {
@@ -54,6 +54,16 @@ pub fn reasons(topic: &str, source: &DescribedTopic, here: LocalTopic<'_>, plan:
         Reason { command: command(topic, &keys, source), ..reason.of_topic(topic) }
     };
     by_cause.into_iter().map(reason).collect()
+}
+
+/// No reason advises an operator to protect acknowledged records less.
+fn is_safer_here(key: &str, source: &DescribedTopic, here: LocalTopic<'_>) -> bool {
+    let count = |value: &String| value.trim().parse::<i32>().ok();
+    here.values(key).all(|value| match key {
+        "min.insync.replicas" => count(value) >= source.value(key).and_then(count),
+        "unclean.leader.election.enable" => value == "false",
+        _ => false,
+    }) && here.values(key).next().is_some()
 }
 
 fn cause(key: &str, obstacle: Obstacle, source: &DescribedTopic) -> (ReasonCode, &'static str) {
@@ -157,6 +167,16 @@ pub(crate) mod tests {
         assert_eq!(refusal(&result), None);
         result.error_code = ErrorCode::TopicAuthorizationFailed.code();
         assert_eq!(refusal(&result).as_deref(), Some("TOPIC_AUTHORIZATION_FAILED"));
+    }
+
+    #[test]
+    fn a_copy_that_protects_records_better_gets_no_warning() {
+        let weak = source(&[("min.insync.replicas", "1", 5), ("unclean.leader.election.enable", "true", 4)]);
+        let defaults = [here(&[("min.insync.replicas", "2"), ("unclean.leader.election.enable", "false")])];
+        let weak = DescribedTopic::of(&weak);
+        let copy = LocalTopic { own: &ConfigMap::new(), defaults: &defaults };
+        let plan = copy.plan(&weak, default_exclusion(), MayKeepLess::OwnValues);
+        assert_eq!((plan.differing.len(), reasons("t", &weak, copy, &plan)), (2, Vec::new()));
     }
 
     #[test]
