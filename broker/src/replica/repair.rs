@@ -36,6 +36,8 @@ pub(super) struct Repair {
     older: Older,
     /// The log start before the last refill lowered it. Followers that start there still have to copy.
     lowered_from: Option<Offset>,
+    /// The lowest offset at which VerifyMirror has found a difference from the source.
+    differs_at: Option<Offset>,
     is_running: bool,
     failure: Option<Failure>,
 }
@@ -78,6 +80,7 @@ impl Repair {
     }
 
     pub(super) fn forget_source(&mut self) {
+        self.differs_at = None;
         if self.source.take().is_some() {
             (self.upstream, self.lowered_from, self.older) = (None, None, Older::Unseen);
         }
@@ -175,6 +178,15 @@ impl Partition {
         Ok(())
     }
 
+    /// A difference counts until a comparison of its offset finds none, or the log is copied again.
+    pub fn note_comparison(&self, compared: Range<Offset>, first_difference: Option<Offset>) {
+        let mut inner = self.lock();
+        let start = inner.log.read().log_start_offset();
+        let earlier = inner.repair.differs_at.filter(|offset| !compared.contains(offset));
+        inner.repair.differs_at =
+            earlier.into_iter().chain(first_difference).filter(|offset| *offset >= start).min();
+    }
+
     /// How the records of this led mirror partition differ from the source's, apart from lag and damage.
     pub fn difference_from_source(&self) -> Option<Reason> {
         let inner = self.lock();
@@ -188,6 +200,10 @@ impl Partition {
             let detail =
                 format!("the logs were cleaned differently below offset {}, {}", missed.below, progress());
             return Some(Reason::new(ReasonCode::StaleCompaction, detail));
+        }
+        if let Some(offset) = repair.differs_at.filter(|offset| *offset >= start) {
+            let detail = format!("`kagami mirror verify` has found that at offset {offset}");
+            return Some(Reason::new(ReasonCode::SourceDiffers, detail));
         }
         let lags = |member: &&BrokerId| {
             let theirs = inner.state.leader().and_then(|leader| leader.follower_log_start_offset(**member));

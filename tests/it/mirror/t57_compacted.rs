@@ -80,6 +80,9 @@ async fn logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> 
     let (code, row) = verify(&pair).await?;
     ensure!(code == 1 && row["missing"].as_i64() > Some(0), "lost at {lost}: {row}");
     ensure!(row["first_difference"].as_i64() <= Some(lost), "lost at {lost}: {row}");
+    let (code, page, _) =
+        pair.here.run_kagami(&["status", "--bootstrap-server", &pair.here.bootstrap()]).await?;
+    ensure!(code == 1 && page.contains("source log differs"), "{page}");
     Ok(())
 }
 

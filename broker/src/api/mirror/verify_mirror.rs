@@ -139,10 +139,15 @@ impl Run<'_> {
             expected_here: expected(here.retention),
         };
         let client = self.client.clone();
+        let replica = local.clone();
         let local: Arc<dyn LocalPartition> = local;
         let comparison = async move { verify_partition(&client, local, target).await };
         match spawn_on(&self.mirroring.runtime, "mirror-verify", comparison).await {
-            Ok(Ok(verified)) => answer(index, &verified),
+            Ok(Ok(verified)) => {
+                replica
+                    .note_comparison(verified.from..verified.to, verified.tally.first_difference.map(Offset));
+                answer(index, &verified)
+            }
             Ok(Err(error)) => {
                 let code = match error {
                     VerifyError::Source(_) => ErrorCode::NetworkException,
