@@ -6,7 +6,8 @@ export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_DEBUG
 # The backtrace of an error that a test returns shows only the test runner, and pushes the message out of a log's end.
 export RUST_LIB_BACKTRACE=0
 
-step_limit=45m
+# A step with a low priority can last as long as all steps beside it.
+step_limit=60m
 scratch=$(mktemp -d)
 asides=()
 
