@@ -268,6 +268,8 @@ impl Partition {
         match started {
             Ok(()) => {}
             Err(AppendError::Storage(error)) => self.fail_storage(inner, &error),
+            // Restored controllers can be behind the log. The LOSS record raises the epoch before any write.
+            Err(_) if inner.state.leader().is_some_and(LeaderState::is_recovering) => {}
             Err(error) => {
                 // The controller keeps the epoch at or above every batch (rules.md#byte-identical); a log that says
                 // otherwise must not be led.
