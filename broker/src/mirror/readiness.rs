@@ -55,12 +55,15 @@ impl Mirroring {
     }
 
     fn differing_records<'a>(&'a self, topic: &'a TopicImage) -> impl Iterator<Item = Reason> + 'a {
-        let led = (0..).zip(topic.partitions.iter()).filter(|(_, partition)| {
-            partition.registration.leader == Some(self.broker) && !topic.is_failover_accepted()
-        });
-        led.filter_map(|(index, _)| {
+        let copies = (0..).zip(topic.partitions.iter()).filter(|_| !topic.is_failover_accepted());
+        copies.filter_map(|(index, partition)| {
             let found =
                 self.replicas.partition(TopicIdPartition::new(topic.id, index))?.difference_from_source()?;
+            // A stale follower can be elected. Its leader does not know that it is stale.
+            if partition.registration.leader != Some(self.broker) && found.code != ReasonCode::StaleCompaction
+            {
+                return None;
+            }
             Some(
                 Reason { detail: format!("partition {index}, {}", found.detail), ..found }
                     .of_topic(topic.name.clone()),
