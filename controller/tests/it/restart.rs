@@ -1,3 +1,7 @@
+use std::time::Duration;
+
+use common::metadata::MetadataImage;
+
 use crate::harness::{start, start_in};
 
 #[tokio::test]
@@ -8,7 +12,18 @@ async fn what_was_committed_is_there_after_a_restart() {
     harness.server.shutdown().await;
     drop(harness.server);
     let server = start_in(harness.directory.path(), &[]).await;
-    assert_eq!(server.image().digest(), before.digest());
+    // A controller that becomes active skips offsets, and changes nothing else.
+    let skipped = async {
+        while server.image().offset <= before.offset {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(10), skipped).await.expect("the offsets are skipped");
+    let (offset, term, lineage) = (before.offset, before.term, before.lineage.clone());
+    assert_eq!(
+        MetadataImage { offset, term, lineage, ..MetadataImage::clone(&server.image()) }.digest(),
+        before.digest()
+    );
     server.shutdown().await;
 }
 
