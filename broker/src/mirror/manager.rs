@@ -6,7 +6,6 @@
 
 pub mod conditions;
 mod effects;
-mod head_start;
 mod hearing;
 mod mirrors;
 mod planning;

@@ -1,7 +1,6 @@
 //! Appending as the leader, and waiting until that is replicated.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::ids::*;
 
@@ -51,7 +50,7 @@ impl Partition {
         }
         super::fence::admit(inner.fence, append.origin)?;
         if is_read_only {
-            return Err(self.refuse_read_only(inner));
+            return Err(AppendFailure::ReadOnlyTopic);
         }
         if append.all_in_sync && !inner.state.has_enough_in_sync() {
             return Err(AppendFailure::NotEnoughReplicas {
@@ -78,16 +77,6 @@ impl Partition {
             self.appended(inner);
         }
         Ok((info, leader_epoch))
-    }
-
-    pub(super) fn refuse_read_only(&self, inner: &mut Inner) -> AppendFailure {
-        inner.refused_ms = Some(self.context.steady_ms());
-        AppendFailure::ReadOnlyTopic
-    }
-
-    pub fn refused_a_producer_within(&self, time: Duration) -> bool {
-        let ago_ms = self.lock().refused_ms.map(|at_ms| self.context.steady_ms().abs_diff(at_ms));
-        ago_ms.is_some_and(|ago_ms| Duration::from_millis(ago_ms) <= time)
     }
 
     fn append_failed(&self, inner: &mut Inner, error: AppendError) -> AppendFailure {

@@ -77,8 +77,6 @@ pub(super) struct Inner {
     pub(super) mirroring: bool,
     /// Clients may write (rules.md#release).
     pub(super) writable: bool,
-    /// When this read-only copy last refused a producer, by the steady clock.
-    pub(super) refused_ms: Option<i64>,
     /// The image had no cut at the last look. A cut comes with a new assignment, so the clock need not look again.
     pub(super) was_never_cut: bool,
     pub(super) fence: Option<FenceStage>,
@@ -128,7 +126,6 @@ impl Partition {
             no_room: None,
             mirroring: false,
             writable: true,
-            refused_ms: None,
             was_never_cut: false,
             fence: None,
             leader_throttled: false,

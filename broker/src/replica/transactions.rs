@@ -17,7 +17,7 @@ impl Partition {
         let inner = &mut *self.lock();
         Partition::check_leader(inner, None)?;
         if !inner.writable {
-            return Err(self.refuse_read_only(inner));
+            return Err(AppendFailure::ReadOnlyTopic);
         }
         let log = inner.log.read();
         Ok(inner.permits.give(intent, log.producer(intent.producer.id), inner.state.leader_epoch())?)

@@ -34,8 +34,8 @@ impl Runtimes {
         // A standby cluster may replicate nothing but copies.
         let cores = std::thread::available_parallelism().map_or(THREADS, usize::from);
         Ok(Runtimes {
-            sources: SideRuntime::with_low_priority("mirror", THREADS)?,
-            replication: SideRuntime::with_low_priority("mirror-replica", cores)?,
+            sources: SideRuntime::new("mirror", THREADS)?,
+            replication: SideRuntime::new("mirror-replica", cores)?,
         })
     }
 }

@@ -3,4 +3,3 @@
 mod t01_controller_port;
 pub mod t02_documented;
 mod t03_group_offsets;
-mod t04_head_start;

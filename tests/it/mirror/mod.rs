@@ -1,6 +1,5 @@
 //! Mirroring, by the numbers of the cases in docs/development/mirror-cases.md.
 
-mod priority;
 pub mod relay;
 mod t01_create;
 mod t04_add;

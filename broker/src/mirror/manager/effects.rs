@@ -26,7 +26,7 @@ use super::{ManagerTask, Message};
 /// A watched partition is looked at again after this time even if no change was told.
 const WATCH_AGAIN: Duration = Duration::from_secs(1);
 
-pub(super) type Write = (TopicIdPartition, Token, StateWrite);
+type Write = (TopicIdPartition, Token, StateWrite);
 
 /// Gathered during one turn of the manager's loop.
 #[derive(Default)]
@@ -318,17 +318,9 @@ impl ManagerTask {
         if self.batches.writes.is_empty() {
             return;
         }
-        let mut writes = std::mem::take(&mut self.batches.writes);
-        if let Some((held, head_start)) = self.hold_back(&mut writes) {
-            self.write_after(head_start, held);
-        }
-        self.write_after(std::future::ready(()), writes);
-    }
-
-    fn write_after(&self, wait: impl Future<Output = ()> + Send + 'static, writes: Vec<Write>) {
+        let writes = std::mem::take(&mut self.batches.writes);
         let (states, messages) = (self.deps.states.clone(), self.messages.clone());
         spawn_on(&self.runtime, "mirror-states-write", async move {
-            wait.await;
             for (id, _, write) in &writes {
                 let passed = fault::point("mirror.state.write", format_args!("{id}@{}", write.record.state));
                 passed.await;

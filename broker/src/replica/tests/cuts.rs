@@ -62,7 +62,7 @@ async fn a_follower_fetches_copies_apart_from_local_records() {
     leader.append_mirrored(LeaderEpoch(4), &mirrored(0, 3, 5)).expect("mirrored");
     until(&leader, "high watermark", |status| status.high_watermark == Offset(5)).await;
 
-    // The threads of copies have a lower priority, so the writes of clients must not stay there.
+    // A flood of copies can fill their threads, so the writes of clients must not stay there.
     cluster.remove_from_mirror();
     cluster.commit(vec![cluster.cut(CutKind::Stopping, 1, 5, 5)]);
     assert_eq!(fetchers(), 1);
