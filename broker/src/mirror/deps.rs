@@ -132,7 +132,7 @@ pub struct ConnectSettings {
     pub bootstrap: Vec<String>,
 }
 
-/// One connection. The source answers in the order of the requests.
+/// One connection; requests are answered one by one.
 pub trait SourceConnection: Send + Sync {
     /// The highest version both sides know; `None`: the source lacks the API.
     fn version_of(&self, key: ApiKey) -> Option<i16>;
@@ -148,14 +148,6 @@ pub trait SourceConnection: Send + Sync {
         version: i16,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>>;
-    /// False while the connection needs all its answers before the next request, as before a new login.
-    fn may_queue_ahead(&self) -> bool {
-        true
-    }
-    /// The request leaves during the next `next_answer`. Until all answers are taken, `call` fails.
-    fn queue(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>>;
-    /// The answer to the oldest queued request.
-    fn next_answer(&mut self, timeout: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>>;
 }
 
 /// The connection is of no use any more after any of these.

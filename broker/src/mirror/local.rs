@@ -242,22 +242,10 @@ impl SourceConnection for Connection {
         version: i16,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>> {
-        Box::pin(async move { self.call_within(request, version, timeout).await.map_err(call_error) })
+        Box::pin(async move {
+            self.call_within(request, version, timeout)
+                .await
+                .map_err(|error| SourceCallError(error.to_string()))
+        })
     }
-
-    fn may_queue_ahead(&self) -> bool {
-        Connection::may_queue_ahead(self)
-    }
-
-    fn queue(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
-        Box::pin(async move { Connection::queue(self, request, version).await.map_err(call_error) })
-    }
-
-    fn next_answer(&mut self, timeout: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
-        Box::pin(async move { Connection::next_answer(self, timeout).await.map_err(call_error) })
-    }
-}
-
-fn call_error(error: ClientError) -> SourceCallError {
-    SourceCallError(error.to_string())
 }

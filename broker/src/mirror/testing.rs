@@ -111,8 +111,6 @@ pub struct FakeSource {
     pub state: Arc<Mutex<SourceState>>,
     pub changed: Arc<Notify>,
     pub fetch_version: i16,
-    /// Of one connection.
-    pub queued: VecDeque<(Request, i16)>,
 }
 
 impl FakeSource {
@@ -124,12 +122,7 @@ impl FakeSource {
             batches,
             ..SourceState::default()
         };
-        FakeSource {
-            state: Arc::new(Mutex::new(state)),
-            changed: Arc::default(),
-            fetch_version: 16,
-            queued: VecDeque::new(),
-        }
+        FakeSource { state: Arc::new(Mutex::new(state)), changed: Arc::default(), fetch_version: 16 }
     }
 
     pub fn script(
@@ -312,16 +305,6 @@ impl SourceConnection for FakeSource {
                 other => Err(SourceCallError(format!("{} is not scripted", other.key().name()))),
             }
         })
-    }
-
-    fn queue(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
-        self.queued.push_back((request, version));
-        Box::pin(async { Ok(()) })
-    }
-
-    fn next_answer(&mut self, timeout: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
-        let (request, version) = self.queued.pop_front().expect("a request is queued");
-        self.call(request, version, timeout)
     }
 }
 

@@ -1,4 +1,4 @@
-//! One connection to a Kafka node, one request at a time. `ahead.rs` lets a caller have several under way.
+//! One connection to a Kafka node, one request at a time.
 //!
 //! A call that fails or is dropped half way leaves an answer in the pipe that nobody waits for, so the
 //! connection is unusable afterwards; the owner connects again. What the other side sends is untrusted:
@@ -18,7 +18,6 @@ use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
-use super::ahead::Ahead;
 use super::dialer::Dialer;
 use super::error::ClientError;
 use super::login::Renewal;
@@ -37,7 +36,7 @@ pub struct Connection {
     address: String,
     peer: SocketAddr,
     client_id: Arc<str>,
-    pub(super) request_timeout: Duration,
+    request_timeout: Duration,
     max_response_bytes: usize,
     keep_buffer: bool,
     pub(super) versions: PeerVersions,
@@ -47,7 +46,6 @@ pub struct Connection {
     next_correlation_id: i32,
     pub(super) broken: bool,
     pub(super) renewal: Option<Renewal>,
-    pub(super) ahead: Ahead,
     buffer: BytesMut,
     /// The shortest time from a request to the first byte of its answer.
     round_trip: Duration,
@@ -71,7 +69,6 @@ impl Connection {
             next_correlation_id: 0,
             broken: false,
             renewal: None,
-            ahead: Ahead::default(),
             buffer: BytesMut::new(),
             round_trip: Duration::MAX,
             received_bytes: Arc::default(),
@@ -96,9 +93,7 @@ impl Connection {
     pub fn is_usable(&self) -> bool {
         // Nothing is on its way between two calls. So there is nothing to read, unless the connection has ended.
         let read = SockRef::from(self.stream.socket()).peek(&mut [MaybeUninit::uninit()]);
-        !self.broken
-            && self.ahead.is_empty()
-            && read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        !self.broken && read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
     /// How far away the node is. The size of answers has no part in it, and the time that a node took for one answer
@@ -171,16 +166,11 @@ impl Connection {
         version: i16,
         timeout: Duration,
     ) -> Result<Response, ClientError> {
-        self.renew_login(timeout).await?;
-        self.call_in_session(request, version, timeout).await
-    }
-
-    /// A server also takes a new login after the session's end, so an idle connection needs no timer.
-    pub(super) async fn renew_login(&mut self, timeout: Duration) -> Result<(), ClientError> {
+        // A server also takes a new login after the session's end, so an idle connection needs no timer.
         if let Some(renewal) = self.renewal.take_if(|renewal| renewal.due <= Instant::now()) {
             self.log_in(renewal.account, timeout).await?;
         }
-        Ok(())
+        self.call_in_session(request, version, timeout).await
     }
 
     pub(super) async fn call_in_session(
@@ -190,30 +180,8 @@ impl Connection {
         timeout: Duration,
     ) -> Result<Response, ClientError> {
         let key = request.key();
-        let (expected, body) = self.exchange(&request, key, version, timeout).await?;
-        self.decode(key, version, expected, body)
-    }
-
-    /// Returns the correlation id and the frame.
-    pub(super) fn encode(&mut self, request: &Request, version: i16) -> Result<(i32, BytesMut), ClientError> {
-        let correlation_id = self.next_correlation_id;
-        self.next_correlation_id = self.next_correlation_id.wrapping_add(1) & i32::MAX;
-        let frame = protocol::encode_request(request, version, correlation_id, Some(&self.client_id));
-        let api = request.key().name();
-        Ok((
-            correlation_id,
-            frame.map_err(|error| ClientError::Encode { api, version, reason: error.to_string() })?,
-        ))
-    }
-
-    pub(super) fn decode(
-        &mut self,
-        key: ApiKey,
-        version: i16,
-        expected: i32,
-        body: Bytes,
-    ) -> Result<Response, ClientError> {
         let api = key.name();
+        let (expected, body) = self.exchange(&request, key, version, timeout).await?;
         let decoded = protocol::decode_response(key, version, body);
         let (received, response) = decoded.map_err(|error| self.unreadable(api, version, &error))?;
         self.check_correlation(expected, received)?;
@@ -246,11 +214,14 @@ impl Connection {
         version: i16,
         timeout: Duration,
     ) -> Result<(i32, Bytes), ClientError> {
-        if self.broken || !self.ahead.is_empty() {
+        if self.broken {
             return Err(ClientError::Broken { address: self.address.clone() });
         }
         let api = key.name();
-        let (correlation_id, frame) = self.encode(request, version)?;
+        let correlation_id = self.next_correlation_id;
+        self.next_correlation_id = self.next_correlation_id.wrapping_add(1) & i32::MAX;
+        let frame = protocol::encode_request(request, version, correlation_id, Some(&self.client_id))
+            .map_err(|error| ClientError::Encode { api, version, reason: error.to_string() })?;
 
         // Until the whole answer is here; a dropped future leaves it set.
         self.broken = true;
@@ -271,14 +242,9 @@ impl Connection {
         }
     }
 
-    pub(super) async fn read_frame(
-        &mut self,
-        api: &'static str,
-        sent: Instant,
-    ) -> Result<Bytes, ClientError> {
+    async fn read_frame(&mut self, api: &'static str, sent: Instant) -> Result<Bytes, ClientError> {
         let mut length = [0_u8; 4];
-        let read = self.ahead.sending_on(&mut self.stream).read_exact(&mut length).await;
-        read.map_err(|source| self.failed(api, source))?;
+        self.stream.read_exact(&mut length).await.map_err(|source| self.failed(api, source))?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         let claimed = i32::from_be_bytes(length);
         let allowed = self.max_response_bytes;
@@ -300,7 +266,7 @@ impl Connection {
                 body.reserve(body.len().min(length - body.len()));
             }
             let room = length - body.len();
-            let read = self.ahead.sending_on(&mut self.stream).take(room as u64).read_buf(&mut body).await;
+            let read = (&mut self.stream).take(room as u64).read_buf(&mut body).await;
             match read {
                 Ok(0) => return Err(ClientError::Closed { address: self.address.clone(), api }),
                 Ok(bytes) => _ = self.received_bytes.fetch_add(bytes, Ordering::Relaxed),

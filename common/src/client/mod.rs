@@ -1,7 +1,6 @@
 //! The Kafka client: one connection, how to open it, and a whole cluster. Followers, mirrors, the command and the
 //! tests speak to Kafka ports with it.
 
-mod ahead;
 mod cluster;
 mod connection;
 mod current;

@@ -1,7 +1,5 @@
 //! The connection against a peer that answers what the test says, byte by byte.
 
-mod ahead;
-
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -10,7 +8,7 @@ use protocol::messages::api_versions_response::ApiVersion;
 use protocol::messages::{ApiVersionsResponse, MetadataRequest, MetadataResponse};
 use protocol::mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 use protocol::{ErrorCode, Request, Response};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{CallError, ClientError, Cluster, Dialer, NodeIdentity, NodeKind, Timeouts};
@@ -27,11 +25,11 @@ struct Received {
     correlation_id: i32,
 }
 
-struct Peer<S = TcpStream> {
-    stream: S,
+struct Peer {
+    stream: TcpStream,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
+impl Peer {
     async fn receive(&mut self) -> Received {
         let length = self.stream.read_i32().await.expect("length");
         let mut frame = vec![0; length as usize];
@@ -46,7 +44,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
         out.put_i32(frame.len() as i32);
         out.put_slice(&frame);
         self.stream.write_all(&out).await.expect("written");
-        self.stream.flush().await.expect("flushed");
     }
 
     async fn negotiate(&mut self) {

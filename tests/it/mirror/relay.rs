@@ -18,10 +18,6 @@ pub const PIECE_BYTES: usize = 16 << 10;
 #[derive(Default)]
 pub struct Script {
     pub change_partition: Option<fn(&mut PartitionData)>,
-    /// Makes the source seem distant.
-    pub pause_before_answer: Duration,
-    /// How often the next request of a connection was there at the end of that pause.
-    pub requests_ahead: usize,
     pub pause_between_pieces: Duration,
     /// How many of these pauses have begun in answers to fetchers.
     pub pauses_in_fetches: usize,
@@ -72,13 +68,6 @@ impl Relay {
             }
             broker.write_all(&frame(&request)).await?;
             let answer = self.changed(request, read_frame(&mut broker).await?)?;
-            let pause = self.script().pause_before_answer;
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-                let mut next = [0];
-                let peeked = tokio::time::timeout(Duration::ZERO, client.peek(&mut next)).await;
-                self.script().requests_ahead += usize::from(matches!(peeked, Ok(Ok(1))));
-            }
             let pause = self.script().pause_between_pieces;
             for (index, piece) in frame(&answer).chunks(PIECE_BYTES).enumerate() {
                 if index > 0 {

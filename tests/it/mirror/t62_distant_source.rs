@@ -1,16 +1,14 @@
-//! A distant source with several partitions behind: the fetcher keeps two requests under way, and the link is cut.
+//! A distant source with several partitions behind, and a link that is cut.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::client::Client;
 use kagami_tests::cluster::{ClusterSpec, LinkKind};
-use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::{Link, Proxy};
 use protocol::ErrorCode;
 
-use super::relay::Relay;
-use crate::support::{LIMIT, MIRROR, Pair, Partition, Side, batch, slots};
+use crate::support::{MIRROR, Pair, Partition, Side, batch, slots};
 
 const DISTANT: Link = Link::Distant { delay: Duration::from_millis(15) };
 const PARTITIONS: i32 = 4;
@@ -33,7 +31,10 @@ async fn linked_pair() -> Result<(Pair, Vec<(LinkKind, Proxy)>)> {
     Ok((Pair { source, here }, proxies))
 }
 
-async fn write_backlog(pair: &mut Pair) -> Result<()> {
+#[tokio::test]
+async fn a_backlog_crosses_a_long_link_that_is_cut_on_the_way() -> Result<()> {
+    let (mut pair, proxies) = linked_pair().await?;
+    let (_, link) = proxies.iter().find(|(kind, _)| *kind == LinkKind::Clients).context("no link")?;
     pair.source.client.create_topic("orders", PARTITIONS, 1, &[]).await?;
     for partition in 0..PARTITIONS {
         for number in 0..BATCHES {
@@ -41,44 +42,17 @@ async fn write_backlog(pair: &mut Pair) -> Result<()> {
             pair.source.write("orders", partition, batch(&[value])).await?;
         }
     }
-    Ok(())
-}
-
-async fn create_mirror(pair: &mut Pair, mirror: &str, source: &str) -> Result<()> {
-    // An answer has one batch of each partition, so the copy takes many round trips.
-    let configs = [
-        ("bootstrap.servers", source),
-        ("mirror.fetch.backoff.ms", "100"),
-        ("mirror.fetch.max.bytes", "40000"),
-    ];
-    let (code, message) = pair.here.try_create_mirror(Some(mirror), &configs).await?;
-    ensure!(code == ErrorCode::None, "create mirror: {} {message:?}", code.name());
-    Ok(())
-}
-
-/// The fetcher's own tests have a fake connection. Here a real connection must find out that the source is distant.
-#[tokio::test]
-async fn a_request_reaches_a_distant_source_before_the_earlier_answer_has_left() -> Result<()> {
-    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
-    let relay = Relay::start(pair.source.cluster.host(), pair.source.bootstrap()).await?;
-    relay.script().pause_before_answer = Duration::from_millis(30);
-    write_backlog(&mut pair).await?;
-    create_mirror(&mut pair, "relayed", &relay.address.to_string()).await?;
-    pair.here.add("relayed", "orders").await?;
-    let has_asked_ahead =
-        || std::future::ready(anyhow::Ok((relay.script().requests_ahead > 0).then_some(())));
-    eventually("two requests under way on one connection", LIMIT, has_asked_ahead).await
-}
-
-#[tokio::test]
-async fn a_backlog_crosses_a_long_link_that_is_cut_on_the_way() -> Result<()> {
-    let (mut pair, proxies) = linked_pair().await?;
-    let (_, link) = proxies.iter().find(|(kind, _)| *kind == LinkKind::Clients).context("no link")?;
-    write_backlog(&mut pair).await?;
 
     link.set(DISTANT);
     let source = pair.source.bootstrap();
-    create_mirror(&mut pair, MIRROR, &source).await?;
+    // An answer has one batch of each partition, so the copy takes many round trips.
+    let configs = [
+        ("bootstrap.servers", source.as_str()),
+        ("mirror.fetch.backoff.ms", "100"),
+        ("mirror.fetch.max.bytes", "40000"),
+    ];
+    let (code, message) = pair.here.try_create_mirror(Some(MIRROR), &configs).await?;
+    ensure!(code == ErrorCode::None, "create mirror: {} {message:?}", code.name());
     pair.mirror("orders", PARTITIONS as usize).await?;
     pair.caught_up_at_least("orders", 0, BATCHES / 4).await?;
 

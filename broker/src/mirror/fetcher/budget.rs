@@ -24,7 +24,7 @@ pub struct FetchBudget {
 /// Room for one answer.
 pub struct Reserved {
     pub bytes: usize,
-    _share: Option<OwnedSemaphorePermit>,
+    _share: OwnedSemaphorePermit,
     _spare: Option<OwnedSemaphorePermit>,
 }
 
@@ -65,20 +65,11 @@ impl FetchBudget {
         let mut more = wanted_bytes.saturating_sub(share);
         while more >= LEAST_ANSWER_BYTES {
             if let Ok(spare) = self.spare.clone().try_acquire_many_owned(units(more)) {
-                return Some(Reserved { bytes: share + more, _share: Some(permit), _spare: Some(spare) });
+                return Some(Reserved { bytes: share + more, _share: permit, _spare: Some(spare) });
             }
             more /= 2;
         }
-        Some(Reserved { bytes: share, _share: Some(permit), _spare: None })
-    }
-
-    /// Room for a request that travels beside another request. No fetcher waits for this room, so a source that hangs
-    /// with two requests holds up no other source. The spare half has room for four such answers: two that are under
-    /// way, and two that wait for their append.
-    pub fn take_spare(&self, wanted_bytes: usize) -> Option<Reserved> {
-        let bytes = wanted_bytes.min(self.total_bytes / 8).max(LEAST_ANSWER_BYTES);
-        let spare = self.spare.clone().try_acquire_many_owned(units(bytes)).ok()?;
-        Some(Reserved { bytes, _share: None, _spare: Some(spare) })
+        Some(Reserved { bytes: share, _share: permit, _spare: None })
     }
 }
 
@@ -115,17 +106,6 @@ mod tests {
             assert!(appended.is_some_and(|room| room.bytes >= MIB));
             assert!(fetched.is_some_and(|room| room.bytes >= MIB));
         }
-    }
-
-    #[tokio::test]
-    async fn two_requests_that_hang_leave_a_share_for_a_fetcher_that_joins() {
-        let budget = FetchBudget::new(8 * MIB);
-        budget.joined();
-        let _first = budget.reserve(2 * MIB).await;
-        let ahead: Vec<_> = std::iter::from_fn(|| budget.take_spare(2 * MIB)).collect();
-        assert_eq!(ahead.iter().map(|room| room.bytes).collect::<Vec<_>>(), [MIB; 4]);
-        budget.joined();
-        assert!(futures::poll!(Box::pin(budget.reserve(2 * MIB))).is_ready());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! PURE: how much a fetcher asks for at once.
 //!
-//! A partition is in one request at a time. A distant source therefore brings one part for each round trip, and the
+//! One request is under way at a time. A distant source therefore brings one answer for each round trip, and the
 //! size of the answers decides the speed. The fetcher doubles the size while partitions stay behind and the round
 //! trip takes most of the time. For a near source nothing grows: larger answers would only cost memory.
 
@@ -13,9 +13,9 @@ const LEAST_BYTES: usize = 64 << 10;
 /// A whole answer has room for so many partitions of the first size.
 const FIRST_PARTITIONS: usize = 10;
 /// A round trip below this is not worth hiding.
-pub const NEAR: Duration = Duration::from_millis(5);
-/// The transfer takes most of the time once an answer takes so many round trips. Without a second request under way,
-/// each answer wastes one round trip, and on a lossy line one or two more for the packets that were lost at its end.
+const NEAR: Duration = Duration::from_millis(5);
+/// The transfer takes most of the time once an answer takes so many round trips. Each answer wastes one round trip,
+/// and on a lossy line one or two more for the packets that were lost at its end.
 const ROUND_TRIPS: u32 = 24;
 /// An answer should take no longer than this. Then an operator sees that the source is alive, and no partition waits
 /// long for its turn.

@@ -5,7 +5,7 @@
 //! It keeps no knowledge of leaders: whatever it cannot go on with is handed back to the partition's
 //! state machine, which asks the source and starts it again where it belongs.
 
-mod lanes;
+mod asking;
 mod receiving;
 mod taking;
 mod throttled;
@@ -22,13 +22,14 @@ use common::process::fault;
 use common::process::task::{catch_panic, spawn_on};
 use parking_lot::Mutex;
 use protocol::api::ApiKey;
-use protocol::messages::FetchResponse;
-use protocol::{ErrorCode, Response};
+use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, Request, Response};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, error};
 
+use crate::mirror::deps::SourceConnection;
 use crate::mirror::lag::Contact;
 use crate::mirror::local::random;
 use crate::mirror::metrics::MirrorCounters;
@@ -36,11 +37,11 @@ use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::state::{FetchStop, SourceFailure};
 
-use self::lanes::{Asked, Lane, Line};
 use super::budget::{FetchBudget, Reserved};
 use super::joint::Joint;
 use super::named::NamedSource;
-use super::size::Answered;
+use super::session::SourceSession;
+use super::size::{Answered, FetchSize};
 use super::slot::FetchSlot;
 use super::throttle::SharedRate;
 
@@ -103,11 +104,20 @@ struct Fetching {
     resume_at: Option<Instant>,
     /// In a row.
     refusals: u32,
-    lane: Lane,
-    /// The source had more records than it sent.
-    is_behind: bool,
     /// An answer had a batch of a newer epoch than the fetch, and was dropped.
     was_doubted: bool,
+}
+
+/// What a fetcher knows of its connection.
+struct Line<'a> {
+    connection: &'a mut dyn SourceConnection,
+    version: i16,
+    session: SourceSession,
+    size: FetchSize,
+    /// In a row.
+    refused_sessions: u32,
+    /// A quota of the source delays the next answer for so long.
+    still_muted: Duration,
 }
 
 type Parts = Vec<(Arc<FetchSlot>, Offset, Bytes)>;
@@ -156,8 +166,6 @@ impl Worker {
         let next = joint.map_or_else(|| slot.start_offset(), |joint| joint.begin());
         self.last_added = Instant::now();
         slot.joined(&self.contact);
-        // The session of that lane still has the partition.
-        let lane = partitions.get(&slot.id).map(|earlier| earlier.lane).unwrap_or_default();
         let fetching = Fetching {
             slot,
             next,
@@ -167,8 +175,6 @@ impl Worker {
             high_watermark: None,
             resume_at: None,
             refusals: 0,
-            lane,
-            is_behind: false,
             was_doubted: false,
         };
         self.touched.insert(fetching.slot.id);
@@ -213,7 +219,15 @@ impl Worker {
                 }
             }
         });
-        let ended = self.fetch_loop(Line::new(&mut *connection, version), partitions, deliver).await;
+        let line = Line {
+            connection: &mut *connection,
+            version,
+            session: SourceSession::default(),
+            size: FetchSize::default(),
+            refused_sessions: 0,
+            still_muted: Duration::ZERO,
+        };
+        let ended = self.fetch_loop(line, partitions, deliver).await;
         // The sender is gone with the loop: what was delivered is still appended.
         let _ = appender.await;
         ended
@@ -227,62 +241,58 @@ impl Worker {
         deliver: mpsc::Sender<Delivery>,
     ) -> Result<(), SourceFailure> {
         loop {
-            if let Some(asked) = line.asked.pop_front() {
-                let lane = asked.lane;
-                if self.take_answer(&mut line, asked, partitions, &deliver).await? {
-                    line.has_backlog = true;
-                    self.ask_ahead(&mut line, partitions, lane).await?;
-                }
-                continue;
-            }
             let allowed_bytes = self.await_turn(line.connection, partitions, line.still_muted).await?;
             self.take_added(partitions);
-            self.sweep(partitions, &mut line);
+            self.sweep(partitions, &mut line.session);
             if partitions.is_empty() {
                 return Ok(());
             }
             let now = Instant::now();
             if partitions.values().all(|fetching| fetching.resume_at.is_some_and(|at| at > now)) {
                 self.pause(partitions).await;
-            } else if !self.ask_anew(&mut line, partitions, allowed_bytes).await? {
-                return Ok(());
+                continue;
             }
+            let Some((request, room)) = self.next_request(&mut line, partitions, allowed_bytes).await else {
+                return Ok(());
+            };
+            self.fetch(&mut line, request, room, partitions, &deliver).await?;
         }
     }
 
-    /// Waits for an answer and hands its records to the appender. True if the answer has left a partition behind.
-    async fn take_answer(
+    /// Sends the request, waits for the answer and hands its records to the appender.
+    async fn fetch(
         &mut self,
         line: &mut Line<'_>,
-        asked: Asked,
+        request: FetchRequest,
+        room: Reserved,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
         deliver: &mpsc::Sender<Delivery>,
-    ) -> Result<bool, SourceFailure> {
+    ) -> Result<(), SourceFailure> {
         let settings = self.client.settings();
         let patience = settings.request_timeout + settings.fetch_wait_max + line.still_muted;
+        fault::point("mirror.fetch", &self.client.mirror).await;
         let waiting_since = Instant::now();
-        self.contact.awaits(line.vouches_for(&asked), self.clock.steady_ms(), i64::from(asked.max_wait_ms));
-        let response = match self.receive(line.connection, patience).await {
-            Ok(Response::Fetch(response)) => response,
-            Ok(_) => return Err(unexpected("Fetch")),
-            Err(error) => return Err(SourceFailure::CouldNotAsk(error.0)),
-        };
+        self.contact.asked(self.clock.steady_ms(), i64::from(request.max_wait_ms));
+        let response =
+            match self.receive(line.connection, Request::Fetch(request), line.version, patience).await {
+                Ok(Response::Fetch(response)) => response,
+                Ok(_) => return Err(unexpected("Fetch")),
+                Err(error) => return Err(SourceFailure::CouldNotAsk(error.0)),
+            };
         let took = waiting_since.elapsed();
         self.metrics.requests.fetch_add(1, Ordering::Relaxed);
-        if !self.keeps_session(line, asked.lane, &response).await? {
-            return Ok(false);
+        if !self.keeps_session(line, &response).await? {
+            return Ok(());
         }
         let throttle_ms = response.throttle_time_ms.clamp(0, LONGEST_THROTTLE_MS).unsigned_abs();
-        line.is_throttled = throttle_ms > 0;
         // Such an answer does not say that the source has nothing new.
-        let withheld = line.is_throttled && response.responses.is_empty();
+        let withheld = throttle_ms > 0 && response.responses.is_empty();
         let Taken { parts, behind, largest_behind_bytes } =
-            self.take_parts(response, line.version, asked.lane, partitions);
-        if line.is_throttled {
+            self.take_parts(response, line.version, partitions);
+        if throttle_ms > 0 {
             self.contact.throttled(self.clock.steady_ms() + i64::from(throttle_ms));
         }
         if !withheld {
-            line.answered(&asked);
             self.contact.answered(self.clock.steady_ms());
         }
         let bytes: usize = parts.iter().map(|(_, _, records)| records.len()).sum();
@@ -293,8 +303,8 @@ impl Worker {
         let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
         line.size.answered(Answered { took, round_trip, bytes, behind, largest_behind_bytes }, partition_max);
         if parts.is_empty() {
-            drop(asked.room);
-        } else if deliver.send(Delivery { parts, _room: asked.room }).await.is_err() {
+            drop(room);
+        } else if deliver.send(Delivery { parts, _room: room }).await.is_err() {
             return Err(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
         }
         let gathering = if (1..TRICKLE_BYTES).contains(&bytes) { GATHERING } else { Duration::ZERO };
@@ -304,34 +314,32 @@ impl Worker {
         if !pause.is_zero() {
             sleep(pause).await;
         }
-        Ok(behind > 0)
+        Ok(())
     }
 
-    /// False if the source has refused the lane's session. Such an answer tells nothing of the partitions.
+    /// False if the source has refused the session. Such an answer tells nothing of the partitions.
     async fn keeps_session(
         &self,
         line: &mut Line<'_>,
-        lane: Lane,
         response: &FetchResponse,
     ) -> Result<bool, SourceFailure> {
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
-                line.refused_sessions[lane as usize] = 0;
-                line.session(lane).answered(response.session_id);
+                line.refused_sessions = 0;
+                line.session.answered(response.session_id);
                 Ok(true)
             }
             Some(ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) => {
-                line.session(lane).reset();
-                line.refused_sessions[lane as usize] += 1;
-                let refusals = line.refused_sessions[lane as usize];
-                if refusals >= MOST_REFUSALS {
+                line.session.reset();
+                line.refused_sessions += 1;
+                if line.refused_sessions >= MOST_REFUSALS {
                     return Err(SourceFailure::CouldNotAsk(
                         "Fetch: it refuses every fetch session".to_owned(),
                     ));
                 }
                 // A session that the source has forgotten is opened anew at once. Where the new session is
                 // refused as well, asking on without a pause would only load the source.
-                if refusals > 1 {
+                if line.refused_sessions > 1 {
                     sleep(self.backoff()).await;
                 }
                 Ok(false)
@@ -344,7 +352,7 @@ impl Worker {
     }
 
     /// Lets go of closed partitions. An idle partition is in no answer, so from time to time all are looked at.
-    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, line: &mut Line<'_>) {
+    fn sweep(&mut self, partitions: &mut HashMap<TopicIdPartition, Fetching>, session: &mut SourceSession) {
         let pause = SWEEP_PAUSE_PER_PARTITION * u32::try_from(partitions.len()).unwrap_or(u32::MAX);
         if self.last_sweep.elapsed() >= pause || self.added.is_closed() {
             self.last_sweep = Instant::now();
@@ -354,8 +362,8 @@ impl Worker {
             }
         }
         for id in &self.touched {
-            if let Some(closed) = partitions.get(id).filter(|fetching| !fetching.slot.is_open()) {
-                line.session(closed.lane).forget(*id);
+            if partitions.get(id).is_some_and(|fetching| !fetching.slot.is_open()) {
+                session.forget(*id);
                 partitions.remove(id);
             }
         }

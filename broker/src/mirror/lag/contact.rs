@@ -8,7 +8,7 @@ use super::{Brake, NOTHING_ASKED, PATIENCE_MS};
 #[derive(Debug)]
 pub struct Contact {
     pub(super) answered_ms: AtomicI64,
-    /// When the question was sent whose answer comes next.
+    /// When the newest question was sent.
     pub(super) sent_ms: AtomicI64,
     /// When a part of a slow answer last arrived.
     receiving_ms: AtomicI64,
@@ -41,12 +41,7 @@ impl Contact {
     /// A question that the source may hold back for `wait_ms`. Asking again without an answer between puts
     /// nothing off.
     pub fn asked(&self, now_ms: i64, wait_ms: i64) {
-        self.awaits(now_ms, now_ms, wait_ms);
-    }
-
-    /// As `asked`, for an answer that vouches only for the earlier time `sent_ms`.
-    pub fn awaits(&self, sent_ms: i64, now_ms: i64, wait_ms: i64) {
-        self.sent_ms.store(sent_ms, Ordering::Release);
+        self.sent_ms.store(now_ms, Ordering::Release);
         let overdue_ms = now_ms + wait_ms + PATIENCE_MS;
         let (set, read) = (Ordering::AcqRel, Ordering::Acquire);
         // Fails where an earlier question is not answered yet.

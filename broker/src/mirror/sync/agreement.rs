@@ -189,14 +189,6 @@ mod tests {
             let answer = DescribeConfigsResponse::default().with_results(vec![result]);
             Box::pin(async move { Ok(Response::DescribeConfigs(answer)) })
         }
-
-        fn queue(&mut self, request: Request, version: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
-            self.source.queue(request, version)
-        }
-
-        fn next_answer(&mut self, timeout: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
-            self.source.next_answer(timeout)
-        }
     }
 
     #[tokio::test]

@@ -22,12 +22,13 @@ use crate::mirror::deps::{
 };
 use crate::mirror::testing::{FakeSource, TOPIC, topic_id};
 
+const ROUND_TRIP: Duration = Duration::from_millis(100);
 const VALUE_BYTES: usize = 3 << 10;
 /// A request that may wait for records waits only so long.
 const IDLE_WAIT: Duration = Duration::from_millis(1);
 
 /// A batch of one record, so an offset is also an index into a log. `filling` tells logs apart.
-pub fn filled_batch(offset: usize, filling: u8) -> Bytes {
+fn filled_batch(offset: usize, filling: u8) -> Bytes {
     let mut builder = BatchBuilder::new().base_offset(offset as i64).leader_epoch(1);
     builder.push(1_000, None, Some(&[filling; VALUE_BYTES]), &[]);
     builder.build()
@@ -47,21 +48,11 @@ impl Clock for TickingClock {
     }
 }
 
-/// What the source does to a request while another request waits behind it.
+/// What the source does to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     ForgetsSession,
     RefusesPartition,
-    /// With a batch that fits the offset of the other request, and that no log has.
-    AnswersForOtherLane,
-}
-
-/// One answer on the line.
-pub struct Transfer {
-    /// Another request was under way, so no idle round trip follows this answer.
-    pub is_followed: bool,
-    /// The answer has the last batch of a log.
-    pub ends_a_log: bool,
 }
 
 struct Cached {
@@ -83,11 +74,8 @@ pub struct FarState {
     pub logs: Vec<Vec<Bytes>>,
     pub throttle_ms: i32,
     pub planned: VecDeque<Fault>,
-    /// Of the connection that last sent a request or got an answer.
-    pub under_way: usize,
-    pub most_under_way: usize,
+    pub is_asked: bool,
     pub sent_record_bytes: usize,
-    pub transfers: Vec<Transfer>,
     /// For each partition: when the last answered request was sent whose session had the partition.
     pub covered_ms: HashMap<i32, i64>,
     /// Of the last answered request: `max_wait_ms`, and the number of partitions in its session.
@@ -130,14 +118,14 @@ impl FarState {
         partitions.iter().any(|cached| cached.offset < self.logs[cached.partition as usize].len())
     }
 
-    /// Only what has news is named. The flag is `Transfer::ends_a_log`.
-    fn read(&mut self, session_id: i32, max_bytes: usize) -> (Vec<PartitionData>, bool) {
+    /// Only what has news is named.
+    fn read(&mut self, session_id: i32, max_bytes: usize) -> Vec<PartitionData> {
         let session = self.sessions.get_mut(&session_id).expect("the session is open");
-        let (mut answers, mut served, mut bytes, mut ends_a_log) = (Vec::new(), Vec::new(), 0, false);
+        let (mut answers, mut served, mut bytes) = (Vec::new(), Vec::new(), 0);
         for cached in &mut session.partitions {
             let log = &self.logs[cached.partition as usize];
             let mut records: Vec<u8> = Vec::new();
-            for (offset, batch) in log.iter().enumerate().skip(cached.offset) {
+            for batch in log.iter().skip(cached.offset) {
                 let fits =
                     bytes + batch.len() <= max_bytes && records.len() + batch.len() <= cached.max_bytes;
                 // The first batch of an answer may have any size.
@@ -146,7 +134,6 @@ impl FarState {
                 }
                 records.extend_from_slice(batch);
                 bytes += batch.len();
-                ends_a_log |= offset + 1 == log.len();
             }
             if !records.is_empty() {
                 served.push(cached.partition);
@@ -158,7 +145,7 @@ impl FarState {
         // Kafka moves the partitions that got records to the end, so that each partition gets its turn.
         session.partitions.sort_by_key(|cached| served.contains(&cached.partition));
         self.sent_record_bytes += bytes;
-        (answers, ends_a_log)
+        answers
     }
 
     /// True if the fault is the next planned one. Then it leaves the plan.
@@ -168,22 +155,6 @@ impl FarState {
             self.planned.pop_front();
         }
         is_next
-    }
-
-    /// `other` is the request that waits behind the one that is answered.
-    fn spoil(&mut self, answers: &mut Vec<PartitionData>, other: &FetchRequest) {
-        if let Some(answer) = answers.first_mut()
-            && self.suffers(Fault::RefusesPartition)
-        {
-            answer.error_code = ErrorCode::UnknownLeaderEpoch.code();
-            answer.records = None;
-        }
-        if let Some(asked) = other.topics.iter().flat_map(|topic| &topic.partitions).next()
-            && self.suffers(Fault::AnswersForOtherLane)
-        {
-            let offset = asked.fetch_offset as usize;
-            answers.push(partition_answer(asked.partition, offset + 1, filled_batch(offset, u8::MAX)));
-        }
     }
 }
 
@@ -202,15 +173,14 @@ pub struct FarSource {
     pub state: Arc<Mutex<FarState>>,
     pub clock: Arc<TickingClock>,
     pub fetch_version: i16,
-    round_trip: Duration,
 }
 
 impl FarSource {
     /// `lengths`: the number of batches in each partition.
-    pub fn new(round_trip: Duration, lengths: &[usize]) -> FarSource {
+    pub fn new(lengths: &[usize]) -> FarSource {
         let state = FarState { logs: vec![Vec::new(); lengths.len()], ..FarState::default() };
         let state = Arc::new(Mutex::new(state));
-        let source = FarSource { state, clock: Arc::default(), fetch_version: 16, round_trip };
+        let source = FarSource { state, clock: Arc::default(), fetch_version: 16 };
         for (partition, length) in lengths.iter().enumerate() {
             source.produce(partition, *length);
         }
@@ -235,7 +205,6 @@ impl SourceConnector for FarSource {
         let connection: Box<dyn SourceConnection> = Box::new(FarConnection {
             source: self.clone(),
             metadata: FakeSource { fetch_version: self.fetch_version, ..FakeSource::new(Vec::new()) },
-            queued: VecDeque::new(),
         });
         Box::pin(async move { Ok(connection) })
     }
@@ -245,18 +214,17 @@ struct FarConnection {
     source: FarSource,
     /// Answers everything but Fetch.
     metadata: FakeSource,
-    /// With the time at which the request was queued.
-    queued: VecDeque<(FetchRequest, i64)>,
 }
 
 impl FarConnection {
-    async fn answer_oldest(&mut self) -> FetchResponse {
-        // The test gets its turn while the requests are under way.
+    async fn answer(&self, request: FetchRequest) -> FetchResponse {
+        let sent_ms = self.source.clock.steady_ms();
+        self.source.state.lock().is_asked = true;
+        // The test gets its turn while the request is under way.
         yield_now().await;
-        let (request, sent_ms) = self.queued.pop_front().expect("a request is queued");
         let entered = {
             let mut state = self.source.state.lock();
-            if request.session_epoch > 0 && !self.queued.is_empty() && state.suffers(Fault::ForgetsSession) {
+            if request.session_epoch > 0 && state.suffers(Fault::ForgetsSession) {
                 state.sessions.remove(&request.session_id);
             }
             state.enter(&request)
@@ -271,7 +239,7 @@ impl FarConnection {
             session.iter().flat_map(|session| &session.partitions).map(|cached| cached.partition).collect();
         state.last_answered = (request.max_wait_ms, covered.len());
         state.covered_ms.extend(covered.into_iter().map(|partition| (partition, sent_ms)));
-        state.under_way = self.queued.len();
+        state.is_asked = false;
         response
     }
 
@@ -281,11 +249,13 @@ impl FarConnection {
             sleep(IDLE_WAIT).await;
         }
         let mut state = self.source.state.lock();
-        let (mut answers, ends_a_log) = state.read(session_id, request.max_bytes as usize);
-        if let Some((other, _)) = self.queued.front() {
-            state.spoil(&mut answers, other);
+        let mut answers = state.read(session_id, request.max_bytes as usize);
+        if let Some(answer) = answers.first_mut()
+            && state.suffers(Fault::RefusesPartition)
+        {
+            answer.error_code = ErrorCode::UnknownLeaderEpoch.code();
+            answer.records = None;
         }
-        state.transfers.push(Transfer { is_followed: !self.queued.is_empty(), ends_a_log });
         let mut response = FetchResponse::default();
         response.session_id = session_id;
         response.throttle_time_ms = state.throttle_ms;
@@ -307,7 +277,7 @@ impl SourceConnection for FarConnection {
     }
 
     fn round_trip(&self) -> Duration {
-        self.source.round_trip
+        ROUND_TRIP
     }
 
     fn call<'a>(
@@ -316,20 +286,11 @@ impl SourceConnection for FarConnection {
         version: i16,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>> {
-        assert!(self.queued.is_empty(), "a call while answers are awaited");
-        self.metadata.call(request, version, timeout)
-    }
-
-    fn queue(&mut self, request: Request, _: i16) -> BoxFuture<'_, Result<(), SourceCallError>> {
-        let Request::Fetch(request) = request else { panic!("only Fetch is queued") };
-        self.queued.push_back((request, self.source.clock.steady_ms()));
-        let mut state = self.source.state.lock();
-        state.under_way = self.queued.len();
-        state.most_under_way = state.most_under_way.max(self.queued.len());
-        Box::pin(async { Ok(()) })
-    }
-
-    fn next_answer(&mut self, _: Duration) -> BoxFuture<'_, Result<Response, SourceCallError>> {
-        Box::pin(async move { Ok(Response::Fetch(self.answer_oldest().await)) })
+        match request {
+            Request::Fetch(request) => {
+                Box::pin(async move { Ok(Response::Fetch(self.answer(request).await)) })
+            }
+            other => self.metadata.call(other, version, timeout),
+        }
     }
 }

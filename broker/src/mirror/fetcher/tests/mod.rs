@@ -2,10 +2,10 @@
 //! reference says of each error.
 
 mod answers;
+mod backlog;
 mod copying;
 mod far_source;
 mod frames;
-mod lanes;
 mod refusing;
 
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use protocol::Response;
+use protocol::{Request, Response};
 use tokio::time::{Instant, timeout};
 
 use super::Worker;
@@ -19,11 +19,13 @@ impl Worker {
     pub(super) async fn receive(
         &self,
         connection: &mut dyn SourceConnection,
+        request: Request,
+        version: i16,
         patience: Duration,
     ) -> Result<Response, SourceCallError> {
         let received = connection.received_bytes();
         let (mut bytes_before, mut moved_at) = (received.load(Ordering::Relaxed), Instant::now());
-        let mut answer = connection.next_answer(LONGEST_ANSWER);
+        let mut answer = connection.call(request, version, LONGEST_ANSWER);
         loop {
             if let Ok(answer) = timeout(LOOK_INTERVAL.min(patience), &mut answer).await {
                 return answer;

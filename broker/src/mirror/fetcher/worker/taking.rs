@@ -9,7 +9,7 @@ use protocol::messages::FetchResponse;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, Lane, MOST_REFUSALS, Taken, Worker};
+use super::{FIRST_VERSION_WITH_TOPIC_ID, Fetching, MOST_REFUSALS, Taken, Worker};
 use crate::log::refill::MissedCleaning;
 use crate::mirror::fetcher::answer::{Outcome, interpret};
 use crate::mirror::state::FetchStop;
@@ -36,7 +36,6 @@ impl Worker {
         &mut self,
         response: FetchResponse,
         version: i16,
-        lane: Lane,
         partitions: &mut HashMap<TopicIdPartition, Fetching>,
     ) -> Taken {
         let mut taken = Taken::default();
@@ -63,7 +62,7 @@ impl Worker {
                 let id = TopicIdPartition::new(topic_id, answer.partition_index);
                 // What was not asked for, or comes twice, is not looked at.
                 let Some(fetching) = partitions.get_mut(&id) else { continue };
-                if fetching.lane != lane || !answered.insert(id) {
+                if !answered.insert(id) {
                     continue;
                 }
                 self.touched.insert(id);
@@ -94,8 +93,7 @@ impl Worker {
                         fetching.refusals = 0;
                         fetching.slot.succeeded(source, now_ms);
                         self.metrics.bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
-                        fetching.is_behind = next < source.last_stable;
-                        if fetching.is_behind {
+                        if next < source.last_stable {
                             taken.behind += 1;
                             taken.largest_behind_bytes = taken.largest_behind_bytes.max(records.len());
                         }
@@ -105,7 +103,6 @@ impl Worker {
                         }
                     }
                     Outcome::Empty { source } => {
-                        fetching.is_behind = fetching.next < source.last_stable;
                         fetching.refusals = 0;
                         fetching.slot.succeeded(source, now_ms);
                     }

@@ -1,4 +1,4 @@
-//! Two requests on one connection. The tests check the order of events, never how long they take.
+//! Several partitions lag behind a distant source. The tests check the order of events, never how long they take.
 //!
 //! Each test has one thread, and the source yields before each answer. So a test sees every request under way.
 
@@ -13,15 +13,11 @@ use tokio::time::Instant;
 use super::far_source::{FarSource, FarState, Fault};
 use super::*;
 use crate::mirror::fetcher::slot::EventSink;
-use crate::mirror::fetcher::throttle::SharedRate;
-use crate::mirror::fetcher::worker::Worker;
 use crate::mirror::source::{SourceIdentity, SourceSettings};
 
-const FAR: Duration = Duration::from_millis(100);
 const LIMIT: Duration = Duration::from_secs(60);
-/// A fetcher holds room for four answers at most, however far its appender lags. This spare room cannot run out.
 const AMPLE_BUDGET: usize = 8 << 20;
-/// The budget raises this to its least size. The spare half then has room for two answers, and often runs out.
+/// The budget raises this to its least size.
 const LEAST_BUDGET: usize = 0;
 /// Below the wait of a fetcher that has just got a partition, so that the wait does not change with time.
 const WAIT_MS: i32 = 10;
@@ -57,7 +53,7 @@ fn client_of(source: &FarSource) -> Arc<SourceClient> {
 }
 
 impl Copying {
-    fn new(source: FarSource, budget_bytes: usize, fetchers: i32) -> Copying {
+    fn started(source: FarSource, budget_bytes: usize, fetchers: i32) -> Copying {
         let stops = Arc::new(Mutex::new(Vec::new()));
         let noted = stops.clone();
         let sink: EventSink = Arc::new(move |_, event| {
@@ -69,11 +65,7 @@ impl Copying {
         let manager = FetcherManager::new(BrokerId(7), Handle::current(), budget, clock, sink, fetchers);
         let copy = |_| (FakePartition::new(OWN_EPOCH.0), Arc::new(Lag::since(0)));
         let copies = (0..source.state.lock().logs.len()).map(copy).collect();
-        Copying { client: client_of(&source), source, manager, copies, stops }
-    }
-
-    fn started(source: FarSource, budget_bytes: usize, fetchers: i32) -> Copying {
-        let copying = Copying::new(source, budget_bytes, fetchers);
+        let copying = Copying { client: client_of(&source), source, manager, copies, stops };
         (0..copying.copies.len()).for_each(|partition| copying.start(partition, 1));
         copying
     }
@@ -125,10 +117,6 @@ impl Copying {
         let state = self.source.state.lock();
         assert_eq!(state.sent_record_bytes, state.logs.iter().flatten().map(Bytes::len).sum::<usize>());
     }
-
-    fn most_under_way(&self) -> usize {
-        self.source.state.lock().most_under_way
-    }
 }
 
 impl Drop for Copying {
@@ -137,103 +125,35 @@ impl Drop for Copying {
     }
 }
 
-/// The line is idle for a round trip after each answer behind which no request is under way.
-#[tokio::test]
-async fn the_line_from_a_distant_source_stays_busy() {
-    let copying = Copying::started(FarSource::new(FAR, &[128; 4]), AMPLE_BUDGET, 1);
-    copying.ends_identical("the backlog").await;
-    copying.assert_nothing_was_sent_twice();
-    let state = copying.source.state.lock();
-    // The first answer tells the fetcher that partitions are behind.
-    let steady: Vec<_> = state.transfers.iter().skip(1).take_while(|transfer| !transfer.ends_a_log).collect();
-    assert!(steady.len() >= 10, "only {} answers", steady.len());
-    let idle_round_trips = steady.iter().filter(|transfer| !transfer.is_followed).count();
-    assert_eq!(idle_round_trips, 0, "in {} answers", steady.len());
-    assert_eq!(state.most_under_way, 2);
-}
-
-async fn assert_one_request_at_a_time(source: FarSource) {
+async fn assert_is_copied_once(source: FarSource) {
     let copying = Copying::started(source, AMPLE_BUDGET, 1);
     copying.ends_identical("the backlog").await;
-    assert_eq!(copying.most_under_way(), 1);
+    copying.assert_nothing_was_sent_twice();
 }
 
 #[tokio::test]
-async fn a_near_source_gets_one_request_at_a_time() {
-    assert_one_request_at_a_time(FarSource::new(Duration::from_millis(2), &[48; 4])).await;
-}
-
-#[tokio::test]
-async fn a_single_partition_behind_gets_one_request_at_a_time() {
-    assert_one_request_at_a_time(FarSource::new(FAR, &[1, 96, 0, 1])).await;
-}
-
-#[tokio::test]
-async fn a_source_that_sends_a_throttle_time_gets_one_request_at_a_time() {
-    let source = FarSource::new(FAR, &[48; 4]);
+async fn a_source_with_a_quota_is_asked_for_each_batch_once() {
+    let source = FarSource::new(&[48; 4]);
     source.state.lock().throttle_ms = 1;
-    assert_one_request_at_a_time(source).await;
+    assert_is_copied_once(source).await;
 }
 
 #[tokio::test]
-async fn a_source_without_topic_ids_in_fetch_gets_one_request_at_a_time() {
-    let mut source = FarSource::new(FAR, &[48; 4]);
+async fn a_source_without_topic_ids_in_fetch_is_asked_for_each_batch_once() {
+    let mut source = FarSource::new(&[48; 4]);
     source.fetch_version = 12;
-    assert_one_request_at_a_time(source).await;
-}
-
-/// The manager learns from a metadata image what is throttled, so this test builds the worker itself.
-#[tokio::test]
-async fn a_throttled_fetcher_sends_one_request_at_a_time() {
-    let copying = Copying::new(FarSource::new(FAR, &[48; 4]), AMPLE_BUDGET, 1);
-    let (add, added) = mpsc::unbounded_channel();
-    for (partition, (copy, lag)) in copying.copies.iter().cloned().enumerate() {
-        let id = id(partition);
-        let sink: EventSink = Arc::new(|_, _| {});
-        let slot = FetchSlot::new(id, TOPIC.into(), token(), SOURCE_EPOCH, OWN_EPOCH, false, copy, lag, sink);
-        assert!(add.send(Arc::new(slot)).is_ok());
-    }
-    let mut rate = SharedRate::default();
-    // One tick of the clock pays for an answer, so the fetcher never waits for the throttle.
-    rate.set(1_000_000_000, 0);
-    let worker = Worker {
-        address: "source:9092".to_owned(),
-        client_id: "throttled".to_owned(),
-        client: copying.client.clone(),
-        budget: Arc::new(FetchBudget::new(AMPLE_BUDGET)),
-        clock: copying.source.clock.clone(),
-        metrics: Arc::default(),
-        added,
-        runtime: Handle::current(),
-        last_added: Instant::now(),
-        last_sweep: Instant::now(),
-        touched: HashSet::new(),
-        rate: Some(Arc::new(Mutex::new(rate))),
-        contact: Arc::default(),
-    };
-    tokio::select! {
-        () = worker.run() => panic!("the fetcher has ended"),
-        () = copying.ends_identical("the backlog") => {}
-    }
-    assert_eq!(copying.most_under_way(), 1);
+    assert_is_copied_once(source).await;
 }
 
 #[tokio::test]
-async fn after_each_backlog_one_session_waits_for_all_partitions() {
-    let copying = Copying::started(FarSource::new(FAR, &[0; 4]), AMPLE_BUDGET, 1);
+async fn after_a_backlog_the_session_waits_for_all_partitions() {
+    let copying = Copying::started(FarSource::new(&[48; 4]), AMPLE_BUDGET, 1);
     let source = &copying.source;
-    // The second backlog meets what the first one has left in the second session.
-    for _ in 0..2 {
-        (0..4).for_each(|partition| source.produce(partition, 48));
-        copying.ends_identical("the backlog").await;
-        assert_eq!(copying.most_under_way(), 2);
-        copying.until("one session", || source.state.lock().last_answered == (WAIT_MS, 4)).await;
-        source.state.lock().most_under_way = 0;
-        for partition in 0..4 {
-            source.produce(partition, 1);
-            copying.ends_identical("a new record").await;
-        }
-        assert_eq!(copying.most_under_way(), 1);
+    copying.ends_identical("the backlog").await;
+    assert_eq!(source.state.lock().last_answered, (WAIT_MS, 4));
+    for partition in 0..4 {
+        source.produce(partition, 1);
+        copying.ends_identical("a new record").await;
     }
     copying.assert_nothing_was_sent_twice();
 }
@@ -246,20 +166,20 @@ async fn pass_turns(turns: usize) {
 
 /// The seed decides the disturbances. The fetcher's jitter and the order of its hash maps differ from run to run.
 #[tokio::test]
-async fn logs_end_identical_whatever_happens_while_two_requests_are_under_way() {
+async fn logs_end_identical_whatever_happens_while_a_request_is_under_way() {
     const PARTITIONS: usize = 6;
-    const FAULTS: [Fault; 3] = [Fault::ForgetsSession, Fault::RefusesPartition, Fault::AnswersForOtherLane];
+    const FAULTS: [Fault; 2] = [Fault::ForgetsSession, Fault::RefusesPartition];
     for seed in 0..8 {
         let (mut random, what) = (fastrand::Rng::with_seed(seed), format!("seed {seed}"));
         let lengths: Vec<usize> = (0..PARTITIONS).map(|_| random.usize(24..48)).collect();
         let budget_bytes = if seed < 2 { LEAST_BUDGET } else { AMPLE_BUDGET };
-        let copying = Copying::started(FarSource::new(FAR, &lengths), budget_bytes, 1);
+        let copying = Copying::started(FarSource::new(&lengths), budget_bytes, 1);
         // Each kind comes once. That is fewer than the refusals after which the fetcher hands a partition back.
-        let mut kinds = [0, 1, 2, 3, 4];
+        let mut kinds = [0, 1, 2, 3];
         random.shuffle(&mut kinds);
         for (step, kind) in (2..).zip(kinds) {
             pass_turns(random.usize(..4)).await;
-            copying.keep_behind_until(&what, |state| state.under_way == 2).await;
+            copying.keep_behind_until(&what, |state| state.is_asked).await;
             let partition = random.usize(..PARTITIONS);
             match kind {
                 0 => copying.start(partition, step),
@@ -276,11 +196,10 @@ async fn logs_end_identical_whatever_happens_while_two_requests_are_under_way() 
     }
 }
 
-/// Each fetcher holds room for one answer and would like spare room for another.
 #[tokio::test]
 async fn fetchers_with_the_least_budget_do_not_wait_for_each_other_for_ever() {
     for fetchers in [2, 4] {
-        let copying = Copying::started(FarSource::new(FAR, &[24; 12]), LEAST_BUDGET, fetchers);
+        let copying = Copying::started(FarSource::new(&[24; 12]), LEAST_BUDGET, fetchers);
         assert_eq!(copying.manager.fetchers(), fetchers as usize);
         copying.ends_identical(&format!("{fetchers} fetchers")).await;
         copying.assert_nothing_was_sent_twice();
@@ -289,14 +208,14 @@ async fn fetchers_with_the_least_budget_do_not_wait_for_each_other_for_ever() {
 
 /// The last two partitions are complete early. From then on only the answers of the connection move their time.
 #[tokio::test]
-async fn an_answer_does_not_vouch_for_the_partitions_of_the_other_lane() {
-    let copying = Copying::started(FarSource::new(FAR, &[96, 96, 64, 96, 20, 0]), AMPLE_BUDGET, 1);
+async fn an_answer_vouches_for_idle_partitions_up_to_the_time_of_its_request() {
+    let copying = Copying::started(FarSource::new(&[96, 96, 64, 96, 20, 0]), AMPLE_BUDGET, 1);
     let source = &copying.source;
     let complete_ms =
         |partition: usize| copying.copies[partition].1.reading(source.clock.steady_ms()).complete_ms;
     let mut idle_times = HashSet::new();
     let is_copied = || {
-        if source.state.lock().under_way == 2 {
+        if source.state.lock().is_asked {
             idle_times.extend(complete_ms(5));
         }
         for partition in 0..copying.copies.len() {
@@ -307,6 +226,5 @@ async fn an_answer_does_not_vouch_for_the_partitions_of_the_other_lane() {
         copying.is_copied()
     };
     copying.until("the backlog", is_copied).await;
-    assert_eq!(copying.most_under_way(), 2);
     assert!(idle_times.len() > 2, "an idle partition's time stands still: {idle_times:?}");
 }

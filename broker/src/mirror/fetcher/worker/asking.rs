@@ -1,0 +1,62 @@
+//! What a fetcher asks for next.
+
+use std::collections::HashMap;
+
+use common::ids::TopicIdPartition;
+use protocol::messages::FetchRequest;
+use tokio::time::Instant;
+
+use super::{Fetching, LEAST_RESPONSE, Line, SETTLING, SETTLING_WAIT_MS, Worker};
+use crate::mirror::fetcher::budget::Reserved;
+use crate::mirror::fetcher::session::{Limits, SourceSession, Wanted};
+
+impl Worker {
+    /// Waits for room for the answer. `None` at shutdown.
+    pub(super) async fn next_request(
+        &mut self,
+        line: &mut Line<'_>,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+        allowed_bytes: usize,
+    ) -> Option<(FetchRequest, Reserved)> {
+        let settings = self.client.settings();
+        let response_max = usize::try_from(settings.fetch_response_max_bytes).unwrap_or(LEAST_RESPONSE);
+        let room = self.budget.reserve(line.size.answer_bytes(response_max.min(allowed_bytes))).await?;
+        let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
+        let max_bytes = line.size.partition_bytes(room.bytes, partition_max);
+        self.want(partitions, &mut line.session, i32::try_from(max_bytes).unwrap_or(i32::MAX));
+        let mut max_wait_ms = i32::try_from(settings.fetch_wait_max.as_millis()).unwrap_or(i32::MAX);
+        if self.last_added.elapsed() < SETTLING {
+            max_wait_ms = max_wait_ms.min(SETTLING_WAIT_MS);
+        }
+        let limits = Limits {
+            max_wait_ms,
+            min_bytes: settings.fetch_min_bytes,
+            max_bytes: i32::try_from(room.bytes.min(allowed_bytes)).unwrap_or(i32::MAX),
+        };
+        Some((line.session.request(limits, line.version), room))
+    }
+
+    /// Tells the session what has changed. A partition that waits stays touched.
+    fn want(
+        &mut self,
+        partitions: &mut HashMap<TopicIdPartition, Fetching>,
+        session: &mut SourceSession,
+        max_bytes: i32,
+    ) {
+        let now = Instant::now();
+        self.touched.retain(|id| {
+            let Some(fetching) = partitions.get_mut(id) else { return false };
+            fetching.resume_at.take_if(|at| *at <= now);
+            if fetching.resume_at.is_some() {
+                fetching.asked = None;
+                session.forget(*id);
+                return true;
+            }
+            if fetching.asked.replace(fetching.next) != Some(fetching.next) {
+                let (topic, source_epoch) = (fetching.slot.topic.clone(), fetching.slot.source_epoch);
+                session.want(Wanted { id: *id, topic, offset: fetching.next, source_epoch, max_bytes });
+            }
+            false
+        });
+    }
+}
