@@ -12,7 +12,7 @@
 # every fault is kill -9 of one broker.
 #
 # With --dance, the command moves production between two such clusters under faults, for 200 rounds unless --rounds says
-# otherwise (docs/development/dance.md).
+# otherwise (docs/development/testing.md).
 #
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail

@@ -5,7 +5,7 @@
 # others: requests, answers of a source, record batches, the files of a log, the metadata log, property files, what
 # a voter keeps and is sent. Optimized, and with checks of overflows and assertions on. Prints a line a target:
 # inputs, inputs a second, largest allocation and what is allowed, failures. An input that fails is kept in
-# target/fuzz-failures/TARGET; `fuzz.sh --replay FILE` reads it again. docs/development/fuzzing.md tells more.
+# target/fuzz-failures/TARGET; `fuzz.sh --replay FILE` reads it again. docs/development/testing.md tells more.
 # KAGAMI_BIN is a folder with a built `fuzz`. With it, the script builds nothing.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)

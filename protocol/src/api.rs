@@ -295,7 +295,7 @@ apis! {
 mod tests {
     use super::*;
 
-    /// The table of docs/protocol.md.
+    /// The table of docs/reference/protocol.md.
     fn documentation() -> String {
         let mut out =
             String::from("| Key | API | Versions | Broker | Controller |\n| --- | --- | --- | --- | --- |\n");
@@ -326,10 +326,10 @@ mod tests {
 
     #[test]
     fn documentation_is_this_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/protocol.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol.md");
         let document = std::fs::read_to_string(path).unwrap();
         let table = documentation();
-        assert!(document.contains(&table), "docs/protocol.md should hold:\n{table}");
+        assert!(document.contains(&table), "docs/reference/protocol.md should hold:\n{table}");
     }
 
     #[test]

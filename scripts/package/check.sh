@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# check.sh [PROGRAMS]: makes the package, and tries it in a fresh Debian 12 (case 38 of product-cases.md).
+# check.sh [PROGRAMS]: makes the package, and tries it in a fresh Debian 12.
 # It also builds the Containerfile on that Debian, and runs a cluster in the image.
 # PROGRAMS is the folder of the built programs (default: target/release).
 # Needs root, debootstrap, buildah, lintian and systemd-analyze. The packages come from the mirror that apt uses.

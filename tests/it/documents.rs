@@ -1,4 +1,4 @@
-//! The form of the documents: each link has a target, the index lists each page, and lines of prose are short.
+//! The form of the documents: each link has a target, an index lists each page, and lines and pages are short.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use regex::Regex;
 
 const WIDTH: usize = 120;
+const MOST_WORDS: usize = 1500;
 /// A page with this mark may have longer lines.
 const GENERATED: &str = "<!-- The rest is made from the code";
 
@@ -28,7 +29,7 @@ fn pages_in(folder: &Path) -> Vec<PathBuf> {
 
 fn all_pages() -> Vec<PathBuf> {
     let mut pages = pages_in(&root().join("docs"));
-    pages.extend([root().join("README.md"), root().join("CONTRIBUTING.md")]);
+    pages.extend(["README.md", "CONTRIBUTING.md", "CHANGELOG.md"].map(|name| root().join(name)));
     pages
 }
 
@@ -85,13 +86,23 @@ fn each_relative_link_has_a_target() {
 }
 
 #[test]
-fn the_index_lists_each_page() {
+fn an_index_lists_each_page() {
     let docs = root().join("docs");
-    let (index, decisions) = (docs.join("README.md"), docs.join("adr"));
-    let listed: Vec<PathBuf> = relative_links(&index).iter().map(|link| docs.join(link)).collect();
+    let mut listed = vec![docs.join("README.md")];
+    for folder in [docs.clone(), docs.join("adr")] {
+        listed.extend(relative_links(&folder.join("README.md")).iter().map(|link| folder.join(link)));
+    }
     let mut missing = pages_in(&docs);
-    missing.retain(|page| *page != index && !page.starts_with(&decisions) && !listed.contains(page));
-    assert!(missing.is_empty(), "docs/README.md does not list {missing:#?}");
+    missing.retain(|page| !listed.contains(page));
+    assert!(missing.is_empty(), "neither docs/README.md nor docs/adr/README.md lists {missing:#?}");
+}
+
+#[test]
+fn the_pages_for_operators_and_the_benchmarks_are_short() {
+    let mut long = pages_in(&root().join("docs/run"));
+    long.push(root().join("docs/benchmarks.md"));
+    long.retain(|page| fs::read_to_string(page).expect("a page").split_whitespace().count() > MOST_WORDS);
+    assert!(long.is_empty(), "more than {MOST_WORDS} words: {long:#?}");
 }
 
 #[test]

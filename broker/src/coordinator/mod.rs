@@ -1,6 +1,6 @@
 //! Coordinators keep their state in the partitions of an internal topic: the leader of each partition holds
 //! the state of the keys that hash to it. A coordinator is a `Shard`; all the rest is here, and the same for
-//! all of them (docs/development/adding-a-coordinator-shard.md).
+//! all of them (docs/development/extending.md).
 
 mod answer;
 pub mod elections;

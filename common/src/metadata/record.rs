@@ -1,7 +1,7 @@
 //! PURE: every fact that the metadata log can hold.
 //!
 //! Requests become records on the active controller, the quorum commits them, and the same `replay`
-//! changes the image of controllers and brokers alike. How to add a record: `docs/development/adding-a-record.md`.
+//! changes the image of controllers and brokers alike. How to add a record: `docs/development/extending.md`.
 
 use std::sync::Arc;
 

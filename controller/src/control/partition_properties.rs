@@ -1,4 +1,4 @@
-//! Whatever happens to brokers, ISRs and replicas: I-R2 of docs/development/simulation.md, and no clean election of a
+//! Whatever happens to brokers, ISRs and replicas: I-R2 of docs/development/testing.md, and no clean election of a
 //! replica that misses what was committed (I-R4). The logs are numbers here.
 
 use std::collections::{BTreeMap, HashSet};

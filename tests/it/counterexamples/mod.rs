@@ -1,4 +1,4 @@
-//! The interleavings of docs/development/counterexamples.md, by their numbers, with real
+//! Orders of events that lose records or stall a partition in a simpler design, with real
 //! processes: a fault is placed exactly where it hurts (see `common::process::fault`). The pure machines have tests
 //! of the same numbers, and of those that need no process.
 

@@ -1,4 +1,4 @@
-//! Mirroring, by the numbers of the cases in docs/development/mirror-cases.md.
+//! Mirroring between clusters of real processes.
 
 pub mod relay;
 mod t01_create;
@@ -25,7 +25,6 @@ mod t59_both_directions;
 mod t60_silent_source;
 mod t61_overlapping_transactions;
 mod t62_distant_source;
-mod table;
 
 use std::time::{Duration, Instant};
 

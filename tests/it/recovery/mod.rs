@@ -1,5 +1,4 @@
-//! Disaster recovery as an operator does it: the `kagami` command against two sites. The numbers of the cases are
-//! those of docs/development/product-cases.md.
+//! Disaster recovery as an operator does it: the `kagami` command against two sites.
 
 mod chain;
 mod console;

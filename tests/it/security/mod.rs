@@ -1,4 +1,4 @@
-//! Secured clusters of real processes. docs/development/security-cases.md lists the cases and the threats.
+//! Secured clusters of real processes. docs/development/threats.md lists the threats.
 
 mod acl_sync;
 mod acls;

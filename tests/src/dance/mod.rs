@@ -1,5 +1,5 @@
 //! The long dance: an operator moves production between two sites with the real command, while clients write at both
-//! sites, processes are killed and the link is cut. docs/development/dance.md lists what is checked.
+//! sites, processes are killed and the link is cut. docs/development/testing.md lists what is checked.
 
 mod check;
 mod defaults;

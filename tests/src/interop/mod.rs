@@ -91,7 +91,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "nearest-replica", 180, Shared, nearest_replica::run_all, "kcat and Kafka's consumer read from the follower in their rack";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
         "dump-tool", 180, Shared, dump_tool::run, "Kafka's dump tool reads our files";
-        "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/protocol.md";
+        "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/reference/protocol.md";
         "security-tls", 400, Shared, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
         "security-key-updates", 400, Shared, security::measured::case_13_a_connection_outlives_a_thousand_key_updates, "Java sends a gigabyte over one connection, with a new key for each MiB";
         "security-roll", 420, Shared, security::roll::case_47_six_nodes_are_secured_under_load, "six nodes go from plaintext to mutual TLS and to an authorizer while Java producers write";

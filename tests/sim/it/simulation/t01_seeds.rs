@@ -1,4 +1,4 @@
-//! CI runs many more with `simulate`; see docs/development/simulation.md.
+//! CI runs many more with `simulate`; see docs/development/testing.md.
 
 use kagami_sim::simulation::{Mutation, Run, verbs};
 

@@ -1,4 +1,4 @@
-//! CI runs many more seeds, and all mutations, with `simulate`; see docs/development/simulation.md.
+//! CI runs many more seeds, and all mutations, with `simulate`; see docs/development/testing.md.
 
 use kagami_sim::simulation::coordinators::{Mutation, run};
 

@@ -1,5 +1,5 @@
 //! Deterministic simulation: the pure machines of controllers, replicas and mirrors together on a seeded
-//! network, clock and metadata log, in one thread. docs/development/simulation.md tells what is modelled and what is
+//! network, clock and metadata log, in one thread. docs/development/testing.md tells what is modelled and what is
 //! real, which invariants are checked, and how a seed is replayed.
 
 pub mod client;

@@ -1,5 +1,5 @@
 //! The commits of one group for one partition, as the members saw them. Checks C1 and C6 of
-//! docs/development/coordinators.md.
+//! docs/development/testing.md.
 
 use anyhow::{Result, ensure};
 

@@ -1,4 +1,4 @@
-//! The money test: transactions under faults (C13 to C15 of docs/development/coordinators.md).
+//! The money test: transactions under faults (C13 to C15 of docs/development/testing.md).
 //!
 //! A customer writes orders. Tellers turn each order into a debit and a credit, which mostly go to different
 //! partitions of the ledger. An auditor reads the ledger with `read_committed` all the time.

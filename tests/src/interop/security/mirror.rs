@@ -53,7 +53,7 @@ pub async fn case_51_and_case_52_mirrors_of_a_secured_kafka() -> Result<()> {
     Ok(())
 }
 
-/// Case 2 of docs/development/product-cases.md. Only the administrator's file lies in another directory here.
+/// The command runs as printed. Only the administrator's file lies in another directory here.
 async fn case_02_the_printed_command_gives_the_missing_right(mirror: SecuredMirror<'_>) -> Result<()> {
     let remedy = mirror.remedy_for_one_missing_right().await?;
     let login = mirror.source.command_config(Protocol::SaslSsl, "admin")?.display().to_string();

@@ -1,4 +1,4 @@
-//! Secured clusters with stock clients, and beside a secured Kafka. docs/development/security-cases.md lists the cases.
+//! Secured clusters with stock clients, and beside a secured Kafka.
 
 pub mod acls;
 mod attempts;

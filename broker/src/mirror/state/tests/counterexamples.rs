@@ -1,4 +1,4 @@
-//! docs/development/counterexamples.md, as far as one partition's machine decides them.
+//! Orders of events that break a simpler design, as far as one partition's machine decides them.
 
 use super::*;
 

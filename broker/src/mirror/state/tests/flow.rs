@@ -1,4 +1,4 @@
-//! The main path as a transcript, and the numbered cases of docs/development/mirror-cases.md.
+//! The main path as a transcript, and the turns that it can take.
 
 use super::*;
 

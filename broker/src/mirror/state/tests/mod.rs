@@ -1,5 +1,5 @@
-//! The machine alone: each interleaving of docs/development/counterexamples.md that concerns it has a test of its
-//! number. A property test covers what nobody thought of.
+//! The machine alone: each dangerous order of events that we know has a test.
+//! A property test covers what nobody thought of.
 
 mod counterexamples;
 mod decisions;

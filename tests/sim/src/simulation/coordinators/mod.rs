@@ -1,6 +1,6 @@
 //! The shards of coordinators with their clients, on a seeded network
-//! (docs/development/simulation.md#the-coordinators). The invariants have the numbers of
-//! docs/development/coordinators.md.
+//! (docs/development/testing.md#the-coordinators). The invariants have the numbers of
+//! docs/development/testing.md.
 //!
 //! - `world.rs`: tasks, time, the network and the metadata. `host.rs` and `log.rs`: the changing leaders of one shard.
 //! - One file for each `Workload`, with its clients and its checks.

@@ -1,4 +1,4 @@
-//! A source and a copy with different broker defaults, over weeks (docs/development/simulation.md#readiness).
+//! A source and a copy with different broker defaults, over weeks (docs/development/testing.md#readiness).
 //!
 //! `log.rs` and `settings.rs` are one site. `pair.rs` has the events and the verdict, and `oracle.rs` the invariant.
 

@@ -1,4 +1,4 @@
-//! Members of classic groups. The numbers are those of docs/development/coordinators.md.
+//! Members of classic groups.
 
 use anyhow::Result;
 use bytes::Bytes;

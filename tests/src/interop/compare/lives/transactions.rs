@@ -1,5 +1,4 @@
-//! A producer commits an offset in a transaction, and a second producer fences the first. The numbers are those of
-//! docs/development/coordinators.md.
+//! A producer commits an offset in a transaction, and a second producer fences the first.
 
 use anyhow::Result;
 use protocol::ErrorCode::{ConcurrentTransactions, ProducerFenced, UnstableOffsetCommit};
