@@ -29,3 +29,4 @@ mod structure;
 mod support;
 #[cfg(debug_assertions)]
 mod transactions;
+mod writer_epochs;

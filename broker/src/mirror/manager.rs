@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use common::client::Security;
 use common::ids::*;
+use common::metadata::writer_epochs::WriterChain;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, utc};
@@ -102,6 +103,7 @@ pub struct MirrorManagerConfig {
 /// queue is bounded by the number of led partitions.
 pub(super) enum Message {
     Event(TopicIdPartition, MirrorEvent),
+    SourceChain(TopicIdPartition, Association, WriterChain),
     /// The source of a mirror told its cluster id, which is not recorded yet.
     FirstContact {
         mirror: Arc<str>,
@@ -326,6 +328,8 @@ struct Entry {
     lag: Arc<Lag>,
     /// Waits for replicas or the high watermark.
     watcher: Option<AbortHandle>,
+    /// What the source has told with its position. It goes to the controller with the PREPARING cut.
+    source_chain: Option<(Association, WriterChain)>,
 }
 
 impl ManagerTask {
@@ -378,6 +382,12 @@ impl ManagerTask {
     fn take_message(&mut self, message: Message) {
         match message {
             Message::Event(id, event) => self.event(id, event),
+            Message::SourceChain(id, association, chain) => {
+                if let Some(entry) = self.machines.get_mut(&id) {
+                    entry.source_chain = entry.source_chain.take().filter(|(known, _)| *known > association);
+                    entry.source_chain.get_or_insert((association, chain));
+                }
+            }
             Message::FirstContact { mirror, cluster_id } => self.record_first_contact(mirror, cluster_id),
             Message::FirstContactDone { mirror } => {
                 self.batches.first_contacts.remove(&mirror);
@@ -436,7 +446,8 @@ impl ManagerTask {
         let (machine, effects) = MirrorPartition::lead(id, facts, self.moment());
         self.view.set(id, machine.facts(), machine.shown(), &lag);
         self.reports.changed(id);
-        self.machines.insert(id, Box::new(Entry { machine: Some(machine), lag, watcher: None }));
+        self.machines
+            .insert(id, Box::new(Entry { machine: Some(machine), lag, watcher: None, source_chain: None }));
         self.run_effects(id, effects);
     }
 
@@ -474,6 +485,7 @@ impl ManagerTask {
         if before != after.state {
             if after.state == MirrorState::Mirroring {
                 entry.lag.begins(moment.steady_ms);
+                entry.source_chain = None;
             }
             let facts = machine.facts();
             info!(

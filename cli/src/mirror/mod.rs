@@ -16,6 +16,7 @@ pub mod gather;
 mod group_offsets;
 pub mod history;
 mod leaders;
+mod level2;
 pub mod missing;
 mod older;
 pub mod pause;

@@ -21,6 +21,7 @@ pub use secrets::{
 };
 
 pub mod acls;
+pub mod failback;
 pub mod login;
 pub mod topics;
 
@@ -43,6 +44,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     ),
     acls::INCLUDE_KEY,
     acls::DELETE_DELAY_KEY,
+    failback::TRUNCATION_ENABLE_KEY,
     ConfigDef::new(
         "mirror.fetch.backoff.ms",
         types::NATURAL_INT,

@@ -21,6 +21,7 @@ use super::mirror_mode::{Drill, Overdue, Pause};
 use super::quotas::{Entity, Name, Quota};
 use super::record::*;
 use super::scram::ScramCredential;
+use super::writer_epochs::WriterEpoch;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
 const TOPIC: TopicId = TopicId(Uuid::from_bytes([0x11; 16]));
@@ -221,6 +222,11 @@ fn samples() -> Vec<MetadataRecord> {
                 overdue: Some(Overdue { topic: "t".into(), loss: "loss".into() }),
             },
         },
+        R::WriterChain {
+            topic_id,
+            chain: vec![WriterEpoch { number: 1, cluster_id: "id".into(), id: MetadataOffset(5) }],
+        },
+        R::ForgetWriterChains { since: MetadataOffset(5) },
         R::DeletedTopic { topic_id },
         R::HighEpoch { topic_id, leader_epoch: LeaderEpoch(1_500_000) },
         R::SkipOffsets { after: MetadataOffset(397) },

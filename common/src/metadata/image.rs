@@ -20,6 +20,7 @@ use super::mirrors::{Mirrors, PendingMirrorTopics};
 use super::quotas::QuotaLimits;
 use super::scram::ScramUsers;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
+use super::writer_epochs::WriterChains;
 
 /// Everything the metadata log says up to `offset`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,6 +41,7 @@ pub struct MetadataImage {
     pub quotas: QuotaLimits,
     pub acls: Acls,
     pub scram: ScramUsers,
+    pub writer_chains: WriterChains,
     pub mirrors: Mirrors,
     pub pending_mirror_topics: PendingMirrorTopics,
     pub fences: Fences,

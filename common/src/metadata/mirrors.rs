@@ -346,6 +346,9 @@ impl MetadataImage {
         delta: &mut MetadataDelta,
     ) -> Result<(), String> {
         let id = *self.topics.by_name.get(topic).ok_or_else(|| format!("no topic {topic}"))?;
+        if value.is_some_and(|name| !name.ends_with(REMOVED_SUFFIX)) {
+            self.keep_writer_chain(id, offset);
+        }
         self.change_topic(id, |topic| {
             topic.set_mirror_name(offset, value)?;
             let partitions = 0..topic.partitions.len() as i32;

@@ -28,6 +28,7 @@ mod replay;
 pub mod scram;
 pub mod snapshot;
 mod topics;
+pub mod writer_epochs;
 
 pub use delta::MetadataDelta;
 pub use image::MetadataImage;

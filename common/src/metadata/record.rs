@@ -25,6 +25,7 @@ pub use super::mirrors::{
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
+use super::writer_epochs::WriterChain;
 
 /// The records of one request, in one atomic step of the log.
 ///
@@ -256,6 +257,12 @@ records! {
 
     /// A typed answer limits the PREPARING cut of the newest association. `None`: the flags alone decide again.
     38 @3 CutLimit { topic_id: TopicId, partition: i32, limit: Option<OffsetRange> },
+
+    /// A copy has taken its source's chain of writers, or a permanent fence was lifted by force (ADR 60).
+    44 @3 WriterChain { topic_id: TopicId, chain: WriterChain },
+
+    /// After a restore or a recovery, each topic's chain of writers begins anew.
+    45 @3 ForgetWriterChains { since: MetadataOffset },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

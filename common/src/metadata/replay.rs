@@ -181,6 +181,8 @@ impl MetadataImage {
                 };
                 self.release_partition(id(*topic_id, *partition), release, delta)?;
             }
+            R::WriterChain { topic_id, chain } => self.writer_chains.set(*topic_id, chain.clone()),
+            R::ForgetWriterChains { since } => self.writer_chains.forget(*since),
             R::MirrorRecopy { topic_id, association } => {
                 self.mark_association(*topic_id, *association, |mirror| mirror.recopy = true, delta)?;
             }

@@ -136,6 +136,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         quotas,
         scram,
         acls,
+        writer_chains,
         mirrors,
         pending_mirror_topics,
         fences,
@@ -153,6 +154,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     quotas::restate(quotas, &mut out);
     acls::restate(acls, &mut out);
     scram::restate(scram, &mut out);
+    writer_chains.restate(&mut out);
     mirrors::restate(mirrors, pending_mirror_topics, topics, &mut out);
     commands.restate(&mut out);
     deleted_topics.restate(&mut out);

@@ -217,6 +217,7 @@ impl MetadataImage {
         let topic = self.topics.by_id.remove(&id).ok_or_else(|| format!("no topic {id}"))?;
         self.topics.by_name.remove(&topic.name);
         self.fences.remove(&id);
+        self.writer_chains.set(id, Vec::new());
         self.remove_configs(ConfigResourceType::Topic, &topic.name, delta);
         let (mut leader, mut partition) = self.topics.shared_epochs();
         let kept = self.topics.high_epochs.of(id);

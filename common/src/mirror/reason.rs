@@ -84,6 +84,8 @@ reason_codes! {
     StaleCompaction "stale_compaction" Fails "the copy may hold keys that the source has deleted",
     NeedsConsent "needs_consent" Fails "the next step deletes records, and waits for an operator",
     SourceNotReady "source_not_ready" Fails "the source is itself a copy, and is not ready",
+    WrongDirection "wrong_direction" Fails "this cluster took over last",
+    UnknownDirection "unknown_direction" Fails "the clusters cannot tell which of them took over last",
     SourceTakesWrites "source_takes_writes" Fails "the old source takes writes that do not come here",
     LeftAtSource "left_at_source" Warns "the old source has records that are not here",
 

@@ -2,6 +2,7 @@
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::mirror::direction::chain_of;
 use common::mirror_state::SourceGone;
 use common::security::acl::Acl;
 use protocol::proto::controller as wire;
@@ -13,6 +14,7 @@ use crate::control::mirror::cut::{CutRequest, RaiseRequest};
 use crate::control::mirror::propose::{Proposal, propose};
 use crate::control::mirror::release::ReleaseRequest;
 use crate::control::mirror::source::SourceTopic;
+use crate::control::mirror::writer_epochs::{SourceChains, adopted};
 
 pub async fn propose_mirror(
     context: &ApiContext,
@@ -21,6 +23,7 @@ pub async fn propose_mirror(
     let sender = sender(request.broker_id, request.broker_epoch);
     // The cuts stand first among the proposals.
     let waits: Vec<bool> = request.cuts.iter().map(|cut| cut.has_open_transaction).collect();
+    let chains = source_chains(&request)?;
     let proposals = proposals(request)?;
     let outcome = context
         .controller
@@ -30,7 +33,9 @@ pub async fn propose_mirror(
                 _ => proposal,
             });
             let proposals: Vec<Proposal> = timed.collect();
-            propose(op.image, op.settings, sender, &proposals, op.random)
+            let mut decided = propose(op.image, op.settings, sender, &proposals, op.random)?;
+            decided.records.extend(adopted(op.image, &decided.records, chains));
+            Ok(decided)
         })
         .await;
     match outcome {
@@ -122,6 +127,15 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
         proposals.push(Proposal::Acls(AclChanges { mirror: changes.mirror, copy, withdraw }));
     }
     Ok(proposals)
+}
+
+fn source_chains(request: &wire::ProposeMirrorRequest) -> Result<SourceChains, Status> {
+    let mut chains = SourceChains::new();
+    for told in &request.source_chains {
+        let epochs = told.epochs.iter().map(|epoch| (epoch.number, epoch.cluster_id.as_str(), epoch.id));
+        chains.insert((topic_id(&told.topic_id)?, Association(told.association)), chain_of(epochs));
+    }
+    Ok(chains)
 }
 
 fn acls(proposed: &[wire::propose_mirror_request::Acl]) -> Result<Vec<Acl>, Status> {

@@ -79,7 +79,7 @@ pub fn raise_epochs(image: &MetadataImage, before: Term, term: Term) -> Vec<Meta
         let change = PartitionChange { leader_epoch: Some(leader_epoch), ..PartitionChange::default() };
         MetadataRecord::PartitionChange { topic_id, partition, change }
     });
-    raised.collect()
+    raised.chain(mirror::writer_epochs::forgotten(image)).collect()
 }
 
 #[cfg(test)]

@@ -31,6 +31,9 @@ structure! {
         7 => prepares_for: StrBytes,
         /// The answer of PlanMirror to which a person has agreed. The flags then allow no more than that plan deletes.
         8 => shown: Option<Vec<super::plan_mirror::PlannedTopic>>,
+        /// The request is a failback. 0: the source must have taken over last. 1: topics without a chain of writers pass
+        /// too. 2: all topics pass (`--force`). -1: no failback. Only the broker that takes the request reads this field.
+        40 => failback: i8 = -1,
     }
 
     pub struct TopicState {

@@ -50,6 +50,14 @@ structure! {
     }
     tagged {
         0 => topic_id: Uuid,
+        /// The clusters that have taken the topic's writes, oldest first. Empty: nothing is recorded.
+        40 => writer_epochs: Vec<DescribedWriterEpoch>,
+    }
+
+    pub struct DescribedWriterEpoch {
+        number: i32,
+        cluster_id: StrBytes,
+        id: i64,
     }
 
     pub struct OffsetResponsePartition {

@@ -55,6 +55,11 @@ structure! {
         error_message: Option<StrBytes>,
         partitions: Vec<PlannedPartition>,
     }
+    tagged {
+        /// Which cluster took over last. 0: not recorded, 1: the source, 2: this cluster, 3: the chains of writers
+        /// fork, 4: the source has not told.
+        40 => direction: i8,
+    }
 
     pub struct PlannedPartition {
         partition_index: i32,

@@ -238,24 +238,18 @@ async fn threat_the_creator_of_a_mirror_gets_no_rights_from_an_own_source() -> R
     assert!(is_refused("mirror alter --mirror dr --config bootstrap.servers=a:1").await?);
     assert!(!is_refused("mirror alter --mirror dr --config mirror.fetch.min.bytes=2").await?);
 
-    // A mirror that is hidden must pass neither for a mirror without failovers nor for patterns that run.
+    // A mirror that is hidden must not pass for patterns that run.
     kagami(here, "mirror alter --mirror dr --config mirror.topics.include=new-.*").await?;
     let hiding = [Acl::deny("User:alice", Describe, Resource::Mirror("dr"))];
     acls::set(here, &[&all[..], &hiding[..]].concat()).await?;
     let source = stage.source.cluster.broker_address(1);
-    for (line, what) in [
-        (format!("mirror failback --from {source} --topic orders --dry-run"), "history of mirror dr"),
-        (format!("mirror create --mirror dr --source {source} --dry-run"), "mirror dr"),
-    ] {
-        let why = format!("{what}: MIRROR_AUTHORIZATION_FAILED");
-        eventually("the refusal", LIMIT, || async {
-            let told = here.kagami("alice", &line.split(' ').collect::<Vec<_>>()).await?;
-            ensure!(told.code == 1 && told.errors.contains(&why), "{line}: {told:?}");
-            Ok(Some(()))
-        })
-        .await?;
-    }
-    Ok(())
+    let line = format!("mirror create --mirror dr --source {source} --dry-run");
+    eventually("the refusal", LIMIT, || async {
+        let told = here.kagami("alice", &line.split(' ').collect::<Vec<_>>()).await?;
+        ensure!(told.code == 1 && told.errors.contains("mirror dr: MIRROR_AUTHORIZATION_FAILED"), "{told:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ use protocol::{ErrorCode, Request};
 use tracing::warn;
 
 use super::error::ApiError;
+use super::mirror::failback::Judged;
 use super::{BrokerContext, mirror};
 
 /// Kafka's brokers give a forwarded request `request.timeout.ms`, 30 s.
@@ -28,7 +29,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// After this time the client should try another broker.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer {
+pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Answer {
     let version = call.version();
     let request = match call.decode(body.clone()) {
         Ok(request) => request,
@@ -46,8 +47,15 @@ pub async fn handle(call: &Call, broker: &BrokerContext, body: Bytes) -> Answer 
         if let Err(error) = Box::pin(catch_up(call, broker)).await {
             return refusal(&request, version, error);
         }
-        if let Some(refusal) = mirror::add_topics::refusal(call, broker, addition).await {
-            return Answer::Response(refusal.into());
+        match Box::pin(mirror::failback::judge(call, broker, addition)).await {
+            Judged::AsItIs => {}
+            Judged::Refused(refusal) => return Answer::Response(refusal.into()),
+            Judged::WithConsent(failback) => {
+                match encode_request_body(&Request::AddTopicsToMirror(*failback), version) {
+                    Ok(encoded) => body = encoded,
+                    Err(error) => return Answer::Close(error.to_string()),
+                }
+            }
         }
         // A silent source holds the request for seconds. An operator who gave up may have failed over since then.
         if call.session.closed.is_cancelled() {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
+use common::mirror::direction::mark_refused_addition;
 use common::mirror::loss::{Loss, LossKind, LossKinds, Losses};
 use common::service::Call;
 use protocol::ErrorCode;
@@ -46,7 +47,8 @@ pub async fn refusal(
             undo: request.undo,
             ..Default::default()
         };
-        let plan = plan_mirror::handle(call, broker, plan).await;
+        let mut plan = plan_mirror::handle(call, broker, plan).await;
+        mark_refused_addition(request, &mut plan.topics);
         // The controller may know the mirror by now, and would accept topics that nobody has compared.
         if plan.error_code != 0 {
             let code = ErrorCode::from_code(plan.error_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -74,7 +76,10 @@ fn to_plan(
         let Some(topic) = image.topic(asked.topic_name.0.as_str()) else { continue };
         let stands = topic.mirror.as_ref().is_some_and(|mirror| !mirror.removed);
         let is_same = asked.topic_id.is_nil() || asked.topic_id == topic.id.0;
-        if stands || !is_same || !(0..).zip(&topic.partitions).all(|(index, _)| topic.is_writable(index)) {
+        let is_writable = (0..).zip(&topic.partitions).all(|(index, _)| topic.is_writable(index));
+        // A failback also lets the partitions cut that wait in the mirror.
+        let is_compared = if stands { request.failback >= 0 } else { is_writable };
+        if !is_same || !is_compared {
             // Refused, or only marked, by the controller.
             continue;
         }

@@ -6,6 +6,7 @@ pub mod check_mirror_source;
 mod cuts;
 pub mod describe_drain;
 pub mod describe_mirrors;
+pub mod failback;
 pub mod list_mirrors;
 pub mod list_source_topics;
 pub mod plan_mirror;

@@ -32,6 +32,7 @@ use crate::log::Tail;
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::manager::{Planned, Positions};
+use crate::mirror::source::writer_epochs::add_directions;
 use crate::mirror::source::{SourceClient, SourceIdentity};
 use crate::mirror::state::{
     CutDecision, MirrorFacts, SourceBounds, SourcePosition, Waiting, decide_cut, deleted_by,
@@ -176,7 +177,11 @@ impl Plan {
             planned.partitions = partitions.into_values().collect();
             planned
         });
-        PlanMirrorResponse { topics: topics.collect(), ..Default::default() }
+        let mut topics: Vec<PlannedTopic> = topics.collect();
+        if !(self.request.only_led_here || self.request.resume || self.request.undo) {
+            Box::pin(add_directions(&self.client, &self.image, &mut topics)).await;
+        }
+        PlanMirrorResponse { topics, ..Default::default() }
     }
 
     fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {

@@ -1,6 +1,6 @@
 //! Carries out what the machines want. Reads, writes and proposals that come together travel together.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::mirror::state::{
     FailureKind, FailureReason, FetchStop, MirrorEffect, MirrorEvent, MirrorFacts, SourceFailure, StoreError,
     Token,
 };
+use crate::mirror::sync::writer_epochs;
 
 use super::conditions::{high_watermark_at_end, replicas_aligned};
 use super::proposals::{self, Proposal};
@@ -34,6 +35,7 @@ pub struct Batches {
     reads: Vec<(TopicIdPartition, Token, StateKey)>,
     writes: Vec<Write>,
     proposals: Vec<Proposal>,
+    source_chains: HashMap<TopicId, propose_mirror_request::SourceChain>,
     /// Mirrors whose first contact is being recorded.
     pub first_contacts: HashSet<Arc<str>>,
 }
@@ -104,6 +106,12 @@ impl ManagerTask {
                     ..proposals::cut(id, kind, association, offset, leader_epoch, highest_batch_epoch)
                 };
                 self.batches.proposals.push(Proposal::Cut(id, token, cut));
+                let told = self.machines.get(&id).and_then(|entry| entry.source_chain.as_ref());
+                if let (CutKind::Preparing, Some((told_for, chain))) = (kind, told) {
+                    self.batches
+                        .source_chains
+                        .insert(id.topic_id, writer_epochs::proposal(id.topic_id, *told_for, chain));
+                }
             }
             MirrorEffect::ProposeRaise { token, leader_epoch, minimum } => {
                 let raise = propose_mirror_request::Raise {
@@ -342,6 +350,7 @@ impl ManagerTask {
             return;
         }
         let batch = std::mem::take(&mut self.batches.proposals);
+        let source_chains = std::mem::take(&mut self.batches.source_chains).into_values().collect();
         let (controller, messages) = (self.deps.controller.clone(), self.messages.clone());
         spawn_on(&self.runtime, "mirror-proposals", async move {
             for proposal in &batch {
@@ -349,6 +358,7 @@ impl ManagerTask {
                 fault::point(name, id).await;
             }
             let (request, order) = proposals::request(batch);
+            let request = ProposeMirrorRequest { source_chains, ..request };
             let results = proposals::propose(&controller, request, order.len()).await;
             for (id, _) in &order {
                 fault::point("mirror.proposal.answered", id).await;

@@ -31,6 +31,7 @@ use crate::mirror::sync::offsets::{OffsetSync, Report};
 use crate::mirror::sync::refresh::Refresh;
 use crate::mirror::sync::runner::Runner;
 use crate::mirror::sync::waiting::WaitingTopics;
+use crate::mirror::sync::writer_epochs::ChainSync;
 
 use super::{Message, MirrorDeps, MirrorManagerConfig};
 
@@ -144,6 +145,7 @@ impl Mirrors {
         Arc::new(move |answer| {
             let message = match answer {
                 Answer::Event(id, event) => Message::Event(id, event),
+                Answer::SourceChain(id, association, chain) => Message::SourceChain(id, association, chain),
                 Answer::FirstContact(cluster_id) => {
                     Message::FirstContact { mirror: mirror.clone(), cluster_id }
                 }
@@ -253,6 +255,15 @@ impl Mirrors {
         };
         info!(mirror = %name, "this broker coordinates the mirror");
         spawn_on(&self.runtime, "mirror-sync", runner.run(refresh));
+        let chains = ChainSync {
+            shared: mirror.client.clone(),
+            client: self.new_client(name, &self.deps.metadata.image()),
+            metadata: self.deps.metadata.clone(),
+            controller: self.deps.controller.clone(),
+        };
+        let interval = self.config.refresh_interval;
+        let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
+        spawn_on(&self.runtime, "mirror-writer-epochs", runner.run(chains));
         SyncHandle {
             stop,
             waiting,

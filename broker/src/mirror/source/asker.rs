@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::writer_epochs::WriterChain;
 use common::process::task::spawn_on;
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
@@ -26,6 +27,7 @@ use super::comparing::Compared;
 use super::lineage::{self, At};
 use super::metadata::by_leader;
 use super::position::{self, Asked, Recorded};
+use super::writer_epochs::{self, Chains};
 
 /// Questions in one round.
 const ROUND_QUESTIONS: usize = 2_000;
@@ -72,6 +74,8 @@ pub enum Answer {
     Event(TopicIdPartition, MirrorEvent),
     /// The source's cluster id, not recorded yet. Nothing else is asked before it is.
     FirstContact(String),
+    /// Comes before the position, so the PREPARING cut can carry it.
+    SourceChain(TopicIdPartition, Association, WriterChain),
 }
 
 pub type Answers = Arc<dyn Fn(Answer) + Send + Sync>;
@@ -136,7 +140,7 @@ pub async fn ask_positions(
                 found.lock().insert(id, result);
             }
             contact @ Answer::FirstContact(_) => contacts(contact),
-            Answer::Event(..) => {}
+            Answer::Event(..) | Answer::SourceChain(..) => {}
         })
     };
     ask_round(client, questions, &answers).await;
@@ -182,7 +186,11 @@ async fn ask_round(client: &SourceClient, questions: Vec<Question>, answers: &An
     }
     // The epoch is known; now the cuts, and only then anything is fetched under that epoch (rules.md#source-epochs).
     let pending = match client.serves(ApiKey::LastMirroredOffsets).await {
-        Ok(false) => pending,
+        Ok(false) => {
+            let chains = writer_epochs::of_kafka(client, pending.iter().map(|one| one.question.id.topic_id));
+            tell_chains(&pending, &chains, answers);
+            pending
+        }
         Ok(true) => with_positions(client, pending, answers).await,
         Err(why) => {
             return pending.into_iter().for_each(|pending| fail(answers, &pending.question, why.clone()));
@@ -195,7 +203,9 @@ async fn ask_round(client: &SourceClient, questions: Vec<Question>, answers: &An
 
 async fn with_positions(client: &SourceClient, pending: Vec<Pending>, answers: &Answers) -> Vec<Pending> {
     let asked: Vec<Asked> = pending.iter().map(|pending| asked(client, &pending.question)).collect();
-    let recorded = position::ask(client, &asked).await;
+    let answer = position::call(client, &asked).await;
+    tell_chains(&pending, &answer.as_ref().map(writer_epochs::chains_in).unwrap_or_default(), answers);
+    let recorded = position::recorded_in(&answer, &asked);
     let mut known = Vec::with_capacity(pending.len());
     for (mut pending, recorded) in pending.into_iter().zip(recorded) {
         match recorded.and_then(|recorded| recorded.fits(pending.leader.epoch).map(|()| recorded)) {
@@ -207,6 +217,16 @@ async fn with_positions(client: &SourceClient, pending: Vec<Pending>, answers: &
         }
     }
     known
+}
+
+fn tell_chains(pending: &[Pending], chains: &Chains, answers: &Answers) {
+    for Pending { question, .. } in pending {
+        if let (QuestionKind::Position { facts }, Some(chain)) =
+            (&question.kind, chains.get(&question.id.topic_id))
+        {
+            answers(Answer::SourceChain(question.id, facts.association, chain.clone()));
+        }
+    }
 }
 
 fn asked(client: &SourceClient, question: &Question) -> Asked {

@@ -12,6 +12,7 @@ pub mod position;
 pub mod settings;
 pub mod sight;
 pub mod survey;
+pub mod writer_epochs;
 
 pub use asker::{Asker, LocalLog, Question, QuestionKind};
 pub use client::{SourceClient, SourceIdentity, Trouble};

@@ -8,7 +8,9 @@ use common::ids::*;
 use protocol::api::ApiKey;
 use protocol::messages::TopicName;
 use protocol::mirror::last_mirrored_offsets::{OffsetResponsePartition, PartitionState, TopicState};
-use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse, LastMirroredOffsetsRequest};
+use protocol::mirror::{
+    DescribeMirrorsRequest, DescribeMirrorsResponse, LastMirroredOffsetsRequest, LastMirroredOffsetsResponse,
+};
 use protocol::{ErrorCode, Request, Response, StrBytes};
 
 use crate::mirror::state::{LastMirrored, SourceCuts, SourceFailure};
@@ -102,18 +104,29 @@ pub fn interpret(answer: &OffsetResponsePartition) -> Result<Recorded, SourceFai
     })
 }
 
-/// One result per partition, in order. A partition left out of the answer could not be asked.
-pub async fn ask(client: &SourceClient, asked: &[Asked]) -> Vec<Result<Recorded, SourceFailure>> {
+type Answered = Result<LastMirroredOffsetsResponse, SourceFailure>;
+
+pub(super) async fn call(client: &SourceClient, asked: &[Asked]) -> Answered {
     let own_cluster_id = client.identity().own_cluster_id.clone();
     let request = request(&client.mirror, &own_cluster_id, asked);
-    let answer = match client.call(Request::LastMirroredOffsets(request)).await {
-        Ok((Response::LastMirroredOffsets(answer), _)) if answer.error_code == 0 => answer,
-        Ok((Response::LastMirroredOffsets(answer), _)) => {
-            let why = format!("LastMirroredOffsets: error {}", answer.error_code);
-            return asked.iter().map(|_| Err(SourceFailure::CouldNotAsk(why.clone()))).collect();
+    match client.call(Request::LastMirroredOffsets(request)).await?.0 {
+        Response::LastMirroredOffsets(answer) if answer.error_code == 0 => Ok(answer),
+        Response::LastMirroredOffsets(answer) => {
+            Err(SourceFailure::CouldNotAsk(format!("LastMirroredOffsets: error {}", answer.error_code)))
         }
-        Ok(_) => return asked.iter().map(|_| Err(unexpected("LastMirroredOffsets"))).collect(),
-        Err(failure) => return asked.iter().map(|_| Err(failure.clone())).collect(),
+        _ => Err(unexpected("LastMirroredOffsets")),
+    }
+}
+
+/// One result per partition, in order. A partition left out of the answer could not be asked.
+pub async fn ask(client: &SourceClient, asked: &[Asked]) -> Vec<Result<Recorded, SourceFailure>> {
+    recorded_in(&call(client, asked).await, asked)
+}
+
+pub(super) fn recorded_in(answer: &Answered, asked: &[Asked]) -> Vec<Result<Recorded, SourceFailure>> {
+    let answer = match answer {
+        Ok(answer) => answer,
+        Err(failure) => return vec![Err(failure.clone()); asked.len()],
     };
     let mut found = HashMap::new();
     for topic in &answer.topics {

@@ -13,6 +13,7 @@ mod remarks;
 pub mod runner;
 pub mod topics;
 pub mod waiting;
+pub mod writer_epochs;
 
 /// How long a job waits until this broker's image has what the controller has committed for the job.
 const APPLY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use common::mirror::direction::Force;
 use protocol::ApiKey;
 use protocol::messages::MetadataRequest;
 use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
-use super::direction::{Past, check_failback, unchecked};
-use super::{MayCut, Rejoin, hidden};
+use super::direction::Sides;
+use super::{MayCut, Rejoin};
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
+use crate::mirror::level2::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
 use crate::mirror::selection::Selection;
@@ -104,23 +106,25 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         }
         None => failed_over(&there, &their_past)?,
     };
-    let lacks_topics = topics.is_empty() && selection.is_none();
-    // With --force and known topics, no failure of this question may stop the command.
-    let our_past = if lacks_topics || !force {
-        Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?
+    if topics.is_empty() && selection.is_none() {
+        topics = their_past.reopened(&Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?);
+    }
+    let name = mirror_name(mirror, &mirrors, &from, &theirs.cluster_id)?;
+    let exists = mirrors.iter().any(|mirror| *mirror.mirror_name == *name);
+    let new_configs: BTreeMap<String, String> = if exists {
+        BTreeMap::new()
     } else {
-        Past::default()
+        from.mirror_configs_for(&site)?.into_iter().chain(configs.clone()).collect()
     };
-    if lacks_topics {
-        topics = their_past.reopened(&our_past);
-    }
-    if !force {
-        let seen = Box::pin(hidden::require_none(&mut here, &topics, &mirrors)).await;
-        seen.map_err(|failure| unchecked(failure, site.name()))?;
-        check_failback((&here, &our_past), (&there, &their_past), &topics, |topic| {
-            ours.topics.contains_key(topic)
-        })?;
-    }
+    let mut sides = Sides {
+        here: &mut here,
+        topics_here: ours.topics.keys().map(String::as_str).collect(),
+        there: &there,
+        their_cluster_id: &theirs.cluster_id,
+        their_past: &their_past,
+    };
+    let force =
+        if force { Force::Always } else { Box::pin(sides.check(&name, &new_configs, &topics)).await? };
     check_ids(&topics, &ours, &theirs, from.name())?;
     let new = theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
     let new = words::some_of(new);
@@ -130,7 +134,6 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
             from.name()
         );
     }
-    let name = mirror_name(mirror, &mirrors, &from, &theirs.cluster_id)?;
     let first =
         their_past.mirrors.iter().find(|look| look.partitions.iter().any(|one| topics.contains(&one.topic)));
     let filters = match first {
@@ -138,16 +141,21 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         None => Filters::default(),
     };
     let topics = topics.into_iter().collect();
-    let mut rejoin =
-        Rejoin { no_salvage, older, filters, ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks) };
+    let mut rejoin = Rejoin {
+        no_salvage,
+        older,
+        filters,
+        force,
+        ..Rejoin::new(&name, topics, MayCut::WhatTheSourceLacks)
+    };
     rejoin.failed_over_ms = their_past.failed_over_ms(&rejoin.topics);
-    if mirrors.iter().any(|mirror| *mirror.mirror_name == *name) {
+    if exists {
         rejoin.filters.compare(&mut here, &name).await?;
         if !configs.is_empty() {
             eprintln!("warning: mirror {name} exists, so --config has no effect. Use `kagami mirror alter`");
         }
     } else {
-        rejoin.configs = from.mirror_configs_for(&site)?.into_iter().chain(configs).collect();
+        rejoin.configs = new_configs;
         rejoin.filters.announce(&name, &rejoin.configs);
     }
     rejoin.run(&mut here, "failback", consent, ("this cluster's name", site.name())).await?;

@@ -3,7 +3,6 @@
 
 pub(super) mod direction;
 pub mod failback;
-mod hidden;
 mod obstacles;
 mod plan;
 mod tombstones;
@@ -12,6 +11,7 @@ pub mod verb;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use common::mirror::direction::Force;
 use protocol::messages::TopicName;
 use protocol::mirror::add_topics_to_mirror::{AddTopicsToMirrorRequest, TopicState};
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
@@ -45,6 +45,8 @@ struct Rejoin {
     filters: Filters,
     topics: Vec<String>,
     may_cut: MayCut,
+    /// Of a failback.
+    force: Force,
     no_salvage: bool,
     older: OlderConsent,
     /// The plan to which a person has agreed.
@@ -89,6 +91,7 @@ impl Rejoin {
             filters: Filters::default(),
             topics,
             may_cut,
+            force: Force::No,
             no_salvage: false,
             shown: None,
             drill: None,
@@ -153,6 +156,7 @@ impl Rejoin {
         let request = AddTopicsToMirrorRequest {
             topics: self.topics.iter().map(topic).collect(),
             delete_local_records: self.may_cut == MayCut::WhatTheSourceLacks,
+            failback: if self.may_cut == MayCut::WhatTheSourceLacks { self.force.code() } else { -1 },
             undo: self.may_cut == MayCut::SinceTheFailover,
             no_salvage: self.no_salvage,
             delete_older_records: self.older.delete_older_records,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use common::mirror::direction::mark_refused;
 use protocol::messages::TopicName;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
@@ -61,9 +62,15 @@ impl Rejoin {
         };
         let settling = Settling::begin(session, SETTLES_WITHIN);
         loop {
-            let response = leaders::plan(session, &request).await?;
+            let mut response = leaders::plan(session, &request).await?;
             let what = format!("mirror {}", self.mirror);
             Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+            for topic in response.topics.iter_mut().filter(|_| self.may_cut == MayCut::WhatTheSourceLacks) {
+                // The error of a partition tells more.
+                if topic.partitions.iter().all(|one| one.error_code == 0) {
+                    mark_refused(topic, self.force);
+                }
+            }
             let obstacles = Obstacles::of(&response.topics, self.may_cut);
             if !obstacles.may_pass() || !settling.wait().await {
                 return Ok((Plan(response.topics), obstacles));

@@ -3,13 +3,15 @@
 
 use std::collections::BTreeSet;
 
+use common::mirror::direction::{Direction, FORKS};
 use common::switchover::named;
 use protocol::mirror::alter_fence::TopicStanding;
 
 use super::pair::{Pair, topic_names};
 use crate::failure::Failure;
 use crate::mirror::history::{self, Entry};
-use crate::mirror::rejoin::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
+use crate::mirror::level2::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
+use crate::mirror::rejoin::direction;
 use crate::{output, words};
 
 /// What the operator can do with a mirror that has released `topics`.
@@ -55,7 +57,16 @@ async fn unless_copy_took_over_last(
             "{source} is only in a drill. End the drill, or make its failover final. Look: {status}"
         ));
     }
-    let found = taken_over_here(&at_source, &at_copy, topics, |_| true);
+    let told = Box::pin(direction::ask(&mut pair.copy, &pair.mirror, &Default::default(), topics)).await;
+    let told = told.unwrap_or_default();
+    if !told.topics(Direction::Forked).is_empty() {
+        return Some(not_known(FORKS));
+    }
+    let mut found = taken_over_here(&at_source, &at_copy, topics, |_| true);
+    for by_history in [&mut found.later_here, &mut found.doubtful, &mut found.unknown] {
+        by_history.retain(|topic| !told.decides(topic));
+    }
+    found.later_here.extend(told.topics(Direction::Onward));
     if is_in_doubt(&found, if_unknown) {
         let why = if found.doubtful.is_empty() { "a history lacks the release of a topic" } else { DOUBTS };
         return Some(not_known(why));

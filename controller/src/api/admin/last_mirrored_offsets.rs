@@ -2,6 +2,7 @@
 //! other controller is active.
 
 use common::ids::TopicId;
+use common::mirror::direction::described;
 use common::service::Call;
 use common::service::gate::Denied;
 use common::service::repeats::MOST_PARTITIONS;
@@ -48,6 +49,8 @@ pub async fn handle(
             // No topic has a longer name, and the answer for each partition may quote the name.
             let name: String = topic.name.chars().take(250).collect();
             answered.topic_id = image.topic(&name).map_or(topic.topic_id, |topic| topic.id.0);
+            answered.writer_epochs =
+                image.topic(&name).map(|topic| described(&image.writer_chain(topic))).unwrap_or_default();
             answered.name = topic.name;
             answered.partitions = topic
                 .partitions
@@ -78,7 +81,12 @@ fn denied_topic(topic: TopicState, denied: Denied) -> OffsetResponseTopic {
         error_message: Some(why.clone()),
         ..Default::default()
     });
-    OffsetResponseTopic { partitions: partitions.collect(), name: topic.name, topic_id: topic.topic_id }
+    OffsetResponseTopic {
+        partitions: partitions.collect(),
+        name: topic.name,
+        topic_id: topic.topic_id,
+        ..Default::default()
+    }
 }
 
 /// The answer for one partition, as it goes over the wire.

@@ -73,6 +73,7 @@ pub fn with_history(
         FenceAction::Set => history::of_fence(image, asker, wall_ms, request, "fence", None),
         FenceAction::Lift => {
             let released = taken_back(image, asker, request);
+            records.extend(super::writer_epochs::reopened(image, &released));
             history::of_fence(image, asker, wall_ms, request, UNFENCE, Some(released))
         }
         FenceAction::TakeOver => {

@@ -19,6 +19,7 @@ pub mod release;
 pub mod repeated;
 pub mod source;
 pub mod topics;
+pub mod writer_epochs;
 
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::TopicMirror;

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeSet;
 
+use common::config::mirror::failback::TRUNCATION_ENABLE;
 use common::config::mirror::redirecting_key;
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::security::acl::{Operation, Resource, ResourceType};
 use protocol::ErrorCode;
@@ -70,6 +72,11 @@ pub fn check(
             Some(value) => after.insert(key.to_owned(), value.clone()),
             None => after.remove(key),
         };
+    }
+    // An older broker cannot use a mirror that has a key which the broker does not know.
+    if after.contains_key(TRUNCATION_ENABLE) && image.metadata_level() < WRITER_EPOCHS_LEVEL {
+        let why = format!("{TRUNCATION_ENABLE} needs `kagami quorum upgrade` first");
+        return refuse(ErrorCode::UnsupportedVersion, why);
     }
     let changes = [INCLUDE, EXCLUDE].into_iter().any(|key| before.get(key) != after.get(key));
     let redirects = redirecting_key(&before, &after).filter(|_| image.mirrors.contains_key(mirror));

@@ -1,17 +1,21 @@
 //! A tired operator gives a command at the wrong cluster, or once too often.
 
 use anyhow::{Result, ensure};
+use common::metadata::commands::KEPT_COMMANDS;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::BERLIN;
+use protocol::ErrorCode;
 
 use super::{action, ensure_refused};
 use crate::recovery::{DR, Stage};
-use crate::support::{Wanted, batch};
+use crate::support::{MIRROR_RESOURCE, Side, Wanted, batch};
 
 const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-pause 80s";
 const AT_PARIS: &str = "failback --cluster paris --from berlin --yes";
 const AT_BERLIN: &str = "failback --cluster berlin --from paris --yes";
+const IN_DOUBT: &str = "cannot tell which cluster took over last";
+const DAY_MS: i64 = 86_400_000;
 
 async fn stage() -> Result<Stage> {
     let spec = || ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
@@ -151,14 +155,15 @@ async fn after_a_forced_unfence_a_failback_does_not_cut_the_old_source() -> Resu
     let lifted = stage.sites.run("mirror unfence --cluster paris --force --yes").await?;
     ensure!(lifted.code == 0 && lifted.output.contains("--mirror dr --undo --topic "), "{lifted:?}");
     stage.sites.set_link_to(BERLIN, 1, Link::Open);
-    // The broker that takes this write also knows the entry of the history.
+    // The broker that takes this write also knows its new writer epoch.
     stage.paris.write("orders", 0, batch(&["production"])).await?;
 
-    ensure_refused(&stage, AT_PARIS, 1, "made paris writable").await?;
-    ensure_refused(&stage, "switchover --cluster berlin --from paris", 1, "made paris writable").await?;
+    for line in [AT_PARIS, AT_BERLIN, "switchover --cluster berlin --from paris"] {
+        ensure_refused(&stage, line, 1, IN_DOUBT).await?;
+    }
     ensure_refused(&stage, "pause --cluster berlin", 1, "copies nothing here").await?;
     stage.sites.kagami("mirror failback --cluster berlin --from paris --force --dry-run").await?;
-    action(&stage, AT_BERLIN, 0).await?;
+    action(&stage, &format!("{AT_BERLIN} --force"), 0).await?;
     stage.caught_up("orders", 0).await?;
     assert_eq!(stage.berlin.end("orders", 0).await?, 2);
     Ok(())
@@ -292,32 +297,69 @@ async fn a_real_failover_stops_a_drill_before_its_test() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn after_a_failback_was_given_up_both_directions_need_force() -> Result<()> {
+/// Berlin has taken over. The failback to paris waits before its cut, and its command is dead.
+async fn abandoned_failback() -> Result<Stage> {
     let mut stage = Stage::small().await?;
     stage.mirror(&[("orders", 1)]).await?;
     action(&stage, "failover --cluster berlin --all", 0).await?;
-    // The failback creates this topic at paris.
-    stage.berlin.client.create_topic("later", 1, 1, &[]).await?;
-    stage.berlin.write("later", 0, batch(&["production"])).await?;
-    let (broker, preparing) = (stage.paris.faults(1), "mirror.cut.send");
-    broker.hold(preparing)?;
-    let running = stage.sites.spawn(&format!("mirror {AT_PARIS} --topic orders later"))?;
-    broker.reached(preparing).await?;
+    let broker = stage.paris.faults(1);
+    broker.hold("mirror.cut.send")?;
+    let running = stage.sites.spawn(&format!("mirror {AT_PARIS}"))?;
+    broker.reached("mirror.cut.send").await?;
     running.signal("KILL")?;
     running.finish().await?;
-    // The topics copy already when the operator gives up.
-    broker.release(preparing)?;
-    for topic in ["orders", "later"] {
-        stage.paris.await_partitions("from-berlin", topic, 1, Wanted::State("MIRRORING")).await?;
-        stage.paris.remove("from-berlin", topic).await?;
-        stage.paris.await_partitions("from-berlin", topic, 1, Wanted::Writable).await?;
+    Ok(stage)
+}
+
+#[tokio::test]
+async fn after_a_failback_was_given_up_both_directions_need_force() -> Result<()> {
+    let mut stage = abandoned_failback().await?;
+    stage.paris.remove("from-berlin", "orders").await?;
+    stage.paris.faults(1).release("mirror.cut.send")?;
+    stage.paris.await_partitions("from-berlin", "orders", 1, Wanted::Writable).await?;
+    ensure_refused(&stage, AT_PARIS, 1, IN_DOUBT).await?;
+    ensure_refused(&stage, AT_BERLIN, 1, IN_DOUBT).await?;
+    action(&stage, &format!("{AT_PARIS} --force"), 0).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_failback_that_outlives_its_command_counts_as_ended() -> Result<()> {
+    let mut stage = abandoned_failback().await?;
+    stage.paris.faults(1).release("mirror.cut.send")?;
+    stage.paris.await_partitions("from-berlin", "orders", 1, Wanted::State("MIRRORING")).await?;
+    action(&stage, "failover --cluster paris --all", 0).await?;
+    ensure_refused(&stage, AT_PARIS, 1, "made paris writable").await?;
+    action(&stage, AT_BERLIN, 0).await.map(drop)
+}
+
+#[tokio::test]
+async fn neither_a_wrong_clock_nor_a_full_history_turns_the_direction() -> Result<()> {
+    let mut stage = stage().await?;
+    // By the clocks, the switchover to paris comes after the last failover.
+    for node in [1, 101] {
+        stage.paris.faults(node).skew_clock(DAY_MS)?;
     }
-    // The new mirror may note the id of its source a moment later.
-    let why = "cannot tell which cluster took over last";
-    let created = format!("{AT_BERLIN} --topic later");
-    for line in [AT_PARIS, AT_BERLIN, created.as_str()].map(|line| format!("mirror {line} --dry-run")) {
-        stage.sites.run_until(&line, |told| told.code == 1 && told.errors.contains(why)).await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    action(&stage, AT_PARIS, 0).await?;
+    stage.sites.kagami("mirror switchover --cluster paris --from berlin --max-pause 80s").await?;
+    action(&stage, "failover --cluster berlin --all", 0).await?;
+    stage.berlin.write("orders", 0, batch(&["production"])).await?;
+    ensure_refused(&stage, &format!("{AT_BERLIN} --dry-run"), 1, "made berlin writable").await?;
+    action(&stage, &format!("{AT_PARIS} --dry-run"), 0).await?;
+
+    tokio::try_join!(fill_history(&mut stage.berlin, DR), fill_history(&mut stage.paris, "from-berlin"))?;
+    let history = stage.sites.kagami("mirror history --cluster berlin -o json").await?;
+    ensure!(!history.contains("\"failover\""), "the history still has a failover");
+    ensure_refused(&stage, AT_BERLIN, 1, "made berlin writable").await?;
+    action(&stage, AT_PARIS, 0).await?;
+    stage.paris.await_end("orders", 0, 2).await
+}
+
+async fn fill_history(side: &mut Side, mirror: &str) -> Result<()> {
+    for value in 1..=KEPT_COMMANDS {
+        let set =
+            side.set_config(MIRROR_RESOURCE, mirror, "mirror.groups.idle.ms", &value.to_string()).await?;
+        ensure!(set.0 == ErrorCode::None, "{set:?}");
     }
     Ok(())
 }

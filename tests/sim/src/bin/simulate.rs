@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, readiness, verbs};
+use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, direction, readiness, verbs};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -57,6 +57,12 @@ struct Options {
     /// Only this one of the verdict on readiness.
     #[arg(long)]
     readiness_seed: Option<u64>,
+    /// How many seeds of the direction of a failback.
+    #[arg(long, default_value_t = 2_000)]
+    direction_seeds: u64,
+    /// Only this one of the direction of a failback.
+    #[arg(long)]
+    direction_seed: Option<u64>,
     /// How many seeds of the quorum, after the others.
     #[arg(long, default_value_t = 500)]
     quorum_seeds: u64,
@@ -73,6 +79,10 @@ impl Options {
             minutes: None,
             ..self.clone()
         }
+    }
+
+    fn of_direction(&self) -> Options {
+        Options { seeds: self.direction_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_readiness(&self) -> Options {
@@ -102,6 +112,13 @@ fn main() -> anyhow::Result<()> {
     }
     if let Some(mutation) = options.mutation.as_deref().and_then(quorum::mutation) {
         return quorum::search(options.quorum_seeds, options.jobs, Some(mutation));
+    }
+    let of_direction = options.mutation.as_deref().and_then(direction::Mutation::named);
+    if let Some(seed) = options.direction_seed {
+        return show(&direction::run(seed, of_direction, options.trace));
+    }
+    if of_direction.is_some() {
+        return check_direction(&options, of_direction);
     }
     let of_coordinators = options.mutation.as_deref().and_then(coordinators::Mutation::named);
     let of_readiness = options.mutation.as_deref().and_then(readiness::Mutation::named);
@@ -143,10 +160,17 @@ fn main() -> anyhow::Result<()> {
         return Ok(());
     }
     check_readiness(&options, None)?;
+    check_direction(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
 }
 
 #[allow(clippy::print_stdout)] // what it finds is its output
+fn check_direction(options: &Options, mutation: Option<direction::Mutation>) -> anyhow::Result<()> {
+    print!("direction: ");
+    check_seeds(&options.of_direction(), &|seed| direction::run(seed, mutation, false), "--direction-seed")
+}
+
+#[allow(clippy::print_stdout)]
 fn check_readiness(options: &Options, mutation: Option<readiness::Mutation>) -> anyhow::Result<()> {
     print!("readiness: ");
     check_seeds(&options.of_readiness(), &|seed| readiness::run(seed, mutation, false), "--readiness-seed")
@@ -208,6 +232,10 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| readiness::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_readiness(), &run, mutation.name(), mutation.rule())?);
     }
+    for &mutation in direction::Mutation::ALL {
+        let run = |seed| direction::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_direction(), &run, mutation.name(), mutation.rule())?);
+    }
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     println!(
@@ -215,6 +243,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         Mutation::ALL.len()
             + coordinators::Mutation::ALL.len()
             + readiness::Mutation::ALL.len()
+            + direction::Mutation::ALL.len()
             + quorum::mutations()
     );
     Ok(())

@@ -6,6 +6,7 @@ pub mod client;
 mod comparing;
 pub mod coordinator;
 pub mod coordinators;
+pub mod direction;
 pub mod drill;
 pub mod event;
 pub mod faults;

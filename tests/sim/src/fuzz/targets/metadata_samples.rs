@@ -7,6 +7,7 @@ use common::metadata::features::known_levels;
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
 use common::metadata::scram::ScramCredential;
+use common::metadata::writer_epochs::WriterEpoch;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
 use common::security::acl::{Acl, Operation, Origin, Resource};
@@ -253,6 +254,8 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::RemoveMirror { name: "m1".into() }],
         vec![MetadataRecord::Cluster { cluster_id: "here".into() }],
         vec![MetadataRecord::SkipOffsets { after: image().offset }],
+        vec![MetadataRecord::ForgetWriterChains { since: MetadataOffset(5) }],
+        vec![MetadataRecord::WriterChain { topic_id: COPIES, chain: vec![WriterEpoch::first("source")] }],
         vec![MetadataRecord::CutLimit { topic_id: COPIES, partition: 0, limit: None }],
         vec![MetadataRecord::ProducerIds { broker_id, broker_epoch, next_producer_id: ProducerId(5000) }],
         vec![

@@ -4,6 +4,7 @@
 
 use broker::mirror::coordinator::codec;
 use broker::mirror::fetcher::answer;
+use broker::mirror::source::writer_epochs;
 use broker::mirror::source::{metadata, position};
 use bytes::Bytes;
 use common::ids::Offset;
@@ -56,6 +57,7 @@ fn interpret(response: &Response, version: i16, trail: &mut Trail) {
             }
         }
         Response::LastMirroredOffsets(response) => {
+            trail.size(writer_epochs::chains_in(response).values().map(Vec::len).sum());
             for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 trail.result(position::interpret(partition).map_err(|error| format!("{error:?}")));
             }

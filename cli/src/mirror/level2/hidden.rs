@@ -18,7 +18,7 @@ use crate::topic::TOPIC_RESOURCE;
 const TOPICS_IN_A_REQUEST: usize = 1_000;
 
 /// Refuses if one of the topics names a mirror whose history the user may not read.
-pub(super) async fn require_none(
+pub async fn require_none(
     session: &mut Session,
     topics: &BTreeSet<String>,
     listed: &[ListedMirror],

@@ -1,0 +1,81 @@
+//! The sync job with which a copy follows its source's chain of writers (ADR 60). That chain changes under a running
+//! copy if the source is itself a copy, lifts a fence by force, is restored, or reaches level 3.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::ids::{Association, TopicId};
+use common::metadata::writer_epochs::{WRITER_EPOCHS_LEVEL, WriterEpoch};
+use common::mirror::direction::is_copy;
+use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
+use tracing::warn;
+
+use super::runner::SyncJob;
+use crate::metadata::MetadataCache;
+use crate::mirror::local::MirrorController;
+use crate::mirror::source::{SourceClient, writer_epochs};
+use crate::mirror::state::SourceFailure;
+
+const TOPICS_IN_A_PROPOSAL: usize = 500;
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
+pub struct ChainSync {
+    /// Has the mirror's present settings.
+    pub shared: Arc<SourceClient>,
+    /// The source's controller answers, and its silence is no trouble of the mirror.
+    pub client: SourceClient,
+    pub metadata: Arc<MetadataCache>,
+    pub controller: MirrorController,
+}
+
+pub fn proposal(topic_id: TopicId, association: Association, chain: &[WriterEpoch]) -> wire::SourceChain {
+    let epochs = chain.iter().map(|epoch| wire::WriterEpoch {
+        number: epoch.number,
+        cluster_id: epoch.cluster_id.to_string(),
+        id: epoch.id.0,
+    });
+    wire::SourceChain {
+        topic_id: Bytes::copy_from_slice(topic_id.0.as_bytes()),
+        association: association.0,
+        epochs: epochs.collect(),
+    }
+}
+
+impl SyncJob for ChainSync {
+    const NAME: &'static str = "writer epochs";
+    type Memory = ();
+
+    async fn cycle(&self, _: &mut ()) -> Result<(), SourceFailure> {
+        let (image, mirror) = (self.metadata.image(), &self.client.mirror);
+        if image.metadata_level() < WRITER_EPOCHS_LEVEL {
+            return Ok(());
+        }
+        self.client.reconfigure((*self.shared.settings()).clone(), (*self.shared.identity()).clone());
+        let topics: Vec<_> =
+            image.topics.by_id.values().filter(|topic| is_copy(topic, mirror)).cloned().collect();
+        let chains = writer_epochs::ask(&self.client, &topics).await;
+        let news = Vec::from_iter(topics.iter().filter_map(|topic| {
+            let chain = chains
+                .get(&topic.id)
+                .filter(|chain| !chain.is_empty() && **chain != image.writer_chain(topic))?;
+            Some(proposal(topic.id, topic.mirror.as_ref()?.association, chain))
+        }));
+        for chunk in news.chunks(TOPICS_IN_A_PROPOSAL) {
+            let request = ProposeMirrorRequest { source_chains: chunk.to_vec(), ..Default::default() };
+            if let Err(why) = self.controller.propose(request).await {
+                warn!(%mirror, why, "the source's writer epochs are not committed");
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn urgent(&self) -> usize {
+        0
+    }
+
+    fn longest_pause(&self, _: &()) -> Duration {
+        LONGEST_PAUSE
+    }
+}
