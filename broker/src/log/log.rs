@@ -40,6 +40,8 @@ pub struct Log {
     /// By base offset, never empty.
     pub(super) segments: Vec<Segment>,
     pub(super) log_start: i64,
+    /// Where the log began before refills. Other replicas may still begin there.
+    pub(super) undone_starts: Vec<i64>,
     pub(super) log_end: i64,
     /// Where the batches end, when a cut left the log end in a gap above them.
     pub(super) gap_start: Option<i64>,
@@ -103,6 +105,11 @@ impl Log {
 
     pub fn log_start_offset(&self) -> Offset {
         Offset(self.log_start)
+    }
+
+    /// Whether the log began at `start` before a refill brought older records back.
+    pub fn has_undone_start(&self, start: Offset) -> bool {
+        self.undone_starts.contains(&start.0)
     }
 
     pub fn log_end_offset(&self) -> Offset {

@@ -19,6 +19,7 @@ pub(super) const MANIFEST: &str = "log-manifest";
 pub(super) struct Manifest {
     pub topic: Option<PartitionMetadata>,
     pub log_start: i64,
+    pub undone_starts: Vec<i64>,
     pub applied_cut: Option<CutId>,
     pub compacted_end: i64,
     /// `epochs_crc` covers the leader epochs from the log start to this offset.
@@ -69,6 +70,7 @@ impl Manifest {
                 self.topic = Some(PartitionMetadata { topic_id: TopicId::parse(id)?, topic_record });
             }
             ["start", start] => self.log_start = offset(start)?,
+            ["undone", start] => self.undone_starts.push(offset(start)?),
             ["cut", id] => self.applied_cut = Some(CutId(id.parse().ok()?)),
             ["compacted", end] => self.compacted_end = offset(end)?,
             ["epochs", end, crc] => (self.epochs_end, self.epochs_crc) = (offset(end)?, crc.parse().ok()?),
@@ -92,6 +94,9 @@ impl Manifest {
         // Writing to a String cannot fail.
         if let Some(PartitionMetadata { topic_id, topic_record }) = self.topic {
             let _ = writeln!(text, "topic {topic_id} {topic_record}");
+        }
+        for start in &self.undone_starts {
+            let _ = writeln!(text, "undone {start}");
         }
         if let Some(cut) = self.applied_cut {
             let _ = writeln!(text, "cut {cut}");

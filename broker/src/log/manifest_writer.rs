@@ -143,6 +143,7 @@ impl Log {
                 .map(|topic_record| PartitionMetadata { topic_id: self.topic_id, topic_record }),
             log_start: self.log_start,
             applied_cut: self.applied_cut,
+            undone_starts: self.undone_starts.clone(),
             compacted_end: if self.compacted_end == DROPPING { 0 } else { self.compacted_end },
             epochs_end,
             epochs_crc: epochs_crc(&self.epochs, self.log_start..epochs_end),

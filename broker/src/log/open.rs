@@ -119,6 +119,7 @@ impl Log {
             config,
             segments,
             log_start,
+            undone_starts: manifest.map(|manifest| manifest.undone_starts.clone()).unwrap_or_default(),
             log_end: first,
             gap_start: None,
             recovery_point: state.recovery_point.0.max(first),

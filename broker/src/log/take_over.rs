@@ -20,6 +20,7 @@ use super::startup::aside_name;
 
 /// Stands for a log that was emptied: nothing that was copied of it counts.
 const EVERYTHING: i64 = i64::MIN;
+const MOST_UNDONE_STARTS: usize = 16;
 
 /// What becomes of the folder of a log that was replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +93,12 @@ impl Log {
             self.active().create_file()?;
         }
         self.directory_changed = true;
-        Ok(())
+        // Only a mirror brings back what all replicas have deleted, and each mirror begins with a cut.
+        let undone = (self.log_start < old.log_start && old.applied_cut.is_some()).then_some(old.log_start);
+        let starts = undone.into_iter().chain(old.undone_starts.iter().copied());
+        self.undone_starts =
+            starts.filter(|start| *start >= self.log_start).take(MOST_UNDONE_STARTS).collect();
+        self.write_manifest_if_used()
     }
 
     /// The directory was renamed.

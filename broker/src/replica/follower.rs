@@ -6,7 +6,7 @@ use common::ids::*;
 use tracing::{debug, info, warn};
 
 use super::partition::{Inner, Partition};
-use super::state::{DAMAGED_LOG_START, ReplicaEvent, Role};
+use super::state::{ReplicaEvent, Role};
 use crate::log::{AppendError, LogError, Unended};
 use crate::replica::fetcher::fetch_state::{
     DivergingEpoch, FollowerAction, LeaderAnswer, LocalLog, action, epoch_above, truncation_offset,
@@ -146,9 +146,10 @@ impl Partition {
             inner.version += 1;
             self.notify_changed();
         }
-        self.note_upstream_start(inner, answer.log_start_offset);
         let target = answer.log_start_offset.min(inner.state.high_watermark());
-        if target > inner.log.read().log_start_offset() {
+        if self.takes_leader_start(inner, answer.log_start_offset)
+            && target > inner.log.read().log_start_offset()
+        {
             inner.log.write().increase_log_start_offset(target);
             self.visible_change(inner);
         }
@@ -174,6 +175,10 @@ impl Partition {
             // No record to cut. What differs may be an epoch in which we led and wrote nothing: it stands at
             // our end, and the leader has never heard of it.
             let forgotten = inner.log.write().forget_empty_epochs()?;
+            if diverging == (DivergingEpoch { epoch: LeaderEpoch::UNKNOWN, end_offset: local.log_end_offset })
+            {
+                inner.repair.empty_leader = Some((inner.state.leader_epoch(), local.log_end_offset));
+            }
             return Ok(if forgotten { Progress::Continue } else { Progress::Pause });
         }
         if target < local.high_watermark && !self.has_tried_to_save(inner, target) {
@@ -222,10 +227,12 @@ fn local_log(inner: &Inner) -> LocalLog {
 
 fn request(inner: &Inner) -> PartitionRequest {
     let log = inner.log.read();
+    let joins_empty_log =
+        inner.repair.empty_leader == Some((inner.state.leader_epoch(), log.log_end_offset()));
     PartitionRequest {
         fetch_offset: log.log_end_offset(),
-        log_start_offset: log.first_missing_range().map_or(log.log_start_offset(), |_| DAMAGED_LOG_START),
+        log_start_offset: inner.start_for_leader(&log),
         leader_epoch: inner.state.leader_epoch(),
-        last_fetched_epoch: log.latest_epoch(),
+        last_fetched_epoch: log.latest_epoch().filter(|_| !joins_empty_log),
     }
 }

@@ -250,6 +250,7 @@ impl Partition {
             high_watermark = %inner.state.high_watermark(), anew, "leads");
         if anew {
             inner.tenure = leader_epoch;
+            inner.note_election();
         }
         if !inner.mirroring {
             self.start_epoch(inner, leader_epoch);

@@ -148,6 +148,9 @@ impl Partition {
             Reader::Follower { .. } => inner.state.log_end_offset(),
         };
         let log = inner.log.read();
+        if let Reader::Follower { log_start_offset, .. } = request.reader {
+            result.log_start_offset = inner.start_for_follower(&log, log_start_offset);
+        }
         // A full answer only checks the offset, and touches no file.
         let until =
             if request.max_bytes == 0 && !request.min_one_batch { request.fetch_offset } else { upper };

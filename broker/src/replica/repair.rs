@@ -4,6 +4,7 @@
 mod attempt;
 pub mod donor;
 mod task;
+mod undone_start;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,6 +35,12 @@ pub(super) struct Repair {
     /// When the follower last had all committed records, or none. By the wall clock, which also counts a stop.
     complete_ms: Option<i64>,
     older: Older,
+    /// The follower does not take its leader's log start, because a refill has undone that start here.
+    keeps_older: bool,
+    /// The log start when this replica became the leader.
+    elected_at: Option<Offset>,
+    /// The leader of this epoch has an empty log at this offset, and knows no epoch to compare with.
+    pub(super) empty_leader: Option<(LeaderEpoch, Offset)>,
     /// The log start before the last refill lowered it. Followers that start there still have to copy.
     lowered_from: Option<Offset>,
     /// The lowest offset at which VerifyMirror has found a difference from the source.
@@ -259,11 +266,16 @@ impl Partition {
         (Some(leader) == self.settled_leader(inner)).then_some(start)
     }
 
+    /// Where the log begins that can give older records.
+    fn donor_start(&self, inner: &Inner, log: &Log) -> Option<Offset> {
+        self.upstream_start(inner).or_else(|| inner.best_offer(log).map(|(_, start)| start))
+    }
+
     fn lacks(&self, inner: &Inner, steady_ms: i64) -> Lacks {
         let log = inner.log.read();
         let has_expired = matches!(inner.repair.older, Older::Expired { retention, until_ms }
             if steady_ms < until_ms && retention == Retention::of(log.config()));
-        let older = self.upstream_start(inner).map(|start| start..log.log_start_offset());
+        let older = self.donor_start(inner, &log).map(|start| start..log.log_start_offset());
         Lacks {
             missing: log.first_missing_range(),
             older: older.filter(|older| !older.is_empty() && !has_expired),

@@ -9,9 +9,8 @@ use protocol::ErrorCode;
 use super::*;
 use crate::support::{MIRROR, MIRROR_RESOURCE, Pair, TOPIC_RESOURCE, Wanted, batch};
 
-#[tokio::test]
-async fn an_emptied_copy_is_filled_again_on_all_replicas_when_its_retention_allows() -> Result<()> {
-    let mut pair = Pair::start(ClusterSpec::new(1, 1), checks_retention(2)).await?;
+/// The retention of the copy deletes all records. Returns the bytes of the source's log.
+async fn empty_the_copy(pair: &mut Pair) -> Result<Vec<u8>> {
     let whole = old_records(&mut pair.source).await?;
     let exclude = "mirror.topic.properties.exclude";
     ensure!(
@@ -20,7 +19,61 @@ async fn an_emptied_copy_is_filled_again_on_all_replicas_when_its_retention_allo
     pair.mirror(TOPIC, 1).await?;
     pair.caught_up(TOPIC, 0).await?;
     all_hold(&pair.here, &[]).await?;
+    Ok(whole)
+}
 
+async fn keep_for_ever(side: &mut Side) -> Result<()> {
+    ensure!(side.set_config(TOPIC_RESOURCE, TOPIC, "retention.ms", "-1").await?.0 == ErrorCode::None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_replica_that_is_elected_before_its_refill_takes_the_older_records_from_its_follower() -> Result<()>
+{
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), checks_retention(2)).await?;
+    let whole = empty_the_copy(&mut pair).await?;
+    let Pair { source, here } = &mut pair;
+    let (refilled, late) = (here.leader(TOPIC, 0).await?, here.follower(TOPIC, 0).await?);
+    here.faults(late).hold(SWAP)?;
+    keep_for_ever(here).await?;
+    here.faults(late).reached(SWAP).await?;
+    here.await_isr_of(TOPIC, 0, &[1, 2]).await?;
+    source.kill(1)?;
+    here.kill(refilled)?;
+    here.await_led_by(TOPIC, 0, late).await?;
+    here.faults(late).release(SWAP)?;
+    // Neither replica remembers more than its files tell.
+    here.stop(late)?;
+    [late, refilled].into_iter().try_for_each(|broker| here.restart(broker))?;
+    here.await_isr_of(TOPIC, 0, &[1, 2]).await?;
+    here.remove(MIRROR, TOPIC).await?;
+    here.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
+    all_hold(here, &whole).await?;
+
+    // The same log start is an order, if the leader has decided it while the follower was away.
+    here.stop(refilled)?;
+    here.delete_records(TOPIC, 0, 4).await?;
+    here.restart(refilled)?;
+    all_hold(here, &[]).await
+}
+
+#[tokio::test]
+async fn older_records_come_back_along_a_chain() -> Result<()> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), checks_retention(1)).await?;
+    let mut last = Side::launch(checks_retention(1))?;
+    let whole = empty_the_copy(&mut pair).await?;
+    last.await_start().await?;
+    last.create_mirror(MIRROR, &pair.here.bootstrap()).await?;
+    last.add(MIRROR, TOPIC).await?;
+    last.await_end(TOPIC, 0, 4).await?;
+    keep_for_ever(&mut pair.here).await?;
+    all_hold(&last, &whole).await
+}
+
+#[tokio::test]
+async fn an_emptied_copy_is_filled_again_on_all_replicas_when_its_retention_allows() -> Result<()> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), checks_retention(2)).await?;
+    let whole = empty_the_copy(&mut pair).await?;
     let eleven_and_a_half_days = (11 * DAY_MS + DAY_MS / 2).to_string();
     for (retention_ms, kept) in [(&*eleven_and_a_half_days, &whole[whole.len() / 2..]), ("-1", &whole[..])] {
         ensure!(

@@ -144,7 +144,8 @@ impl Attempt<'_> {
         }
         // What was deleted during the refill stays deleted.
         let own_start = self.log.read().log_start_offset();
-        let upstream_start = partition.upstream_start(&inner).filter(|_| own_start == old_start);
+        let upstream_start =
+            partition.donor_start(&inner, &self.log.read()).filter(|_| own_start == old_start);
         let start = upstream_start.map_or(own_start, |start| start.min(own_start));
         let missed = inner.missed_cleaning(&self.log.read());
         let is_mended = self.lacks.is_stale && missed == self.missed;

@@ -111,6 +111,8 @@ impl ReplicaManager {
             donors.extend(members.map(|member| (replica(*member), hole.clone())));
         }
         if leader == local {
+            let offer = inner.best_offer(&inner.log.read());
+            donors.extend(offer.map(|(member, _)| (replica(member), lacks.clone())));
             donors.extend(inner.repair.source.as_ref().map(|source| (source.donor.clone(), lacks)));
         } else if lacks.missing.is_none() {
             donors.push((replica(leader), lacks));
