@@ -3,6 +3,7 @@
 //!
 //! Segments are not spliced: transaction indexes, epochs and producer state depend on all batches before them.
 
+mod giving_up;
 mod stale;
 
 use std::fs;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{LeaderEpoch, Offset};
-use protocol::record_batch::{Batch, batches, check_crc};
+use protocol::record_batch::{Batch, BatchHeader, batches, check_crc};
 
 use super::disk;
 use super::error::{AppendError, LogError};
@@ -59,6 +60,19 @@ pub struct RefillPlan {
     pub donated_end: Offset,
     /// By an estimate, the new log is so much larger than the old log.
     pub added_bytes: u64,
+    pub mending: Mending,
+}
+
+/// What takes the place of the batches that the old log cannot give.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mending {
+    /// The donor's batches, as far as their offsets are committed here.
+    #[default]
+    Committed,
+    /// The batches of a mirror's source up to the log end, because the damage holds the high watermark back.
+    Uncommitted,
+    /// No other log reaches beyond this offset. Rotten batches from there on are lost.
+    GivingUp(Offset),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +96,8 @@ pub struct Refill {
     /// Above the new log's end, if the donor's cleaner has left a gap there.
     next: Offset,
     old_folder: OldFolder,
+    mending: Mending,
+    given_up: Vec<BatchHeader>,
     room: Promise<'static>,
     room_bytes: u64,
 }
@@ -112,7 +128,7 @@ impl Log {
     }
 
     /// Adds what no batch shows: epochs and producers whose batches are gone.
-    fn complete_from(&mut self, old: &Log) {
+    fn complete_from(&mut self, old: &Log, given_up: &[BatchHeader]) {
         let mut epochs = [self.newest_epochs(usize::MAX), old.newest_epochs(usize::MAX)].concat();
         epochs.sort_unstable();
         self.epochs.clear();
@@ -121,7 +137,9 @@ impl Log {
         for (id, entry) in old.producers.entries() {
             // The donor's cleaner removes the batches of a transaction only after its end.
             let has_ended = entry.transaction_first_offset >= Some(self.log_start_offset());
-            if self.producers.get(id).is_none() && !has_ended {
+            // The retry of a lost batch is no duplicate.
+            let has_lost = given_up.iter().any(|header| header.producer_id == id.0);
+            if self.producers.get(id).is_none() && !has_ended && !has_lost {
                 // The producer is new, and no transaction here begins below the log start.
                 let _ = self.producers.insert(id, entry.clone());
             }
@@ -161,6 +179,8 @@ impl Refill {
             donated_end: plan.donated_end,
             next: plan.start,
             old_folder,
+            mending: plan.mending,
+            given_up: Vec::new(),
             room,
             room_bytes,
         })
@@ -183,21 +203,36 @@ impl Refill {
         // A log from two cleaners could keep a record, and lack the tombstone or the marker that ends the record.
         self.donated_end = self.donated_end.max(old.compacted_end());
         drop(old);
+        if let Mending::GivingUp(lowest) = self.mending {
+            return self.step_giving_up(lowest, now_ms);
+        }
         match self.own_batches() {
             Some(records) => {
                 self.append(&records, now_ms).map(|()| RefillStep::Copied { bytes: records.len() })
             }
-            None if self.next < self.old.high_watermark() => Ok(RefillStep::Needs(self.next)),
+            None if self.next < self.settled_end() => Ok(RefillStep::Needs(self.next)),
             None => Ok(RefillStep::Waits),
         }
+    }
+
+    /// Below this offset, the old log and the donor have one history.
+    pub fn settled_end(&self) -> Offset {
+        match self.mending {
+            Mending::Committed => self.old.high_watermark(),
+            Mending::Uncommitted | Mending::GivingUp(_) => self.old.read().log_end_offset(),
+        }
+    }
+
+    fn read_own(&self) -> Option<Bytes> {
+        let read = |max_bytes| self.old.read().read(self.next, max_bytes, Offset(i64::MAX), true);
+        read(STEP_BYTES).or_else(|_| read(1)).ok()??.read().ok()
     }
 
     fn own_batches(&self) -> Option<Bytes> {
         if self.next < self.donated_end {
             return None;
         }
-        let read = |max_bytes| self.old.read().read(self.next, max_bytes, Offset(i64::MAX), true);
-        let records = read(STEP_BYTES).or_else(|_| read(1)).ok()??.read().ok()?;
+        let records = self.read_own()?;
         let (mut next, mut length) = (self.next.0, 0);
         for Batch { header, bytes, .. } in good_batches(&records) {
             // No CRC covers the offset and the epoch. Only the donor can tell a gap from a loss.
@@ -212,14 +247,14 @@ impl Refill {
         (length > 0).then(|| records.slice(..length))
     }
 
-    /// Takes the donor's answer to `RefillStep::Needs`. Only offsets that are committed here are taken.
+    /// Takes the donor's answer to `RefillStep::Needs`. Only offsets below `settled_end` are taken.
     pub fn take(&mut self, records: &[u8], now_ms: i64) -> Result<(), RefillError> {
         let (missing, old_start) = {
             let old = self.old.read();
             old.check_history(records)?;
             (old.first_missing_range().filter(|range| range.contains(&self.next)), old.log_start_offset())
         };
-        let (from, committed) = (self.next, self.old.high_watermark());
+        let (from, committed) = (self.next, self.settled_end());
         let needed_end =
             if from < self.donated_end { Some(self.donated_end) } else { missing.map(|range| range.end) };
         let limit = needed_end.map_or(committed, |end| end.min(committed));
@@ -278,7 +313,10 @@ impl Refill {
     ) -> Result<Arc<SharedLog>, RefillError> {
         logs.replace(&self.old, &self.new, self.old_folder, |new, old| {
             new.increase_log_start_offset(start);
-            new.complete_from(old);
+            new.complete_from(old, &self.given_up);
+            if let Some((first, last)) = self.given_up.first().zip(self.given_up.last()) {
+                new.note_lost_for_good(first.base_offset..last.next_offset())?;
+            }
             missed.map_or(Ok(()), |missed| new.store_missed_cleaning(missed))
         })?;
         self.new.keep_written();

@@ -4,6 +4,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use common::ids::Offset;
+
 use super::batch_reader::{BadBatch, BatchReader};
 use super::error::LogError;
 use super::manager::LogManager;
@@ -78,6 +80,24 @@ impl Scrub {
             tracing::warn!(%error, "the scrub cannot read a transaction index");
         }
         true
+    }
+}
+
+impl SharedLog {
+    /// Blocks. Checks the batches that a fetch of so many bytes gets at `from`.
+    pub fn scrub_from(&self, from: Offset, bytes: usize) {
+        let log = self.read();
+        let Ok(Some(slice)) = log.read(from, bytes, log.log_end_offset(), true) else { return };
+        let index = log.segment_for(slice.first_offset.0);
+        let Ok(reader) = BatchReader::new(&log.segments[index], log.segments[index].size_bytes(), true)
+        else {
+            return;
+        };
+        let left = slice.first_offset.0..log.segment_end(index);
+        let mut segment =
+            ScrubbedSegment { reader, position: slice.position, left, truncations: log.truncations };
+        drop(log);
+        while segment.check_some(self) && segment.position < slice.position + slice.length as u64 {}
     }
 }
 

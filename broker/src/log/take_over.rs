@@ -13,6 +13,7 @@ use super::error::LogError;
 use super::future::{COMPLETE, MoveError};
 use super::log::Log;
 use super::lost;
+use super::lost_end::is_for_good;
 use super::manager::LogManager;
 use super::producer_snapshot;
 use super::shared_log::SharedLog;
@@ -75,7 +76,8 @@ impl Log {
         self.note_compacted(old.compacted_end)?;
         self.note_applied_cut(old.applied_cut);
         if let Some(lost) = old.lost_end() {
-            self.note_lost_end(lost.start.0..lost.end.0)?;
+            let note = if is_for_good(&old.directory) { Log::note_lost_for_good } else { Log::note_lost_end };
+            note(self, lost.start.0..lost.end.0)?;
         }
         if old.replaces_lost_log() {
             lost::mark(&self.directory)?;

@@ -3,6 +3,7 @@
 
 mod attempt;
 pub mod donor;
+mod stuck_followers;
 mod task;
 mod undone_start;
 
@@ -15,7 +16,7 @@ use tracing::warn;
 
 use super::partition::{Inner, Partition};
 use super::state::Role;
-use crate::log::refill::{MissedCleaning, shows_cleaning};
+use crate::log::refill::{Mending, MissedCleaning, shows_cleaning};
 use crate::log::{Log, LogError, Retention};
 use donor::Donor;
 
@@ -31,6 +32,7 @@ pub(super) struct Repair {
     missed: Option<MissedCleaning>,
     /// The leader under which the upstream has told its log start, and that log start.
     upstream: Option<(BrokerId, Offset)>,
+    behind: stuck_followers::Behind,
     source: Option<MirrorSource>,
     /// When the follower last had all committed records, or none. By the wall clock, which also counts a stop.
     complete_ms: Option<i64>,
@@ -74,6 +76,7 @@ struct Lacks {
     missing: Option<Range<Offset>>,
     /// From the upstream's log start to the log start here.
     older: Option<Range<Offset>>,
+    mending: Mending,
     is_stale: bool,
 }
 
@@ -248,9 +251,7 @@ impl Partition {
             return Some(format!("lacks {}{}", offsets(missing), why.unwrap_or_default()));
         }
         let lost = offsets(log.lost_end()?);
-        Some(format!(
-            "has lost {lost} at its end. To accept that, remove `lost-records` in the partition's folder"
-        ))
+        Some(format!("has lost {lost}. To accept that, remove `lost-records` in the partition's folder"))
     }
 
     /// `None`: the replica has no role, or a cut may be due.
@@ -278,6 +279,7 @@ impl Partition {
         let older = self.donor_start(inner, &log).map(|start| start..log.log_start_offset());
         Lacks {
             missing: log.first_missing_range(),
+            mending: Mending::Committed,
             older: older.filter(|older| !older.is_empty() && !has_expired),
             is_stale: inner.missed_cleaning(&log).is_some_and(|missed| missed.is_stale),
         }

@@ -2,6 +2,7 @@
 
 mod copies;
 mod replicas;
+mod rotten_leader;
 
 use anyhow::Result;
 use kagami_tests::cluster::ClusterSpec;

@@ -127,7 +127,7 @@ fn damage_folders(side: &Side, older: &Files, is_wanted: fn(&str) -> bool) -> Re
 }
 
 /// Waits for an exit code of `status`, and for these words on its page.
-async fn await_status(side: &Side, wanted: i32, words: &[&str]) -> Result<()> {
+pub async fn await_status(side: &Side, wanted: i32, words: &[&str]) -> Result<()> {
     eventually("the status", LIMIT, || async {
         let (code, page, _) = side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap()]).await?;
         ensure!(code == wanted && words.iter().all(|word| page.contains(word)), "{code}: {page}");

@@ -6,5 +6,5 @@ mod d05_power_failure;
 mod d06_failed_directory;
 mod d09_topic_of_the_same_id;
 mod d11_log_start;
-mod every_file;
+pub mod every_file;
 mod log_dir_moves;

@@ -10,7 +10,12 @@ use crate::log::refill::*;
 use crate::log::*;
 
 fn from_start(donated_end: i64) -> RefillPlan {
-    RefillPlan { start: Offset(7), donated_end: Offset(donated_end), added_bytes: 0 }
+    RefillPlan {
+        start: Offset(7),
+        donated_end: Offset(donated_end),
+        added_bytes: 0,
+        mending: Mending::Committed,
+    }
 }
 
 /// `donor` has one entry for each batch.

@@ -8,12 +8,13 @@ use common::ids::*;
 use common::process::fault;
 use protocol::record_batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{error, info};
 
 use super::donor::{Donation, Donor};
 use super::{Lacks, Older};
-use crate::log::refill::{MissedCleaning, Refill, RefillError, RefillPlan, RefillStep, STEP_BYTES};
+use crate::log::refill::{Mending, MissedCleaning, Refill, RefillError, RefillPlan, RefillStep, STEP_BYTES};
 use crate::log::{Retention, SharedLog};
+use crate::replica::error::WaitFailure;
 use crate::replica::fetcher::fetch_state::epoch_above;
 use crate::replica::partition::Inner;
 use crate::replica::state::ReplicaEvent;
@@ -60,7 +61,7 @@ impl Attempt<'_> {
                     relied_on = if compacts { relied_on.max(donation.end) } else { relied_on };
                     self.throttle(donation.records.len())?;
                 }
-                RefillStep::CaughtUp if self.log.high_watermark() >= relied_on => {
+                RefillStep::CaughtUp if refill.settled_end() >= relied_on => {
                     refill.flush()?;
                     // The first flush is long. What has come meanwhile is copied and flushed without the lock.
                     if std::mem::replace(&mut is_flushed, true) && self.swap(&mut refill, old_start)? {
@@ -82,6 +83,15 @@ impl Attempt<'_> {
 
     /// Tries the donor before anything is written. `None`: nothing is worth copying.
     fn plan(&self, old_start: Offset, compacts: bool) -> Result<Option<RefillPlan>, RefillError> {
+        let mending = self.lacks.mending;
+        if matches!(mending, Mending::GivingUp(from) if self.log.read().rotten_batch(from).is_some()) {
+            return Ok(Some(RefillPlan {
+                start: old_start,
+                donated_end: old_start,
+                added_bytes: 0,
+                mending,
+            }));
+        }
         let start = self.lacks.older.clone().map_or(Ok(old_start), |older| self.first_kept(older))?;
         if start >= old_start && self.lacks.missing.is_none() && !self.lacks.is_stale {
             return Ok(None);
@@ -95,7 +105,7 @@ impl Attempt<'_> {
         let sampled = last.map_or(1, |last| last.header.next_offset().saturating_sub(start.0).max(1));
         let added_bytes = (sample.len() as f64 / sampled as f64 * (old_start.0 - start.0) as f64) as u64;
         let donated_end = if compacts { shared.end.max(old_start) } else { old_start };
-        Ok(Some(RefillPlan { start, donated_end, added_bytes }))
+        Ok(Some(RefillPlan { start, donated_end, added_bytes, mending }))
     }
 
     /// The offset from which the retention here keeps the donor's older records. `older.end`: it keeps none.
@@ -165,6 +175,10 @@ impl Attempt<'_> {
         inner.repair.differs_at.take_if(|_| is_mended);
         if log_start < own_start && inner.state.is_leader() {
             inner.repair.lowered_from = Some(own_start);
+        }
+        if let Mending::GivingUp(from) = self.lacks.mending {
+            error!(event = "storage.damaged", %partition, %from, "no replica has the rotten batches: gave them up");
+            inner.waiters.fail_all(WaitFailure::NotLeader);
         }
         partition.apply(&mut inner, ReplicaEvent::LogChecked { is_damaged: false });
         partition.visible_change(&mut inner);

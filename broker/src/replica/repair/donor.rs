@@ -19,3 +19,18 @@ pub trait Donor: fmt::Display + Send + Sync {
     /// Committed batches from the batch that holds `from`. The first batch comes even if it is larger than `max_bytes`.
     fn read(&self, from: Offset, max_bytes: usize) -> BoxFuture<'_, Result<Donation, String>>;
 }
+
+/// For a refill that gives up what no other log has.
+pub(super) struct NoDonor;
+
+impl Donor for NoDonor {
+    fn read(&self, _: Offset, _: usize) -> BoxFuture<'_, Result<Donation, String>> {
+        Box::pin(async { Err("no other log can give them".to_owned()) })
+    }
+}
+
+impl fmt::Display for NoDonor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("this log")
+    }
+}

@@ -9,8 +9,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::attempt::Attempt;
-use super::donor::Donor;
+use super::donor::{Donor, NoDonor};
+use super::stuck_followers::CHECKED_BYTES;
 use super::{Failure, Lacks};
+use crate::log::refill::Mending;
 use crate::replica::partition::Inner;
 use crate::replica::state::ReplicaEvent;
 use crate::replica::{Partition, ReplicaManager};
@@ -30,6 +32,13 @@ impl ReplicaManager {
                 let Some(manager) = manager.upgrade() else { return };
                 let steady_ms = manager.context.steady_ms();
                 for partition in manager.partitions() {
+                    for offset in partition.newly_stuck_at() {
+                        let log = partition.shared_log();
+                        let checking = spawn_blocking(move || log.scrub_from(offset, CHECKED_BYTES));
+                        if token.run_until_cancelled(checking).await.is_none() {
+                            return;
+                        }
+                    }
                     if manager.claim_for_repair(&partition, steady_ms) {
                         manager
                             .tasks
@@ -105,15 +114,30 @@ impl ReplicaManager {
         let replica = |broker| self.fetchers.donor(broker, partition.id(), inner.state.leader_epoch());
         let (local, mut donors) = (self.context.local, Vec::new());
         let Some(leader) = partition.settled_leader(inner) else { return donors };
-        if lacks.missing.is_some() {
-            let hole = Lacks { missing: lacks.missing.clone(), ..Lacks::default() };
-            let members = inner.state.isr().iter().filter(|member| **member != local);
+        let hole = Lacks { missing: lacks.missing.clone(), ..Lacks::default() };
+        let first_missing = lacks.missing.as_ref().map(|missing| missing.start);
+        if let Some(first) = first_missing {
+            let end_of = |member| inner.state.leader()?.follower_log_end_offset(member);
+            let may_have = |member| member != local && end_of(member).is_none_or(|end| end > first);
+            let members = inner.state.isr().iter().filter(|member| may_have(**member));
             donors.extend(members.map(|member| (replica(*member), hole.clone())));
         }
         if leader == local {
             let offer = inner.best_offer(&inner.log.read());
             donors.extend(offer.map(|(member, _)| (replica(member), lacks.clone())));
+            let is_committed =
+                first_missing < Some(inner.state.high_watermark()) && inner.state.has_enough_in_sync();
+            let mending = if is_committed || first_missing.is_none() {
+                Mending::Committed
+            } else {
+                Mending::Uncommitted
+            };
+            let lacks = Lacks { mending, ..lacks };
             donors.extend(inner.repair.source.as_ref().map(|source| (source.donor.clone(), lacks)));
+            if let Some(first) = first_missing.filter(|first| partition.is_last_holder(inner, *first)) {
+                let nobody: Arc<dyn Donor> = Arc::new(NoDonor);
+                donors.push((nobody, Lacks { mending: Mending::GivingUp(first), ..hole }));
+            }
         } else if lacks.missing.is_none() {
             donors.push((replica(leader), lacks));
         }
