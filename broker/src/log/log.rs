@@ -80,6 +80,7 @@ pub struct Log {
     pub(super) undecided: Vec<Range<i64>>,
     pub(super) lost_end: Option<Range<i64>>,
     pub(super) applied_cut: Option<CutId>,
+    pub(super) doubts_cuts: bool,
     /// As the partition last told; for pruning only.
     pub(super) high_watermark: AtomicI64,
     /// The offset of a mirror's newest cut, as the partition last told; 0 without one.

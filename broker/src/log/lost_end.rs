@@ -48,7 +48,7 @@ impl Log {
     }
 
     /// The caller syncs the folder.
-    pub(super) fn note_lost_end(&mut self, lost: Range<i64>) -> Result<(), LogError> {
+    pub fn note_lost_end(&mut self, lost: Range<i64>) -> Result<(), LogError> {
         let known = self.lost_end.clone().unwrap_or(lost.clone());
         let lost = self.lost_end.insert(lost.start.min(known.start)..lost.end.max(known.end));
         write(&self.directory, lost)

@@ -187,6 +187,8 @@ impl Log {
             && self.active().size_bytes() > 0
             && now_ms.saturating_sub(self.active().created_ms()) > segment_ms
             && now_ms.saturating_sub(self.active_mut().begun_ms()?) > segment_ms;
+        // What is written to a removed file is gone with the process.
+        let due = due || self.active().check_present().is_err();
         if due {
             let result = self.roll(self.end_of_batches(), now_ms);
             self.failing(result)?;

@@ -195,8 +195,8 @@ impl LogManager {
             self.cancel_future(placement.id)?;
             log.reporting(self.retire(&log, "stray"))?;
         }
-        if let Some(refused) = self.refused.lock().get(&placement.id) {
-            return Err(refused.error.clone());
+        if let Some(error) = self.refusal(placement.id) {
+            return Err(error);
         }
         let is_online = |id: &DirectoryId| self.directories.iter().any(|d| d.id() == *id && d.is_online());
         // If the replica had a directory before, its log may lie in the missing directory. An empty log must not lead
@@ -264,6 +264,11 @@ impl LogManager {
         directory.logs.fetch_add(1, Ordering::Relaxed);
         let mut logs = self.logs.write();
         Ok(logs.entry(id).or_insert(shared).clone())
+    }
+
+    /// Why the start could not open this log.
+    pub fn refusal(&self, id: TopicIdPartition) -> Option<LogError> {
+        self.refused.lock().get(&id).map(|refused| refused.error.clone())
     }
 
     /// A log that could not be opened gives way: the leader has it all. False: it is no such log.

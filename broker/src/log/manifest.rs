@@ -21,6 +21,9 @@ pub(super) struct Manifest {
     pub log_start: i64,
     pub undone_starts: Vec<i64>,
     pub applied_cut: Option<CutId>,
+    pub doubts_cuts: bool,
+    /// What `missed-cleaning` says, if the log is stale.
+    pub stale_below: Option<i64>,
     pub compacted_end: i64,
     /// `epochs_crc` covers the leader epochs from the log start to this offset.
     pub epochs_end: i64,
@@ -72,6 +75,8 @@ impl Manifest {
             ["start", start] => self.log_start = offset(start)?,
             ["undone", start] => self.undone_starts.push(offset(start)?),
             ["cut", id] => self.applied_cut = Some(CutId(id.parse().ok()?)),
+            ["doubts-cuts"] => self.doubts_cuts = true,
+            ["stale", below] => self.stale_below = Some(below.parse().ok()?),
             ["compacted", end] => self.compacted_end = offset(end)?,
             ["epochs", end, crc] => (self.epochs_end, self.epochs_crc) = (offset(end)?, crc.parse().ok()?),
             ["segment", base, end, size, newest, aborted] => self.segments.push(ListedSegment {
@@ -94,6 +99,12 @@ impl Manifest {
         // Writing to a String cannot fail.
         if let Some(PartitionMetadata { topic_id, topic_record }) = self.topic {
             let _ = writeln!(text, "topic {topic_id} {topic_record}");
+        }
+        if self.doubts_cuts {
+            text.push_str("doubts-cuts\n");
+        }
+        if let Some(below) = self.stale_below {
+            let _ = writeln!(text, "stale {below}");
         }
         for start in &self.undone_starts {
             let _ = writeln!(text, "undone {start}");

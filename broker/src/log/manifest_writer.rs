@@ -56,6 +56,17 @@ impl Log {
         self.applied_cut = self.applied_cut.max(cut);
     }
 
+    /// The log was found without a manifest, so it may be past cuts of which no note is left.
+    pub fn doubts_cuts(&self) -> bool {
+        self.doubts_cuts
+    }
+
+    /// The log is past all cuts of the image, and the notes say so.
+    pub fn trust_cuts(&mut self) {
+        self.doubts_cuts = false;
+        self.manifest.get_mut().outline = None;
+    }
+
     /// If a cut ran again, it would take what is appended now.
     pub(super) fn write_manifest_before_append(&mut self) -> Result<(), LogError> {
         let written =
@@ -144,6 +155,8 @@ impl Log {
             log_start: self.log_start,
             applied_cut: self.applied_cut,
             undone_starts: self.undone_starts.clone(),
+            doubts_cuts: self.doubts_cuts,
+            stale_below: self.missed_cleaning().filter(|missed| missed.is_stale).map(|missed| missed.below.0),
             compacted_end: if self.compacted_end == DROPPING { 0 } else { self.compacted_end },
             epochs_end,
             epochs_crc: epochs_crc(&self.epochs, self.log_start..epochs_end),

@@ -137,6 +137,11 @@ impl ReplicaManager {
         local.iter().filter_map(|replica| Some((replica, partitions.get(&replica.id)?.clone()))).collect()
     }
 
+    /// For the operator: why this broker has no log for its replica.
+    pub fn refused_log(&self, id: TopicIdPartition) -> Option<String> {
+        self.log_manager.refusal(id).map(|error| format!("cannot be opened: {error}"))
+    }
+
     /// What others count on is with the leader: a follower that nobody counts on may begin anew.
     fn may_begin_anew(&self, replica: &LocalReplica) -> bool {
         let registration = &replica.partition.registration;
@@ -261,10 +266,20 @@ impl ReplicaManager {
             partition.apply(&mut inner, ReplicaEvent::Suspended);
             match plan.truncate_to {
                 Some(offset) => {
+                    let saved = match partition.save_before_doubted_cut(&inner, offset) {
+                        Ok(saved) => saved,
+                        Err(error) => {
+                            error!(%partition, %error, "cannot save the records of a cut that may have run before");
+                            inner.no_room = Some(error.to_string());
+                            partition.go_offline(&mut inner);
+                            self.host_later(replica.id);
+                            continue;
+                        }
+                    };
                     info!(%partition, %offset, cut = %plan.note,
                         log_end_offset = %inner.state.log_end_offset(), "applies a cut");
                     let cut = compares_for.is_none().then_some(plan.note);
-                    truncate.push((partition, PendingCut { log: inner.log.clone(), offset, cut }));
+                    truncate.push(((partition, saved), PendingCut { log: inner.log.clone(), offset, cut }));
                 }
                 None if compares_for.is_some() => {
                     info!(%partition, cut = %plan.note, "missed an unclean election: compares before it fetches");
@@ -288,13 +303,15 @@ impl ReplicaManager {
                 }
             }
         }
-        for (partition, _) in &truncate {
+        for ((partition, _), _) in &truncate {
             fault::point_blocking("replica.cut.apply", partition.id());
         }
         let (partitions, cuts): (Vec<_>, Vec<_>) = truncate.into_iter().unzip();
         let results = if cuts.is_empty() { Vec::new() } else { self.log_manager.apply_cuts(&cuts) };
-        for (partition, result) in partitions.into_iter().zip(results) {
+        for ((partition, saved), result) in partitions.into_iter().zip(results) {
             let mut inner = partition.lock();
+            let result =
+                result.and_then(|()| saved.map_or(Ok(()), |lost| inner.log.write().note_lost_end(lost)));
             match result {
                 Ok(()) => {
                     let log_end_offset = inner.log.read().log_end_offset();
@@ -338,6 +355,9 @@ impl ReplicaManager {
             }
             if inner.offline {
                 continue;
+            }
+            if inner.log.read().doubts_cuts() {
+                inner.log.write().trust_cuts();
             }
             inner.log.read().note_mirror_cut(cut::newest_offset(&replica.partition.mirror.cuts));
             let effects = partition.apply(&mut inner, ReplicaEvent::Assigned { assignment, now_ms });

@@ -3,6 +3,7 @@
 //! The file is written beside the fetcher, which pauses only this partition. If no file comes about, the follower
 //! truncates all the same: a full disk must not keep a replica out of the ISR.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::partition::{Inner, Partition};
-use crate::log::Tail;
+use crate::log::{Tail, TailError};
 
 /// Files that are written at the same time.
 const AT_ONCE: usize = 16;
@@ -65,6 +66,25 @@ impl Drop for Saving {
 }
 
 impl Partition {
+    /// Blocks. A cut that runs again takes records that no leader has saved. Returns the offsets that it has saved.
+    pub(super) fn save_before_doubted_cut(
+        &self,
+        inner: &Inner,
+        cut: Offset,
+    ) -> Result<Option<Range<i64>>, TailError> {
+        if !inner.log.read().doubts_cuts() {
+            return Ok(None);
+        }
+        let tail = Tail::behind(&inner.log, cut);
+        if !tail.goes() {
+            return Ok(None);
+        }
+        let detail = tail.save_unasked(&self.context.config.salvage.directory, &CancellationToken::new())?;
+        warn!(event = "storage.damaged", partition = %self, %cut, records = detail.records, file = detail.file.as_deref(),
+            "no file tells whether the log is past this cut: saved the records before the cut");
+        Ok(Some(detail.first_offset..tail.log_end().0))
+    }
+
     /// Whether the follower may truncate to `target` now. The first call begins to save, and the fetcher asks again.
     pub(super) fn has_tried_to_save(&self, inner: &mut Inner, target: Offset) -> bool {
         let of = (inner.state.leader_epoch(), target, inner.state.log_end_offset());

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
-use kagami_tests::segments;
 use kagami_tests::transactional::{Producer, Version, read_to_end};
+use kagami_tests::{salvage, segments};
 
-use crate::support::{LIMIT, MIRROR, Pair, Side, Wanted, batch, values, values_of};
+use crate::support::{LIMIT, MIRROR, Pair, Side, Wanted, batch, keyed, values, values_of};
 
 const TOPIC: &str = "orders";
 const PAUSE: Duration = Duration::from_millis(20);
@@ -130,6 +130,7 @@ fn damage_folders(side: &Side, older: &Files, is_wanted: fn(&str) -> bool) -> Re
 pub async fn await_status(side: &Side, wanted: i32, words: &[&str]) -> Result<()> {
     eventually("the status", LIMIT, || async {
         let (code, page, _) = side.run_kagami(&["status", "--bootstrap-server", &side.bootstrap()]).await?;
+        let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(code == wanted && words.iter().all(|word| page.contains(word)), "{code}: {page}");
         Ok(Some(()))
     })
@@ -242,6 +243,80 @@ async fn no_file_of_a_log_directory_costs_a_record_after_a_failover() -> Result<
         fs::write(&identity, &sound)?;
     }
     serves_all(side).await
+}
+
+#[tokio::test]
+async fn a_cut_whose_notes_are_all_lost_saves_the_records_and_fails_the_status() -> Result<()> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    pair.source.write(TOPIC, 0, batch(&["copied"])).await?;
+    pair.mirror(TOPIC, 1).await?;
+    pair.caught_up(TOPIC, 0).await?;
+    let side = &mut pair.here;
+    side.remove(MIRROR, TOPIC).await?;
+    side.await_partitions(MIRROR, TOPIC, 1, Wanted::Writable).await?;
+    side.stop(1)?;
+    let data = side.cluster.data_directory(1);
+    for name in ["cut-checkpoint", "orders-0/log-manifest"] {
+        fs::remove_file(data.join(name))?;
+    }
+    side.restart(1)?;
+    await_status(side, 1, &["orders-0", "lost-records"]).await?;
+    assert_eq!(values_of(&salvage::batches(&data.join("salvage"), TOPIC, 0)?)?, ["copied"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn status_shows_the_way_out_if_all_replicas_have_lost_every_segment() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 2)).await?;
+    side.client.create_topic(TOPIC, 1, 2, &[]).await?;
+    side.write(TOPIC, 0, batch(&["lost"])).await?;
+    let while_stopped = |side: &mut Side, change: fn(PathBuf) -> std::io::Result<()>| {
+        for broker in [1, 2] {
+            side.stop(broker)?;
+            change(side.cluster.data_directory(broker).join("orders-0"))?;
+        }
+        [1, 2].into_iter().try_for_each(|broker| side.restart(broker))
+    };
+    while_stopped(&mut side, |folder| fs::remove_file(folder.join("00000000000000000000.log")))?;
+    await_status(&side, 1, &["orders-0 at broker 1", "orders-0 at broker 2", "move this folder"]).await?;
+    while_stopped(&mut side, fs::remove_dir_all)?;
+    assert_eq!(side.write(TOPIC, 0, batch(&["new"])).await?, 0);
+    await_status(&side, 1, &["lost-records"]).await
+}
+
+/// `lost-records` and `missed-cleaning` exist only after a loss. An operator accepts a loss by removing the former.
+#[tokio::test]
+async fn a_damaged_note_still_tells_of_its_loss() -> Result<()> {
+    let mut pair = Pair::start(ClusterSpec::new(1, 1), ClusterSpec::new(1, 1)).await?;
+    pair.source.client.create_topic(TOPIC, 1, 1, &[("cleanup.policy", "compact")]).await?;
+    pair.source.write(TOPIC, 0, keyed(&[("key", Some("value"))])).await?;
+    pair.mirror(TOPIC, 1).await?;
+    pair.caught_up(TOPIC, 0).await?;
+    pair.source.kill(1)?;
+    let side = &mut pair.here;
+    let [stale, lost, replaces] =
+        ["missed-cleaning", "lost-records", "replaces-lost-log"].map(|name| folder(side, 0).join(name));
+    let below_one = |flag: u8| [&1_i64.to_be_bytes()[..], &[flag]].concat();
+    let older = Files::from([(stale.clone(), below_one(0)), (lost.clone(), b"1 2\n".to_vec())]);
+    side.stop(1)?;
+    fs::write(&stale, below_one(u8::MAX))?;
+    side.restart(1)?;
+    side.await_end(TOPIC, 0, 1).await?;
+    for damage in DAMAGES {
+        side.stop(1)?;
+        fs::write(&lost, "1 3\n")?;
+        fs::write(&replaces, "")?;
+        [&stale, &lost, &replaces].into_iter().try_for_each(|path| damage.apply(path, &older))?;
+        side.restart(1)?;
+        side.await_end(TOPIC, 0, 1).await?;
+        await_status(side, 1, &["cleaned differently"]).await.with_context(|| format!("{damage:?}"))?;
+        if !matches!(damage, Damage::Removed) {
+            await_status(side, 1, &["lost-records"]).await.with_context(|| format!("{damage:?}"))?;
+        }
+        assert_eq!(values_of(&side.client.fetch(TOPIC, 0, 0, false).await?.records)?, ["value"]);
+    }
+    Ok(())
 }
 
 /// Starts a controller. False: it has refused its files. True: it has all that the broker knows.

@@ -73,6 +73,18 @@ fn a_removed_segment_is_a_missing_range_and_no_failed_disk() {
 }
 
 #[test]
+fn no_record_goes_into_an_active_segment_that_is_known_to_be_removed() {
+    let (directory, manager, log) = running();
+    fs::remove_file(log.read().active().path("log")).unwrap();
+    manager.maintain(NOW);
+    fill(&log, 1);
+    manager.close(BrokerEpoch(1)).unwrap();
+    let log = open_one(directory.path()).logs().remove(0);
+    assert_eq!(log.read().first_missing_range().map(|range| range.end), Some(Offset(60)));
+    assert!(log.read().read(Offset(60), 1, Offset(63), true).unwrap().is_some());
+}
+
+#[test]
 fn a_reader_gets_a_lost_or_damaged_transaction_index_back() {
     let mut test = TestLog::new(config());
     for batch in [transactional(1, 0, 2), marker(1, false)] {
