@@ -35,6 +35,12 @@ pub enum OpenError {
     )]
     UnknownData { path: PathBuf },
     #[error(
+        "this controller had a store in {path}, and that store is gone. It does not begin empty, because the cluster \
+         could lose all topics. Put the store back. Otherwise empty the log directory: if the quorum still runs, \
+         `kagami storage format` it and `kagami quorum add` this controller; if not, see `kagami runbook quorum-lost`"
+    )]
+    StoreGone { path: PathBuf },
+    #[error(
         "there are two stores of a quorum: that of the first release in {old}, and one in {new} that a later release \
          began empty. To get the topics of the first release back, move everything else out of {new}. To go on with \
          the later store, move {old} out of the log directory. Choose the same on all controllers"

@@ -33,6 +33,7 @@ mod snapshot;
 mod state_machine;
 mod status;
 mod store;
+mod store_witness;
 mod term;
 mod type_config;
 mod unknown_data;

@@ -53,12 +53,7 @@ impl Snapshots {
     /// Removes what a crash left over. The snapshot that counts must be there and whole.
     pub fn open_in(files: Arc<dyn Files>, store: Store) -> io::Result<Snapshots> {
         let counting = store.snapshot_name();
-        for name in files.names()? {
-            if counting.as_ref() != Some(&name) {
-                files.remove(&name)?;
-            }
-        }
-        let current = match counting {
+        let current = match counting.clone() {
             None => None,
             Some(name) => {
                 // If a newer program wrote the snapshot, the snapshot is unsupported but not damaged.
@@ -73,6 +68,12 @@ impl Snapshots {
                 Some((meta, SnapshotFile { name, contents }))
             }
         };
+        // Only now: without the snapshot that counts, another one may be all that is left.
+        for name in files.names()? {
+            if counting.as_ref() != Some(&name) {
+                files.remove(&name)?;
+            }
+        }
         Ok(Snapshots { files, store, next_temporary: Arc::default(), current: Arc::new(Mutex::new(current)) })
     }
 

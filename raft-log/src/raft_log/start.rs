@@ -32,6 +32,7 @@ use crate::snapshot::Snapshots;
 use crate::state_machine::StateMachine;
 use crate::store::Store;
 use crate::store::disk::{CREATED_MARK, store_path};
+use crate::store_witness;
 use crate::term;
 use crate::type_config::Raft;
 use crate::unknown_data;
@@ -167,11 +168,13 @@ fn open_files(data_dir: &Path, identity: &Identity) -> Result<(Store, Snapshots)
     // Before a new store takes the place of a store that was moved.
     if !store_path(directory).exists() && !directory.join(CREATED_MARK).exists() {
         unknown_data::refuse(data_dir)?;
+        store_witness::refuse_second_store(data_dir, identity.voter)?;
     }
     let store = Store::open(directory, identity)?;
     if !store.has_log() {
         unknown_data::refuse(data_dir).inspect_err(|_| store.close())?;
     }
+    store_witness::note(data_dir, identity.voter).inspect_err(|_| store.close())?;
     let snapshots = Snapshots::open(directory.join("snapshots"), store.clone()).and_then(|snapshots| {
         store.check_complete(snapshots.current().and_then(|(meta, _)| meta.last_log_id))?;
         Ok(snapshots)

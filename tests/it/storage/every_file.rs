@@ -1,7 +1,7 @@
 //! Each kind of file of a stopped node is removed, emptied, replaced by an older one, or gets a flipped bit. The
 //! broker's own `every_file` does the same to each single file of a compacted log, also after a kill.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -334,38 +334,83 @@ async fn comes_back(side: &mut Side, controller: i32) -> Result<bool> {
     Ok(false)
 }
 
+/// A restore is the quickest way to a store that begins with a snapshot.
+async fn restore_controller(side: &mut Side, node: i32) -> Result<()> {
+    [1, node].into_iter().try_for_each(|node| side.stop(node))?;
+    fs::remove_dir_all(side.cluster.data_directory(node))?;
+    let snapshot = side.cluster.data_directory(1).join("metadata.snapshot");
+    let (config, snapshot) = (side.cluster.properties(node).display(), snapshot.display());
+    let line = format!("storage format --config {config} --restore {snapshot} --broker 1={snapshot}");
+    side.kagami(&line.split(' ').collect::<Vec<_>>()).await?;
+    [node, 1].into_iter().try_for_each(|node| side.restart(node))?;
+    side.await_start().await
+}
+
+/// The kinds of a controller's files, by the beginnings of their paths. The store numbers some files anew at a start.
+const OF_CONTROLLER: [&str; 10] = [
+    "quorum/store/blobs/",
+    "quorum/snapshots/",
+    "quorum/store/snap.",
+    "quorum/store/db",
+    "quorum/store/conf",
+    "quorum/store.created",
+    "quorum/store.watermark",
+    "quorum-created",
+    "meta.properties",
+    ".lock",
+];
+
 #[tokio::test]
 async fn a_controller_with_a_damaged_file_has_everything_or_does_not_start() -> Result<()> {
+    let mut damaged = BTreeSet::new();
     for controllers in [1, 3] {
         let mut side = Side::start(ClusterSpec::new(controllers, 1)).await?;
         let node = side.cluster.controllers()[0];
+        if controllers == 1 {
+            restore_controller(&mut side, node).await?;
+        }
         let older = back_up(&mut side, node)?;
         side.active_controller().await?;
+        let large = (0..4_000).map(|partition| format!("{partition}:1")).collect::<Vec<_>>().join(",");
+        for number in 0..24 {
+            let configs = [("leader.replication.throttled.replicas", large.as_str())];
+            side.client.create_topic(&format!("makes-blobs-{number}"), 1, 1, &configs).await?;
+        }
         side.client.create_topic(TOPIC, 1, 1, &[]).await?;
         side.stop(node)?;
         let directory = side.cluster.data_directory(node);
-        for path in files_in(&directory)?.keys() {
-            for damage in DAMAGES {
-                let sound = files_in(&directory)?;
-                // The store gives some files another name at each start.
-                let stem = path.with_extension("");
-                let Some(path) = sound.keys().find(|now| now.with_extension("") == stem) else { continue };
+        let kind_of = |path: &Path| {
+            let name = path.strip_prefix(&directory).ok()?.to_str()?;
+            OF_CONTROLLER.into_iter().find(|kind| name.starts_with(kind))
+        };
+        for (kind, damage) in OF_CONTROLLER.into_iter().flat_map(|kind| DAMAGES.map(|damage| (kind, damage)))
+        {
+            let sound = files_in(&directory)?;
+            ensure!(sound.keys().all(|path| kind_of(path).is_some()), "a new kind in {:?}", sound.keys());
+            for path in sound.keys().filter(|path| kind_of(path) == Some(kind)) {
                 damage.apply(path, &older)?;
-                let what = format!("{} {damage:?}, of {controllers}", path.display());
-                if comes_back(&mut side, node).await.context(what)? {
-                    side.stop(node)?;
-                    continue;
-                }
-                files_in(&directory)?.keys().try_for_each(fs::remove_file)?;
-                sound.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))?;
+                damaged.insert(kind);
             }
+            if comes_back(&mut side, node).await.context(format!("{kind} {damage:?}, of {controllers}"))? {
+                side.stop(node)?;
+                continue;
+            }
+            files_in(&directory)?.keys().try_for_each(fs::remove_file)?;
+            sound.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))?;
         }
-        let (store, moved) = (directory.join("quorum"), directory.join("quorum.moved"));
-        fs::rename(&store, &moved)?;
-        ensure!(!comes_back(&mut side, node).await?, "it has started beside its store");
-        fs::rename(moved, store)?;
+        let store = directory.join("quorum");
+        for (moved, refusal) in [
+            (directory.join("quorum.moved"), "does not understand"),
+            (directory.with_extension("away"), "store is gone"),
+        ] {
+            fs::rename(&store, &moved)?;
+            ensure!(!comes_back(&mut side, node).await?, "it has started without its store");
+            ensure!(side.cluster.log(node).contains(refusal), "{}", side.cluster.log(node));
+            fs::rename(moved, &store)?;
+        }
         ensure!(comes_back(&mut side, node).await?, "its own files are refused");
         side.client.await_leaders(TOPIC, 1).await?;
     }
+    assert_eq!(damaged, BTreeSet::from(OF_CONTROLLER));
     Ok(())
 }
