@@ -221,9 +221,10 @@ fn apply_rights(
 pub fn describe(image: &MetadataImage, request: &MetadataRequest, asker: &Asker<'_>) -> MetadataResponse {
     let view = &View::new(image, asker.listener_name).of_version(asker.version);
     let mut response = MetadataResponse::default();
-    response.brokers = brokers(image, asker.listener_name);
+    let administrator = administrator(image, asker.broker_id);
+    response.brokers = brokers(image, asker.listener_name, administrator);
     response.cluster_id = Some(StrBytes::from_string(asker.cluster_id.to_owned()));
-    response.controller_id = WireBrokerId(administrator(image, asker.broker_id));
+    response.controller_id = WireBrokerId(administrator);
     let known = |topic: &Arc<TopicImage>| known_topic(image, topic, view);
     response.topics = match &request.topics {
         None => all_topics(image).map(known).collect(),
@@ -296,8 +297,8 @@ fn unknown_topic(topic: &MetadataRequestTopic, error: ErrorCode) -> MetadataResp
     answer
 }
 
-fn brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBroker> {
-    let alive = image.brokers.iter().filter(|(_, broker)| !broker.fenced);
+fn brokers(image: &MetadataImage, listener_name: &str, administrator: i32) -> Vec<MetadataResponseBroker> {
+    let alive = image.brokers.iter().filter(|(id, broker)| !broker.fenced || id.0 == administrator);
     alive
         .filter_map(|(id, broker)| {
             let endpoint = broker.endpoint(listener_name)?;
@@ -312,11 +313,12 @@ fn brokers(image: &MetadataImage, listener_name: &str) -> Vec<MetadataResponseBr
 }
 
 /// Where clients shall send what they think belongs to "the controller": any broker forwards it, so
-/// the one they talk to is as good as another, unless it is fenced.
+/// the one they talk to is as good as another, unless it is fenced. If all brokers are fenced, this broker names itself:
+/// after an answer without brokers, librdkafka asks nobody for minutes.
 pub fn administrator(image: &MetadataImage, broker_id: i32) -> i32 {
     let alive = |id: &i32| image.brokers.get(&BrokerId(*id)).is_some_and(|broker| !broker.fenced);
     if alive(&broker_id) {
         return broker_id;
     }
-    image.brokers.iter().find(|(_, broker)| !broker.fenced).map_or(-1, |(id, _)| id.0)
+    image.brokers.iter().find(|(_, broker)| !broker.fenced).map_or(broker_id, |(id, _)| id.0)
 }

@@ -93,3 +93,18 @@ async fn a_broker_that_starts_before_its_controller_names_itself_in_its_first_an
     assert_eq!(asking.await?.brokers.len(), 1);
     Ok(())
 }
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn the_only_broker_names_itself_while_it_is_fenced() -> Result<()> {
+    let mut side = Side::start(ClusterSpec::new(1, 1)).await?;
+    side.client.create_topic("orders", 1, 1, &[]).await?;
+    side.faults(1).hold("broker.heartbeat")?;
+    let fenced = kagami_tests::eventually::eventually("no leader", crate::support::LIMIT, || async {
+        let answer = side.client.another().metadata(Some("orders")).await?;
+        Ok(Some(answer).filter(|answer| answer.topics[0].partitions[0].leader_id.0 < 0))
+    })
+    .await?;
+    assert_eq!((fenced.brokers.len(), fenced.controller_id.0), (1, 1));
+    Ok(())
+}
