@@ -3,6 +3,7 @@
 mod copies;
 mod replicas;
 mod rotten_leader;
+mod secured;
 
 use anyhow::Result;
 use kagami_tests::cluster::ClusterSpec;

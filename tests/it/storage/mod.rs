@@ -8,3 +8,4 @@ mod d09_topic_of_the_same_id;
 mod d11_log_start;
 pub mod every_file;
 mod log_dir_moves;
+mod scrub;
