@@ -83,7 +83,7 @@ impl Mirroring {
                 None if applied.partition(id)?.registration.leader == Some(broker) => {
                     "leads without a log. The log of the broker tells why".to_owned()
                 }
-                None => return None,
+                None => self.replicas.refused_log(id)?,
             };
             let detail = format!("{}-{index} at broker {broker} {detail}", topic.name);
             Some(Reason::new(ReasonCode::LogDamaged, detail).of_topic(topic.name.clone()))
