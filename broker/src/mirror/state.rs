@@ -163,6 +163,7 @@ impl MirrorPartition {
         let shown = MirrorReport {
             state: MirrorState::Unknown,
             reason: String::new(),
+            reason_code: None,
             since_ms: at.now_ms,
             attempt: 0,
             next_retry_ms: -1,

@@ -246,8 +246,14 @@ mod tests {
         lag.destination_is_at(Offset(9));
         contact.answered(0);
         contact.asked(0, 500);
-        let report =
-            MirrorReport { state, reason: reason.into(), since_ms: 0, attempt: 0, next_retry_ms: -1 };
+        let report = MirrorReport {
+            state,
+            reason: reason.into(),
+            reason_code: None,
+            since_ms: 0,
+            attempt: 0,
+            next_retry_ms: -1,
+        };
         let entry = ViewEntry {
             topic: "t".into(),
             mirror: "m".into(),

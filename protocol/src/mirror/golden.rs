@@ -292,6 +292,7 @@ fn read_mirror_states() {
                         checked_cut_id: 44,
                         failed_state: 1,
                         last_heard: None,
+                        reason_code: None,
                     },
                 ],
             }],

@@ -43,6 +43,8 @@ structure! {
         9 => failed_state: i8 = 16,
         /// Only while nothing is fetched: what the leader last heard from the source.
         10 => last_heard: Option<LastHeard>,
+        /// Only with FAILED: the code of `reason`.
+        11 => reason_code: Option<StrBytes>,
     }
 
     pub struct WriteMirrorStatesResponse {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
@@ -234,6 +235,10 @@ fn led(
         detail.complete_ms_ago = seen.complete_ms_ago.unwrap_or(-1);
         detail.state = text(entry.report.state.name());
         detail.reason = (!seen.reason.is_empty()).then(|| text(seen.reason));
+        detail.reason_codes = entry.report.reason_code.map(|code| {
+            let codes = entry.paused.then_some(ReasonCode::Paused).into_iter().chain([code]);
+            codes.map(|code| code.name().into()).collect()
+        });
         detail.since_ms = entry.report.since_ms;
         detail.attempt = i32::try_from(entry.report.attempt).unwrap_or(i32::MAX);
         detail.next_retry_ms = entry.report.next_retry_ms;
@@ -245,6 +250,7 @@ fn led(
         // The image alone tells that it is writable.
         detail.state = text(MirrorState::Stopped.name());
         detail.reason = source_gone(topic).map(text);
+        detail.reason_codes = None;
         detail.lag = -1;
         detail.source_silent = false;
         let release = partition.mirror.release.as_ref();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::{MIRROR_STATE_TOPIC, MirrorState};
 use protocol::mirror::read_mirror_states::LastHeard;
 use protocol::mirror::read_mirror_states::ReadPartitionState;
@@ -34,6 +35,7 @@ pub fn to_read_state(partition: i32, topic_id: TopicId, record: Option<&StateRec
         state.state_epoch = record.state_epoch.0;
         state.association = record.association.0;
         state.reason = text(&record.reason);
+        state.reason_code = record.reason_code.map(|code| code.name().into());
         state.since_ms = record.since_ms;
         state.attempt = i32::try_from(record.attempt).unwrap_or(i32::MAX);
         state.next_retry_ms = record.next_retry_ms;
@@ -66,6 +68,7 @@ pub fn from_read_state(
         state_epoch: StateEpoch(answer.state_epoch),
         last_mirrored_offset: not_negative(answer.last_mirrored_offset).map(Offset),
         reason: answer.reason.as_ref().map_or(String::new(), |reason| reason.to_string()),
+        reason_code: answer.reason_code.as_deref().and_then(ReasonCode::from_name),
         since_ms: answer.since_ms,
         attempt: u32::try_from(answer.attempt).unwrap_or(0),
         next_retry_ms: answer.next_retry_ms,
@@ -99,6 +102,7 @@ pub fn to_write_state(topic_id: TopicId, record: &StateRecord, expected: StateEp
     state.state_epoch = expected.0;
     state.association = record.association.0;
     state.reason = text(&record.reason);
+    state.reason_code = record.reason_code.map(|code| code.name().into());
     state.since_ms = record.since_ms;
     state.attempt = i32::try_from(record.attempt).unwrap_or(i32::MAX);
     state.next_retry_ms = record.next_retry_ms;
@@ -119,6 +123,7 @@ pub fn from_write_state(topic: Arc<str>, asked: &WritePartitionState) -> Option<
         state_epoch: StateEpoch::NONE,
         last_mirrored_offset: not_negative(asked.last_mirrored_offset).map(Offset),
         reason: asked.reason.as_ref().map_or(String::new(), |reason| reason.to_string()),
+        reason_code: asked.reason_code.as_deref().and_then(ReasonCode::from_name),
         since_ms: asked.since_ms,
         attempt: u32::try_from(asked.attempt).unwrap_or(0),
         next_retry_ms: asked.next_retry_ms,
@@ -211,6 +216,7 @@ mod tests {
             state_epoch: StateEpoch(2),
             last_mirrored_offset: Some(Offset(0)),
             reason: "why".into(),
+            reason_code: Some(ReasonCode::SourceCut),
             since_ms: 1,
             attempt: 4,
             next_retry_ms: 9,

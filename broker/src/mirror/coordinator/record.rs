@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::ids::*;
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
 use thiserror::Error;
 use uuid::Uuid;
@@ -58,6 +59,8 @@ pub struct StateRecord {
     pub last_mirrored_offset: Option<Offset>,
     /// Why it failed, or what an operator should know of it; empty if all is well.
     pub reason: String,
+    /// Only with FAILED. The record of an older broker has only the sentence.
+    pub reason_code: Option<ReasonCode>,
     pub since_ms: i64,
     pub attempt: u32,
     /// -1: no retry is planned.
@@ -87,6 +90,7 @@ const VALUE_VERSION: i16 = 0;
 const NO_STATE: i8 = 16;
 const HEARD_TAG: u8 = 0;
 const HEARD_BYTES: u8 = 24;
+const REASON_CODE_TAG: u8 = 1;
 
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum RecordError {
@@ -138,12 +142,17 @@ pub fn encode_value(record: &StateRecord) -> Bytes {
     out.put_i64(record.next_retry_ms);
     out.put_i8(record.failed_state.map_or(NO_STATE, MirrorState::code));
     out.put_i64(record.checked_cut_id.map_or(-1, |id| id.0));
-    out.put_u8(record.heard.is_some().into()); // the number of tagged fields
+    let tagged_fields = u8::from(record.heard.is_some()) + u8::from(record.reason_code.is_some());
+    out.put_u8(tagged_fields);
     if let Some(heard) = record.heard {
         out.put_slice(&[HEARD_TAG, HEARD_BYTES]);
         out.put_i64(heard.answered_ms);
         out.put_i64(heard.complete_ms.unwrap_or(-1));
         out.put_i64(heard.source_end.0);
+    }
+    if let Some(name) = record.reason_code.map(ReasonCode::name) {
+        out.put_slice(&[REASON_CODE_TAG, name.len() as u8]);
+        out.put_slice(name.as_bytes());
     }
     out.freeze()
 }
@@ -163,6 +172,7 @@ pub fn decode_value(bytes: &[u8]) -> Result<StateRecord, RecordError> {
         state_epoch: StateEpoch(input.i32()?),
         last_mirrored_offset: not_negative(input.i64()?).map(Offset),
         reason: input.compact_text()?.to_owned(),
+        reason_code: None,
         since_ms: input.i64()?,
         attempt: u32::try_from(input.i32()?).map_err(|_| RecordError::Damaged("negative attempt"))?,
         next_retry_ms: input.i64()?,
@@ -181,6 +191,8 @@ pub fn decode_value(bytes: &[u8]) -> Result<StateRecord, RecordError> {
         if tag == u32::from(HEARD_TAG) {
             let (answered_ms, complete_ms) = (field.i64()?, not_negative(field.i64()?));
             record.heard = Some(Heard { answered_ms, complete_ms, source_end: Offset(field.i64()?) });
+        } else if tag == u32::from(REASON_CODE_TAG) {
+            record.reason_code = ReasonCode::from_name(field.text(length)?);
         }
     }
     input.end()?;
@@ -280,6 +292,7 @@ mod tests {
             state_epoch: StateEpoch(2),
             last_mirrored_offset: None,
             reason: "x".into(),
+            reason_code: None,
             since_ms: 1,
             attempt: 4,
             next_retry_ms: 9,
@@ -332,6 +345,15 @@ mod tests {
         expected.extend([1, 0, 24].into_iter().chain([2, 1, 3].into_iter().flat_map(i64::to_be_bytes)));
         assert_eq!(encode_value(&StateRecord { heard, ..record() }), expected);
         assert_eq!(decode_value(&expected), Ok(StateRecord { heard, ..record() }));
+    }
+
+    #[test]
+    fn the_code_of_a_failure_is_a_tagged_field_whatever_the_sentence_says() {
+        let with = |code| StateRecord { reason_code: Some(code), ..record() };
+        assert!(encode_value(&with(ReasonCode::SourceCut)).ends_with(b"\x01\x01\x0asource_cut"));
+        for &code in ReasonCode::ALL {
+            assert_eq!(decode_value(&encode_value(&with(code))), Ok(with(code)));
+        }
     }
 
     #[test]

@@ -197,6 +197,7 @@ mod tests {
                 state_epoch: StateEpoch(0),
                 last_mirrored_offset: None,
                 reason: String::new(),
+                reason_code: None,
                 since_ms: 0,
                 attempt: 0,
                 next_retry_ms: -1,

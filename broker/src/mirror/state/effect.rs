@@ -3,6 +3,7 @@
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
 
 use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
@@ -117,6 +118,8 @@ pub struct MirrorReport {
     pub state: MirrorState,
     /// Why it failed or waits; empty if all is well.
     pub reason: String,
+    /// Of a recorded failure.
+    pub reason_code: Option<ReasonCode>,
     pub since_ms: i64,
     pub attempt: u32,
     /// -1: no retry is planned.

@@ -85,6 +85,7 @@ impl MirrorPartition {
             state_epoch: self.record.as_ref().map_or(StateEpoch::NONE, |record| record.state_epoch).next(),
             last_mirrored_offset: None,
             reason: String::new(),
+            reason_code: None,
             since_ms: own.filter(|own| own.state == state).map_or(at.now_ms, |own| own.since_ms),
             attempt: self.attempt,
             next_retry_ms: -1,
@@ -113,6 +114,7 @@ impl MirrorPartition {
         let failed_state = Some(self.recorded_state()).filter(|state| *state != MirrorState::Unknown);
         let record = StateRecord {
             reason: reason.to_string(),
+            reason_code: Some(reason.kind),
             next_retry_ms,
             failed_state,
             ..self.record_of(MirrorState::Failed, at)
@@ -126,8 +128,7 @@ impl MirrorPartition {
             SourceGone::Deleted => FailureKind::SourceDeleted,
             SourceGone::MadeAnew => FailureKind::SourceReplaced,
         };
-        let reason = FailureReason::new(kind, "");
-        (self.own_record()?.reason != reason.to_string()).then_some(reason)
+        (self.own_record()?.reason_code != Some(kind)).then(|| FailureReason::new(kind, ""))
     }
 
     pub(super) fn drop_fetcher(&mut self, out: &mut Effects) {
@@ -141,6 +142,7 @@ impl MirrorPartition {
         let report = MirrorReport {
             state: record.state,
             reason: record.reason.clone(),
+            reason_code: record.reason_code,
             since_ms: record.since_ms,
             attempt: record.attempt,
             next_retry_ms: record.next_retry_ms,
@@ -156,7 +158,14 @@ impl MirrorPartition {
             return;
         }
         let since_ms = if self.shown.state == state { self.shown.since_ms } else { at.now_ms };
-        self.shown = MirrorReport { state, reason, since_ms, attempt: self.attempt, next_retry_ms: -1 };
+        self.shown = MirrorReport {
+            state,
+            reason,
+            reason_code: None,
+            since_ms,
+            attempt: self.attempt,
+            next_retry_ms: -1,
+        };
         out.push(MirrorEffect::Report(self.shown.clone()));
     }
 }

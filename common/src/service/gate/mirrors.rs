@@ -97,7 +97,8 @@ pub fn shown(
             mirror.authorized_operations = call
                 .operations_if(request.include_authorized_operations, Resource::Mirror(&mirror.mirror_name));
             add_mode(call, mirror);
-            for partition in mirror.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            let partitions = mirror.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            for partition in partitions.filter(|partition| partition.reason_codes.is_none()) {
                 let codes = partition.reason.as_deref().map(codes_in);
                 partition.reason_codes =
                     codes.map(|codes| codes.iter().map(|code| code.name().into()).collect());

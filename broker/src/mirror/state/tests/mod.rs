@@ -94,6 +94,7 @@ pub(super) fn record(state: MirrorState, leader_epoch: i32) -> StateRecord {
         state_epoch: StateEpoch(7),
         last_mirrored_offset: None,
         reason: String::new(),
+        reason_code: None,
         since_ms: 0,
         attempt: 0,
         next_retry_ms: -1,

@@ -5,6 +5,7 @@
 use broker::mirror::coordinator::record::{decode_key, decode_value, encode_key, encode_value};
 use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord};
 use common::ids::{Association, CutId, LeaderEpoch, Offset, TopicId};
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
 use uuid::Uuid;
 
@@ -36,6 +37,7 @@ impl Target for MirrorStates {
                     state_epoch: StateEpoch(2),
                     last_mirrored_offset: (state == MirrorState::Stopped).then_some(Offset(9)),
                     reason: "the source is away".into(),
+                    reason_code: (state == MirrorState::Failed).then_some(ReasonCode::SourceCut),
                     since_ms: 1,
                     attempt: 4,
                     next_retry_ms: 9,
