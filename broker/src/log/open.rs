@@ -174,7 +174,7 @@ impl Log {
         if let Some(below) = manifest.and_then(|manifest| manifest.stale_below).map(Offset)
             && !log.missed_cleaning().is_some_and(|missed| missed.is_stale && missed.below >= below)
         {
-            log.store_missed_cleaning(MissedCleaning { below, is_stale: true })?;
+            log.store_missed_cleaning(MissedCleaning::stale_below(below))?;
         }
         // A cut leaves the recovery point there (`note_active_cut`), and the broker may have died before the flush.
         log.owes_flush = log.recovery_point == log.log_end.saturating_sub(1);

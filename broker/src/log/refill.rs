@@ -169,8 +169,10 @@ impl Refill {
             .inspect_err(|_| drop(fs::remove_dir_all(&folder)))?;
         let new = SharedLog::new(id, old.topic().clone(), topic_record, directory.clone(), log, plan.start);
         // With so long a name, a start cannot complete a swap that a crash has interrupted.
-        let old_folder =
-            if is_movable(old.topic(), id.partition) { OldFolder::Deleted } else { OldFolder::Kept };
+        let has_long_name = !is_movable(old.topic(), id.partition);
+        let differs =
+            old.read().missed_cleaning().is_some_and(|missed| missed.is_stale && missed.is_verified);
+        let old_folder = if has_long_name || differs { OldFolder::Kept } else { OldFolder::Deleted };
         Ok(Refill {
             old: old.clone(),
             new: Arc::new(new),

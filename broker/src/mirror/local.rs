@@ -140,8 +140,7 @@ impl LocalPartition for Partition {
 
     fn delete_retention_ms(&self) -> Option<i64> {
         let (config, _) = self.cleaning();
-        // With the empty policy, a copy waits for the consent to compact. The source's limit is not known then.
-        if config.compact { Some(config.delete_retention_ms) } else { (!config.delete).then_some(0) }
+        config.compact.then_some(config.delete_retention_ms)
     }
 
     fn set_source(&self, source: MirrorSource) {

@@ -194,7 +194,8 @@ impl ReplicaManager {
                     // Looked at again with the next request, whether that names it or not.
                     watch.keep(slot);
                 }
-                if context.is_incremental() && !has_more && !set.has_news(slot, &fetched) {
+                let has_note = fetched.result.as_ref().is_ok_and(|read| read.missed.is_some());
+                if context.is_incremental() && !has_more && !has_note && !set.has_news(slot, &fetched) {
                     continue;
                 }
                 set.tell(slot, &fetched);

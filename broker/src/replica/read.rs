@@ -62,7 +62,7 @@ pub struct ReadResult {
     pub aborted: Option<Vec<AbortedTransaction>>,
     /// The consumer should ask this replica instead.
     pub preferred_read_replica: Option<BrokerId>,
-    /// Told with records from below its offset.
+    /// Told with records from below its offset. A verified difference is told at any offset.
     pub missed: Option<MissedCleaning>,
     /// Nothing was read because of a throttle: worth another look after so many milliseconds.
     pub throttled_ms: Option<u64>,
@@ -155,9 +155,11 @@ impl Partition {
         let until =
             if request.max_bytes == 0 && !request.min_one_batch { request.fetch_offset } else { upper };
         result.records = log.read(request.fetch_offset, request.max_bytes, until, request.min_one_batch)?;
-        result.missed = inner
-            .missed_cleaning(&log)
-            .filter(|missed| request.fetch_offset < missed.below && !result.is_empty());
+        let may_share_fault = inner.mirroring || matches!(request.reader, Reader::Follower { .. });
+        result.missed = inner.missed_cleaning(&log).filter(|missed| {
+            (request.fetch_offset < missed.below && !result.is_empty())
+                || (missed.is_verified && may_share_fault)
+        });
         result.lacks_room = result.is_empty() && !request.min_one_batch && request.fetch_offset < upper;
         if let Reader::Consumer(Isolation::ReadCommitted) = request.reader {
             result.aborted = Some(match &result.records {

@@ -45,8 +45,6 @@ pub(super) struct Repair {
     pub(super) empty_leader: Option<(LeaderEpoch, Offset)>,
     /// The log start before the last refill lowered it. Followers that start there still have to copy.
     lowered_from: Option<Offset>,
-    /// The lowest offset at which VerifyMirror has found a difference from the source.
-    differs_at: Option<Offset>,
     is_running: bool,
     failure: Option<Failure>,
 }
@@ -90,7 +88,6 @@ impl Repair {
     }
 
     pub(super) fn forget_source(&mut self) {
-        self.differs_at = None;
         if self.source.take().is_some() {
             (self.upstream, self.lowered_from, self.older) = (None, None, Older::Unseen);
         }
@@ -107,7 +104,7 @@ impl Inner {
         let below = log.compacted_end();
         let has_stopped = self.mirroring && log.was_compacted() && !log.config().compact;
         if has_stopped && self.repair.missed.is_none_or(|missed| missed.below < below) {
-            return Some(MissedCleaning { below, is_stale: true });
+            return Some(MissedCleaning::stale_below(below));
         }
         // After a failover no better log exists. Followers and new copies must not wait for one.
         let is_original = !self.mirroring && self.state.is_leader();
@@ -173,7 +170,7 @@ impl Partition {
         if is_recent || is_noted || !shows_cleaning(log_end, records) {
             return Ok(());
         }
-        self.take_note(inner, MissedCleaning { below: leader_high_watermark, is_stale: true })
+        self.take_note(inner, MissedCleaning::stale_below(leader_high_watermark))
     }
 
     fn take_note(&self, inner: &mut Inner, told: MissedCleaning) -> Result<(), LogError> {
@@ -184,17 +181,19 @@ impl Partition {
                 warn!(partition = %self, below = %missed.below, "the log may have missed tombstones or markers");
             }
             inner.repair.missed = Some(missed);
+            self.visible_change(inner);
         }
         Ok(())
     }
 
-    /// A difference counts until a comparison of its offset finds none, or the log is copied again.
-    pub fn note_comparison(&self, compared: Range<Offset>, first_difference: Option<Offset>) {
+    /// VerifyMirror has found a difference from the source. Each replica copies its log anew.
+    pub fn note_difference(&self) -> Result<(), LogError> {
         let mut inner = self.lock();
-        let start = inner.log.read().log_start_offset();
-        let earlier = inner.repair.differs_at.filter(|offset| !compared.contains(offset));
-        inner.repair.differs_at =
-            earlier.into_iter().chain(first_difference).filter(|offset| *offset >= start).min();
+        if !inner.mirroring {
+            return Ok(());
+        }
+        let found = MissedCleaning::verified(inner.repair.missed, inner.log.read().log_end_offset());
+        self.take_note(&mut inner, found)
     }
 
     /// How the records of this led mirror partition differ from the source's, apart from lag and damage.
@@ -207,13 +206,13 @@ impl Partition {
         };
         let missed = inner.missed_cleaning(&inner.log.read());
         if let Some(missed) = missed.filter(|missed| missed.is_stale) {
+            if missed.is_verified {
+                let detail = format!("`kagami mirror verify` has found that, {}", progress());
+                return Some(Reason::new(ReasonCode::SourceDiffers, detail));
+            }
             let detail =
                 format!("the logs were cleaned differently below offset {}, {}", missed.below, progress());
             return Some(Reason::new(ReasonCode::StaleCompaction, detail));
-        }
-        if let Some(offset) = repair.differs_at.filter(|offset| *offset >= start) {
-            let detail = format!("`kagami mirror verify` has found that at offset {offset}");
-            return Some(Reason::new(ReasonCode::SourceDiffers, detail));
         }
         let lags = |member: &&BrokerId| {
             let theirs = inner.state.leader().and_then(|leader| leader.follower_log_start_offset(**member));

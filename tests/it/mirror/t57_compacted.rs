@@ -74,6 +74,7 @@ async fn logs_that_are_compacted_each_at_its_own_time_are_equal() -> Result<()> 
     // The newest record of its key is lost here: no cleaner does that.
     pair.here.stop(1)?;
     let lost = drop_batch(&pair)?;
+    pair.here.faults(1).hold("replica.refill.swap")?;
     pair.here.restart(1)?;
     pair.here.await_start().await?;
     pair.caught_up(TOPIC, 0).await?;

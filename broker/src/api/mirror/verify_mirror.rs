@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::mirror_state::MirrorState;
 use common::process::task::spawn_on;
 use common::service::Call;
 use common::service::repeats::MOST_PARTITIONS;
@@ -16,6 +17,7 @@ use protocol::ErrorCode;
 use protocol::mirror::verify_mirror::{VerifiedPartition, VerifiedTopic, VerifyRange};
 use protocol::mirror::{VerifyMirrorRequest, VerifyMirrorResponse};
 use tokio::sync::OnceCell;
+use tracing::warn;
 
 use crate::api::BrokerContext;
 use crate::log::Retention;
@@ -144,8 +146,18 @@ impl Run<'_> {
         let comparison = async move { verify_partition(&client, local, target).await };
         match spawn_on(&self.mirroring.runtime, "mirror-verify", comparison).await {
             Ok(Ok(verified)) => {
-                replica
-                    .note_comparison(verified.from..verified.to, verified.tally.first_difference.map(Offset));
+                let state = self.mirroring.manager.view().get(id).map(|entry| entry.report.state);
+                // If the source has lost records, the copy is the better log.
+                let source_has_lost = state == Some(MirrorState::Failed)
+                    || (verified.has_more_here && !source.compacts && !here.compacts);
+                let cleans_only_here = config.compact && source.keeps_all();
+                if verified.tally.first_difference.is_some()
+                    && !source_has_lost
+                    && !cleans_only_here
+                    && let Err(error) = replica.note_difference()
+                {
+                    warn!(partition = %id, %error, "cannot note that the log differs from its source");
+                }
                 answer(index, &verified)
             }
             Ok(Err(error)) => {

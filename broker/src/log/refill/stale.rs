@@ -18,9 +18,23 @@ pub struct MissedCleaning {
     pub below: Offset,
     /// The log has not been copied anew since.
     pub is_stale: bool,
+    /// A comparison with the source has shown a difference. So logs that are past `below` have the fault too.
+    pub is_verified: bool,
 }
 
 impl MissedCleaning {
+    pub fn stale_below(below: Offset) -> MissedCleaning {
+        MissedCleaning { below, is_stale: true, is_verified: false }
+    }
+
+    /// The note of a log that has the note `own`, and differs from its source.
+    pub fn verified(own: Option<MissedCleaning>, log_end: Offset) -> MissedCleaning {
+        // Followers know a new note by its offset, and an idle log can differ twice.
+        let below = own.map_or(log_end, |own| log_end.max(Offset(own.below.0.saturating_add(1))));
+        let unmended = own.filter(|own| own.is_stale && own.is_verified);
+        unmended.unwrap_or(MissedCleaning { below, is_stale: true, is_verified: true })
+    }
+
     pub fn told_in(answer: &PartitionData) -> Option<MissedCleaning> {
         MissedCleaning::decode(answer.unknown_tagged_fields.get(&MISSED_CLEANING_TAG.into())?)
     }
@@ -33,19 +47,22 @@ impl MissedCleaning {
     pub fn passed_to(self, own: Option<MissedCleaning>, is_empty: bool) -> MissedCleaning {
         match own {
             _ if is_empty => self,
-            Some(own) if own.below == self.below || (own.is_stale && own.below > self.below) => own,
+            Some(own) if own.below == self.below && (own.is_verified || !self.is_verified) => own,
+            Some(own) if own.is_stale && own.below > self.below => own,
             _ => MissedCleaning { is_stale: true, ..self },
         }
     }
 
-    /// All bits of the flag are equal, so one flipped bit does not make a stale log look whole.
+    /// All bits of a flag are equal, so one flipped bit does not make a stale log look whole.
     fn encode(self) -> Bytes {
-        self.below.0.to_be_bytes().into_iter().chain([if self.is_stale { u8::MAX } else { 0 }]).collect()
+        let flags = [self.is_stale, self.is_verified].map(|flag| if flag { u8::MAX } else { 0 });
+        self.below.0.to_be_bytes().into_iter().chain(flags).collect()
     }
 
     pub fn decode(bytes: &[u8]) -> Option<MissedCleaning> {
         let (below, rest) = bytes.split_first_chunk()?;
-        Some(MissedCleaning { below: Offset(i64::from_be_bytes(*below)), is_stale: *rest.first()? != 0 })
+        let (is_stale, is_verified) = (*rest.first()? != 0, rest.get(1).is_some_and(|flag| *flag != 0));
+        Some(MissedCleaning { below: Offset(i64::from_be_bytes(*below)), is_stale, is_verified })
     }
 }
 
@@ -67,11 +84,12 @@ impl Log {
     pub fn missed_cleaning(&self) -> Option<MissedCleaning> {
         let path = Some(self.directory.join(FILE)).filter(|path| path.exists())?;
         let stored = disk::read_file(&path).ok().flatten().and_then(|bytes| MissedCleaning::decode(&bytes));
-        stored.or(Some(MissedCleaning { below: self.log_end_offset(), is_stale: true }))
+        stored.or(Some(MissedCleaning::stale_below(self.log_end_offset())))
     }
 
     pub fn store_missed_cleaning(&self, missed: MissedCleaning) -> Result<(), LogError> {
         self.check_online()?;
-        replace_file(&self.directory.join(FILE), &missed.encode(), Durability::Power)
+        replace_file(&self.directory.join(FILE), &missed.encode(), Durability::Power)?;
+        self.write_manifest()
     }
 }

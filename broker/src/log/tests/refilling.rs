@@ -87,7 +87,7 @@ fn a_cut_ends_a_refill() {
 fn the_old_folder_stays_if_the_donor_lacks_one_of_its_batches() {
     let (root, manager, log, mut donor) = shortened();
     donor.batches.retain(|batch| BatchMark::of(batch).unwrap()[0].base_offset != Offset(25));
-    let missed = Some(MissedCleaning { below: Offset(30), is_stale: false });
+    let missed = Some(MissedCleaning { below: Offset(30), is_stale: false, is_verified: false });
     let new =
         refill(&log, from_start(30), &donor.batches).unwrap().swap(&manager, Offset(7), missed).unwrap();
     assert_eq!((facts(&new.read()).batches, new.read().missed_cleaning()), (donor.batches, missed));

@@ -4,6 +4,7 @@
 
 pub mod answer;
 pub mod budget;
+mod cleaning;
 mod donor;
 pub mod joint;
 mod manager;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use common::ids::*;
@@ -14,6 +15,7 @@ use crate::log::refill::{MissedCleaning, shows_cleaning};
 use crate::mirror::deps::{LocalPartition, MirrorAppendError};
 use crate::mirror::lag::{Contact, Lag};
 use crate::mirror::state::{FailureKind, FailureReason, FetchStop, MirrorEvent, Token};
+use crate::mirror::verify::policy::CleaningPolicy;
 
 use super::answer::SourceEnds;
 use super::joint::Joint;
@@ -22,6 +24,8 @@ pub type EventSink = Arc<dyn Fn(TopicIdPartition, MirrorEvent) + Send + Sync>;
 
 /// Readers of the partition wait while a piece is appended. Answers of distant sources are larger than this.
 const LOCKED_BYTES: usize = 4 << 20;
+/// After this time, the next gap makes the fetcher ask for the source's policy again.
+const POLICY_HOLDS: Duration = Duration::from_secs(5);
 
 pub struct FetchSlot {
     pub id: TopicIdPartition,
@@ -49,6 +53,8 @@ pub struct FetchSlot {
     markers: Mutex<MarkerWatch>,
     /// Gaps below this offset are noted already.
     stale_below: AtomicI64,
+    /// With the time of the last question. `None`: the slot has met no gap.
+    source_policy: Mutex<Option<(CleaningPolicy, Instant)>>,
 }
 
 impl FetchSlot {
@@ -83,6 +89,7 @@ impl FetchSlot {
             source: Mutex::new(None),
             markers: Mutex::new(markers),
             stale_below: AtomicI64::new(0),
+            source_policy: Mutex::new(None),
         }
     }
 
@@ -186,11 +193,14 @@ impl FetchSlot {
         let mut rest = records.clone();
         while !rest.is_empty() {
             let piece = rest.split_to(piece_bytes(&rest, LOCKED_BYTES));
-            match (self.missed_marker(from, &piece), self.partition.delete_retention_ms()) {
+            let log = self.partition.log_range();
+            let behind_ms = self.lag.behind_ms(log.log_start >= log.log_end);
+            let may_miss_tombstones = |retention_ms: i64| {
+                behind_ms.is_none_or(|behind_ms| behind_ms > retention_ms) && shows_cleaning(from, &piece)
+            };
+            match (self.missed_marker(from, &piece), self.delete_retention_ms()) {
                 (Some(reason), None) => return self.stop(FetchStop::Failed(reason)),
-                (missed, Some(retention_ms))
-                    if missed.is_some() || self.may_miss_tombstones(from, &piece, retention_ms) =>
-                {
+                (missed, Some(retention_ms)) if missed.is_some() || may_miss_tombstones(retention_ms) => {
                     self.mark_stale(from)
                 }
                 _ => {}
@@ -202,10 +212,23 @@ impl FetchSlot {
         }
     }
 
-    fn may_miss_tombstones(&self, from: Offset, records: &[u8], delete_retention_ms: i64) -> bool {
-        let log = self.partition.log_range();
-        let behind_ms = self.lag.behind_ms(log.log_start >= log.log_end);
-        behind_ms.is_none_or(|behind_ms| behind_ms > delete_retention_ms) && shows_cleaning(from, records)
+    pub(super) fn lacks_source_policy(&self) -> bool {
+        self.is_open() && self.source_policy.lock().is_none_or(|(_, asked)| asked.elapsed() > POLICY_HOLDS)
+    }
+
+    /// `None`: the source has not told. Then its last answer holds.
+    pub(super) fn note_source_policy(&self, told: Option<CleaningPolicy>) {
+        let mut known = self.source_policy.lock();
+        *known = Some((told.or(known.map(|(policy, _)| policy)).unwrap_or_default(), Instant::now()));
+    }
+
+    /// How long the copy may be behind without missing a tombstone. `None`: no cleaner has made the gaps. The configs
+    /// here count too, because the source may have had them while the copy was away.
+    fn delete_retention_ms(&self) -> Option<i64> {
+        let source = self.source_policy.lock().map(|(policy, _)| policy);
+        let cleaning = source.filter(|policy| !policy.keeps_all() || self.partition.compacts());
+        let there = cleaning.map(|policy| policy.delete_retention_ms.unwrap_or(0));
+        there.into_iter().chain(self.partition.delete_retention_ms()).min()
     }
 
     /// The replica will copy the log anew, which also ends the transactions whose markers are gone.
@@ -216,14 +239,13 @@ impl FetchSlot {
             && from.0 >= self.stale_below.load(Ordering::Acquire)
         {
             self.stale_below.store(source.last_stable.0, Ordering::Release);
-            self.note_missed_cleaning(MissedCleaning { below: source.last_stable, is_stale: true });
+            self.note_missed_cleaning(MissedCleaning::stale_below(source.last_stable));
         }
     }
 
     /// If the note cannot be stored, the slot stops, and nothing is appended behind the gap.
     pub fn note_missed_cleaning(&self, told: MissedCleaning) {
         if self.is_open()
-            && self.partition.delete_retention_ms().is_some()
             && let Err(error) = self.partition.note_missed_cleaning(told)
         {
             self.stop(self.stop_for(error, self.start_offset()));

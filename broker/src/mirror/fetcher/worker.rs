@@ -38,6 +38,7 @@ use crate::mirror::source::client::unexpected;
 use crate::mirror::state::{FetchStop, SourceFailure};
 
 use super::budget::{FetchBudget, Reserved};
+use super::cleaning::ask_at_gaps;
 use super::joint::Joint;
 use super::named::NamedSource;
 use super::session::SourceSession;
@@ -201,6 +202,7 @@ impl Worker {
         let (deliver, mut delivered) = mpsc::channel::<Delivery>(1);
         let named = (version < FIRST_VERSION_WITH_TOPIC_ID)
             .then(|| NamedSource { client: self.client.clone(), address: self.address.clone() });
+        let (client, address) = (self.client.clone(), self.address.clone());
         let appender = spawn_on(&self.runtime, "mirror-appender", async move {
             while let Some(delivery) = delivered.recv().await {
                 let mut arrived = vec![delivery];
@@ -210,6 +212,7 @@ impl Worker {
                     named.confirm(arrived.iter().flat_map(|one| &one.parts).map(|(slot, ..)| slot)).await;
                 }
                 for delivery in arrived {
+                    Box::pin(ask_at_gaps(&client, &address, &delivery.parts)).await;
                     for (slot, from, records) in delivery.parts {
                         fault::point("mirror.append", slot.id).await;
                         slot.append(from, &records);

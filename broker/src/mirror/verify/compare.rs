@@ -80,6 +80,8 @@ pub struct Comparison {
     reached: i64,
     /// The last point at which nothing was lacking: a later comparison can go on from there.
     settled: Progress,
+    /// The copy has a record of the range that the source lacks.
+    pub has_more_here: bool,
 }
 
 /// How far a comparison has come.
@@ -100,6 +102,7 @@ impl Comparison {
             source: Lane::default(),
             tally: Tally::default(),
             reached: from,
+            has_more_here: false,
             settled: Progress { to: from, tally: Tally::default() },
         }
     }
@@ -230,6 +233,7 @@ impl Comparison {
         if !self.counts(offset) {
             return Ok(());
         }
+        self.has_more_here |= side == Side::Local;
         let lack = match self.compaction {
             None => Lack::Missing,
             Some(rules) if rules.source_keeps_all && side == Side::Source => Lack::Missing,

@@ -39,6 +39,7 @@ pub struct Verified {
     /// There was no time for the rest, up to here.
     pub until: Option<Offset>,
     pub outside: Outside,
+    pub has_more_here: bool,
 }
 
 /// The offsets that lie outside the compared range.
@@ -108,7 +109,14 @@ pub async fn verify_partition(
         here: offsets(here.log_start_offset, here.high_watermark) - offsets(from, to),
     };
     if from >= to {
-        return Ok(Verified { from, to: from, tally: Tally::default(), until: None, outside });
+        return Ok(Verified {
+            from,
+            to: from,
+            tally: Tally::default(),
+            until: None,
+            outside,
+            has_more_here: false,
+        });
     }
     let mut compaction = target.compaction;
     if let Some(rules) = compaction.as_mut().filter(|rules| rules.source_keeps_all) {
@@ -135,7 +143,14 @@ pub async fn verify_partition(
         }
         if target.ends_at.is_some_and(|end| Instant::now() >= end) {
             let Progress { to: reached, tally } = comparison.settled();
-            return Ok(Verified { from, to: Offset(reached), tally, until: Some(to), outside });
+            return Ok(Verified {
+                from,
+                to: Offset(reached),
+                tally,
+                until: Some(to),
+                outside,
+                has_more_here: comparison.has_more_here,
+            });
         }
         let (wants_local, wants_source) = (comparison.wants(Side::Local), comparison.wants(Side::Source));
         let theirs = async {
@@ -159,7 +174,14 @@ pub async fn verify_partition(
                 feed(&mut comparison, Side::Source, &theirs, source.next).map_err(VerifyError::Records)?;
         }
     }
-    Ok(Verified { from, to, tally: comparison.tally(), until: None, outside })
+    Ok(Verified {
+        from,
+        to,
+        tally: comparison.tally(),
+        until: None,
+        outside,
+        has_more_here: comparison.has_more_here,
+    })
 }
 
 /// `lacking`: the offsets that the source has below the copy's log start.

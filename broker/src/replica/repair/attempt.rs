@@ -172,7 +172,6 @@ impl Attempt<'_> {
         };
         let log_start = inner.log.read().log_start_offset();
         (inner.repair.missed, inner.repair.older) = (missed, Older::Unseen);
-        inner.repair.differs_at.take_if(|_| is_mended);
         if log_start < own_start && inner.state.is_leader() {
             inner.repair.lowered_from = Some(own_start);
         }

@@ -56,7 +56,7 @@ async fn nobody_waits_for_the_refill_of_a_stale_log_that_takes_writes() {
     let cluster = Cluster::start(2, 1).await;
     cluster.create_topic(1);
     cluster.produce_all(1, 3).await;
-    let stale = MissedCleaning { below: Offset(3), is_stale: true };
+    let stale = MissedCleaning::stale_below(Offset(3));
     let (leader, follower) = (cluster.partition(1, 0), cluster.partition(2, 0));
     leader.note_missed_cleaning(stale).unwrap();
     follower.note_missed_cleaning(stale).unwrap();

@@ -103,6 +103,11 @@ impl Worker {
                         }
                     }
                     Outcome::Empty { source } => {
+                        if let Some(told) =
+                            MissedCleaning::told_in(&answer).filter(|_| fetching.joint.is_none())
+                        {
+                            fetching.slot.note_missed_cleaning(told);
+                        }
                         fetching.refusals = 0;
                         fetching.slot.succeeded(source, now_ms);
                     }

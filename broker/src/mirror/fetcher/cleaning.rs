@@ -1,0 +1,48 @@
+//! Whether a gap may have held a tombstone depends on the source's configs. The configs here can be old or excluded. So
+//! the fetcher asks the source before it appends records with a gap.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::Offset;
+use protocol::{Request, Response};
+
+use super::slot::FetchSlot;
+use crate::log::refill::shows_cleaning;
+use crate::mirror::source::SourceClient;
+use crate::mirror::sync::configs;
+use crate::mirror::verify::policy;
+
+const KEYS: [&str; 2] = ["cleanup.policy", "delete.retention.ms"];
+
+/// `parts` are about to be appended, each from its offset.
+pub(super) async fn ask_at_gaps(
+    client: &SourceClient,
+    address: &str,
+    parts: &[(Arc<FetchSlot>, Offset, Bytes)],
+) {
+    let mut due: BTreeMap<Arc<str>, Vec<&FetchSlot>> = BTreeMap::new();
+    for (slot, from, records) in parts {
+        if slot.lacks_source_policy() && shows_cleaning(*from, records) {
+            due.entry(slot.topic.clone()).or_default().push(slot);
+        }
+    }
+    if due.is_empty() {
+        return;
+    }
+    let mut request = configs::request(&Vec::from_iter(due.keys().cloned()));
+    for resource in &mut request.resources {
+        resource.configuration_keys = Some(KEYS.map(Into::into).to_vec());
+    }
+    if let Ok((Response::DescribeConfigs(answer), _)) =
+        client.call_at(address, Request::DescribeConfigs(request)).await
+    {
+        for result in &answer.results {
+            for slot in due.remove(result.resource_name.as_str()).unwrap_or_default() {
+                slot.note_source_policy(policy::of_answer(result));
+            }
+        }
+    }
+    due.into_values().flatten().for_each(|slot| slot.note_source_policy(None));
+}
