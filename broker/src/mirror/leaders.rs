@@ -1,44 +1,27 @@
 //! Watches where the source's leaders are, for the partitions copied here. Errors of fetches tell of
 //! most changes at once; this finds a deposed leader that goes on answering.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::stream::{FuturesUnordered, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::fetcher::FetcherManager;
 use super::manager::Mirrors;
 use super::source::{SourceClient, SourceMetadata};
+use super::sync::turns::ask_each;
 
 pub async fn watch_leaders(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, stop: CancellationToken) {
-    let mut interval = tokio::time::interval(mirrors.refresh_interval());
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // Each source is asked by itself: a source that hangs must not delay the look at another source.
-    let (mut looks, mut asked) = (FuturesUnordered::new(), HashSet::<Arc<str>>::new());
-    let fetchers = &*fetchers;
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            Some(mirror) = looks.next() => {
-                asked.remove::<Arc<str>>(&mirror);
-            }
-            _ = interval.tick() => {
-                for client in mirrors.clients() {
-                    if asked.insert(client.mirror.clone()) {
-                        looks.push(async move {
-                            look(&client, fetchers).await;
-                            client.mirror.clone()
-                        });
-                    }
-                }
-            }
-        }
-    }
+    let pause = mirrors.refresh_interval();
+    let due = move || {
+        let clients = mirrors.clients().into_iter();
+        Vec::from_iter(clients.map(|client| (client.mirror.clone(), look(client, fetchers.clone()))))
+    };
+    stop.run_until_cancelled(ask_each(pause, due)).await;
 }
 
-async fn look(client: &Arc<SourceClient>, fetchers: &FetcherManager) {
+async fn look(client: Arc<SourceClient>, fetchers: Arc<FetcherManager>) {
     let copied = fetchers.sources_of(&client.mirror);
     if copied.is_empty() {
         return;

@@ -24,7 +24,9 @@ impl Mirroring {
     ) -> Vec<DescribedReason> {
         let (name, broker) = (described.mirror_name.as_str(), self.broker);
         let coordinator = Locator { broker, topic: MIRROR_STATE_TOPIC }.coordinator(image, name);
-        let mut found = self.source_roles.reasons(name, image, self.clock.steady_ms());
+        // Before the findings. In the other order, a check that ends in between would count without its findings.
+        let mut found = self.manager.mirrors().awaited_checks(name, image).unwrap_or_default();
+        found.extend(self.manager.mirrors().source_role(name, image));
         for topic in image.topics.by_id.values() {
             if topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name) {
                 found.extend(self.log_damage(topic).chain(self.differing_records(topic)));
@@ -60,8 +62,8 @@ impl Mirroring {
             let found =
                 self.replicas.partition(TopicIdPartition::new(topic.id, index))?.difference_from_source()?;
             // A stale follower can be elected. Its leader does not know that it is stale.
-            if partition.registration.leader != Some(self.broker) && found.code != ReasonCode::StaleCompaction
-            {
+            let is_stale = matches!(found.code, ReasonCode::StaleCompaction | ReasonCode::SourceDiffers);
+            if partition.registration.leader != Some(self.broker) && !is_stale {
                 return None;
             }
             Some(

@@ -8,9 +8,7 @@ use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::process::clock::Clock;
-use common::process::task::spawn_on;
 use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::replica_log::ReplicaLogs;
 use crate::coordinator::{CoordinatorRuntime, Peers};
@@ -21,7 +19,6 @@ use super::coordinator::{MirrorShard, MirrorStateService};
 use super::local::{MirrorController, NetworkConnector};
 use super::manager::{MirrorDeps, MirrorManager, MirrorManagerConfig};
 use super::salvage::Salvage;
-use super::source_role::{self, SourceRoles};
 
 /// How long a state record waits for its replicas (KIP-1279's `mirror.coordinator.write.timeout.ms`).
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,8 +35,6 @@ pub struct Mirroring {
     /// For work that talks to sources.
     pub runtime: Handle,
     pub clock: Arc<dyn Clock>,
-    pub(super) source_roles: SourceRoles,
-    stop: CancellationToken,
 }
 
 impl Mirroring {
@@ -79,7 +74,7 @@ impl Mirroring {
         };
         let manager = MirrorManager::start(runtime, config, deps);
         let runtime = runtime.clone();
-        let mirroring = Arc::new(Mirroring {
+        Arc::new(Mirroring {
             broker,
             cache,
             replicas,
@@ -90,18 +85,11 @@ impl Mirroring {
             salvage,
             runtime,
             clock,
-            source_roles: SourceRoles::default(),
-            stop: CancellationToken::new(),
-        });
-        let watching =
-            mirroring.stop.clone().run_until_cancelled_owned(source_role::watch(mirroring.clone()));
-        spawn_on(&mirroring.runtime, "mirror-source-role", watching);
-        mirroring
+        })
     }
 
     /// Fetchers first, so that nothing is appended any more when the logs are flushed.
     pub async fn shutdown(&self) {
-        self.stop.cancel();
         self.manager.shutdown().await;
         self.coordinator.shutdown().await;
     }

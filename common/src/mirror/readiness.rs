@@ -11,12 +11,15 @@ use std::collections::BTreeMap;
 use protocol::mirror::describe_mirrors::{DescribedMirror, GroupOffsets, PartitionDetail};
 use protocol::mirror::reason::DescribedReason;
 
-use super::reason::{Reason, ReasonCode, codes_of};
-use crate::config::mirror::MirrorGroups;
+use super::reason::{BOOTSTRAP, Reason, ReasonCode, codes_of};
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
+use crate::config::mirror::{MirrorGroups, acls};
 use crate::ids::BrokerId;
 use crate::metadata::MetadataImage;
+use crate::metadata::image::TopicImage;
+use crate::metadata::record::ConfigResourceType;
 use crate::mirror_state::MirrorState;
+use crate::security::acl::Include;
 
 /// Records and group offsets may be so much older than at the source. The alert rules have the same limit.
 pub const BEHIND_MS: i64 = 60_000;
@@ -94,7 +97,11 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
     let has_patterns = has_active_patterns(image, name);
     let mode = image.mirrors.get(name).map(|mirror| &mirror.mode);
     let should_sync = copies && facts.coordinator == Some(facts.broker) && !image.is_paused(name);
+    let acl_rules =
+        image.config(ConfigResourceType::Mirror, name).and_then(|configs| configs.get(acls::INCLUDE));
+    let skips_acls = copies && acl_rules.is_some_and(|rules| Include::turns_off(rules));
     let conditions = [
+        (skips_acls, ReasonCode::NotChecked, "the ACLs of the source, because mirror.acl.include is NONE"),
         (image.is_paused(name), ReasonCode::Paused, ""),
         (mode.is_some_and(|mode| mode.drill.is_some()), ReasonCode::Drill, ""),
         // After a failover of the whole mirror, nobody expects new topics.
@@ -115,7 +122,24 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
     if let Some(told) = described.group_offsets.as_ref().filter(|_| copies) {
         reasons.extend(of_group_offsets(told, facts.groups));
     }
+    if facts.coordinator.is_none_or(|coordinator| coordinator == facts.broker) {
+        reasons.extend(image.topics.by_id.values().filter_map(|topic| never_cleaned(image, name, topic)));
+    }
     reasons
+}
+
+/// A copy has the empty policy while it waits for the consent to the source's policy. After a failover no job compares
+/// the configs, and no source moves the log start.
+fn never_cleaned(image: &MetadataImage, mirror: &str, topic: &TopicImage) -> Option<Reason> {
+    topic.mirror.as_ref().filter(|of| *of.mirror == *mirror && topic.is_failover_accepted())?;
+    let policy = image.config(ConfigResourceType::Topic, &topic.name)?.get("cleanup.policy")?;
+    policy.trim().is_empty().then(|| {
+        let detail = "cleanup.policy is empty, so the topic grows without a limit. Set compact or delete";
+        Reason::new(ReasonCode::SourceKeepsLess, detail).of_topic(topic.name.clone()).mended_by(format!(
+            "kafka-configs.sh --bootstrap-server {BOOTSTRAP} --alter --topic {} --add-config cleanup.policy=POLICY",
+            topic.name
+        ))
+    })
 }
 
 /// The sentences name no group and no topic, because the client may lack the right to see them.
@@ -128,7 +152,7 @@ fn of_group_offsets(told: &GroupOffsets, groups: Option<&MirrorGroups>) -> Vec<R
     if told.without_full_round_ms > BEHIND_MS + i64::from(groups.sync_interval_ms) {
         reasons.push(Reason::new(GroupOffsetsOld, ""));
     } else if told.full_round_ended_ms_ago < 0 {
-        reasons.push(Reason::new(NotChecked, "the first group offsets have not arrived yet"));
+        reasons.push(Reason::new(NotChecked, "no round of group offsets has been complete yet"));
     }
     match (told.not_waited_for.len(), groups.wait_max_ms) {
         (0, _) => {}
@@ -146,6 +170,26 @@ fn of_group_offsets(told: &GroupOffsets, groups: Option<&MirrorGroups>) -> Vec<R
     reasons
 }
 
+/// A default of the brokers gives many topics the same warning.
+pub fn is_config_warning(code: ReasonCode) -> bool {
+    matches!(code, ReasonCode::ConfigDiffers | ReasonCode::SourceKeepsLess)
+}
+
+/// Topics that differ in the same keys and values share the reason of the first such topic.
+fn grouped_by_keys(reasons: Vec<DescribedReason>) -> Vec<DescribedReason> {
+    let (mut kept, mut places) = (Vec::<DescribedReason>::new(), BTreeMap::new());
+    for reason in reasons {
+        let is_shared = ReasonCode::from_name(&reason.code).is_some_and(is_config_warning);
+        let place =
+            if is_shared { *places.entry(reason.text.clone()).or_insert(kept.len()) } else { kept.len() };
+        match kept.get_mut(place) {
+            Some(first) => first.more = first.more.saturating_add(reason.more).saturating_add(1),
+            None => kept.push(reason),
+        }
+    }
+    kept
+}
+
 /// Keeps at most `most` reasons of each code, and counts the rest. Those that fail come first.
 pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<DescribedReason> {
     reasons
@@ -153,7 +197,7 @@ pub fn shortened(mut reasons: Vec<DescribedReason>, most: usize) -> Vec<Describe
     // Each broker tells what the metadata alone shows.
     reasons.dedup();
     let mut kept: Vec<DescribedReason> = Vec::new();
-    for alike in reasons.chunk_by(|one, next| one.code == next.code) {
+    for alike in grouped_by_keys(reasons).chunk_by(|one, next| one.code == next.code) {
         let (named, rest) = alike.split_at(most.clamp(1, alike.len()));
         kept.extend_from_slice(named);
         if let Some(last) = kept.last_mut() {

@@ -104,11 +104,13 @@ reason_codes! {
     RemovedAtSource "removed_at_source" Warns "the source has removed what was copied",
 
     // Of groups and rights.
+    GroupOffsetsAwaited "group_offsets_awaited" Lags "the first group offsets have not arrived",
     GroupOffsetsOld "group_offsets_old" Lags "group offsets have not arrived for a minute",
     GroupOffsetsAhead "group_offsets_ahead" Lags "group offsets are ahead of the records",
     GroupOffsetsDiffer "group_offsets_differ" Warns "group offsets can differ from the source",
     NoAuthorizer "no_authorizer" Fails "the source has ACLs, and this cluster has no authorizer",
     AclsNotCopied "acls_not_copied" Fails "the ACLs of the source do not arrive",
+    ResourceOpen "resource_open" Fails "clients may do more here than at the source",
     AclsDiffer "acls_differ" Warns "ACLs differ from the source",
     NotChecked "not_checked" Warns "not checked",
 }

@@ -1,5 +1,6 @@
 //! Partitions and groups as participants of transactions: which writes and markers their leaders take.
 
+mod stale_copies;
 mod t01_writes;
 mod t02_leader_killed;
 mod t03_mirror;

@@ -11,15 +11,15 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::support::{LIMIT, MIRROR, MIRROR_RESOURCE, Pair, Side, TOPIC_RESOURCE, keyed, records_of};
 
-const TOPIC: &str = "orders";
-const CONFIGS: [(&str, &str); 4] = [
+pub(super) const TOPIC: &str = "orders";
+pub(super) const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("segment.ms", "50"),
     ("min.cleanable.dirty.ratio", "0.01"),
     ("delete.retention.ms", "100"),
 ];
 
-fn cleans(brokers: i32) -> ClusterSpec {
+pub(super) fn cleans(brokers: i32) -> ClusterSpec {
     ClusterSpec::new(1, brokers).with("log.cleaner.backoff.ms", "50")
 }
 
@@ -45,7 +45,7 @@ async fn commit_next(producer: &mut Producer) -> Result<()> {
 }
 
 /// A cleaner needs new segments.
-async fn write_until(
+pub(super) async fn write_until(
     side: &mut Side,
     what: &str,
     mut is_met: impl AsyncFnMut(&mut Side) -> bool,
@@ -59,7 +59,7 @@ async fn write_until(
     Ok(())
 }
 
-async fn clean_up_to(side: &mut Side, end: i64) -> Result<()> {
+pub(super) async fn clean_up_to(side: &mut Side, end: i64) -> Result<()> {
     write_until(side, "the marker is gone", async |side: &mut Side| {
         let Ok(fetched) = side.client.fetch(TOPIC, 0, 0, false).await else { return false };
         BatchHeader::parse(&fetched.records).is_ok_and(|first| first.base_offset >= end)
@@ -67,7 +67,7 @@ async fn clean_up_to(side: &mut Side, end: i64) -> Result<()> {
     .await
 }
 
-fn keys(side: &Side, broker: i32) -> Result<Vec<String>> {
+pub(super) fn keys(side: &Side, broker: i32) -> Result<Vec<String>> {
     Ok(records_of(&side.replica(broker, TOPIC, 0)?)?.into_iter().map(|(_, key, _)| key).collect())
 }
 
@@ -157,7 +157,7 @@ async fn a_follower_that_has_missed_a_tombstone_is_copied_anew() -> Result<()> {
     eventually("the key is gone", LIMIT, || async { Ok(is_filler(keys(&side, away)?).then_some(())) }).await
 }
 
-async fn await_keys(side: &Side, present: &str, absent: &str) -> Result<()> {
+pub(super) async fn await_keys(side: &Side, present: &str, absent: &str) -> Result<()> {
     let probe = || async {
         for broker in side.cluster.brokers() {
             let keys = keys(side, broker)?;

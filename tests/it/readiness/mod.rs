@@ -1,9 +1,13 @@
 //! The verdict on what would differ if production moved to the copy.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
+use common::mirror::readiness::BEHIND_MS;
 use common::mirror::reason::{ReasonCode, Severity};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::http::get;
 use kagami_tests::json_schema;
 use serde_json::Value;
@@ -108,6 +112,52 @@ async fn a_copy_that_is_not_ready_fails_drill_and_switchover_but_no_failover() -
     let page = stage.sites.kagami("mirror failover --cluster berlin --all").await?;
     ensure!(page.contains(ReasonCode::LogDamaged.text()), "{page}");
     stage.berlin.write("orders", 0, batch(&["taken"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_new_topic_is_not_ready_before_its_checks_and_waits_for_no_interval() -> Result<()> {
+    let rarely = ClusterSpec::new(1, 1).with("mirror.metadata.refresh.interval.ms", "3600000");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), rarely).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage
+        .sites
+        .kagami("mirror alter --cluster berlin --config mirror.groups.sync.interval.ms=3600000")
+        .await?;
+    for (topic, check, words) in [
+        ("payments", "mirror.role.ask", "itself a copy"),
+        ("refunds", "mirror.configs.compare", "the configs"),
+    ] {
+        await_ready(&stage.berlin).await?;
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+        stage.paris.write(topic, 0, batch(&["a"])).await?;
+        let group = GroupOffset { group: "shop", topic };
+        group.commit(&stage.paris.bootstrap(), 1, 0).await?;
+        stage.berlin.faults(1).hold(check)?;
+        stage.berlin.add(DR, topic).await?;
+        stage.caught_up(topic, 0).await?;
+        await_failure(&stage.berlin, ReasonCode::NotKnown, words).await?;
+        stage.berlin.faults(1).release(check)?;
+        await_ready(&stage.berlin).await?;
+        assert_eq!(group.read(&stage.berlin.bootstrap()).await?.0, 1);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn group_offsets_that_are_old_or_ahead_of_the_records_fail_the_verdict() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    await_ready(&stage.berlin).await?;
+    stage.berlin.faults(1).hold("mirror.append")?;
+    stage.paris.write("orders", 0, batch(&["a"])).await?;
+    GroupOffset { group: "shop", topic: "orders" }.commit(&stage.paris.bootstrap(), 1, 0).await?;
+    // The age counts by the steady clock, which no test can move.
+    tokio::time::sleep(Duration::from_millis(BEHIND_MS.unsigned_abs())).await;
+    await_failure(&stage.berlin, ReasonCode::GroupOffsetsOld, "").await?;
+    stage.sites.kagami("mirror alter --cluster berlin --config mirror.groups.wait.max.ms=1000").await?;
+    await_failure(&stage.berlin, ReasonCode::GroupOffsetsAhead, "").await?;
+    stage.berlin.faults(1).release("mirror.append")?;
+    await_ready(&stage.berlin).await
 }
 
 #[test]

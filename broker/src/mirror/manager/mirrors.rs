@@ -11,7 +11,7 @@ use common::config::mirror::topics::has_active_patterns;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
-use common::mirror::reason::Reason;
+use common::mirror::reason::{Reason, ReasonCode};
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::{AclReport, GroupOffsets, SkippedTopic};
@@ -23,6 +23,7 @@ use tracing::info;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::source::asker::{Answer, Answers};
 use crate::mirror::source::{Asker, SourceClient, SourceIdentity, SourceSettings, Trouble};
+use crate::mirror::source_role::{self, RoleWatch};
 use crate::mirror::sync::acls::uncopied::{self, AclWatch};
 use crate::mirror::sync::acls::{self, AclSync};
 use crate::mirror::sync::defaults::BrokerDefaults;
@@ -53,6 +54,14 @@ struct RunningMirror {
     stop: CancellationToken,
     /// The refresh, while this broker coordinates the mirror.
     sync: Option<SyncHandle>,
+    /// Unlike the refresh, this job goes on after a failover.
+    role: Option<RoleHandle>,
+}
+
+struct RoleHandle {
+    _job: DropGuard,
+    wake: Arc<tokio::sync::Notify>,
+    findings: Arc<Mutex<source_role::Findings>>,
 }
 
 struct SyncHandle {
@@ -131,7 +140,7 @@ impl Mirrors {
             let stop = self.stop.child_token();
             let asker = Asker::start(&self.runtime, client.clone(), self.answers(name), stop.clone());
             let sealed = image.config(ConfigResourceType::Mirror, name).cloned();
-            RunningMirror { client, sealed, asker, stop, sync: None }
+            RunningMirror { client, sealed, asker, stop, sync: None, role: None }
         })
     }
 
@@ -190,9 +199,13 @@ impl Mirrors {
             mirror.client.reconfigure(settings, identity);
         }
         for name in image.mirrors.keys() {
-            let wanted = self.deps.states.coordinates_mirror(name)
-                && has_topics(image, name)
-                && !image.is_paused(name);
+            let coordinates = self.deps.states.coordinates_mirror(name);
+            if coordinates {
+                self.watch_role(self.ensure(&mut running, name, image), image);
+            } else if let Some(mirror) = running.get_mut(name) {
+                mirror.role = None;
+            }
+            let wanted = coordinates && has_topics(image, name) && !image.is_paused(name);
             if !wanted {
                 if let Some(sync) = running.get_mut(name).and_then(|mirror| mirror.sync.take()) {
                     sync.stop.cancel();
@@ -201,7 +214,9 @@ impl Mirrors {
             }
             let mirror = self.ensure(&mut running, name, image);
             match &mirror.sync {
-                Some(sync) => sync.wake.notify_one(),
+                Some(sync) => [&sync.wake, &sync.offsets_wake, &sync.acls_wake]
+                    .into_iter()
+                    .for_each(|wake| wake.notify_one()),
                 None => mirror.sync = Some(self.start_sync(name, mirror)),
             }
             if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.offsets_job.is_none()) {
@@ -224,6 +239,61 @@ impl Mirrors {
             }
         }
         changed
+    }
+
+    fn watch_role(&self, mirror: &mut RunningMirror, image: &MetadataImage) {
+        if let Some(role) = &mirror.role {
+            return role.wake.notify_one();
+        }
+        let (name, stop) = (&mirror.client.mirror, mirror.stop.child_token());
+        let role =
+            RoleHandle { _job: stop.clone().drop_guard(), wake: Arc::default(), findings: Arc::default() };
+        let job = RoleWatch {
+            shared: mirror.client.clone(),
+            client: self.new_client(name, image),
+            metadata: self.deps.metadata.clone(),
+            clock: self.deps.clock.clone(),
+            refresh_interval: self.config.refresh_interval,
+            findings: role.findings.clone(),
+        };
+        let runner = Runner {
+            mirror: name.clone(),
+            interval: source_role::LONGEST_PAUSE,
+            wake: role.wake.clone(),
+            stop,
+        };
+        spawn_on(&self.runtime, "mirror-source-role", runner.run(job));
+        mirror.role = Some(role);
+    }
+
+    /// Empty if another broker coordinates the mirror.
+    pub fn source_role(&self, mirror: &str, image: &MetadataImage) -> Vec<Reason> {
+        let findings =
+            self.running.lock().get(mirror).and_then(|one| Some(one.role.as_ref()?.findings.clone()));
+        findings.map(|found| found.lock().reasons(image, self.deps.clock.steady_ms())).unwrap_or_default()
+    }
+
+    /// What the jobs have not checked yet. `None`: as for `differences`.
+    pub fn awaited_checks(&self, name: &str, image: &MetadataImage) -> Option<Vec<Reason>> {
+        use ReasonCode::{GroupOffsetsAwaited, NotKnown};
+        let running = self.running.lock();
+        let mirror = running.get(name)?;
+        let sync = mirror.sync.as_ref()?;
+        let configs = Some(sync.differences.lock().checked.clone());
+        let role = mirror.role.as_ref().map(|role| role.findings.lock().checked.clone());
+        let acls = sync.acls_job.as_ref().map(|_| sync.acls_report.lock().tried.clone());
+        let offsets = sync.offsets_job.as_ref().map(|_| sync.offsets_report.lock().tried.clone());
+        drop(running);
+        let jobs = [
+            (configs, NotKnown, "the mirror has not compared the configs yet"),
+            (role, NotKnown, "the source has not told whether it is itself a copy"),
+            (acls, NotKnown, "the mirror has not compared the ACLs yet"),
+            (offsets, GroupOffsetsAwaited, ""),
+        ];
+        let awaited = jobs
+            .into_iter()
+            .filter_map(|(checked, code, detail)| Some(checked?.unchecked(image, name, code, detail)));
+        Some(awaited.flatten().collect())
     }
 
     fn start_sync(&self, name: &Arc<str>, mirror: &RunningMirror) -> SyncHandle {
@@ -334,7 +404,6 @@ impl Mirrors {
         let (stop, interval) = (sync.stop.child_token(), self.config.refresh_interval);
         let runner =
             Runner { mirror: name.clone(), interval, wake: sync.acls_wake.clone(), stop: stop.clone() };
-        sync.acls_report.lock().failure = Some(uncopied::not_checked());
         let job = AclSync {
             client: self.new_client(name, image),
             planner: Arc::new(planner),
@@ -361,7 +430,7 @@ impl Mirrors {
         let obstacle = self.acl_obstacle(image.config(ConfigResourceType::Mirror, name)?)?;
         let (stop, interval) = (sync.stop.child_token(), self.config.refresh_interval);
         let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
-        sync.acls_report.lock().failure = Some(uncopied::not_checked());
+        sync.acls_report.lock().failure = Some(uncopied::not_known());
         let job =
             AclWatch { client: self.new_client(name, image), obstacle, report: sync.acls_report.clone() };
         spawn_on(&self.runtime, "mirror-acls", runner.run(job));

@@ -9,6 +9,8 @@ use common::metadata::image::TopicImage;
 use common::mirror::reason::{Reason, ReasonCode};
 use protocol::mirror::describe_mirrors::DescribedMirror;
 
+use crate::mirror::sync::checked::Checked;
+
 /// An old source whose logs have not grown for so long takes no writes.
 const QUIET_MS: i64 = 60_000;
 
@@ -21,6 +23,7 @@ fn key(topic: &TopicImage) -> Key {
 
 #[derive(Default)]
 pub struct Findings {
+    pub checked: Checked,
     chain: Vec<(Key, Reason)>,
     beyond_release: HashMap<Key, BeyondRelease>,
 }
@@ -55,7 +58,7 @@ pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage
     let drilled: HashSet<&TopicId> = drill.iter().flat_map(|drill| &drill.topics).collect();
     let is_watched = |topic: &&Arc<TopicImage>| {
         topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && of.source_gone.is_none())
-            && !drilled.contains(&topic.id)
+            && !(topic.is_failover_accepted() && drilled.contains(&topic.id))
     };
     image.topics.by_id.values().filter(is_watched).cloned().collect()
 }

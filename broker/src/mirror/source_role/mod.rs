@@ -10,111 +10,118 @@ use std::time::Duration;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
-use common::mirror::reason::Reason;
+use common::process::clock::Clock;
+use common::process::fault;
 use futures::future::{join_all, try_join_all};
-use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::{ApiKey, Request, Response};
-use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use self::findings::Findings;
-use super::Mirroring;
+pub use self::findings::Findings;
 use super::source::client::unexpected;
 use super::source::metadata::by_leader;
 use super::source::position::{self, Asked};
 use super::source::{SourceClient, ends};
 use super::state::{LastMirrored, SourceFailure};
+use super::sync::checked::Checked;
+use super::sync::runner::SyncJob;
+use crate::metadata::MetadataCache;
 
 /// An old source may be gone for good. After a failure the next question waits so many intervals.
 const INTERVALS_AFTER_FAILURE: u32 = 4;
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(10);
+const PAUSE_WHILE_UNCHECKED: Duration = Duration::from_millis(500);
+pub const LONGEST_PAUSE: Duration = LONGEST_INTERVAL.saturating_mul(INTERVALS_AFTER_FAILURE);
+
+pub struct RoleWatch {
+    /// Gives the settings.
+    pub shared: Arc<SourceClient>,
+    /// A client of its own: the silence of an old source is no trouble of the mirror.
+    pub client: SourceClient,
+    pub metadata: Arc<MetadataCache>,
+    pub clock: Arc<dyn Clock>,
+    pub refresh_interval: Duration,
+    pub findings: Arc<Mutex<Findings>>,
+}
+
+impl SyncJob for RoleWatch {
+    const NAME: &'static str = "role of the source";
+    const URGENT_PAUSE: Duration = Duration::from_millis(50);
+    /// The next pause.
+    type Memory = Duration;
+
+    async fn cycle(&self, pause: &mut Duration) -> Result<(), SourceFailure> {
+        let (image, client) = (self.metadata.image(), &self.client);
+        let interval = self.refresh_interval.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL);
+        client.reconfigure((*self.shared.settings()).clone(), (*self.shared.identity()).clone());
+        if image.is_paused(&client.mirror) || client.identity().source_cluster_id.is_none() {
+            (self.findings.lock().checked, *pause) = (Checked::default(), interval);
+            return Ok(());
+        }
+        let is_first = self.has_unchecked_topic();
+        let has_failed = Box::pin(self.look(&image)).await.is_err();
+        *pause = match () {
+            () if self.has_unchecked_topic() => PAUSE_WHILE_UNCHECKED,
+            () if has_failed => interval * INTERVALS_AFTER_FAILURE,
+            // A topic often comes in the middle of a change of sides, so the first findings do not last.
+            () if is_first => SHORTEST_INTERVAL,
+            () => (*pause * 2).clamp(SHORTEST_INTERVAL, interval),
+        };
+        Ok(())
+    }
+
+    fn urgent(&self) -> usize {
+        0
+    }
+
+    fn has_unchecked_topic(&self) -> bool {
+        self.findings.lock().checked.lacks_a_topic(&self.metadata.image(), &self.client.mirror)
+    }
+
+    fn longest_pause(&self, pause: &Duration) -> Duration {
+        *pause
+    }
+}
+
+impl RoleWatch {
+    /// After an error the earlier findings stay.
+    async fn look(&self, image: &MetadataImage) -> Result<(), SourceFailure> {
+        let client = &self.client;
+        let mut topics = findings::watched_topics(image, &client.mirror);
+        if topics.is_empty() {
+            return Ok(());
+        }
+        fault::point("mirror.role.ask", &client.mirror).await;
+        let Roles { copies, untold } = roles_at_source(client, &topics).await?;
+        topics.retain(|topic| topic.is_failover_accepted() || !untold.contains(&topic.id));
+        let checked = Checked::of(&topics);
+        let (mut released, mut chained): (Vec<_>, Vec<_>) =
+            topics.into_iter().partition(|topic| topic.is_failover_accepted());
+        released.retain(|topic| !copies.contains(&topic.id));
+        chained.retain(|topic| copies.contains(&topic.id));
+        let verdicts = if chained.is_empty() { None } else { verdicts(client).await.ok() };
+        let ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
+        let mut found = self.findings.lock();
+        found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
+        found.note_ends(&released, &ends, self.clock.steady_ms());
+        found.checked = checked;
+        Ok(())
+    }
+}
 
 #[derive(Default)]
-pub struct SourceRoles(Mutex<HashMap<Arc<str>, Findings>>);
-
-impl SourceRoles {
-    pub fn reasons(&self, mirror: &str, image: &MetadataImage, now_ms: i64) -> Vec<Reason> {
-        self.0.lock().get(mirror).map(|found| found.reasons(image, now_ms)).unwrap_or_default()
-    }
+struct Roles {
+    /// The topics that are read-only at the source, or in a drill there.
+    copies: HashSet<TopicId>,
+    untold: HashSet<TopicId>,
 }
 
-pub async fn watch(mirroring: Arc<Mirroring>) {
-    let pause =
-        mirroring.manager.mirrors().refresh_interval().clamp(Duration::from_millis(250), LONGEST_INTERVAL);
-    let mut turns = interval(pause);
-    turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // Each source is asked by itself: a source that hangs must not delay the question to another source.
-    let (mut watches, mut watched) = (FuturesUnordered::new(), HashSet::<Arc<str>>::new());
-    loop {
-        tokio::select! {
-            Some(mirror) = watches.next() => {
-                mirroring.source_roles.0.lock().remove::<Arc<str>>(&mirror);
-                watched.remove::<Arc<str>>(&mirror);
-            }
-            _ = turns.tick() => {
-                for mirror in mirroring.cache.image().mirrors.keys() {
-                    if watched.insert(mirror.clone()) {
-                        watches.push(watch_mirror(&mirroring, mirror.clone(), pause));
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Returns the mirror's name when the mirror is not this broker's work.
-async fn watch_mirror(mirroring: &Mirroring, mirror: Arc<str>, pause: Duration) -> Arc<str> {
-    // A client of its own: the silence of an old source is no trouble of the mirror.
-    let mut own_client = None;
-    while mirroring.states.coordinates_mirror(&mirror) {
-        let image = mirroring.cache.image();
-        let Some(shared) = mirroring.manager.source(&mirror, &image) else { break };
-        let settings = || (*shared.settings()).clone();
-        let client = own_client
-            .get_or_insert_with(|| mirroring.manager.mirrors().trial_client(&mirror, &image, settings()));
-        client.reconfigure(settings(), (*shared.identity()).clone());
-        let is_asked = !image.is_paused(&mirror) && client.identity().source_cluster_id.is_some();
-        let has_failed = is_asked && Box::pin(look(mirroring, client, &image)).await.is_err();
-        drop(image);
-        sleep(if has_failed { pause * INTERVALS_AFTER_FAILURE } else { pause }).await;
-    }
-    mirror
-}
-
-/// After an error the earlier findings stay.
-async fn look(
-    mirroring: &Mirroring,
-    client: &SourceClient,
-    image: &MetadataImage,
-) -> Result<(), SourceFailure> {
-    let topics = findings::watched_topics(image, &client.mirror);
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let copies = copies_at_source(client, &topics).await?;
-    let (mut released, mut chained): (Vec<_>, Vec<_>) =
-        topics.into_iter().partition(|topic| topic.is_failover_accepted());
-    released.retain(|topic| !copies.contains(&topic.id));
-    chained.retain(|topic| copies.contains(&topic.id));
-    let verdicts = if chained.is_empty() { None } else { verdicts(client).await.ok() };
-    let ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
-    let mut all = mirroring.source_roles.0.lock();
-    let found = all.entry(client.mirror.clone()).or_default();
-    found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
-    found.note_ends(&released, &ends, mirroring.clock.steady_ms());
-    Ok(())
-}
-
-/// The topics that are read-only at the source, or in a drill there. A mirror takes whole topics, so one partition
-/// tells. LastMirroredOffsets needs no right on the source's mirrors.
-async fn copies_at_source(
-    client: &SourceClient,
-    topics: &[Arc<TopicImage>],
-) -> Result<HashSet<TopicId>, SourceFailure> {
+/// A mirror takes whole topics, so one partition tells. LastMirroredOffsets needs no right on the source's mirrors.
+async fn roles_at_source(client: &SourceClient, topics: &[Arc<TopicImage>]) -> Result<Roles, SourceFailure> {
     if !client.serves(ApiKey::LastMirroredOffsets).await? {
-        return Ok(HashSet::new());
+        return Ok(Roles::default());
     }
     let request = DescribeMirrorsRequest { summary_only: true, ..Default::default() };
     let mirrors = mirrors_of(client.call(Request::DescribeMirrors(request)).await?.0)?;
@@ -130,12 +137,15 @@ async fn copies_at_source(
     if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(Result::is_err)) {
         return Err(failure.clone());
     }
+    let mut untold = HashSet::new();
     for (one, answer) in asked.iter().zip(answers) {
-        if answer.is_ok_and(|told| matches!(told.last_mirrored, LastMirrored::NotWritable { .. })) {
+        if answer.is_err() {
+            untold.insert(one.id.topic_id);
+        } else if answer.is_ok_and(|told| matches!(told.last_mirrored, LastMirrored::NotWritable { .. })) {
             copies.insert(one.id.topic_id);
         }
     }
-    Ok(copies)
+    Ok(Roles { copies, untold })
 }
 
 fn mirrors_of(response: Response) -> Result<Vec<DescribedMirror>, SourceFailure> {

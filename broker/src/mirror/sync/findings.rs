@@ -1,10 +1,12 @@
 //! How a copy differs from its source, as far as the sync jobs see it. The verdict on readiness reads this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use common::mirror::readiness::is_config_warning;
 use common::mirror::reason::{Reason, ReasonCode};
 
+use super::checked::Checked;
 use crate::mirror::coordinator::record::shortened;
 
 /// Of one code. The source chooses the number of its topics, ACLs and groups.
@@ -14,6 +16,7 @@ pub const MOST_NAMED: usize = 20;
 pub struct Differences {
     /// False until the mirror has compared all its topics once. Until then an empty list proves nothing.
     pub is_complete: bool,
+    pub checked: Checked,
     pub reasons: Vec<Reason>,
     /// These name ACLs, so only a client that may describe the cluster sees their words.
     pub of_acls: Vec<Reason>,
@@ -21,13 +24,18 @@ pub struct Differences {
     pub of_groups: Vec<(Arc<str>, Reason)>,
 }
 
-/// Keeps the first reasons of each code, and counts the others. So many warnings never hide a failure.
+/// Keeps the first reasons of each code, and counts the others. So many warnings never hide a failure, and a config
+/// that differs at all topics hides no other config.
 pub fn bounded(all: impl IntoIterator<Item = Reason>) -> Vec<Reason> {
     let (mut kept, mut counts) = (Vec::new(), BTreeMap::<ReasonCode, usize>::new());
+    let mut configs = BTreeSet::new();
     for reason in all {
+        let is_new_config = is_config_warning(reason.code)
+            && configs.len() < MOST_NAMED
+            && configs.insert(reason.detail.clone());
         let count = counts.entry(reason.code).or_default();
-        *count += 1;
-        if *count <= MOST_NAMED {
+        *count += usize::from(*count < MOST_NAMED || !is_new_config);
+        if *count <= MOST_NAMED || is_new_config {
             kept.push(Reason { detail: printable(&reason.detail), ..reason });
         }
     }
@@ -61,6 +69,16 @@ mod tests {
         let kept = bounded(warnings.into_iter().chain([failure.clone()]));
         assert_eq!(kept[0].detail, "?[2J");
         assert_eq!(kept[MOST_NAMED..], [failure, Reason::new(ReasonCode::ConfigDiffers, "7 more")]);
+    }
+
+    #[test]
+    fn a_config_that_differs_at_all_topics_hides_no_other_config() {
+        let warning =
+            |detail, topic: usize| Reason::new(ReasonCode::ConfigDiffers, detail).of_topic(topic.to_string());
+        let kept = bounded((0..50).map(|topic| warning("isr", topic)).chain([warning("retention", 99)]));
+        let shown = common::mirror::readiness::shortened(kept.iter().map(Reason::described).collect(), 3);
+        let shown = Vec::from_iter(shown.iter().map(|one| (one.text.rsplit(": ").next().unwrap(), one.more)));
+        assert_eq!(shown, [("30 more", 0), ("isr", 19), ("retention", 0)]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 pub mod acls;
 mod agreement;
+pub mod checked;
 pub mod configs;
 pub mod coverage;
 pub mod defaults;
@@ -12,6 +13,7 @@ pub mod refresh;
 mod remarks;
 pub mod runner;
 pub mod topics;
+pub mod turns;
 pub mod waiting;
 pub mod writer_epochs;
 

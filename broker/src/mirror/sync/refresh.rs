@@ -28,6 +28,7 @@ use crate::mirror::state::SourceFailure;
 
 use super::APPLY_TIMEOUT;
 use super::agreement::{self, Configs};
+use super::checked::Checked;
 use super::defaults::{BrokerDefaults, KnownFiles};
 use super::findings::{Differences, bounded};
 use super::remarks::Remarks;
@@ -97,6 +98,7 @@ impl SyncJob for Refresh {
             return Ok(());
         }
         let Memory { missing, remarks, files, .. } = memory;
+        let began_with = self.metadata.image();
         let listing = self.listing(remarks).await.inspect_err(|_| {
             missing.no_listing();
             self.metrics.of(&self.mirror).topic_metadata_refresh_errors.fetch_add(1, Ordering::Relaxed);
@@ -126,11 +128,14 @@ impl SyncJob for Refresh {
         let created = plan.creates.iter().filter(|(_, id, _)| image.topic_by_id(*id).is_some());
         plan.present.extend(created.map(|(name, ..)| name.clone()));
         plan.present.sort();
+        fault::point("mirror.configs.compare", &self.mirror).await;
         let has_compared = self.sync_configs(&plan.present, &defaults, memory).await;
         let of_configs = memory.compared.values().flat_map(|compared| &compared.reasons).cloned();
         let of_topics = coverage::reasons(&image, &self.mirror, &listing, &plan);
         let of_brokers = self.defaults.unchecked(&image, &memory.files);
-        self.publish(bounded(of_topics.into_iter().chain(of_configs).chain(of_brokers)));
+        let created = plan.creates.iter().filter_map(|(_, id, _)| image.topic_by_id(*id));
+        let checked = Checked::of(topics::mirrored(&began_with, &self.mirror).chain(created));
+        self.publish(bounded(of_topics.into_iter().chain(of_configs).chain(of_brokers)), checked);
         // After a failed cycle the runner tries again soon. A new topic must not wait for the whole interval.
         let why = || SourceFailure::CouldNotAsk("the configs of some topics have not arrived".to_owned());
         (has_configs && has_compared).then_some(()).ok_or_else(why)
@@ -144,6 +149,10 @@ impl SyncJob for Refresh {
             + usize::from(has_active_patterns(&image, &self.mirror))
     }
 
+    fn has_unchecked_topic(&self) -> bool {
+        self.differences.lock().checked.lacks_a_topic(&self.metadata.image(), &self.mirror)
+    }
+
     fn longest_pause(&self, memory: &Memory) -> Duration {
         let is_unsettled = memory.compared.values().any(|compared| compared.settled_for.is_none());
         if is_unsettled || has_active_patterns(&self.metadata.image(), &self.mirror) {
@@ -155,13 +164,13 @@ impl SyncJob for Refresh {
 }
 
 impl Refresh {
-    fn publish(&self, reasons: Vec<Reason>) {
+    fn publish(&self, reasons: Vec<Reason>, checked: Checked) {
         let mut differences = self.differences.lock();
         for reason in reasons.iter().filter(|reason| !differences.reasons.contains(reason)) {
             let topic = reason.topic.as_deref().unwrap_or_default();
             info!(mirror = %self.mirror, topic, %reason, "the copy differs from its source");
         }
-        (differences.is_complete, differences.reasons) = (true, reasons);
+        (differences.is_complete, differences.reasons, differences.checked) = (true, reasons, checked);
     }
 
     /// The first contact is recorded before anything is done with what the source says.

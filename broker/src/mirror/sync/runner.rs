@@ -34,6 +34,11 @@ pub trait SyncJob: Send + Sync + 'static {
     /// Counts what should not wait for the next interval.
     fn urgent(&self) -> usize;
 
+    /// The verdict waits for the first check of a topic, so that check is urgent too.
+    fn has_unchecked_topic(&self) -> bool {
+        false
+    }
+
     /// The pause after a cycle, if the job cannot wait for the whole interval.
     fn longest_pause(&self, _memory: &Self::Memory) -> Duration {
         Duration::MAX
@@ -92,7 +97,7 @@ impl Runner {
                 () = sleep_until(cycle_ended + pause) => return,
                 () = self.wake.notified() => {
                     let before = std::mem::replace(urgent, job.urgent());
-                    if *urgent > before {
+                    if *urgent > before || job.has_unchecked_topic() {
                         return sleep(J::URGENT_PAUSE.saturating_sub(cycle_ended.elapsed()).max(SETTLE)).await;
                     }
                 }

@@ -1,7 +1,7 @@
 //! PURE: the ACLs that differ between the clusters after a round, in words for the operator.
 
 use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
-use common::security::acl::{Acl, ResourceType};
+use common::security::acl::{Acl, Permission, ResourceType};
 
 use crate::mirror::sync::findings::shell_word;
 
@@ -11,9 +11,15 @@ pub fn only_here(acl: &Acl) -> Reason {
     Reason { command: command("remove", acl), ..reason }
 }
 
+/// The command gives nobody a right, because the source has chosen the ACL (ADR 33).
 pub fn allows_more(skipped: &Acl) -> Reason {
-    let detail = format!("clients may do more here, because the mirror skips {skipped}");
-    Reason { command: command("add", skipped), ..Reason::new(ReasonCode::AclsDiffer, detail) }
+    let denies = skipped.permission == Permission::Deny;
+    let closing =
+        denies.then(|| command("add", skipped)).flatten().or_else(|| command("add", &skipped.placeholder()));
+    Reason {
+        command: closing,
+        ..Reason::new(ReasonCode::ResourceOpen, format!("the mirror skips {skipped}"))
+    }
 }
 
 fn command(verb: &str, acl: &Acl) -> Option<String> {

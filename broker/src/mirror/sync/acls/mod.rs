@@ -23,6 +23,7 @@ use protocol::{ErrorCode, Response};
 use tracing::{info, warn};
 
 use self::plan::{Missing, Plan, Planner};
+use super::checked::Checked;
 use super::findings::{bounded, printable};
 use super::runner::SyncJob;
 use super::topics::mirrored;
@@ -35,7 +36,7 @@ use crate::own_rights::OwnRights;
 
 const STATES_AT_ONCE: usize = 32;
 /// Until the first round, a new topic can be open to everybody.
-const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_secs(1);
+const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_millis(500);
 
 /// What `mirror describe` shows.
 #[derive(Debug, Default)]
@@ -51,6 +52,8 @@ pub struct Report {
     pub failure: Option<Reason>,
     /// The single ACLs that differ.
     pub differences: Vec<Reason>,
+    /// The topics of the newest round that has ended.
+    pub tried: Checked,
 }
 
 impl Report {
@@ -107,6 +110,7 @@ impl SyncJob for AclSync {
             return Ok(());
         }
         let began_ms = self.deps.clock.steady_ms();
+        let tried = Checked::of(mirrored(&self.deps.metadata.image(), &self.client.mirror));
         let listing = self.listing().await;
         let has_no_authorizer =
             listing.as_ref().is_ok_and(|told| told.error_code == ErrorCode::SecurityDisabled.code());
@@ -124,7 +128,7 @@ impl SyncJob for AclSync {
         };
         let mut report = self.report.lock();
         report.failure = failure.map(|why| Reason::new(ReasonCode::AclsNotCopied, why));
-        report.tried_ms = Some(began_ms);
+        (report.tried_ms, report.tried) = (Some(began_ms), tried);
         match round {
             Ok(round) => (report.obstacle, report.round) = (None, Some((round, self.deps.clock.steady_ms()))),
             Err(why) => {
@@ -142,8 +146,12 @@ impl SyncJob for AclSync {
         self.report.lock().hurried
     }
 
+    fn has_unchecked_topic(&self) -> bool {
+        self.report.lock().tried.lacks_a_topic(&self.deps.metadata.image(), &self.client.mirror)
+    }
+
     fn longest_pause(&self, _: &Missing) -> Duration {
-        if self.report.lock().tried_ms.is_none() { PAUSE_BEFORE_FIRST_ROUND } else { Duration::MAX }
+        if self.has_unchecked_topic() { PAUSE_BEFORE_FIRST_ROUND } else { Duration::MAX }
     }
 }
 

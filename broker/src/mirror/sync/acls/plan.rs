@@ -101,9 +101,13 @@ impl Planner {
         let allows_more = |acl: &&Acl| {
             let denies = acl.permission == Permission::Deny
                 && !acl.is_placeholder()
+                && acl.check().is_ok()
                 && !self.policy.is_super_user(&acl.principal)
                 && here.origin(acl).is_none();
             let differs_on = |resource: Resource<'_>| denies || self.policy.is_open(here, resource);
+            // An ACL here for the very name of a prefix does not close the longer names.
+            let longer = format!("{}\0", acl.name);
+            let name = if acl.fits_name(&longer) { &*longer } else { &*acl.name };
             match acl.resource_type {
                 // Many ACLs can have one wildcard, and each would try all topics.
                 _ if !denies && !tried.insert(acl.placeholder()) => false,
@@ -113,8 +117,8 @@ impl Planner {
                     let mut fitting = topics.range(first..).take_while(|name| acl.fits_name(name));
                     fitting.any(|name| differs_on(Resource::Topic(name)))
                 }
-                ResourceType::Group => differs_on(Resource::Group(&acl.name)),
-                ResourceType::TransactionalId => differs_on(Resource::TransactionalId(&acl.name)),
+                ResourceType::Group => differs_on(Resource::Group(name)),
+                ResourceType::TransactionalId => differs_on(Resource::TransactionalId(name)),
                 _ => false,
             }
         };

@@ -1,6 +1,7 @@
 //! For a cluster that cannot take ACLs: whether the source has any. If so, a failover changes what clients may do.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::config::mirror::acls::INCLUDE;
 use common::metadata::image::ConfigMap;
@@ -9,7 +10,7 @@ use common::security::acl::{Include, wire};
 use parking_lot::Mutex;
 use protocol::{ApiKey, ErrorCode, Response};
 
-use super::Report;
+use super::{PAUSE_BEFORE_FIRST_ROUND, Report};
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
 use crate::mirror::state::SourceFailure;
@@ -28,6 +29,11 @@ pub fn obstacle(mirror: &ConfigMap, own: Option<&OwnRights>) -> Option<Reason> {
 }
 
 /// Holds until the source has answered once.
+pub fn not_known() -> Reason {
+    Reason::new(ReasonCode::NotKnown, "the source has not told whether it has ACLs")
+}
+
+/// For the trial of a source.
 pub fn not_checked() -> Reason {
     Reason::new(ReasonCode::NotChecked, "the ACLs of the source")
 }
@@ -56,17 +62,23 @@ pub struct AclWatch {
 
 impl SyncJob for AclWatch {
     const NAME: &'static str = "uncopied ACLs";
-    type Memory = ();
+    /// The source has answered once.
+    type Memory = bool;
 
     /// If the source is lost, its last answer still holds.
-    async fn cycle(&self, _: &mut ()) -> Result<(), SourceFailure> {
+    async fn cycle(&self, has_answered: &mut bool) -> Result<(), SourceFailure> {
         if let Ok(has_acls) = source_has_acls(&self.client).await {
             self.report.lock().failure = has_acls.then(|| self.obstacle.clone());
+            *has_answered = true;
         }
         Ok(())
     }
 
     fn urgent(&self) -> usize {
         0
+    }
+
+    fn longest_pause(&self, has_answered: &bool) -> Duration {
+        if *has_answered { Duration::MAX } else { 2 * PAUSE_BEFORE_FIRST_ROUND }
     }
 }

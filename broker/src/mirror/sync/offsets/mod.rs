@@ -31,8 +31,10 @@ use self::plan::{Difference, Group, Plan, Positions, Topics, left_by_undo};
 use self::renewals::Renewals;
 pub use self::report::Report;
 use self::report::{Cause, Round};
+use super::checked::Checked;
 use super::findings::Differences;
 use super::runner::SyncJob;
+use super::topics::mirrored;
 use crate::coordinator::Peers;
 use crate::metadata::MetadataCache;
 use crate::mirror::source::SourceClient;
@@ -83,9 +85,11 @@ impl SyncJob for OffsetSync {
     /// A failure goes into the report. The runner would write a line into the log for every round.
     async fn cycle(&self, memory: &mut Memory) -> Result<(), SourceFailure> {
         let began_ms = self.clock.steady_ms();
+        let tried = Checked::of(mirrored(&self.metadata.image(), &self.client.mirror));
         let round = self.round(memory).await;
         let ended_ms = self.clock.steady_ms();
         let mut report = self.report.lock();
+        report.tried = tried;
         match round {
             Ok(Some(round)) => report.round_ended(round, began_ms, ended_ms),
             Ok(None) => report.obstacle = None,
@@ -105,6 +109,10 @@ impl SyncJob for OffsetSync {
 
     fn urgent(&self) -> usize {
         self.report.lock().hurried
+    }
+
+    fn has_unchecked_topic(&self) -> bool {
+        self.report.lock().tried.lacks_a_topic(&self.metadata.image(), &self.client.mirror)
     }
 
     fn longest_pause(&self, memory: &Memory) -> Duration {

@@ -7,6 +7,8 @@ use protocol::StrBytes;
 use protocol::mirror::describe_mirrors::{GroupLeftAlone, GroupOffsets};
 use thiserror::Error;
 
+use crate::mirror::sync::checked::Checked;
+
 /// Groups that one answer names. The rest is counted.
 const MOST_NAMED: usize = 1_000;
 
@@ -70,6 +72,8 @@ pub struct Report {
     pub obstacle: Option<String>,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
+    /// The topics of the newest round that has ended.
+    pub tried: Checked,
 }
 
 impl Report {
