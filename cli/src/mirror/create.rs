@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use common::config::mirror::topics::INCLUDE;
+use common::mirror::reason::ReasonCode;
 use protocol::ErrorCode;
 use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
@@ -12,6 +13,7 @@ use serde_json::json;
 use super::add::add_new_topics;
 use super::change::{NOTHING_CHANGED, read_mirror_config, text, visible_configs, was_found, wire_configs};
 use super::check::{Checks, check_source};
+use super::gather::settled_verdict;
 use super::wish::{Stored, Wish};
 use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
 use crate::failure::Failure;
@@ -20,6 +22,7 @@ use crate::site::Site;
 use crate::status::advice::{PATTERNS_STOPPED, start_patterns};
 use crate::target::AnyTarget;
 use crate::topic::key_values;
+use crate::verdict::{Verdict, code};
 use crate::{dry_run, output, words};
 
 #[derive(Args)]
@@ -126,9 +129,33 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     }
     let added = add_new_topics(&mut session, mirror, &checks).await;
     added.map_err(|failure| if created { after_creation(failure) } else { failure })?;
+    if !names.is_empty() && checks.verdict().is_ok() {
+        Box::pin(print_verdict(&mut session, mirror)).await;
+    }
     let look = output::next(session.site().status_command());
     let later = if stopped.is_some() { "" } else { " The brokers add each new topic that matches." };
     output::done(&format!("Added {topics}.{later} Look: {look}"), json!({ "added": names }))
+}
+
+/// The first copy can take days, so the command waits only for the first checks. The mirror exists whatever they find.
+async fn print_verdict(session: &mut Session, mirror: &str) {
+    use ReasonCode::{CatchingUp, Coordinator, GroupOffsetsAwaited, NotChecked, NotKnown, Preparing};
+    let is_checked = |verdict: &Verdict| {
+        !verdict
+            .reasons()
+            .iter()
+            .any(|reason| matches!(code(reason), Some(Coordinator | NotKnown | Preparing)))
+    };
+    match settled_verdict(session, mirror, is_checked).await {
+        Ok(verdict) => {
+            output::fields(json!({ "readiness": verdict.as_value() }));
+            let lasting = verdict.only(|reason| {
+                !matches!(code(reason), Some(CatchingUp | GroupOffsetsAwaited | NotChecked | Preparing))
+            });
+            lasting.rows().iter().for_each(|(label, text)| println!("{label}: {text}"));
+        }
+        Err(why) => println!("not checked: how the copy differs from its source: {why}"),
+    }
 }
 
 pub(super) async fn stopped_patterns(session: &mut Session, mirror: &str) -> Result<Option<String>, Failure> {

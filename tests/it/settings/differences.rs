@@ -145,3 +145,37 @@ async fn an_acl_that_the_source_has_removed_is_named_with_its_command() -> Resul
     acls::kagami(&here, &format!("acl remove --topic{}", flags.replace('\'', ""))).await?;
     acls::await_exactly(&here, &[]).await
 }
+
+#[tokio::test]
+async fn a_resource_that_a_skipped_acl_leaves_open_fails_until_it_is_closed() -> Result<()> {
+    let (source, here, _room) =
+        mirror_open_source(small_cluster().with("allow.everyone.if.no.acl.found", "true")).await?;
+    acls::kagami(&here, "mirror alter --mirror dr --config mirror.acl.include=TOPIC").await?;
+    for (resource, flag) in [(Resource::Cluster, "--cluster "), (Resource::Group("shop"), "--group=")] {
+        acls::set(&source, &[Acl::allow("User:*", Operation::All, resource)]).await?;
+        let found = await_secured(&here, ResourceOpen).await?;
+        assert_eq!(found["fails"], true);
+        let (_, rest) =
+            found["command"].as_str().and_then(|line| line.rsplit_once(flag)).context("no command")?;
+        acls::kagami(&here, &format!("acl add {flag}{}", rest.replace('\'', ""))).await?;
+        acls::kagami(&here, "status --wait").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn create_tells_the_verdict_with_one_warning_for_all_topics_that_differ_alike() -> Result<()> {
+    let paris = ClusterSpec::new(1, 1).with("log.message.timestamp.type", "LogAppendTime");
+    let mut stage = Stage::start(paris, ClusterSpec::new(1, 1)).await?;
+    for topic in ["orders", "payments"] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+    }
+    let told =
+        stage.sites.kagami("mirror create --cluster berlin --mirror dr --source paris --topic '.*'").await?;
+    let warnings = Vec::from_iter(told.lines().filter(|line| line.contains(ConfigDiffers.text())));
+    ensure!(
+        matches!(warnings[..], [one] if one.contains("LogAppendTime") && one.ends_with("(and 1 more)")),
+        "{told}"
+    );
+    Ok(())
+}
