@@ -13,7 +13,7 @@ use kagami_tests::json_schema;
 use serde_json::Value;
 
 use crate::recovery::{DR, Stage};
-use crate::support::{LIMIT, Side, Wanted, batch, slots, values};
+use crate::support::{LIMIT, Side, TOPIC_RESOURCE, Wanted, batch, slots, values};
 
 /// Waits until the exit code of `status`, its JSON and the metric agree on the verdict.
 async fn await_verdict(side: &Side, is_ready: bool, has: impl Fn(&[Value]) -> bool) -> Result<()> {
@@ -157,6 +157,28 @@ async fn group_offsets_that_are_old_or_ahead_of_the_records_fail_the_verdict() -
     stage.sites.kagami("mirror alter --cluster berlin --config mirror.groups.wait.max.ms=1000").await?;
     await_failure(&stage.berlin, ReasonCode::GroupOffsetsAhead, "").await?;
     stage.berlin.faults(1).release("mirror.append")?;
+    await_ready(&stage.berlin).await
+}
+
+#[tokio::test]
+async fn a_copy_that_begins_above_its_source_fails_unless_the_operator_chose_its_retention() -> Result<()> {
+    let berlin = ClusterSpec::new(1, 1)
+        .with("log.initial.task.delay.ms", "0")
+        .with("log.retention.check.interval.ms", "100");
+    let mut stage = Stage::start(ClusterSpec::new(1, 1), berlin).await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    let exclude = "mirror alter --cluster berlin --config mirror.topic.properties.exclude=retention.ms";
+    stage.sites.kagami(exclude).await?;
+    stage.paris.write("orders", 0, batch(&["a"])).await?;
+    stage.caught_up("orders", 0).await?;
+    stage.berlin.set_config(TOPIC_RESOURCE, "orders", "retention.ms", "1").await?;
+    let warns = |reason: &Value| reason["code"] == ReasonCode::ShorterRetention.name();
+    await_verdict(&stage.berlin, true, |reasons| reasons.iter().any(warns)).await?;
+
+    stage.berlin.faults(1).hold("replica.refill.swap")?;
+    stage.berlin.set_config(TOPIC_RESOURCE, "orders", "retention.ms", "-1").await?;
+    await_failure(&stage.berlin, ReasonCode::StartsAboveSource, "offsets 0 to 0").await?;
+    stage.berlin.faults(1).release("replica.refill.swap")?;
     await_ready(&stage.berlin).await
 }
 

@@ -122,3 +122,12 @@ async fn cases_34_35_the_console_refuses_strangers_and_works_without_javascript(
     assert!(stage.sites.kagami("mirror history --cluster berlin").await?.contains("console"));
     Ok(())
 }
+
+#[tokio::test]
+async fn the_console_shows_why_the_copy_is_not_ready() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.sites.kagami("mirror alter --cluster berlin --config mirror.topics.include=oders").await?;
+    let visitor = Visitor::of(&stage, "").await?;
+    visitor.await_page("/", "oders: the source has no topic of this name").await.map(drop)
+}
