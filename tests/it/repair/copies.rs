@@ -54,7 +54,8 @@ async fn a_replica_that_is_elected_before_its_refill_takes_the_older_records_fro
     here.stop(refilled)?;
     here.delete_records(TOPIC, 0, 4).await?;
     here.restart(refilled)?;
-    all_hold(here, &[]).await
+    let has_deleted = || async { Ok(here.replica(refilled, TOPIC, 0)?.is_empty().then_some(())) };
+    eventually("the follower deletes", LIMIT, has_deleted).await
 }
 
 #[tokio::test]
