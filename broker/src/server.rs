@@ -59,6 +59,7 @@ use crate::metadata::store::MetadataStore;
 use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
 };
+use crate::mirror::driver::Driver;
 use crate::mirror::subsystem::Mirroring;
 use crate::own_rights::OwnRights;
 use crate::replica::controller_link::ControllerLink;
@@ -293,6 +294,12 @@ impl BrokerServer {
         });
         metrics::register(&metrics, &config, &context);
         let listeners = TaskGroup::new();
+        let driver = Driver {
+            mirroring: context.mirroring.clone(),
+            controller: context.controller.clone(),
+            config: context.config.clone(),
+        };
+        listeners.spawn("mirror-operations", driver.run(listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
         let addresses = bound.addresses();
         serve_listeners(&config, bound.listeners, context, &metrics, &listeners);

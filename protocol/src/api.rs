@@ -289,6 +289,10 @@ apis! {
     BackUpMetadata = 12812, flexible 0, 0..=0, both forwarded;
     // Ours: the log ends behind a fence.
     DescribeDrain = 12813, flexible 0, 0..=0, broker answered;
+    // Ours: operations that the cluster stores and finishes.
+    StartMirrorOperation = 12814, flexible 0, 0..=0, both forwarded;
+    DescribeMirrorOperations = 12815, flexible 0, 0..=0, both forwarded;
+    CancelMirrorOperation = 12816, flexible 0, 0..=0, both forwarded;
 }
 
 #[cfg(test)]
@@ -347,7 +351,7 @@ mod tests {
             assert!(!spec.forwarded || spec.controller, "{} is forwarded to nobody", spec.name);
         }
         // Kafka 4.4 has no gap from 0 to 94.
-        assert_eq!(ApiKey::ALL.len(), 95 + 20);
+        assert_eq!(ApiKey::ALL.len(), 95 + 23);
         assert_eq!(spec(95), None);
         assert_eq!(spec(12798), None);
     }

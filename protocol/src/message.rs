@@ -295,6 +295,9 @@ messages! {
     ListSourceTopics: ListSourceTopicsRequest by Own, ListSourceTopicsResponse by Own;
     VerifyMirror: VerifyMirrorRequest by Own, VerifyMirrorResponse by Own;
     AlterFence: AlterFenceRequest by Own, AlterFenceResponse by Own;
+    StartMirrorOperation: StartMirrorOperationRequest by Own, StartMirrorOperationResponse by Own;
+    DescribeMirrorOperations: DescribeMirrorOperationsRequest by Own, DescribeMirrorOperationsResponse by Own;
+    CancelMirrorOperation: CancelMirrorOperationRequest by Own, CancelMirrorOperationResponse by Own;
     DescribeDrain: DescribeDrainRequest by Own, DescribeDrainResponse by Own;
     PlanMirror: PlanMirrorRequest by Own, PlanMirrorResponse by Own;
     DescribeBatches: DescribeBatchesRequest by Own, DescribeBatchesResponse by Own;

@@ -56,7 +56,7 @@ top_level_errors! {
     with_message:
         DescribeUserScramCredentials SaslAuthenticate
         DescribeClientQuotas DescribeAcls
-        AlterFence DescribeDrain
+        AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat

@@ -30,7 +30,7 @@ with_throttle_time! {
     CreateAcls DeleteAcls DescribeAcls
     AddOffsetsToTxn AddPartitionsToTxn AddRaftVoter AddTopicsToMirror AlterClientQuotas AlterConfigs
     AlterPartitionReassignments AlterReplicaLogDirs AlterShareGroupOffsets ApiVersions ConsumerGroupDescribe
-    AlterFence DescribeDrain
+    AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
     ConsumerGroupHeartbeat CreateMirror CreatePartitions CreateTopics DeleteGroups DeleteMirror DeleteRecords
     DeleteShareGroupOffsets DeleteTopics DescribeBatches DescribeClientQuotas DescribeCluster DescribeConfigs
     ControlMirror DescribeMirrorHistory

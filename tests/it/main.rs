@@ -13,6 +13,7 @@ mod groups;
 mod markers;
 mod metadata;
 mod mirror;
+mod mirror_operations;
 mod numbers;
 mod operation;
 mod quorum;

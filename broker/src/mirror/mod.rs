@@ -6,12 +6,14 @@
 
 pub mod coordinator;
 pub mod deps;
+pub mod driver;
 pub mod fetcher;
 pub mod lag;
 pub mod leaders;
 pub mod local;
 pub mod manager;
 pub mod metrics;
+pub mod plan;
 mod readiness;
 pub mod salvage;
 pub mod source;

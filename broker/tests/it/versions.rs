@@ -231,6 +231,11 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::VerifyMirror => VerifyMirrorRequest::default().into(),
         ApiKey::AlterFence => protocol::mirror::AlterFenceRequest::default().into(),
         ApiKey::DescribeDrain => protocol::mirror::DescribeDrainRequest::default().into(),
+        ApiKey::StartMirrorOperation => protocol::mirror::StartMirrorOperationRequest::default().into(),
+        ApiKey::DescribeMirrorOperations => {
+            protocol::mirror::DescribeMirrorOperationsRequest::default().into()
+        }
+        ApiKey::CancelMirrorOperation => protocol::mirror::CancelMirrorOperationRequest::default().into(),
         ApiKey::PlanMirror => PlanMirrorRequest::default().into(),
         ApiKey::CheckMirrorSource => CheckMirrorSourceRequest::default().into(),
         ApiKey::DescribeBatches => protocol::replica::DescribeBatchesRequest::default().into(),

@@ -117,6 +117,7 @@ impl Command {
         };
         let request = ControlMirrorRequest {
             consent: None,
+            proposal: None,
             mirror_name: text(mirror),
             action: action::REPORT_END,
             validate_only: false,

@@ -229,6 +229,7 @@ fn samples() -> Vec<MetadataRecord> {
         R::ForgetWriterChains { since: MetadataOffset(5) },
         R::DeletedTopic { topic_id },
         R::HighEpoch { topic_id, leader_epoch: LeaderEpoch(1_500_000) },
+        R::MirrorOperation { operation: Arc::new(operation()) },
         R::SkipOffsets { after: MetadataOffset(397) },
         R::CutLimit { topic_id, partition, limit: Some(OffsetRange { from: Offset(100), end: Offset(120) }) },
         R::BrokerSnapshot {
@@ -283,6 +284,76 @@ fn samples() -> Vec<MetadataRecord> {
         R::ConfigSnapshot { resource, configs: [("mirror.name".into(), "m1.removed".into())].into() },
         R::NextProducerId { next_producer_id: ProducerId(5000) },
     ]
+}
+
+fn operation() -> super::operations::MirrorOperation {
+    use protocol::mirror::operations::*;
+    use protocol::mirror::{CommandNote, plan_mirror::StricterConfig, reason::DescribedReason};
+    let (id, topic_id) = (Uuid::from_u128(7), TOPIC.0);
+    let config = StricterConfig { name: "retention.ms".into(), old_value: "2".into(), new_value: "1".into() };
+    let cut = Some(LostRange { from: 100, end: 120, last_epoch: 3 });
+    let loss = Some(vec![PartitionLoss {
+        topic: "t".into(),
+        topic_id,
+        partition: 1,
+        cut,
+        older_records: 4,
+        stricter_configs: vec![config],
+    }]);
+    let reason = Some(DescribedReason {
+        code: "paused".into(),
+        fails: true,
+        topic: Some("t".into()),
+        text: "why".into(),
+        command: Some("how".into()),
+        more: 1,
+    });
+    super::operations::MirrorOperation {
+        id,
+        mirror: "m1".into(),
+        kind: Kind::Failback,
+        topics: vec![OperationTopic { name: "t".into(), topic_id }],
+        is_all: true,
+        validate_only: true,
+        consent: OperationConsent {
+            delete_local_records: true,
+            recopy: true,
+            delete_older_records: true,
+            no_salvage: true,
+            up_to: loss.clone(),
+        },
+        options: OperationOptions {
+            force: 2,
+            fail_fast: true,
+            duration_ms: 5,
+            move_clients: true,
+            accept_differences: true,
+            peer_name: "paris".into(),
+        },
+        configs: [("key".into(), Some("value".into()))].into(),
+        principal: "User:anna".into(),
+        address: "10.0.3.7".into(),
+        note: CommandNote {
+            id,
+            verb: "failback".into(),
+            from_console: true,
+            drill_ms: 6,
+            ends_drill: id,
+            history_seen: 8,
+        },
+        started_ms: 9,
+        ended_ms: Some(10),
+        revision: 11,
+        progress: Progress {
+            state: State::Failed,
+            step: Step::Preparing,
+            reason,
+            error_code: 42,
+            loss,
+            fence_version: 12,
+            ticket: 13,
+        },
+    }
 }
 
 fn folder() -> PathBuf {

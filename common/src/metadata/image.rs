@@ -17,6 +17,7 @@ use super::lineage::Lineage;
 use super::mirror_mode::DeletedTopics;
 pub use super::mirrors::MirrorImage;
 use super::mirrors::{Mirrors, PendingMirrorTopics};
+use super::operations::Operations;
 use super::quotas::QuotaLimits;
 use super::scram::ScramUsers;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
@@ -46,6 +47,7 @@ pub struct MetadataImage {
     pub pending_mirror_topics: PendingMirrorTopics,
     pub fences: Fences,
     pub commands: Commands,
+    pub operations: Operations,
     pub deleted_topics: DeletedTopics,
     /// `None` until the first block was handed out.
     pub next_producer_id: Option<ProducerId>,

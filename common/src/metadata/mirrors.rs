@@ -214,6 +214,10 @@ impl TopicImage {
         image.is_some_and(|image| image.is_released_under(mirror.association))
     }
 
+    pub fn is_copy_in(&self, mirror: &str) -> bool {
+        self.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed)
+    }
+
     /// An operator has ordered a failover. Each partition takes writes only after its own release.
     pub fn is_failover_accepted(&self) -> bool {
         self.mirror.as_ref().is_some_and(|mirror| mirror.removed)

@@ -21,6 +21,7 @@ pub mod lineage;
 pub mod local_changes;
 pub mod mirror_mode;
 mod mirrors;
+pub mod operations;
 mod producer_ids;
 pub mod quotas;
 pub mod record;

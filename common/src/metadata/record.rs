@@ -22,6 +22,7 @@ pub use super::mirror_mode::MirrorMode;
 pub use super::mirrors::{
     CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, Release, TopicMirror,
 };
+use super::operations::MirrorOperation;
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
@@ -257,6 +258,9 @@ records! {
 
     /// A typed answer limits the PREPARING cut of the newest association. `None`: the flags alone decide again.
     38 @3 CutLimit { topic_id: TopicId, partition: i32, limit: Option<OffsetRange> },
+
+    /// An operation has begun, has taken a step, or has ended.
+    40 @3 MirrorOperation { operation: Arc<MirrorOperation> },
 
     /// A copy has taken its source's chain of writers, or a permanent fence was lifted by force (ADR 60).
     44 @3 WriterChain { topic_id: TopicId, chain: WriterChain },

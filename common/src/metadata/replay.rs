@@ -205,6 +205,7 @@ impl MetadataImage {
                 self.mark_association(*topic_id, *association, mark, delta)?;
             }
             R::MirrorCommand { command } => self.commands.set(command),
+            R::MirrorOperation { operation } => self.operations.set(operation),
             R::MirrorMode { name, mode } => self.set_mirror_mode(name, mode, delta)?,
             R::Fence { topic_id, fence } => self.set_fence(*topic_id, fence.as_ref(), delta)?,
             R::MirrorSnapshot { mirror } => self.restore_mirror(mirror.clone(), delta),

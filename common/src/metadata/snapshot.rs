@@ -141,6 +141,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         pending_mirror_topics,
         fences,
         commands,
+        operations,
         deleted_topics,
         next_producer_id,
     } = image;
@@ -157,6 +158,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     writer_chains.restate(&mut out);
     mirrors::restate(mirrors, pending_mirror_topics, topics, &mut out);
     commands.restate(&mut out);
+    operations.restate(&mut out);
     deleted_topics.restate(&mut out);
     fences::restate(fences, &mut out);
     producer_ids::restate(*next_producer_id, &mut out);

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use protocol::ErrorCode;
 use protocol::mirror::AddTopicsToMirrorRequest;
-use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
+use protocol::mirror::operations::{LostRange, PartitionLoss};
+use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic, StricterConfig};
 
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
@@ -112,6 +113,13 @@ pub struct Loss {
     pub is_older_unknown: bool,
 }
 
+fn config_changes(configs: &[StricterConfig]) -> BTreeSet<[String; 3]> {
+    configs
+        .iter()
+        .map(|one| [&one.name, &one.old_value, &one.new_value].map(|text| text.to_string()))
+        .collect()
+}
+
 impl Loss {
     pub fn of_cut(kind: LossKind, offsets: OffsetRange) -> Loss {
         Loss { cut: Some(CutLoss { kind, offsets: Some(offsets), last_epoch: None }), ..Loss::default() }
@@ -130,15 +138,10 @@ impl Loss {
         });
         // A topic of another id is never copied, so it takes no log start and no config.
         let follows = planned.error_code != ErrorCode::InconsistentTopicId.code();
-        let configs = planned.stricter_configs.iter();
         Loss {
             cut,
             older_records: planned.older_records_retained.max(0),
-            stricter_configs: configs
-                .map(|config| {
-                    [&config.name, &config.old_value, &config.new_value].map(|text| text.to_string())
-                })
-                .collect(),
+            stricter_configs: config_changes(&planned.stricter_configs),
             is_older_unknown: follows && (has_failed || planned.older_records < 0),
         }
     }
@@ -245,6 +248,52 @@ impl Losses {
             }
         }
         Losses(losses)
+    }
+
+    /// As an operation tells and keeps them.
+    pub fn listed(&self) -> Vec<PartitionLoss> {
+        let range = |cut: CutLoss| LostRange {
+            from: cut.offsets.map_or(-1, |range| range.from.0),
+            end: cut.offsets.map_or(-1, |range| range.end.0),
+            last_epoch: cut.last_epoch.map_or(-1, |epoch| epoch.0),
+        };
+        let config = |[name, old, new]: [String; 3]| StricterConfig {
+            name: name.into(),
+            old_value: old.into(),
+            new_value: new.into(),
+        };
+        let listed = self.0.iter().map(|(id, (topic, loss))| PartitionLoss {
+            topic: topic.to_string().into(),
+            topic_id: id.topic_id.0,
+            partition: id.partition,
+            cut: loss.cut.map(range),
+            older_records: if loss.is_older_unknown { -1 } else { loss.older_records },
+            stricter_configs: loss.stricter_configs.iter().cloned().map(config).collect(),
+        });
+        listed.collect()
+    }
+
+    /// The inverse of `listed`, as the limit of a consent. The flags of that consent name the kind of the cuts.
+    pub fn of_list(listed: &[PartitionLoss]) -> Losses {
+        let cut = |range: &LostRange| CutLoss {
+            kind: LossKind::Local,
+            offsets: (range.from >= 0 || range.end >= 0)
+                .then_some(OffsetRange { from: Offset(range.from), end: Offset(range.end) }),
+            last_epoch: (range.last_epoch >= 0).then_some(LeaderEpoch(range.last_epoch)),
+        };
+        let losses = listed.iter().map(|one| {
+            let loss = Loss {
+                cut: one.cut.as_ref().map(cut),
+                older_records: one.older_records.max(0),
+                stricter_configs: config_changes(&one.stricter_configs),
+                is_older_unknown: one.older_records < 0,
+            };
+            (
+                TopicIdPartition::new(TopicId(one.topic_id), one.partition),
+                (Arc::from(one.topic.as_str()), loss),
+            )
+        });
+        Losses(losses.collect())
     }
 
     pub fn of_partition(&self, id: TopicIdPartition) -> Loss {

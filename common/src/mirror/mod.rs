@@ -2,5 +2,6 @@
 
 pub mod direction;
 pub mod loss;
+pub mod operation;
 pub mod readiness;
 pub mod reason;

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use protocol::ErrorCode;
 use protocol::mirror::describe_mirrors::PartitionDetail;
+use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::reason::DescribedReason;
 
 /// What a reason means for the verdict on readiness.
@@ -76,6 +78,22 @@ reason_codes! {
     NotKnown "not_known" Fails "not known",
     CatchingUp "catching_up" Lags "the copy has not caught up yet",
     Behind "behind" Lags "the copy is more than a minute behind",
+
+    // Of operations.
+    Refused "refused" Fails "the cluster refuses",
+    OperationConflict "operation_conflict" Fails "another operation has these topics",
+    IdInUse "id_in_use" Fails "another request has this id",
+    Replaced "replaced" Fails "a later change has ended the operation",
+    TooLateToCancel "too_late_to_cancel" Fails "the operation has made its change",
+    NeedsRecopy "needs_recopy" Fails "the log here must be copied anew",
+    CopiedFromHere "copied_from_here" Fails "the topic cannot be a copy on both sides",
+    WaitsForPeer "waits_for_peer" Fails "the other cluster has not taken its step",
+    Draining "draining" Fails "the last writes have not arrived",
+    PauseOver "pause_over" Fails "the longest pause of the writes is over",
+    PeerGaveUp "peer_gave_up" Fails "the other cluster has given the switchover up",
+    NotReady "not_ready" Fails "the copy is not ready",
+    FenceLost "fence_lost" Fails "the fence no longer stands",
+    TakenOver "taken_over" Fails "the copy has taken over",
 
     // Of the records.
     LogDamaged "log_damaged" Fails "a replica has lost records",
@@ -205,6 +223,68 @@ impl Reason {
 
     pub fn mended_by(self, command: impl Into<String>) -> Reason {
         Reason { command: Some(command.into()), ..self }
+    }
+}
+
+/// Why a change is not made, with the error that a request gets for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub code: ErrorCode,
+    pub reason: Reason,
+}
+
+impl From<Reason> for Refusal {
+    fn from(reason: Reason) -> Refusal {
+        let is_silent = reason.code == ReasonCode::SourceSilent;
+        Refusal {
+            code: if is_silent { ErrorCode::NetworkException } else { ErrorCode::InvalidRequest },
+            reason,
+        }
+    }
+}
+
+impl Refusal {
+    /// For a cause of which only the error is known.
+    pub fn new(code: ErrorCode, detail: impl Into<String>) -> Refusal {
+        let cause = match code {
+            ErrorCode::NetworkException => ReasonCode::SourceSilent,
+            ErrorCode::InconsistentTopicId => ReasonCode::TopicIdMismatch,
+            ErrorCode::InconsistentClusterId => ReasonCode::OtherSourceCluster,
+            _ if code.retriable() => ReasonCode::NotKnown,
+            _ => ReasonCode::Refused,
+        };
+        Refusal { code, reason: Reason::new(cause, detail) }
+    }
+
+    pub fn of_topic(self, topic: &str) -> Refusal {
+        Refusal { reason: self.reason.of_topic(topic), ..self }
+    }
+
+    pub fn of_planned_topic(topic: &PlannedTopic) -> Option<Refusal> {
+        let why = topic.error_message.as_deref().unwrap_or_default();
+        (topic.error_code != 0)
+            .then(|| Refusal::planned(topic.error_code, &topic.reason_code, why).of_topic(&topic.name))
+    }
+
+    /// For a partition that has failed, or would wait.
+    pub fn of_planned_partition(topic: &PlannedTopic, partition: &PlannedPartition) -> Refusal {
+        let why = partition.error_message.as_deref().unwrap_or_default();
+        let mut refusal = Refusal::planned(partition.error_code, &partition.reason_code, why);
+        refusal.reason.detail = format!("{}-{}: {why}", topic.name.as_str(), partition.partition_index);
+        refusal.of_topic(&topic.name)
+    }
+
+    fn planned(error: i16, cause: &str, why: &str) -> Refusal {
+        let code = ErrorCode::from_code(error).filter(|code| *code != ErrorCode::None);
+        let mut refusal = Refusal::new(code.unwrap_or(ErrorCode::InvalidRequest), why);
+        let cause = ReasonCode::from_name(cause).or_else(|| codes_in(why).first().copied());
+        refusal.reason.code = cause.unwrap_or(refusal.reason.code);
+        refusal
+    }
+
+    /// For Kafka's clients another topic id is only old metadata. Here the source has made the topic anew.
+    pub fn may_pass(&self) -> bool {
+        self.code.retriable() && self.code != ErrorCode::InconsistentTopicId
     }
 }
 

@@ -254,6 +254,7 @@ impl Writer {
                 }
             }
             if self.draft.as_ref().is_some_and(|draft| draft.offset() != self.elected_at) {
+                self.end_mirror_operations();
                 self.elect_uncleanly();
             }
             self.append_entry();
@@ -506,6 +507,15 @@ impl Writer {
         }));
     }
 
+    /// In the same entry as the last cut or release.
+    fn end_mirror_operations(&mut self) {
+        if self.draft.as_ref().is_some_and(|draft| draft.image().operations.running().next().is_some()) {
+            self.run_operation(Operation::internal("the leaders are done", |context| {
+                mirror::operation::settle(context.image, context.wall_ms)
+            }));
+        }
+    }
+
     /// Runs as time passes, and after each change, since a change may bring back a missing replica.
     fn elect_uncleanly(&mut self) {
         if !self.log_ends.is_empty() {
@@ -523,6 +533,7 @@ impl Writer {
                 mirror::fence::lift_expired(context.image, context.wall_ms)
             }));
         }
+        self.end_mirror_operations();
         self.elect_uncleanly();
         let Some(draft) = &self.draft else { return };
         let lapsed = self.heartbeats.lapsed(draft.image(), self.clock.monotonic_ms());

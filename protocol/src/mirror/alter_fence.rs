@@ -35,6 +35,8 @@ macro_rules! coded {
     )*};
 }
 
+pub(super) use coded;
+
 coded! {
     FenceAction {
         /// Changes nothing.

@@ -20,6 +20,8 @@ pub mod action {
     /// Only from a broker itself: what the end of an overdue pause would delete. `result` names a topic, and `missing`
     /// the loss. If both are empty, the pause ends.
     pub const REPORT_LOSS: i8 = 6;
+    /// Only from a broker itself: the next step of an operation that the broker drives.
+    pub const TAKE_STEP: i8 = 7;
 }
 
 structure! {
@@ -55,6 +57,8 @@ structure! {
     tagged {
         /// RESUME. Null: the end of the pause may delete nothing.
         0 => consent: Option<ResumeConsent>,
+        /// TAKE_STEP.
+        1 => proposal: Option<super::operations::StepProposal>,
     }
 
     pub struct ResumeConsent {

@@ -16,6 +16,7 @@ pub mod last_mirrored_offsets;
 pub mod list_mirrors;
 pub mod list_source_topics;
 pub mod mirror_commands;
+pub mod operations;
 pub mod plan_mirror;
 pub mod read_mirror_states;
 pub mod reason;
@@ -37,6 +38,10 @@ pub use list_source_topics::{ListSourceTopicsRequest, ListSourceTopicsResponse};
 pub use mirror_commands::{
     CommandNote, ControlMirrorRequest, ControlMirrorResponse, DescribeMirrorHistoryRequest,
     DescribeMirrorHistoryResponse,
+};
+pub use operations::{
+    CancelMirrorOperationRequest, CancelMirrorOperationResponse, DescribeMirrorOperationsRequest,
+    DescribeMirrorOperationsResponse, StartMirrorOperationRequest, StartMirrorOperationResponse,
 };
 pub use plan_mirror::{PlanMirrorRequest, PlanMirrorResponse};
 pub use read_mirror_states::{ReadMirrorStatesRequest, ReadMirrorStatesResponse};

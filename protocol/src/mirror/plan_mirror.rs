@@ -56,6 +56,8 @@ structure! {
         partitions: Vec<PlannedPartition>,
     }
     tagged {
+        /// The code of `error_message`. Empty: the error code tells all.
+        0 => reason_code: StrBytes,
         /// Which cluster took over last. 0: not recorded, 1: the source, 2: this cluster, 3: the chains of writers
         /// fork, 4: the source has not told.
         40 => direction: i8,
@@ -93,6 +95,8 @@ structure! {
         7 => uncopied_records: i64,
         /// The leader epoch of the last record of the cut. -1: not told.
         8 => last_epoch: i32 = -1,
+        /// As in the topic.
+        9 => reason_code: StrBytes,
     }
 
     /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are

@@ -148,7 +148,13 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("to pause or resume, also ALTER_CONFIGS on the topics that the mirror copies (whole)"),
             Handler("to check a deletion, only DELETE on the mirror (whole)"),
         ],
-        Api::DescribeMirrorHistory => &[
+        Api::StartMirrorOperation => &[
+            Handler("ALTER on the mirror; for an alter, ALTER_CONFIGS in its place (whole)"),
+            Handler("ALTER_CONFIGS on the topic (whole)"),
+            Handler("for an undo, and with consent to a cut: DELETE on the topic (whole)"),
+        ],
+        Api::CancelMirrorOperation => &[Handler("the rights that start the operation (whole)")],
+        Api::DescribeMirrorHistory | Api::DescribeMirrorOperations => &[
             Handler("DESCRIBE on the mirror (whole if named, else left out)"),
             Handler("DESCRIBE on the topic (left out)"),
         ],

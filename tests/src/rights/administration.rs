@@ -141,6 +141,11 @@ fn security() -> Vec<Row> {
     ]
 }
 
+fn start(kind: operations::Kind) -> StartMirrorOperationRequest {
+    let topics = Some(vec![operations::OperationTopic { name: name(ORDERS), ..Default::default() }]);
+    StartMirrorOperationRequest { mirror_name: name(SPARE), kind, topics, ..Default::default() }
+}
+
 fn mirrors() -> Vec<Row> {
     let (mirror, topic) = (Mirror(SPARE), Topic(ORDERS));
     let (change, deleting) =
@@ -196,6 +201,12 @@ fn mirrors() -> Vec<Row> {
             &change,
             |_| message!(AlterFenceRequest { mirror_name: name(SPARE), topics: [name: name(ORDERS)] }),
         ),
+        row(&change, |_| start(operations::Kind::Failover)),
+        row(&deleting, |_| start(operations::Kind::Undo)),
+        row(&[(Describe, mirror)], |_| {
+            message!(DescribeMirrorOperationsRequest { mirror_name: name(SPARE) })
+        }),
+        row(&[(Alter, mirror)], |_| message!(CancelMirrorOperationRequest { mirror_name: name(SPARE) })),
         row(&change, |_| DescribeDrainRequest {
             mirror_name: name(SPARE),
             topics: vec![name(ORDERS)],

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
 use common::mirror::direction::mark_refused_addition;
-use common::mirror::loss::{Loss, LossKind, LossKinds, Losses};
+use common::mirror::loss::{LossKind, LossKinds, Losses};
+use common::mirror::operation::addition::{lacking_consent, obstacles};
+use common::mirror::reason;
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::StrBytes;
@@ -91,100 +93,13 @@ fn to_plan(
     by_mirror
 }
 
-fn message(message: &Option<StrBytes>) -> String {
-    message.as_deref().unwrap_or_default().to_owned()
-}
-
-fn code(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}
-
 fn refusal_of(topic: &PlannedTopic, kinds: LossKinds, shown: Option<&Losses>) -> Option<Refusal> {
-    if topic.error_code != 0 {
-        return Some((code(topic.error_code), message(&topic.error_message)));
-    }
     let is_undo = kinds.has(LossKind::SinceFailover);
-    if is_undo && let Some(obstacle) = obstacle_to_undo(topic) {
-        return Some(obstacle);
-    }
     let cut = if is_undo { LossKind::SinceFailover } else { LossKind::Local };
-    let uncovered = Losses::of_addition(std::slice::from_ref(topic), cut).beyond(kinds, shown);
-    let (_, first) = uncovered.described().next()?;
-    Some(if !kinds.has(cut) && uncovered.any(|loss| loss.cut.is_some()) {
-        refusal_for_cut(topic)
-    } else if !kinds.has(LossKind::Older) && uncovered.any(Loss::takes_older) {
-        refusal_for_older(topic)
-    } else {
-        let why = format!("the preview is out of date: it did not show all {first}. Run the command again");
-        (ErrorCode::InvalidRequest, why)
-    })
-}
-
-fn refusal_for_cut(topic: &PlannedTopic) -> Refusal {
-    if let Some(partition) = topic.partitions.iter().find(|partition| partition.error_code != 0) {
-        let why = format!(
-            "what would be deleted here is not known: partition {}: {}",
-            partition.partition_index,
-            message(&partition.error_message)
-        );
-        return (code(partition.error_code), why);
-    }
-    let records: i64 = topic.partitions.iter().map(|partition| partition.records_to_delete.max(0)).sum();
-    let why = format!(
-        "{records} records exist only in this cluster, and copying would delete them. They stay as long as the \
-         topic is not added; only an add with --delete-local-records deletes them"
-    );
-    (ErrorCode::InvalidRequest, why)
-}
-
-/// A copy follows its source's log start. Consumers cannot read what the leader saves before that.
-fn refusal_for_older(topic: &PlannedTopic) -> Refusal {
-    // A topic of another id is never copied, so it loses nothing.
-    let mut copied =
-        topic.partitions.iter().filter(|one| one.error_code != ErrorCode::InconsistentTopicId.code());
-    if let Some(partition) = copied.find(|one| one.error_code != 0 || one.older_records < 0) {
-        let code = ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        let (code, cause) = match code {
-            ErrorCode::None => (ErrorCode::UnsupportedVersion, "its leader must be upgraded to count them"),
-            code => (code, partition.error_message.as_deref().unwrap_or_default()),
-        };
-        let why = format!(
-            "whether only this cluster has older records is not known: partition {}: {cause}. Try again, or give \
-             --delete-older-records",
-            partition.partition_index,
-        );
-        return (code, why);
-    }
-    let stricter = topic.partitions.iter().flat_map(|partition| &partition.stricter_configs);
-    let stricter = Vec::from_iter(stricter.map(ToString::to_string).collect::<BTreeSet<_>>());
-    let records: i64 = topic.partitions.iter().map(|partition| partition.older_records_retained.max(0)).sum();
-    if !stricter.is_empty() {
-        let older = match records {
-            0 => String::new(),
-            _ => format!(" Copying would also delete up to {records} records below the source's log start."),
-        };
-        let why = format!(
-            "the mirror would copy configs that delete more records here: {}. No broker counts or saves these \
-             records. To keep them, first set the old values at the source.{older} To go on, give \
-             --delete-older-records",
-            stricter.join(", ")
-        );
-        return (ErrorCode::InvalidRequest, why);
-    }
-    let why = format!(
-        "the source's log begins later than the log here. Copying would delete up to {records} older records \
-         that only this cluster has. The brokers first save them in salvage files. To allow that, give \
-         --delete-older-records"
-    );
-    (ErrorCode::InvalidRequest, why)
-}
-
-/// An undo makes no topic read-only that would not be copied afterwards.
-fn obstacle_to_undo(topic: &PlannedTopic) -> Option<Refusal> {
-    let partition = topic.partitions.iter().find(|partition| partition.records_to_delete < 0)?;
-    let code = ErrorCode::from_code(partition.error_code).filter(|code| *code != ErrorCode::None);
-    let why = format!("partition {}: {}", partition.partition_index, partition.error_message.as_deref()?);
-    Some((code.unwrap_or(ErrorCode::InvalidRequest), why))
+    let refusal = reason::Refusal::of_planned_topic(topic)
+        .or_else(|| obstacles(topic).next().filter(|_| is_undo))
+        .or_else(|| lacking_consent(topic, cut, kinds, shown))?;
+    Some((refusal.code, refusal.reason.detail))
 }
 
 /// As the controller refuses: all or nothing, and the head tells the first reason.

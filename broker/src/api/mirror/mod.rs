@@ -17,9 +17,9 @@ pub mod write_mirror_states;
 
 use common::metadata::MetadataImage;
 use common::metadata::record::{ConfigResource, ConfigResourceType};
-use protocol::{ErrorCode, StrBytes};
+use protocol::StrBytes;
 
-use crate::mirror::state::{FailureKind, SourceFailure};
+use crate::mirror::plan::source_code;
 
 fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
@@ -32,16 +32,4 @@ fn bootstrap_of(image: &MetadataImage, mirror: &str) -> Option<String> {
 
 fn warning_of(image: &MetadataImage, mirror: &str) -> Option<&'static str> {
     common::config::mirror::security_warning(image.config(ConfigResourceType::Mirror, mirror)?)
-}
-
-/// The code for what went wrong with a source; the message says the rest.
-fn source_code(failure: &SourceFailure) -> ErrorCode {
-    match failure {
-        SourceFailure::CouldNotAsk(_) => ErrorCode::NetworkException,
-        SourceFailure::Failed(reason) => match reason.kind {
-            FailureKind::OwnCluster | FailureKind::OtherSourceCluster => ErrorCode::InconsistentClusterId,
-            FailureKind::TopicIdMismatch => ErrorCode::InconsistentTopicId,
-            _ => ErrorCode::InvalidRequest,
-        },
-    }
 }

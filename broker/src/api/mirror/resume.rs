@@ -7,32 +7,38 @@ use std::time::Duration;
 use common::metadata::MetadataImage;
 use common::metadata::mirror_mode::Overdue;
 use common::mirror::loss::{LossKind, LossKinds, Losses};
-use common::service::{Call, Principal};
+use common::service::Call;
 use futures::future::join_all;
-use protocol::message::encode_request_body;
+use protocol::ErrorCode;
 use protocol::messages::TopicName;
-use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::mirror_commands::action;
-use protocol::mirror::plan_mirror::TopicToPlan;
-use protocol::proto::controller::ForwardRequest;
+use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};
+use protocol::mirror::{ControlMirrorRequest, PlanMirrorRequest};
 use protocol::rights::{Kind, Verb};
-use protocol::{ErrorCode, Request};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{plan_mirror, text};
+use super::text;
 use crate::api::BrokerContext;
 use crate::api::error::ApiError;
+use crate::mirror::{driver, plan};
 
 /// A loss can pass: the source answers again, or retention here gives the records up.
 const COUNT_AGAIN: Duration = Duration::from_secs(5);
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn copied_topics(image: &MetadataImage, mirror: &str) -> Vec<TopicToPlan> {
     let topics = image.topics.by_id.values();
-    let copied =
-        topics.filter(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed));
+    let copied = topics.filter(|topic| topic.is_copy_in(mirror));
     copied.map(|topic| TopicToPlan { topic_id: topic.id.0, name: TopicName(text(&*topic.name)) }).collect()
+}
+
+async fn plan_resume(
+    broker: &BrokerContext,
+    mirror: &str,
+    topics: Vec<TopicToPlan>,
+) -> Result<Vec<PlannedTopic>, (ErrorCode, String)> {
+    let request = PlanMirrorRequest { mirror_name: text(mirror), topics, resume: true, ..Default::default() };
+    plan::of_mirror(&broker.mirroring, broker.config.current(), request).await
 }
 
 /// Refuses a resume whose consent does not cover its loss. The caller has caught up with the controller.
@@ -50,9 +56,7 @@ pub async fn check(
     for topic in &topics {
         call.require(Verb::AlterConfigs, Kind::Topic, topic.name.as_str())?;
     }
-    let plan = plan_mirror::of_resume(broker, mirror, topics)
-        .await
-        .map_err(|(code, why)| ApiError::new(code, why))?;
+    let plan = plan_resume(broker, mirror, topics).await.map_err(|(code, why)| ApiError::new(code, why))?;
     let consent = request.consent.as_ref();
     let kinds =
         LossKinds::NONE.with(LossKind::Older, consent.is_some_and(|given| given.delete_older_records));
@@ -91,26 +95,16 @@ pub async fn count_overdue_pauses(broker: Arc<BrokerContext>, shutdown: Cancella
 }
 
 async fn report_loss(broker: &BrokerContext, image: &MetadataImage, mirror: &str) -> Result<(), String> {
-    let plan =
-        plan_mirror::of_resume(broker, mirror, copied_topics(image, mirror)).await.map_err(|(_, why)| why)?;
+    let plan = plan_resume(broker, mirror, copied_topics(image, mirror)).await.map_err(|(_, why)| why)?;
     let uncovered = Losses::of_following(&plan).beyond(LossKinds::NONE, None);
     let found = uncovered.described().next().map(|(topic, loss)| Overdue { topic: topic.to_owned(), loss });
     let Overdue { topic, loss } = found.unwrap_or_default();
-    let report = Request::ControlMirror(ControlMirrorRequest {
+    let report = ControlMirrorRequest {
         mirror_name: text(mirror),
         action: action::REPORT_LOSS,
         result: text(topic),
         missing: text(loss),
         ..Default::default()
-    });
-    // The report has no client. The channel names the broker.
-    let envelope = ForwardRequest {
-        api_key: report.key().code().into(),
-        principal: Principal::anonymous().to_string(),
-        client_address: "0.0.0.0:0".to_owned(),
-        body: encode_request_body(&report, 0).map_err(|error| error.to_string())?,
-        for_the_broker: true,
-        ..Default::default()
     };
-    broker.controller.forward(envelope, REPORT_TIMEOUT).await.map(drop).map_err(|error| error.to_string())
+    driver::report(&broker.mirroring, &broker.controller, report).await.map_err(|(_, why)| why)
 }

@@ -42,7 +42,7 @@ macro_rules! signed {
         })*
     };
 }
-signed!(i16, i32, i64);
+signed!(i8, i16, i32, i64);
 
 macro_rules! ids {
     ($($type:ident),* $(,)?) => {

@@ -118,7 +118,7 @@ pub fn shown(
 }
 
 /// The code stays, so that a missing right makes no copy look ready.
-fn hide_topics(call: &Call, reasons: &mut [DescribedReason]) {
+pub fn hide_topics(call: &Call, reasons: &mut [DescribedReason]) {
     for reason in reasons {
         if reason.topic.take_if(|topic| !call.sees(Resource::Topic(topic))).is_some() {
             let words = ReasonCode::from_name(&reason.code).unwrap_or(ReasonCode::NotKnown).text();

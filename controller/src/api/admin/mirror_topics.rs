@@ -16,14 +16,13 @@ use protocol::mirror::{
 };
 use uuid::Uuid;
 
+use super::operations::deciding;
 use super::{commands, failure, refusal};
 use crate::api::ApiContext;
 use crate::control::mirror::before_add::{needed_state_topic, not_compared};
-use crate::control::mirror::cut_limits::cut_limits;
-use crate::control::mirror::late::{Change, require_unopposed};
-use crate::control::mirror::mode::{after_addition, after_removal, copied_or_pending, not_listed};
-use crate::control::mirror::repeated::add_again;
-use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
+use crate::control::mirror::mode::{after_removal, copied_or_pending, not_listed};
+use crate::control::mirror::operation::changes::{self, Addition};
+use crate::control::mirror::topics::{TopicResults, TopicState, remove_topics};
 use crate::control::result::ControllerResult;
 use crate::quorum::{Committed, WriteError};
 
@@ -42,12 +41,6 @@ pub async fn add(
     let asker = commands::noted_asker(call, &request.command);
     let kinds = LossKinds::of_request(&request);
     let shown = request.shown.as_deref().map(|plan| Losses::of_addition(plan, LossKind::Local));
-    let allowed = AddPermissions {
-        recopy: request.recopy,
-        delete_local_records: request.delete_local_records,
-        undo: request.undo,
-        no_salvage: request.no_salvage,
-    };
     let names: Vec<(Uuid, TopicName)> =
         request.topics.iter().map(|topic| (topic.topic_id, topic.topic_name.clone())).collect();
     let topics: Vec<TopicState> = request
@@ -65,20 +58,13 @@ pub async fn add(
             if !is_compared && let Some(refused) = not_compared(op.image, &topics) {
                 return Ok(refused);
             }
-            require_unopposed(op.image, &asker, Change::Copy(&topics))?;
-            let mut state_topic = needed_state_topic(op.image, op.settings, op.random)?;
             if only_prepares {
-                return Ok(ControllerResult::new(state_topic, Vec::new()));
+                return Ok(ControllerResult::new(
+                    needed_state_topic(op.image, op.settings, op.random)?,
+                    Vec::new(),
+                ));
             }
-            let add = |topics: &[TopicState]| add_topics(op.image, topics, allowed);
-            let mut added = if skip_mirrored { add_again(op.image, &topics, add) } else { add(&topics) };
-            if added.response.iter().all(Result::is_ok) {
-                added.records.extend(cut_limits(op.image, &topics, kinds, shown.as_ref()));
-            }
-            if !added.records.is_empty() {
-                added.records.append(&mut state_topic);
-            }
-            after_addition(op.image, &asker, op.wall_ms, (&topics, kinds.allows_a_cut()), added)
+            changes::add(&mut deciding(op), &asker, Addition { topics: &topics, kinds, shown, skip_mirrored })
         })
         .await;
     let head = head(&outcome, &names);

@@ -24,6 +24,7 @@ mod list_mirrors;
 mod mirror_states;
 mod mirror_topics;
 mod mutations;
+pub mod operations;
 mod raft_voters;
 mod reassignments;
 mod unregister_broker;
@@ -35,7 +36,7 @@ use common::metadata::MetadataImage;
 use common::network::Frame;
 use common::service::{Answer, Call, Node, Service, forwarding, gate, repeats};
 use protocol::error_code::ErrorCode;
-use protocol::mirror::mirror_commands::action::REPORT_LOSS;
+use protocol::mirror::mirror_commands::action::{REPORT_LOSS, TAKE_STEP};
 use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
 use tonic::Status;
@@ -113,6 +114,9 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::DeleteMirror(request) => delete_mirror::handle(call, context, request).await.into(),
         R::ControlMirror(request) => commands::control(call, context, request).await.into(),
         R::DescribeMirrorHistory(request) => commands::describe(call, context, &request).into(),
+        R::StartMirrorOperation(request) => operations::start(call, context, request).await.into(),
+        R::DescribeMirrorOperations(request) => operations::describe(call, context, request).await.into(),
+        R::CancelMirrorOperation(request) => operations::cancel(call, context, request).await.into(),
         R::AddTopicsToMirror(request) => mirror_topics::add(call, context, request).await.into(),
         R::RemoveTopicsFromMirror(request) => mirror_topics::remove(call, context, request).await.into(),
         R::LastMirroredOffsets(request) => last_mirrored_offsets::handle(call, context, request).await.into(),
@@ -162,6 +166,9 @@ async fn answer_forwarded(
     let mut response = match decoded {
         Request::ControlMirror(report) if request.for_the_broker && report.action == REPORT_LOSS => {
             commands::report_loss(context, report).await.into()
+        }
+        Request::ControlMirror(step) if request.for_the_broker && step.action == TAKE_STEP => {
+            operations::take_step(context, step).await.into()
         }
         decoded => answer_within_rights(&call, context, decoded).await.ok_or_else(not_served)?,
     };

@@ -7,6 +7,7 @@ use common::config::mirror::topics::{INCLUDE, has_active_patterns, stopped_patte
 use common::ids::TopicId;
 use common::metadata::commands::{CommandResult, Effect, MirrorCommand};
 use common::metadata::mirror_mode::OPERATIONS_LEVEL;
+use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::ErrorCode;
@@ -241,6 +242,23 @@ pub fn note_alterations(image: &MetadataImage, asker: &Asker, at_ms: i64, record
     renumber(image, records);
 }
 
+/// The entries of an operation that has ended. Its client may have given up the wait before.
+pub fn finished(
+    image: &MetadataImage,
+    operation: &MirrorOperation,
+    result: CommandResult,
+    now_ms: i64,
+) -> Vec<MetadataRecord> {
+    let principal = line(&operation.principal);
+    let own = image.commands.iter().filter(|entry| entry.id == operation.id && entry.principal == principal);
+    let open = own.filter(|entry| matches!(entry.result, CommandResult::Accepted | CommandResult::TimedOut));
+    let took_ms = Some(now_ms.saturating_sub(operation.started_ms)).filter(|ms| *ms >= 0);
+    open.map(|entry| MetadataRecord::MirrorCommand {
+        command: MirrorCommand { result, took_ms, ..entry.clone() },
+    })
+    .collect()
+}
+
 /// Only the principal of an entry can tell its end, and only once. If a command has made several entries, each entry
 /// gets the result, and the first entry gets the rest.
 pub fn ended(
@@ -256,15 +274,26 @@ pub fn ended(
         );
     };
     let principal = line(&asker.principal);
+    // The controller has told the result of an operation. Its client only adds what it has seen.
+    let is_operation = image.operations.get(asker.note.id).is_some();
+    let lacks_remarks = |command: &MirrorCommand| {
+        is_operation
+            && command.effect != Effect::Confirms
+            && command.missing.is_empty()
+            && command.report.is_empty()
+    };
+    let result_of = |command: &MirrorCommand| {
+        if command.result == CommandResult::Accepted { result } else { command.result }
+    };
     let open = image.commands.iter().filter(|command| {
         !command.id.is_nil()
             && command.id == asker.note.id
             && command.principal == principal
             && command.mirror == end.mirror_name.as_str()
-            && command.result == CommandResult::Accepted
+            && (command.result == CommandResult::Accepted || lacks_remarks(command))
     });
     let mut commands: Vec<MirrorCommand> =
-        open.map(|open| MirrorCommand { result, ..open.clone() }).collect();
+        open.map(|open| MirrorCommand { result: result_of(open), ..open.clone() }).collect();
     if let Some(first) = commands.first_mut() {
         let lines: Vec<String> = beginning(&end.report, REPORT_BYTES).lines().map(line).collect();
         first.report = lines.join("\n");

@@ -3,6 +3,7 @@
 
 pub mod acls;
 pub mod before_add;
+mod conflicts;
 pub mod create;
 pub mod cut;
 pub mod cut_limits;
@@ -12,6 +13,7 @@ pub mod history;
 pub mod last_mirrored;
 pub mod late;
 pub mod mode;
+pub mod operation;
 pub mod overdue;
 pub mod patterns;
 pub mod propose;

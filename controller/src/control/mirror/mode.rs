@@ -42,17 +42,13 @@ fn end_of(now_ms: i64, duration_ms: i64) -> Result<i64, ControlError> {
 
 /// The topics that the mirror copies now.
 pub fn copied<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a TopicImage> {
-    image.topics.by_id.values().map(|topic| &**topic).filter(move |topic| is_copied(topic, mirror))
+    image.topics.by_id.values().map(|topic| &**topic).filter(move |topic| topic.is_copy_in(mirror))
 }
 
 /// The topics on which a client needs rights to act on the whole mirror. An Add makes a topic pending at first.
 pub fn copied_or_pending<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterator<Item = &'a str> {
     let pending = image.pending_mirror_topics.iter().filter(move |(_, of)| ***of == *mirror);
     copied(image, mirror).map(|topic| &*topic.name).chain(pending.map(|(topic, _)| &**topic))
-}
-
-fn is_copied(topic: &TopicImage, mirror: &str) -> bool {
-    topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && !of.removed)
 }
 
 pub(super) fn require_no_drill(mirror: &MirrorImage) -> Result<(), ControlError> {
@@ -66,7 +62,7 @@ pub(super) fn require_no_drill(mirror: &MirrorImage) -> Result<(), ControlError>
     refuse(ErrorCode::InvalidRequest, why)
 }
 
-fn require_no_pause(mirror: &MirrorImage) -> Result<(), ControlError> {
+pub(super) fn require_no_pause(mirror: &MirrorImage) -> Result<(), ControlError> {
     if mirror.mode.pause.is_none() {
         return Ok(());
     }
@@ -196,14 +192,18 @@ fn verb<'a>(asker: &Asker, verbs: &[&'a str]) -> &'a str {
     verbs.iter().find(|verb| **verb == asker.note.verb.as_str()).unwrap_or(&verbs[0])
 }
 
-/// A pattern can create a topic after the client has listed the topics for its failover of the whole mirror.
+/// The rest of the topics, for a Remove of the whole mirror.
 pub fn not_listed(image: &MetadataImage, mirror: &str, listed: &[TopicState]) -> Vec<TopicState> {
-    if !has_active_patterns(image, mirror) {
-        return Vec::new();
-    }
     let listed: HashSet<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
-    let late = copied(image, mirror).filter(|topic| !listed.contains(&*topic.name));
-    late.map(|topic| TopicState { topic_id: topic.id, name: topic.name.to_string(), mirror: None }).collect()
+    let drilled = image
+        .mirrors
+        .get(mirror)
+        .into_iter()
+        .flat_map(|known| &known.mode.drill)
+        .flat_map(|drill| &drill.topics);
+    let drilled = drilled.filter_map(|id| image.topic_by_id(*id)).map(|topic| &*topic.name);
+    let rest = copied_or_pending(image, mirror).chain(drilled).filter(|name| !listed.contains(name));
+    rest.map(|name| TopicState { topic_id: TopicId::ZERO, name: name.to_owned(), mirror: None }).collect()
 }
 
 /// Completes a Remove. Only a late Remove and the Remove of a drill can be refused here.
@@ -231,7 +231,7 @@ pub fn after_removal(
         require_no_drill(mirror)?;
         // Otherwise the end of the drill would undo a real failover.
         let drilled: Vec<TopicId> =
-            existing().filter(|topic| is_copied(topic, name)).map(|topic| topic.id).collect();
+            existing().filter(|topic| topic.is_copy_in(name)).map(|topic| topic.id).collect();
         if note.id.is_nil() || drilled.is_empty() || drilled.len() < topics.len() {
             return refuse(
                 ErrorCode::InvalidRequest,
@@ -252,7 +252,7 @@ pub fn after_removal(
     if !decided.records.is_empty() {
         // A topic that had a real failover before must keep the time of that failover.
         let is_released =
-            |topic: &TopicImage| is_copied(topic, name) || image.drilled_by(topic) == Some(name);
+            |topic: &TopicImage| topic.is_copy_in(name) || image.drilled_by(topic) == Some(name);
         let entry = |topics: Vec<&str>, remark: &str| {
             let released =
                 topics.iter().filter_map(|topic| image.topic(topic)).filter(|topic| is_released(topic));

@@ -569,7 +569,7 @@ fn fail_back(image: &mut MetadataImage, names: &[&str], end: Option<&'static str
     let note = CommandNote { id, verb: "failback".into(), ..Default::default() };
     let (asker, topics) =
         (Asker { note, ..Default::default() }, Vec::from_iter(names.iter().flat_map(|name| named(name))));
-    let decided = match image.topic(names[0]).filter(|topic| is_copied(topic, "m")) {
+    let decided = match image.topic(names[0]).filter(|topic| topic.is_copy_in("m")) {
         Some(topic) => ControllerResult { records: Vec::new(), response: vec![Ok(topic.id)] },
         None => add_topics(image, &topics, AddPermissions::default()),
     };

@@ -58,6 +58,15 @@ fn may_add_all(acl_names: &BTreeSet<&str>, start: &str, may: May<'_>) -> bool {
     })
 }
 
+fn names_in_acls(image: &MetadataImage) -> BTreeSet<&str> {
+    let acls = image.acls.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic);
+    acls.map(|(acl, _)| &*acl.name).collect()
+}
+
+pub(super) fn may_add_any(image: &MetadataImage, may: May<'_>) -> bool {
+    may_add_all(&names_in_acls(image), "", may)
+}
+
 /// Checks what the records do to the patterns of a mirror, and to where it connects. True: the patterns change.
 pub fn check(
     image: &MetadataImage,
@@ -94,8 +103,7 @@ pub fn check(
         return refuse(ErrorCode::TopicAuthorizationFailed, why);
     }
     let include = after.get(INCLUDE);
-    let acls = image.acls.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic);
-    let acl_names: BTreeSet<&str> = acls.map(|(acl, _)| &*acl.name).collect();
+    let acl_names = names_in_acls(image);
     let starts: BTreeSet<_> =
         include.into_iter().flat_map(|value| expressions(value)).map(literal_start).collect();
     for (start, is_whole) in starts {

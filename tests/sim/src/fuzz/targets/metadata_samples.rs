@@ -253,6 +253,7 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::PendingMirrorTopic { topic: "later".into(), mirror: None }],
         vec![MetadataRecord::RemoveMirror { name: "m1".into() }],
         vec![MetadataRecord::Cluster { cluster_id: "here".into() }],
+        vec![MetadataRecord::MirrorOperation { operation: Default::default() }],
         vec![MetadataRecord::SkipOffsets { after: image().offset }],
         vec![MetadataRecord::ForgetWriterChains { since: MetadataOffset(5) }],
         vec![MetadataRecord::WriterChain { topic_id: COPIES, chain: vec![WriterEpoch::first("source")] }],

@@ -13,7 +13,7 @@ use protocol::messages::describe_configs_response::DescribeConfigsResult;
 use protocol::mirror::plan_mirror::StricterConfig;
 use protocol::{ErrorCode, Request, Response};
 
-use super::{Partitions, Plan, source_code, text, unknown};
+use super::{Kind, Partitions, Plan, source_code, text, unknown};
 use crate::metadata::topic_config_sources;
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
@@ -74,8 +74,10 @@ impl Plan {
     /// Whether the planned command makes the topic follow its source.
     pub(super) fn will_follow(&self, topic: &TopicImage) -> bool {
         match topic.mirror.as_ref().filter(|copy| !copy.removed) {
-            Some(copy) => self.request.resume && copy.mirror == self.mirror && copy.source_gone.is_none(),
-            None => !self.request.resume,
+            Some(copy) => {
+                self.kind == Kind::Following && copy.mirror == self.mirror && copy.source_gone.is_none()
+            }
+            None => self.kind == Kind::Addition,
         }
     }
 

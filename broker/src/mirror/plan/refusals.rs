@@ -6,18 +6,18 @@ use std::sync::Arc;
 use common::ids::TopicIdPartition;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_pause;
-use common::mirror::reason::ReasonCode;
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use protocol::ApiKey;
 use protocol::messages::TopicName;
 use protocol::mirror::plan_mirror::PlannedTopic;
-use protocol::{ApiKey, ErrorCode};
 
-use super::{Plan, Refusal, source_code, text};
+use super::{Plan, refuse, source_refusal};
 use crate::mirror::source::position::{self, Asked, Copying, Recorded};
 use crate::mirror::state::{LastMirrored, SourceFailure};
 
 impl Plan {
     pub(super) fn drilled(&self, name: &str) -> Option<Refusal> {
-        Some((ErrorCode::InvalidRequest, self.image.refusal_to_leave_drill(name, &self.mirror)?))
+        Some(Reason::new(ReasonCode::Drill, self.image.refusal_to_leave_drill(name, &self.mirror)?).into())
     }
 
     /// In a pause the controller refuses each Add that has something left to do.
@@ -31,7 +31,7 @@ impl Plan {
             None => self.image.pending_mirror_topics.contains_key(name),
         };
         (self.image.is_paused(mirror) && !is_done())
-            .then(|| (ErrorCode::InvalidRequest, refusal_in_pause(mirror)))
+            .then(|| Reason::new(ReasonCode::Paused, refusal_in_pause(mirror)).into())
     }
 
     /// Topics that the source copies from this cluster: added here as well, they would be read-only on both sides.
@@ -48,8 +48,8 @@ impl Plan {
             Ok(copied) => copied.into_iter().map(|(topic, copying)| (topic, conflict(&copying))).collect(),
             Err(failure) => {
                 let why = format!("whether the source copies this topic from here is not known: {failure}");
-                let code = source_code(&failure);
-                topics.into_iter().map(|topic| (topic, (code, why.clone()))).collect()
+                let refusal = source_refusal(&failure, why);
+                topics.into_iter().map(|topic| (topic, refusal.clone())).collect()
             }
         }
     }
@@ -71,9 +71,8 @@ impl Plan {
             asked.iter().map(|one| &*one.topic).zip(refusals).collect();
         let planned = |name: &TopicName| {
             let mut planned = PlannedTopic { name: name.clone(), ..Default::default() };
-            if let Some(Some((code, why))) = refusals.get(name.0.as_str()) {
-                planned.error_code = code.code();
-                planned.error_message = Some(text(why.as_str()));
+            if let Some(Some(refusal)) = refusals.get(name.0.as_str()) {
+                refuse(&mut planned, refusal.clone());
             }
             planned
         };
@@ -92,11 +91,11 @@ fn against_drill(told: Result<Recorded, SourceFailure>) -> Option<Refusal> {
                  electing a leader, try again",
                 ReasonCode::ReadOnlySource.text()
             );
-            Some((ErrorCode::InvalidRequest, why))
+            Some(Reason::new(ReasonCode::ReadOnlySource, why).into())
         }
         Ok(_) => None,
         Err(failure) => {
-            Some((source_code(&failure), format!("whether an undo would work is not known: {failure}")))
+            Some(source_refusal(&failure, format!("whether an undo would work is not known: {failure}")))
         }
     }
 }
@@ -113,5 +112,5 @@ fn conflict(copying: &Copying) -> Refusal {
              run `kagami mirror failover --all` at the source"
         ),
     };
-    (ErrorCode::InvalidRequest, why)
+    Reason::new(ReasonCode::CopiedFromHere, why).into()
 }

@@ -1,0 +1,191 @@
+//! PURE: the operations that the cluster runs on its mirrors, and the newest that have ended (ADR 58).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::StrBytes;
+use protocol::mirror::CommandNote;
+pub use protocol::mirror::operations::{
+    Kind, OperationConsent, OperationOptions, OperationTopic, Progress, State, Step,
+};
+use protocol::mirror::operations::{LostRange, PartitionLoss, StepProposal};
+use protocol::mirror::plan_mirror::StricterConfig;
+use protocol::mirror::reason::DescribedReason;
+use uuid::Uuid;
+
+use super::fields::{Field, FieldError, Reader, Writer, codes, fields};
+use super::record::MetadataRecord;
+
+/// The first metadata level that stores operations.
+pub const STORED_OPERATIONS_LEVEL: i16 = 3;
+/// Dry runs count apart, so a script that previews in a loop pushes out no real operation.
+const KEPT_OPERATIONS: usize = 100;
+/// Topics and partitions that the ended operations name together.
+const KEPT_ITEMS: usize = 200_000;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MirrorOperation {
+    pub id: Uuid,
+    pub mirror: Arc<str>,
+    pub kind: Kind,
+    pub topics: Vec<OperationTopic>,
+    /// The request has named no topics.
+    pub is_all: bool,
+    pub validate_only: bool,
+    pub consent: OperationConsent,
+    pub options: OperationOptions,
+    /// Of an `Alter` that waits for its check. Never a secret.
+    pub configs: BTreeMap<String, Option<String>>,
+    /// This field and the next two are for the history.
+    pub principal: String,
+    pub address: String,
+    pub note: CommandNote,
+    pub started_ms: i64,
+    pub ended_ms: Option<i64>,
+    /// The metadata offset of the last change.
+    pub revision: i64,
+    pub progress: Progress,
+}
+
+fields!(MirrorOperation {
+    id,
+    mirror,
+    kind,
+    topics,
+    is_all,
+    validate_only,
+    consent,
+    options,
+    configs,
+    principal,
+    address,
+    note,
+    started_ms,
+    ended_ms,
+    revision,
+    progress
+});
+fields!(OperationTopic { name, topic_id });
+fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to });
+fields!(OperationOptions { force, fail_fast, duration_ms, move_clients, accept_differences, peer_name });
+fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
+fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket });
+fields!(DescribedReason { code, fails, topic, text, command, more });
+fields!(PartitionLoss { topic, topic_id, partition, cut, older_records, stricter_configs });
+fields!(LostRange { from, end, last_epoch });
+fields!(StricterConfig { name, old_value, new_value });
+codes!(Kind {
+    0 Add, 1 Failover, 2 Drill, 3 Undo, 4 Failback, 5 Resume, 6 Alter, 7 SwitchoverSource, 8 SwitchoverCopy, 9 Unfence
+});
+codes!(Step {
+    0 Checking, 1 Releasing, 2 Preparing, 3 Ready, 4 Fenced, 5 Confirmed, 6 Sealed, 7 Reversing, 8 Cancelling
+});
+codes!(State { 0 Running, 1 Done, 2 Failed, 3 Cancelled });
+
+impl Field for StrBytes {
+    fn put(&self, out: &mut Writer) {
+        self.to_string().put(out);
+    }
+
+    fn take(input: &mut Reader<'_>) -> Result<StrBytes, FieldError> {
+        <String as Field>::take(input).map(StrBytes::from_string)
+    }
+}
+
+impl Field for Arc<MirrorOperation> {
+    fn put(&self, out: &mut Writer) {
+        (**self).put(out);
+    }
+
+    fn take(input: &mut Reader<'_>) -> Result<Self, FieldError> {
+        MirrorOperation::take(input).map(Arc::new)
+    }
+}
+
+impl MirrorOperation {
+    pub fn is_running(&self) -> bool {
+        self.progress.state == State::Running
+    }
+
+    /// A proposal that follows the present step, and changes nothing yet.
+    pub fn proposal(&self) -> StepProposal {
+        StepProposal {
+            id: self.id,
+            follows: self.revision,
+            progress: self.progress.clone(),
+            ..Default::default()
+        }
+    }
+
+    fn items(&self) -> usize {
+        let losses = self.progress.loss.iter().chain(&self.consent.up_to);
+        self.topics.len() + losses.map(Vec::len).sum::<usize>()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Operations {
+    running: imbl::OrdMap<Uuid, Arc<MirrorOperation>>,
+    /// Oldest first.
+    ended: Arc<Vec<Arc<MirrorOperation>>>,
+}
+
+impl Operations {
+    pub fn get(&self, id: Uuid) -> Option<&Arc<MirrorOperation>> {
+        self.running.get(&id).or_else(|| self.ended.iter().find(|ended| ended.id == id))
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = &Arc<MirrorOperation>> {
+        self.running.values()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<MirrorOperation>> {
+        self.ended.iter().chain(self.running())
+    }
+
+    /// Cannot fail, so it never refuses the batch of a failover.
+    pub(super) fn set(&mut self, operation: &Arc<MirrorOperation>) {
+        let ended = Arc::make_mut(&mut self.ended);
+        ended.retain(|other| other.id != operation.id);
+        if operation.is_running() {
+            self.running.insert(operation.id, operation.clone());
+            return;
+        }
+        self.running.remove(&operation.id);
+        let (mut count, mut items) = (1, operation.items());
+        ended.reverse();
+        ended.retain(|older| {
+            if older.validate_only != operation.validate_only {
+                return true;
+            }
+            (count, items) = (count + 1, items + older.items());
+            count <= KEPT_OPERATIONS && items <= KEPT_ITEMS
+        });
+        ended.reverse();
+        ended.push(operation.clone());
+    }
+
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
+        out.extend(
+            self.iter().map(|operation| MetadataRecord::MirrorOperation { operation: operation.clone() }),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ended_operations_are_forgotten_and_dry_runs_push_out_no_others() {
+        let mut operations = Operations::default();
+        let mut set = |id, state, validate_only| {
+            let (id, progress) = (Uuid::from_u128(id), Progress { state, ..Default::default() });
+            operations.set(&Arc::new(MirrorOperation { id, validate_only, progress, ..Default::default() }));
+        };
+        set(0, State::Running, false);
+        (1..=300).for_each(|id| set(id, State::Done, id > 150));
+        let kept: Vec<u128> = operations.iter().map(|operation| operation.id.as_u128()).collect();
+        assert_eq!(kept, Vec::from_iter((51..=150).chain(201..=300).chain([0])));
+    }
+}

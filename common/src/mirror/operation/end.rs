@@ -1,0 +1,87 @@
+//! PURE: after its change, an operation waits for the leaders. The image tells when they are done.
+
+use protocol::ErrorCode;
+
+use crate::ids::TopicId;
+use crate::metadata::MetadataImage;
+use crate::metadata::fences::FenceStage;
+use crate::metadata::image::TopicImage;
+use crate::metadata::operations::{Kind, MirrorOperation, Progress, State, Step};
+use crate::mirror::reason::{Reason, ReasonCode};
+
+fn waits_for_leader(code: ReasonCode, topic: &TopicImage, index: usize) -> Reason {
+    let detail = match topic.partitions.get(index).and_then(|partition| partition.registration.leader) {
+        Some(leader) => format!("partition {index} waits for broker {leader}"),
+        None => format!("partition {index} has no leader"),
+    };
+    Reason::new(code, detail).of_topic(topic.name.clone())
+}
+
+/// The first partition whose failover has not ended.
+pub fn unreleased(operation: &MirrorOperation, image: &MetadataImage) -> Option<Reason> {
+    operation.topics.iter().find_map(|asked| {
+        let topic = image.topic(asked.name.as_str()).filter(|topic| topic.is_failover_accepted())?;
+        let index = (0..).take(topic.partitions.len()).position(|index| !topic.is_writable(index))?;
+        Some(waits_for_leader(ReasonCode::FailingOver, topic, index))
+    })
+}
+
+pub(super) fn first_uncut(topic: &TopicImage) -> Option<usize> {
+    topic.partitions.iter().position(|partition| partition.mirror.preparing_cut.is_none())
+}
+
+/// The first partition that lacks its PREPARING cut.
+pub fn unprepared(operation: &MirrorOperation, image: &MetadataImage) -> Option<Reason> {
+    operation.topics.iter().find_map(|asked| match image.topic(asked.name.as_str()) {
+        Some(topic) => Some(waits_for_leader(ReasonCode::Preparing, topic, first_uncut(topic)?)),
+        None => Some(
+            Reason::new(ReasonCode::Preparing, "the topic is not here yet").of_topic(asked.name.as_str()),
+        ),
+    })
+}
+
+/// Why the topics will never all be copies.
+fn lost_copy(operation: &MirrorOperation, image: &MetadataImage) -> Option<(State, Reason)> {
+    operation.topics.iter().map(|asked| asked.name.as_str()).find_map(|name| match image.topic(name) {
+        Some(topic) if topic.is_copy_in(&operation.mirror) => {
+            topic.mirror.as_ref()?.source_gone?;
+            first_uncut(topic)
+                .map(|_| (State::Failed, Reason::new(ReasonCode::SourceDeleted, "").of_topic(name)))
+        }
+        None if image.pending_mirror_topics.get(name) == Some(&operation.mirror) => None,
+        _ => Some((
+            State::Cancelled,
+            Reason::new(ReasonCode::Replaced, "the topic has left the mirror").of_topic(name),
+        )),
+    })
+}
+
+/// A topic that was released long ago can still refuse writes, because a switchover has fenced it since then.
+fn sealed(operation: &MirrorOperation, image: &MetadataImage) -> Option<(State, Reason)> {
+    let mut topics = operation.topics.iter().filter(|_| operation.kind == Kind::Failover);
+    let topic =
+        topics.find(|topic| image.fence_stage(TopicId(topic.topic_id)) == Some(FenceStage::Permanent))?;
+    let why = "a switchover keeps the topic read-only, and a failover lifts no fence. If the other cluster is lost, \
+               start an unfence";
+    Some((State::Failed, Reason::new(ReasonCode::OperationConflict, why).of_topic(topic.name.as_str())))
+}
+
+/// The end of a running operation, if the image shows that end.
+pub fn settled(operation: &MirrorOperation, image: &MetadataImage) -> Option<Progress> {
+    let is_switchover =
+        matches!(operation.kind, Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence);
+    let failure = match operation.progress.step {
+        Step::Releasing if unreleased(operation, image).is_none() => sealed(operation, image),
+        Step::Preparing => match lost_copy(operation, image) {
+            None if unprepared(operation, image).is_some() => return None,
+            lost => lost,
+        },
+        Step::Checking if !is_switchover && !image.mirrors.contains_key(&operation.mirror) => {
+            Some((State::Cancelled, Reason::new(ReasonCode::Replaced, "the mirror was deleted")))
+        }
+        _ => return None,
+    };
+    let (state, reason) = failure.map_or((State::Done, None), |(state, why)| (state, Some(why.described())));
+    let error = if state == State::Failed { ErrorCode::InvalidRequest } else { ErrorCode::None };
+    Some(Progress { state, reason, error_code: error.code(), ..operation.progress.clone() })
+}

@@ -1,0 +1,73 @@
+//! PURE: copies begin to follow the log start or more configs of their source, after a resume or an alter. No leader
+//! cuts its log, so no leader saves a record (ADR 36).
+
+use std::collections::BTreeMap;
+
+use protocol::mirror::PlanMirrorRequest;
+use protocol::mirror::operations::StepProposal;
+use protocol::mirror::plan_mirror::PlannedTopic;
+
+use super::{Observed, Stop, kinds, plan_of, require_none, shown};
+use crate::config::MirrorConfig;
+use crate::config::mirror::TopicPropertiesExclude;
+use crate::config::topic::deleting;
+use crate::metadata::MetadataImage;
+use crate::metadata::operations::{Kind, MirrorOperation};
+use crate::metadata::record::ConfigResourceType;
+use crate::mirror::loss::Losses;
+use crate::mirror::reason::{Reason, ReasonCode, Refusal};
+
+pub const EXCLUDE: &str = "mirror.topic.properties.exclude";
+
+/// Reads the list as the brokers do. They never read it without an address, so any address stands in.
+pub fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, String> {
+    let mut values = BTreeMap::from([("bootstrap.servers".to_owned(), "source:9092".to_owned())]);
+    values.extend(list.map(|list| (EXCLUDE.to_owned(), list)));
+    Ok(MirrorConfig::from_values(&values).map_err(|error| error.to_string())?.topic_properties_exclude)
+}
+
+/// The configs that can delete records, and that only the old list excludes.
+pub fn no_longer_excluded(old: Option<String>, new: Option<String>) -> Result<Vec<&'static str>, String> {
+    let (old, new) = (excluded(old)?, excluded(new)?);
+    Ok(deleting::keys().filter(|key| old.is_excluded(key) && !new.is_excluded(key)).collect())
+}
+
+fn newly_copied(operation: &MirrorOperation, image: &MetadataImage) -> Result<Vec<&'static str>, Refusal> {
+    let Some(new) = operation.configs.get(EXCLUDE) else { return Ok(Vec::new()) };
+    let old = image.config(ConfigResourceType::Mirror, &operation.mirror).and_then(|old| old.get(EXCLUDE));
+    no_longer_excluded(old.cloned(), new.clone()).map_err(|why| Reason::new(ReasonCode::Refused, why).into())
+}
+
+pub(super) fn check(
+    operation: &MirrorOperation,
+    image: &MetadataImage,
+    seen: &Observed,
+    proposal: &mut StepProposal,
+) -> Result<(), Stop> {
+    if operation.consent.delete_older_records && operation.consent.up_to.is_none() && !operation.validate_only
+    {
+        return Ok(());
+    }
+    let keys = newly_copied(operation, image)?;
+    let may_lose = !keys.is_empty() || (operation.kind == Kind::Resume && image.is_paused(&operation.mirror));
+    let copies = image.topics.by_id.values().filter(|topic| may_lose && topic.is_copy_in(&operation.mirror));
+    let plan = seen.planned(PlanMirrorRequest {
+        resume: true,
+        only_configs: keys.into_iter().map(Into::into).collect(),
+        ..plan_of(operation, copies.map(|topic| &*topic.name))
+    })?;
+    proposal.progress.loss = Some(Losses::of_following(plan).listed());
+    let shown = shown(operation);
+    let refusal = |topic: &PlannedTopic| {
+        let uncovered =
+            Losses::of_following(std::slice::from_ref(topic)).beyond(kinds(operation), shown.as_ref());
+        let (name, loss) = uncovered.described().next()?;
+        Some(match topic.partitions.iter().find(|partition| partition.error_code != 0) {
+            Some(uncounted) => Refusal::of_planned_partition(topic, uncounted),
+            None => Reason::new(ReasonCode::NeedsConsent, format!("no consent covers the {loss}"))
+                .of_topic(name)
+                .into(),
+        })
+    };
+    require_none(plan.iter().filter_map(refusal))
+}

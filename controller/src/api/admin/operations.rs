@@ -1,0 +1,240 @@
+//! StartMirrorOperation, DescribeMirrorOperations and CancelMirrorOperation, and the steps that drivers propose.
+
+use std::time::Duration;
+
+use common::ids::TopicId;
+use common::metadata::MetadataImage;
+use common::metadata::operations::{Kind, MirrorOperation, Step};
+use common::mirror::operation::{settled, unprepared, unreleased};
+use common::mirror::reason::{ReasonCode, Refusal};
+use common::security::acl::Resource;
+use common::service::Call;
+use common::service::gate::Denied;
+use common::service::gate::mirrors::{hide_topics, require_owner_of_id};
+use protocol::ErrorCode;
+use protocol::mirror::operations::DescribedOperation;
+use protocol::mirror::{
+    CancelMirrorOperationRequest, CancelMirrorOperationResponse, ControlMirrorRequest, ControlMirrorResponse,
+    DescribeMirrorOperationsRequest, DescribeMirrorOperationsResponse, StartMirrorOperationRequest,
+    StartMirrorOperationResponse,
+};
+use protocol::rights::{self, Verb};
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use super::{commands, failure, text};
+use crate::api::ApiContext;
+use crate::control::ControllerResult;
+use crate::control::mirror::operation::{self, Decided, Deciding, find};
+use crate::quorum::{OperationContext, WriteError};
+
+/// Shorter than the time that a broker gives a forwarded request.
+const LONGEST_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) fn deciding<'a>(op: &'a mut OperationContext<'_>) -> Deciding<'a> {
+    Deciding { image: op.image, settings: op.settings, random: &mut *op.random, wall_ms: op.wall_ms }
+}
+
+fn denial(denied: Denied) -> Refusal {
+    Refusal::new(denied.code(), denied.to_string())
+}
+
+fn not_active() -> Refusal {
+    Refusal::new(ErrorCode::NotController, ErrorCode::NotController.message())
+}
+
+fn not_found(id: Uuid) -> Refusal {
+    Refusal::new(ErrorCode::ResourceNotFound, format!("the cluster keeps no operation {id}"))
+}
+
+fn require_mirror(call: &Call, verb: Verb, mirror: &str) -> Result<(), Refusal> {
+    call.require(verb, rights::Kind::Mirror, mirror).map_err(denial)
+}
+
+fn right_for(kind: Kind) -> Verb {
+    if kind == Kind::Alter { Verb::AlterConfigs } else { Verb::Alter }
+}
+
+async fn write(
+    call: &Call,
+    context: &ApiContext,
+    name: &'static str,
+    decide: impl FnOnce(&mut Deciding<'_>) -> Decided + Send + 'static,
+) -> Result<DescribedOperation, Refusal> {
+    let written = context.controller.write(name, move |op| {
+        Ok(match decide(&mut deciding(op)) {
+            Ok(decided) => decided.map(Ok),
+            Err(refusal) => ControllerResult::unchanged(Err(refusal)),
+        })
+    });
+    let operation = match written.await {
+        Ok(committed) => committed.response?,
+        Err(WriteError::NotController) => return Err(not_active()),
+        Err(WriteError::Refused(error)) => return Err(error.into()),
+    };
+    let image = context.image();
+    let newer =
+        image.operations.get(operation.id).filter(|stored| stored.validate_only == operation.validate_only);
+    Ok(described(call, &image, newer.map_or(&operation, |stored| &**stored)))
+}
+
+fn response(outcome: Result<DescribedOperation, Refusal>) -> StartMirrorOperationResponse {
+    match outcome {
+        Ok(operation) => StartMirrorOperationResponse { operation: Some(operation), ..Default::default() },
+        Err(Refusal { code, reason }) => {
+            let is_plain = matches!(reason.code, ReasonCode::Refused | ReasonCode::NotKnown);
+            StartMirrorOperationResponse {
+                error_code: code.code(),
+                reason_code: (!is_plain).then(|| reason.code.name().into()),
+                error_message: Some(text(if is_plain { reason.detail.clone() } else { reason.to_string() })),
+                refused_topic: reason.topic.as_deref().map(text),
+                ..Default::default()
+            }
+        }
+    }
+}
+
+pub async fn start(
+    call: &Call,
+    context: &ApiContext,
+    request: StartMirrorOperationRequest,
+) -> StartMirrorOperationResponse {
+    response(Box::pin(started(call, context, request)).await)
+}
+
+async fn started(
+    call: &Call,
+    context: &ApiContext,
+    mut request: StartMirrorOperationRequest,
+) -> Result<DescribedOperation, Refusal> {
+    require_mirror(call, right_for(request.kind), &request.mirror_name)?;
+    for topic in request.topics.iter().flatten() {
+        require_owner_of_id(call, TopicId(topic.topic_id), &topic.name).map_err(denial)?;
+    }
+    if request.id.is_nil() {
+        request.id = Uuid::new_v4();
+    }
+    let (asked, may) = (operation::requested(request, commands::asker(call))?, commands::rights(call));
+    write(call, context, "StartMirrorOperation", move |deciding| operation::start(deciding, asked, &may))
+        .await
+}
+
+pub async fn cancel(
+    call: &Call,
+    context: &ApiContext,
+    request: CancelMirrorOperationRequest,
+) -> CancelMirrorOperationResponse {
+    let client = call.clone();
+    let cancelled = write(call, context, "CancelMirrorOperation", move |deciding| {
+        let named = request.mirror_name.as_deref();
+        named.map_or(Ok(()), |mirror| require_mirror(&client, Verb::Alter, mirror))?;
+        let found =
+            find(deciding.image, request.id).filter(|found| named.is_none_or(|name| *found.mirror == *name));
+        let found = found.ok_or_else(|| not_found(request.id))?;
+        require_mirror(&client, right_for(found.kind), &found.mirror)?;
+        operation::require_rights(deciding.image, &found, &commands::rights(&client))?;
+        operation::cancel(deciding, found)
+    });
+    let StartMirrorOperationResponse { error_code, error_message, reason_code, operation, .. } =
+        response(cancelled.await);
+    CancelMirrorOperationResponse { throttle_time_ms: 0, error_code, error_message, reason_code, operation }
+}
+
+pub async fn describe(
+    call: &Call,
+    context: &ApiContext,
+    request: DescribeMirrorOperationsRequest,
+) -> DescribeMirrorOperationsResponse {
+    match Box::pin(chosen(call, context, &request)).await {
+        Ok(operations) => DescribeMirrorOperationsResponse { operations, ..Default::default() },
+        Err(Refusal { code, reason }) => DescribeMirrorOperationsResponse {
+            error_code: code.code(),
+            error_message: Some(text(reason.detail)),
+            ..Default::default()
+        },
+    }
+}
+
+async fn chosen(
+    call: &Call,
+    context: &ApiContext,
+    request: &DescribeMirrorOperationsRequest,
+) -> Result<Vec<DescribedOperation>, Refusal> {
+    let named = request.mirror_name.as_deref();
+    named.map_or(Ok(()), |mirror| require_mirror(call, Verb::Describe, mirror))?;
+    let fits = |operation: &MirrorOperation| named.is_none_or(|name| *operation.mirror == *name);
+    let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let (until, mut commits) =
+        (Instant::now() + wait.min(LONGEST_WAIT), context.listener.publisher().position());
+    loop {
+        if !context.controller.is_active() {
+            return Err(not_active());
+        }
+        let image = context.image();
+        if request.id.is_nil() {
+            let seen =
+                image.operations.iter().filter(|one| fits(one) && call.sees(Resource::Mirror(&one.mirror)));
+            return Ok(seen.map(|operation| described(call, &image, operation)).collect());
+        }
+        let operation = find(&image, request.id).filter(fits).ok_or_else(|| not_found(request.id))?;
+        // ALTER_CONFIGS starts an alter, and does not imply DESCRIBE.
+        if operation.kind != Kind::Alter || operation.principal != call.session.caller.principal.as_str() {
+            require_mirror(call, Verb::Describe, &operation.mirror)?;
+        }
+        let has_news = !operation.is_running()
+            || operation.revision > request.seen_revision
+            || settled(&operation, &image).is_some();
+        if has_news
+            || Instant::now() >= until
+            || !matches!(timeout_at(until, commits.changed()).await, Ok(Ok(())))
+        {
+            return Ok(vec![described(call, &image, &operation)]);
+        }
+    }
+}
+
+fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) -> DescribedOperation {
+    let mut progress = operation.progress.clone();
+    if operation.is_running() {
+        let waits_for = match progress.step {
+            Step::Releasing => unreleased(operation, image),
+            Step::Preparing => unprepared(operation, image),
+            _ => None,
+        };
+        progress.reason = progress.reason.or(waits_for.map(|reason| reason.described()));
+        progress = settled(operation, image).unwrap_or(progress);
+    }
+    hide_topics(call, progress.reason.as_mut_slice());
+    if let Some(loss) = &mut progress.loss {
+        loss.retain(|partition| call.sees(Resource::Topic(&partition.topic)));
+    }
+    DescribedOperation {
+        id: operation.id,
+        mirror_name: text(&*operation.mirror),
+        kind: operation.kind,
+        validate_only: operation.validate_only,
+        topics: operation
+            .topics
+            .iter()
+            .filter(|topic| call.sees(Resource::Topic(&topic.name)))
+            .cloned()
+            .collect(),
+        principal: text(&operation.principal),
+        started_ms: operation.started_ms,
+        ended_ms: operation.ended_ms.unwrap_or(-1),
+        revision: operation.revision,
+        progress,
+    }
+}
+
+/// Only from a broker itself.
+pub async fn take_step(context: &ApiContext, request: ControlMirrorRequest) -> ControlMirrorResponse {
+    let written = context.controller.write("TakeStep", move |op| {
+        Ok(ControllerResult::new(
+            operation::take_step(&mut deciding(op), request.proposal.unwrap_or_default())?,
+            (),
+        ))
+    });
+    let (error_code, error_message) = written.await.err().as_ref().map(failure).unwrap_or_default();
+    ControlMirrorResponse { error_code, error_message, ..Default::default() }
+}

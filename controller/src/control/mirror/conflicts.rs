@@ -1,0 +1,103 @@
+//! What a new operation does with the operations that run, and with a pause or a drill of its mirror.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use common::metadata::MetadataImage;
+use common::metadata::commands::is_release;
+use common::metadata::image::{MirrorImage, TopicImage};
+use common::metadata::operations::{Kind, MirrorOperation, Step};
+use common::mirror::direction::is_copy;
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+
+use super::every_partition_writable;
+use super::mode::{require_no_drill, require_no_pause};
+use crate::control::result::ControlError;
+
+enum Conflict {
+    /// Both run, and the same facts end them.
+    Join,
+    Refuse,
+    Replace,
+}
+
+/// For two operations that share a topic.
+fn conflict(new: Kind, running: Kind) -> Conflict {
+    use Kind::*;
+    match (new, running) {
+        (Resume | Alter, _) | (_, Resume | Alter) => Conflict::Join,
+        // The fence of a source outlasts a failover, and its operation must still lift that fence.
+        (Failover, Failover | SwitchoverSource | Unfence) => Conflict::Join,
+        (Failover, _) => Conflict::Replace,
+        (Add | Undo | Failback, Add | Undo | Failback | SwitchoverSource) => Conflict::Join,
+        (Unfence, SwitchoverSource | Unfence) => Conflict::Join,
+        _ => Conflict::Refuse,
+    }
+}
+
+/// The running operations that the new operation ends.
+pub fn replaced_by<'a>(
+    image: &'a MetadataImage,
+    new: &MirrorOperation,
+) -> Result<Vec<&'a MirrorOperation>, Refusal> {
+    let topics: HashSet<&str> = new.topics.iter().map(|topic| topic.name.as_str()).collect();
+    let mut replaced = Vec::new();
+    for running in image.operations.running().filter(|running| !running.validate_only) {
+        let step = running.progress.step;
+        // One partition without a leader must not block the topics with which the operation is done.
+        let is_done = |topic: &Arc<TopicImage>| match step {
+            Step::Releasing => !topic.is_failover_accepted() || every_partition_writable(topic),
+            Step::Preparing => is_copy(topic, &running.mirror),
+            _ => false,
+        };
+        let mut shared = running.topics.iter().filter(|topic| topics.contains(topic.name.as_str()));
+        let overlaps = (new.is_all
+            && new.mirror == running.mirror
+            && !matches!(step, Step::Releasing | Step::Preparing))
+            || shared.any(|topic| !image.topic(topic.name.as_str()).is_some_and(is_done));
+        match conflict(new.kind, running.kind) {
+            Conflict::Replace if overlaps => replaced.push(&**running),
+            Conflict::Refuse if overlaps => {
+                let detail = format!("the {} {} has not ended", running.kind.name(), running.id);
+                return Err(Reason::new(ReasonCode::OperationConflict, detail).into());
+            }
+            _ => {}
+        }
+    }
+    Ok(replaced)
+}
+
+/// An undo of "all" has ended the drill. Its repetition must not do more.
+fn follows_drill(image: &MetadataImage, mirror: &MirrorImage) -> bool {
+    let mut own = image.commands.iter().filter(|entry| *entry.mirror == *mirror.name);
+    let last = own.rfind(|entry| is_release(&entry.verb, entry.released.as_deref()));
+    mirror.mode.drill.is_none() && last.is_some_and(|entry| entry.verb == Kind::Drill.name())
+}
+
+/// Gives the refusals of a pause and of a drill their codes.
+pub fn require_fitting_mode(
+    image: &MetadataImage,
+    mirror: &MirrorImage,
+    new: &MirrorOperation,
+) -> Result<(), Refusal> {
+    let coded = |code| move |error: ControlError| Refusal::from(Reason::new(code, error.message));
+    let is_there = |name: &str| match image.topic(name) {
+        Some(topic) => topic.is_copy_in(&mirror.name),
+        None => image.pending_mirror_topics.contains_key(name),
+    };
+    match new.kind {
+        Kind::Undo
+            if new.is_all
+                && follows_drill(image, mirror)
+                && !new.topics.iter().all(|topic| is_there(&topic.name)) =>
+        {
+            let why = "the drill is over, and other topics had a real failover before it. To undo that failover too, \
+                       name its topics";
+            return Err(Reason::new(ReasonCode::Refused, why).into());
+        }
+        Kind::Drill => require_no_drill(mirror).map_err(coded(ReasonCode::Drill))?,
+        Kind::Add | Kind::Undo | Kind::Failback if !new.topics.iter().all(|topic| is_there(&topic.name)) => {}
+        _ => return Ok(()),
+    }
+    require_no_pause(mirror).map_err(coded(ReasonCode::Paused))
+}

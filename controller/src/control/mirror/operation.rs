@@ -1,0 +1,251 @@
+//! The life of a stored operation: its start, the steps that its driver proposes, and its end (ADR 58).
+
+pub mod changes;
+mod request;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use common::config::mirror::mirror_config_def;
+use common::metadata::commands::CommandResult;
+use common::metadata::operations::{
+    Kind, MirrorOperation, OperationTopic, Progress, STORED_OPERATIONS_LEVEL, State, Step,
+};
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::operation::{Next, Observed, next, settled};
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use protocol::ErrorCode;
+use protocol::mirror::operations::StepProposal;
+use uuid::Uuid;
+
+pub use self::request::{requested, require_rights};
+use super::before_add::needed_state_topic;
+use super::conflicts::{replaced_by, require_fitting_mode};
+use super::fence::{alter_fence, with_history};
+use super::history::{self, Asker};
+use super::mode::known;
+use super::patterns::May;
+use crate::control::result::{ControlError, ControllerResult, refuse};
+use crate::control::settings::ControlSettings;
+use crate::control::topic::Randomness;
+
+/// For each mirror. A failover beyond this number is carried out, and only the history keeps it.
+const MOST_RUNNING: usize = 100;
+
+/// What a decision may use.
+pub struct Deciding<'a> {
+    pub image: &'a MetadataImage,
+    pub settings: &'a ControlSettings,
+    pub random: &'a mut dyn Randomness,
+    pub wall_ms: i64,
+}
+
+pub type Decided = Result<ControllerResult<MirrorOperation>, Refusal>;
+
+impl From<ControlError> for Refusal {
+    fn from(error: ControlError) -> Refusal {
+        Refusal::new(error.code, error.message)
+    }
+}
+
+/// The history names the client that has started the operation, whoever takes the step.
+pub fn asker_of(operation: &MirrorOperation) -> Asker {
+    let mut note = operation.note.clone();
+    if note.verb.is_empty() {
+        note.verb = match operation.kind {
+            Kind::SwitchoverSource | Kind::SwitchoverCopy => "switchover".into(),
+            kind => kind.name().into(),
+        };
+    }
+    Asker { principal: operation.principal.clone(), address: operation.address.clone(), note }
+}
+
+/// A failover needs no level. If the log could not store it, its entries in the history stand for it.
+pub fn find(image: &MetadataImage, id: Uuid) -> Option<MirrorOperation> {
+    if let Some(stored) = image.operations.get(id) {
+        return Some(MirrorOperation::clone(stored));
+    }
+    let entries = || image.commands.iter().filter(|entry| !id.is_nil() && entry.id == id);
+    let first = entries().next().filter(|entry| entry.verb == Kind::Failover.name())?;
+    let topics =
+        entries().flat_map(|entry| entry.released.iter().flatten()).filter_map(|id| image.topic_by_id(*id));
+    Some(MirrorOperation {
+        id,
+        mirror: first.mirror.as_str().into(),
+        kind: Kind::Failover,
+        topics: topics
+            .map(|topic| OperationTopic { name: topic.name.to_string().into(), topic_id: topic.id.0 })
+            .collect(),
+        principal: first.principal.clone(),
+        started_ms: first.at_ms,
+        progress: Progress { step: Step::Releasing, ..Progress::default() },
+        ..MirrorOperation::default()
+    })
+}
+
+/// `operation` comes from [`requested`].
+pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: May<'_>) -> Decided {
+    let image = deciding.image;
+    if let Some(earlier) = request::repeated(image, &operation)? {
+        return Ok(ControllerResult::unchanged(earlier));
+    }
+    operation.started_ms = deciding.wall_ms;
+    request::resolve(image, &mut operation);
+    require_rights(image, &operation, may)?;
+    let room = require_room(image, &operation);
+    if operation.kind != Kind::Failover {
+        room.clone()?;
+    }
+    let changes = begin(deciding, &mut operation, may)?;
+    let mut records = Vec::new();
+    for old in replaced_by(image, &operation)?.into_iter().filter(|_| !operation.validate_only) {
+        let why =
+            Reason::new(ReasonCode::Replaced, format!("the {} {}", operation.kind.name(), operation.id));
+        let mut old = old.clone();
+        (old.progress.state, old.progress.reason) = (State::Cancelled, Some(why.described()));
+        records.extend(store(image, &mut old, deciding.wall_ms));
+    }
+    records.extend(changes);
+    if room.is_ok() {
+        records.extend(store(image, &mut operation, deciding.wall_ms));
+    }
+    Ok(ControllerResult::new(records, operation))
+}
+
+fn require_room(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), ControlError> {
+    if image.metadata_level() < STORED_OPERATIONS_LEVEL {
+        let why = format!(
+            "this operation needs metadata level {STORED_OPERATIONS_LEVEL}. When all nodes run the new version, run \
+             `kagami quorum upgrade`"
+        );
+        return refuse(ErrorCode::UnsupportedVersion, why);
+    }
+    if image.operations.running().filter(|running| running.mirror == operation.mirror).count() >= MOST_RUNNING
+    {
+        return refuse(
+            ErrorCode::PolicyViolation,
+            format!("{MOST_RUNNING} operations of this mirror have not ended"),
+        );
+    }
+    Ok(())
+}
+
+/// Takes the first step at once, if that step needs no source.
+fn begin(
+    deciding: &mut Deciding<'_>,
+    operation: &mut MirrorOperation,
+    may: May<'_>,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let image = deciding.image;
+    if matches!(operation.kind, Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence) {
+        return Err(Refusal::new(
+            ErrorCode::UnsupportedVersion,
+            "a switchover takes its steps with AlterFence",
+        ));
+    }
+    require_fitting_mode(image, known(image, &operation.mirror)?, operation)?;
+    replaced_by(image, operation)?;
+    // What the controller would refuse after the check, it refuses now.
+    let knows_topics = !(operation.is_all && matches!(operation.kind, Kind::Add | Kind::Failback));
+    let changes = if knows_topics { changes::of(deciding, operation, may)? } else { Vec::new() };
+    if let Next::Propose(proposal) = next(operation, image, &Observed::default()) {
+        let is_applied = proposal.apply && !operation.validate_only;
+        operation.progress = proposal.progress;
+        return Ok(if is_applied { changes } else { Vec::new() });
+    }
+    if operation.configs.keys().any(|key| mirror_config_def(key).is_some_and(|def| def.sensitive)) {
+        let why = "this change waits for a count of its loss, and no secret may wait with it. Change the secrets apart";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, why));
+    }
+    // Without that topic, no broker coordinates the mirror.
+    Ok(needed_state_topic(image, deciding.settings, deciding.random)?)
+}
+
+/// A driver that has missed a step, or the end, changes nothing.
+pub fn take_step(
+    deciding: &mut Deciding<'_>,
+    proposal: StepProposal,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let (image, wall_ms) = (deciding.image, deciding.wall_ms);
+    let current =
+        image.operations.get(proposal.id).filter(|old| old.is_running() && old.revision == proposal.follows);
+    let Some(current) = current else {
+        return refuse(
+            ErrorCode::InvalidUpdateVersion,
+            "the operation has left the step that this proposal follows",
+        );
+    };
+    let mut operation = MirrorOperation { progress: proposal.progress, ..MirrorOperation::clone(current) };
+    if let Some(topics) = proposal.topics {
+        operation.topics = topics;
+    }
+    let mut records = Vec::new();
+    if let Some(fence) = &proposal.fence {
+        let decided = alter_fence(image, fence, wall_ms)?;
+        records = with_history(image, &asker_of(&operation), wall_ms, fence, decided.records)?;
+    }
+    if proposal.apply {
+        // The start has checked the rights.
+        match changes::of(deciding, &operation, &|_, _| true) {
+            Ok(changes) => records.extend(changes),
+            Err(Refusal { code, reason }) if current.progress.step == Step::Checking => {
+                let progress = &mut operation.progress;
+                (progress.state, progress.step) = (State::Failed, Step::Checking);
+                (progress.error_code, progress.reason) = (code.code(), Some(reason.described()));
+                records.clear();
+            }
+            Err(refusal) => return refuse(refusal.code, refusal.reason.detail),
+        }
+    }
+    if operation.validate_only {
+        records.clear();
+    }
+    history::renumber(image, &mut records);
+    records.extend(store(image, &mut operation, wall_ms));
+    Ok(records)
+}
+
+/// An operation that has ended stays as it is.
+pub fn cancel(deciding: &mut Deciding<'_>, mut operation: MirrorOperation) -> Decided {
+    if !operation.is_running() || settled(&operation, deciding.image).is_some() {
+        return Ok(ControllerResult::unchanged(operation));
+    }
+    let way_out = match operation.progress.step {
+        Step::Checking => {
+            (operation.progress.state, operation.progress.reason) = (State::Cancelled, None);
+            let records = store(deciding.image, &mut operation, deciding.wall_ms);
+            return Ok(ControllerResult::new(records, operation));
+        }
+        Step::Releasing => "when the topics take writes, an undo makes them copies again",
+        _ => "the topics are read-only already. A failover makes them writable again",
+    };
+    Err(Reason::new(ReasonCode::TooLateToCancel, way_out).into())
+}
+
+/// Ends the operations whose leaders are done.
+pub fn settle(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
+    let ended = image.operations.running().filter_map(|running| {
+        Some(MirrorOperation { progress: settled(running, image)?, ..MirrorOperation::clone(running) })
+    });
+    ended.flat_map(|mut operation| store(image, &mut operation, wall_ms)).collect()
+}
+
+/// The record of a changed operation. At its end, its entries in the history get their result.
+pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i64) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    operation.revision = image.offset.next().0;
+    if !operation.is_running() {
+        operation.ended_ms = Some(wall_ms);
+        operation.consent.up_to = None;
+        operation.configs.clear();
+        // The command of a drill goes on with the test, and tells the result of the whole drill.
+        if !operation.validate_only && (operation.kind != Kind::Drill || operation.note.verb.is_empty()) {
+            let is_done = operation.progress.state == State::Done;
+            let result = if is_done { CommandResult::Done } else { CommandResult::Failed };
+            records = history::finished(image, operation, result, wall_ms);
+        }
+    }
+    records.push(MetadataRecord::MirrorOperation { operation: Arc::new(operation.clone()) });
+    records
+}

@@ -1,0 +1,195 @@
+//! From a request to an operation: its limits, its topics and its rights.
+
+use common::metadata::MetadataImage;
+use common::metadata::image::TopicImage;
+use common::metadata::operations::{Kind, MirrorOperation, OperationConsent, OperationTopic};
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::security::acl::{Operation, Resource};
+use protocol::ErrorCode;
+use protocol::mirror::alter_fence::LONGEST_NAME;
+use protocol::mirror::{CommandNote, StartMirrorOperationRequest};
+
+use super::find;
+use crate::control::limits::at_most;
+use crate::control::mirror::history::Asker;
+use crate::control::mirror::patterns::{May, may_add_any};
+use crate::control::mirror::topics::INTERNAL_TOPICS;
+use crate::control::mirror::{every_partition_writable, validate_mirror_name};
+use crate::control::result::{ControlError, refuse};
+use crate::control::topic::validate_topic_name;
+
+const MOST_TOPICS: usize = 100_000;
+const MOST_CONSENT_BYTES: usize = 8 << 20;
+const BYTES_OF_AN_ITEM: usize = 48;
+const DRILL_MS: i64 = 3_600_000;
+
+fn check_limits(request: &StartMirrorOperationRequest) -> Result<(), ControlError> {
+    let texts = request.options.peer_name.len().max(request.command.verb.len());
+    at_most(texts, LONGEST_NAME, "bytes in the name of a peer or of a verb")?;
+    at_most(request.topics.as_ref().map_or(0, Vec::len), MOST_TOPICS, "topics in one operation")?;
+    let losses = request.consent.up_to.iter().flatten();
+    let configs = losses.clone().flat_map(|loss| &loss.stricter_configs);
+    let configs = configs.map(|config| config.name.len() + config.old_value.len() + config.new_value.len());
+    let bytes = losses.map(|loss| loss.topic.len()).chain(configs).map(|bytes| bytes + BYTES_OF_AN_ITEM);
+    at_most(bytes.sum(), MOST_CONSENT_BYTES, "bytes in a consent; take fewer topics")
+}
+
+pub fn requested(
+    request: StartMirrorOperationRequest,
+    asker: Asker,
+) -> Result<MirrorOperation, ControlError> {
+    check_limits(&request)?;
+    let StartMirrorOperationRequest {
+        id,
+        mirror_name,
+        kind,
+        topics,
+        validate_only,
+        consent,
+        options,
+        configs,
+        command,
+    } = request;
+    let mistakes = [
+        (
+            topics.as_ref().is_some_and(Vec::is_empty),
+            "name at least one topic. To mean all topics, give no list",
+        ),
+        (
+            topics.is_some() && matches!(kind, Kind::Resume | Kind::Alter),
+            "a resume and an alter take no topics",
+        ),
+        (!configs.is_empty() && kind != Kind::Alter, "only an alter takes configs"),
+        (consent.recopy && kind != Kind::Add, "only an add copies anew"),
+        (options.duration_ms < 0, "a duration is not negative"),
+    ];
+    if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
+        return refuse(ErrorCode::InvalidRequest, why);
+    }
+    let (is_all, mut topics) = (topics.is_none(), topics.unwrap_or_default());
+    for topic in &topics {
+        validate_topic_name(&topic.name)?;
+    }
+    topics.sort_by(|one, other| one.name.cmp(&other.name));
+    topics.dedup_by(|one, other| one.name == other.name);
+    let drill_ms = match (kind, options.duration_ms) {
+        (Kind::Drill, 0) => DRILL_MS,
+        (Kind::Drill, given) => given,
+        _ => 0,
+    };
+    Ok(MirrorOperation {
+        id,
+        mirror: validate_mirror_name(Some(mirror_name.as_str()))?.into(),
+        kind,
+        topics,
+        is_all,
+        validate_only,
+        consent,
+        options,
+        configs: configs
+            .iter()
+            .map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned)))
+            .collect(),
+        principal: asker.principal,
+        address: asker.address,
+        note: CommandNote { id, drill_ms, ..command },
+        ..MirrorOperation::default()
+    })
+}
+
+/// The operation that has this id already. A dry run that has ended leaves its id free.
+pub(super) fn repeated(
+    image: &MetadataImage,
+    new: &MirrorOperation,
+) -> Result<Option<MirrorOperation>, Refusal> {
+    let Some(old) = find(image, new.id).filter(|old| old.is_running() || !old.validate_only) else {
+        return Ok(None);
+    };
+    let asked = |operation: &MirrorOperation| {
+        // The source of a switchover takes its topics from the copy.
+        let named =
+            operation.topics.iter().filter(|_| !operation.is_all && operation.kind != Kind::SwitchoverSource);
+        let flags = OperationConsent { up_to: None, ..operation.consent.clone() };
+        (Vec::from_iter(named.map(|topic| topic.name.clone())), flags, operation.options.force)
+    };
+    let is_stored = image.operations.get(new.id).is_some();
+    if (&old.mirror, old.kind, old.validate_only) != (&new.mirror, new.kind, new.validate_only)
+        || (is_stored && asked(&old) != asked(new))
+    {
+        return Err(Reason::new(ReasonCode::IdInUse, "give each new request a new id").into());
+    }
+    Ok(Some(old))
+}
+
+/// Settles what the operation means on this image. For "all", an add and a failback get each topic that they may take
+/// here, and their driver compares these topics with the source.
+pub(super) fn resolve(image: &MetadataImage, operation: &mut MirrorOperation) {
+    let (mirror, kind) = (operation.mirror.clone(), operation.kind);
+    if operation.is_all {
+        let drill = image.mirrors.get(&mirror).and_then(|known| known.mode.drill.as_ref());
+        let drill = drill.filter(|_| kind == Kind::Undo);
+        let is_meant = |topic: &TopicImage| match kind {
+            Kind::Failover | Kind::Undo => topic.mirror.as_ref().is_some_and(|of| of.mirror == mirror),
+            Kind::Drill | Kind::Resume => topic.is_copy_in(&mirror),
+            Kind::Add | Kind::Failback => {
+                topic.is_copy_in(&mirror)
+                    || (every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name))
+            }
+            _ => false,
+        };
+        // Other topics than those of the drill may have had a real failover.
+        let ids = drill
+            .map_or_else(|| image.topics.by_name.values().copied().collect(), |drill| drill.topics.clone());
+        let existing = ids.iter().filter_map(|id| image.topic_by_id(*id)).filter(|topic| is_meant(topic));
+        let pending = image.pending_mirror_topics.iter();
+        let pending =
+            pending.filter(|(_, of)| **of == mirror && matches!(kind, Kind::Failover | Kind::Resume));
+        let names = existing.map(|topic| &topic.name).chain(pending.map(|(name, _)| name));
+        operation.topics = names
+            .map(|name| OperationTopic { name: name.to_string().into(), ..Default::default() })
+            .collect();
+        if let Some(drill) = drill.filter(|_| operation.note.ends_drill.is_nil()) {
+            operation.note.ends_drill = drill.id;
+        }
+    }
+    for asked in operation.topics.iter_mut().filter(|asked| asked.topic_id.is_nil()) {
+        asked.topic_id = image.topic(asked.name.as_str()).map(|topic| topic.id.0).unwrap_or_default();
+    }
+    // A request that comes during the check wins. The end of a drill and a switchover have their own conditions.
+    let has_check = matches!(kind, Kind::Add | Kind::Drill | Kind::Undo | Kind::Failback | Kind::Resume);
+    if has_check && operation.note.history_seen < 0 && operation.note.ends_drill.is_nil() {
+        operation.note.history_seen = image.commands.newest_number();
+    }
+}
+
+/// The rights on the topics, as the requests of KIP-1279 need them.
+pub fn require_rights(
+    image: &MetadataImage,
+    operation: &MirrorOperation,
+    may: May<'_>,
+) -> Result<(), ControlError> {
+    let (consent, kind) = (&operation.consent, operation.kind);
+    let deletes = kind == Kind::Undo || consent.delete_local_records || consent.recopy || consent.no_salvage;
+    // A topic that failed over long ago must not hold up the failover of the rest.
+    let is_over = |name: &str| {
+        let topic = image.topic(name).filter(|_| operation.is_all && kind == Kind::Failover);
+        topic.is_some_and(|topic| topic.is_failover_accepted() && image.drilled_by(topic).is_none())
+    };
+    let on_all = |right| {
+        operation.topics.iter().all(|topic| is_over(&topic.name) || may(right, Resource::Topic(&topic.name)))
+    };
+    // The client may not even see the topic, so the text does not name it.
+    let lacking = if !on_all(Operation::AlterConfigs)
+        || (operation.is_all && kind == Kind::Add && !may_add_any(image, may))
+    {
+        "ALTER_CONFIGS"
+    } else if deletes && !on_all(Operation::Delete) {
+        "DELETE"
+    } else {
+        return Ok(());
+    };
+    refuse(
+        ErrorCode::TopicAuthorizationFailed,
+        format!("this needs {lacking} on each topic of the operation"),
+    )
+}

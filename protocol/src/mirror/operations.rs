@@ -1,0 +1,222 @@
+//! StartMirrorOperation, DescribeMirrorOperations and CancelMirrorOperation (ours): the cluster stores a request and
+//! finishes it (ADR 58).
+
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use super::alter_fence::coded;
+use super::create_mirror::MirrorConfig;
+use super::plan_mirror::StricterConfig;
+use super::reason::DescribedReason;
+use super::{AlterFenceRequest, CommandNote};
+use crate::error::{DecodeError, EncodeError};
+use crate::wire::{Field, Reader, Writer, structure};
+
+/// As `coded`. Each value also has a word, for JSON and for people.
+macro_rules! named {
+    ($($name:ident { $($(#[$about:meta])* $value:ident = $code:literal $word:literal,)* })*) => {$(
+        coded! { $name { $($(#[$about])* $value = $code,)* } }
+
+        impl $name {
+            pub const ALL: &[$name] = &[$($name::$value,)*];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $($name::$value => $word,)*
+                }
+            }
+        }
+    )*};
+}
+
+named! {
+    Kind {
+        #[default]
+        Add = 0 "add",
+        Failover = 1 "failover",
+        /// Is done when its topics take writes. An `Undo` ends the drill itself.
+        Drill = 2 "drill",
+        Undo = 3 "undo",
+        Failback = 4 "failback",
+        Resume = 5 "resume",
+        Alter = 6 "alter",
+        SwitchoverSource = 7 "switchover_source",
+        SwitchoverCopy = 8 "switchover_copy",
+        Unfence = 9 "unfence",
+    }
+    Step {
+        /// Nothing has changed yet.
+        #[default]
+        Checking = 0 "checking",
+        /// The leaders make the topics writable.
+        Releasing = 1 "releasing",
+        /// The topics are read-only, and their leaders cut them.
+        Preparing = 2 "preparing",
+        // The other steps belong to a switchover.
+        Ready = 3 "ready",
+        Fenced = 4 "fenced",
+        Confirmed = 5 "confirmed",
+        Sealed = 6 "sealed",
+        Reversing = 7 "reversing",
+        Cancelling = 8 "cancelling",
+    }
+    State {
+        #[default]
+        Running = 0 "running",
+        Done = 1 "done",
+        Failed = 2 "failed",
+        Cancelled = 3 "cancelled",
+    }
+}
+
+structure! {
+    pub struct StartMirrorOperationRequest {
+        /// The same id means the same operation. Zero: the controller chooses.
+        id: Uuid,
+        mirror_name: StrBytes,
+        kind: Kind,
+        /// Null: all.
+        topics: Option<Vec<OperationTopic>>,
+        /// The operation ends after its checks, and changes no mirror and no topic.
+        validate_only: bool,
+        consent: OperationConsent,
+        options: OperationOptions,
+        /// `Alter`. A key without a value goes back to its default.
+        configs: Vec<MirrorConfig>,
+        /// Its `id` and its `drill_ms` do not count.
+        command: CommandNote,
+    }
+
+    pub struct OperationTopic {
+        name: StrBytes,
+        /// Zero: not known.
+        topic_id: Uuid,
+    }
+
+    /// Without a flag, the operation deletes nothing.
+    pub struct OperationConsent {
+        /// In an `Undo`: only the records that were written after the failover.
+        delete_local_records: bool,
+        recopy: bool,
+        delete_older_records: bool,
+        no_salvage: bool,
+        /// The `loss` of a dry run. The flags then allow no more than that.
+        up_to: Option<Vec<PartitionLoss>>,
+    }
+
+    pub struct OperationOptions {
+        /// Go on although the direction is in doubt. 0: no. 1: only for topics without writer epochs. 2: always.
+        force: i8,
+        /// The check does not wait for a silent source, or for a leader.
+        fail_fast: bool,
+        /// `Drill`: its planned length. A switchover: its longest pause. 0: the default.
+        duration_ms: i64,
+        /// This field and the next two belong to a switchover.
+        move_clients: bool,
+        accept_differences: bool,
+        peer_name: StrBytes,
+    }
+
+    pub struct PartitionLoss {
+        topic: StrBytes,
+        topic_id: Uuid,
+        partition: i32,
+        /// Null: the end of the log stays.
+        cut: Option<LostRange>,
+        /// -1: not known.
+        older_records: i64,
+        stricter_configs: Vec<StricterConfig>,
+    }
+
+    /// -1: not known.
+    pub struct LostRange {
+        from: i64 = -1,
+        end: i64 = -1,
+        last_epoch: i32 = -1,
+    }
+
+    pub struct Progress {
+        state: State,
+        /// After the end: the last step.
+        step: Step,
+        /// What a running operation waits for, or why an operation has failed or was cancelled.
+        reason: Option<DescribedReason>,
+        /// Of a failed operation.
+        error_code: i16,
+        /// The partitions that lose records. Null: nobody has counted.
+        loss: Option<Vec<PartitionLoss>>,
+        /// This field and the next belong to a switchover.
+        fence_version: i64 = -1,
+        ticket: i64 = -1,
+    }
+
+    pub struct DescribedOperation {
+        id: Uuid,
+        mirror_name: StrBytes,
+        kind: Kind,
+        validate_only: bool,
+        /// As far as the client may see them.
+        topics: Vec<OperationTopic>,
+        principal: StrBytes,
+        started_ms: i64,
+        ended_ms: i64 = -1,
+        /// Rises with each change of the operation.
+        revision: i64,
+        progress: Progress,
+    }
+
+    /// After an error, no operation was stored and nothing has changed.
+    pub struct StartMirrorOperationResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// Tells more than `error_code`, if the state of the mirror is the cause.
+        reason_code: Option<StrBytes>,
+        refused_topic: Option<StrBytes>,
+        operation: Option<DescribedOperation>,
+    }
+
+    pub struct DescribeMirrorOperationsRequest {
+        /// Zero: all operations.
+        id: Uuid,
+        /// Null: of all mirrors.
+        mirror_name: Option<StrBytes>,
+        /// With `id`: the answer waits so long for the end, or for a revision above `seen_revision`.
+        max_wait_ms: i32,
+        seen_revision: i64 = i64::MAX,
+    }
+
+    pub struct DescribeMirrorOperationsResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        operations: Vec<DescribedOperation>,
+    }
+
+    pub struct CancelMirrorOperationRequest {
+        id: Uuid,
+        /// Null: of any mirror.
+        mirror_name: Option<StrBytes>,
+    }
+
+    pub struct CancelMirrorOperationResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        reason_code: Option<StrBytes>,
+        operation: Option<DescribedOperation>,
+    }
+
+    /// From the driver, in ControlMirror. The controller commits all of it, or nothing.
+    pub struct StepProposal {
+        id: Uuid,
+        /// The revision of the step that this proposal follows.
+        follows: i64,
+        progress: Progress,
+        /// Null: the topics stay.
+        topics: Option<Vec<OperationTopic>>,
+        /// The checks have passed, so the controller makes the change for which the operation stands.
+        apply: bool,
+        fence: Option<AlterFenceRequest>,
+    }
+}
