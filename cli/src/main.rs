@@ -30,6 +30,7 @@ macro_rules! examples {
 }
 
 mod acl;
+mod admin;
 mod certificate;
 mod command_config;
 mod console;

@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::change::{check_topics, plural, text};
+use super::change::{plural, text};
 use super::check::{Checks, check_source};
 use super::choice::MirrorChoice;
 use super::cuts::{Cuts, lines};
@@ -25,6 +25,7 @@ use super::older::OlderConsent;
 use super::plan::{self, Counted};
 use super::selection::Selection;
 use super::wait::{Wanted, wait_until, watch};
+use crate::admin::older_requests::check_topics;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;

@@ -4,13 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::mirror::DeleteMirrorRequest;
-use protocol::mirror::add_topics_to_mirror::TopicResult;
 use protocol::mirror::create_mirror::MirrorConfig;
-use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
 use super::check::require_same_source;
@@ -18,7 +13,8 @@ use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{ConfigConsent, EXCLUDE, NewlyCopied};
 use super::history::Command;
 use super::pause::check_delete;
-use super::wish::Stored;
+pub use crate::admin::configs::{alter_mirror, configs_of, visible_configs};
+pub use crate::admin::{NOTHING_CHANGED, text, was_found};
 use crate::command_config::BOOTSTRAP_SERVERS;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -26,19 +22,6 @@ use crate::target::AnyTarget;
 use crate::terminal::Consent;
 use crate::topic::key_values;
 use crate::{command_config, dry_run, output, words};
-
-const MIRROR_RESOURCE: i8 = 64;
-/// The source of a config that nobody has set.
-const DEFAULT_CONFIG: i8 = 5;
-/// Topics named in a message.
-const NAMED: usize = 10;
-pub(super) const NOTHING_CHANGED: &str = "nothing was changed: ";
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-
-pub(super) fn text(value: &str) -> StrBytes {
-    StrBytes::from_string(value.to_owned())
-}
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -83,40 +66,6 @@ pub(super) fn wire_configs(configs: &BTreeMap<String, String>) -> Vec<MirrorConf
     configs.iter().map(|(name, value)| MirrorConfig { name: text(name), value: Some(text(value)) }).collect()
 }
 
-/// As `Failure::check`, but an unknown mirror is no failure.
-pub(super) fn was_found(what: &str, code: i16, message: Option<&str>) -> Result<bool, Failure> {
-    if code == ErrorCode::UnknownMirror.code() {
-        return Ok(false);
-    }
-    Failure::check(what, code, message).map(|()| true)
-}
-
-/// `None`: there is no such mirror.
-pub async fn configs_of(session: &mut Session, mirror: &str) -> Result<Option<Stored>, Failure> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(MIRROR_RESOURCE)
-        .with_resource_name(text(mirror))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let what = format!("mirror {mirror}");
-    let result = session.call(request).await?.results.pop().ok_or_else(|| Failure::not_told(&what))?;
-    if !was_found(&what, result.error_code, result.error_message.as_deref())? {
-        return Ok(None);
-    }
-    let set = result.configs.iter().filter(|config| config.config_source != DEFAULT_CONFIG);
-    Ok(Some(
-        set.map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned))).collect(),
-    ))
-}
-
-/// A user may have the right to create a mirror, and lack the right to read its configs.
-pub(super) async fn visible_configs(session: &mut Session, mirror: &str) -> Result<Option<Stored>, Failure> {
-    match configs_of(session, mirror).await {
-        Err(Failure::Refused(_)) => Ok(None),
-        other => other,
-    }
-}
-
 pub(super) fn read_mirror_config(path: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {
     path.map_or_else(|| Ok(BTreeMap::new()), |path| command_config::inlined(path, "--mirror-config"))
 }
@@ -155,31 +104,6 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
         return dry_run::done(&format!("Mirror {mirror} would be altered: {keys}."), value);
     }
     output::done(&format!("Altered mirror {mirror}."), value)
-}
-
-/// A key without a value goes back to its default.
-pub async fn alter_mirror(
-    session: &mut Session,
-    mirror: &str,
-    changes: &BTreeMap<String, Option<String>>,
-    dry_run: bool,
-) -> Result<(), Failure> {
-    let configs = changes.iter().map(|(key, value)| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.as_deref().map(text))
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(MIRROR_RESOURCE)
-        .with_resource_name(text(mirror))
-        .with_configs(configs.collect());
-    let request =
-        IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(dry_run);
-    let what = format!("mirror {mirror}");
-    let response = session.change(&what, request).await?.response;
-    let result = response.responses.first().ok_or_else(|| Failure::not_told(&what))?;
-    Failure::check(&what, result.error_code, result.error_message.as_deref())
 }
 
 pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
@@ -225,60 +149,4 @@ async fn nothing_to_delete(session: &mut Session, mirror: &str) -> Result<(), Fa
 
 pub(super) fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
-}
-
-/// The topics that caused the head's error. Those that only shared the request with them say nothing: with an
-/// expression they may be thousands.
-pub(super) fn check_topics(
-    what: &str,
-    code: i16,
-    message: Option<&str>,
-    topics: &[TopicResult],
-) -> Result<(), Failure> {
-    let innocent = [ErrorCode::None.code(), ErrorCode::OperationNotAttempted.code()];
-    let refused: Vec<String> = topics
-        .iter()
-        .filter(|topic| !innocent.contains(&topic.error_code))
-        .map(|topic| {
-            let name = topic.topic_name.to_string();
-            Failure::words(&name, topic.error_code, topic.error_message.as_deref())
-        })
-        .collect();
-    // A reason that is not of the topics, but of all of them, is told once.
-    let is_heads =
-        |topic: &TopicResult| topic.error_code == code && topic.error_message.as_deref() == message;
-    if refused.is_empty() || (topics.len() > 1 && topics.iter().all(is_heads)) {
-        return Failure::check(what, code, message);
-    }
-    let more = refused.len().saturating_sub(NAMED);
-    let more = if more > 0 { format!("; and {more} more") } else { String::new() };
-    let shown = refused[..refused.len().min(NAMED)].join("; ");
-    Err(Failure::refused(format!("{what}: {NOTHING_CHANGED}{shown}{more}")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use protocol::messages::TopicName;
-
-    fn result(name: &str, code: ErrorCode) -> TopicResult {
-        let topic_name = TopicName(text(name));
-        TopicResult { topic_name, error_code: code.code(), ..Default::default() }
-    }
-
-    #[test]
-    fn a_refusal_names_the_topics_that_caused_it_and_not_the_others() {
-        let mut topics: Vec<TopicResult> =
-            (0..2_000).map(|n| result(&format!("innocent-{n}"), ErrorCode::OperationNotAttempted)).collect();
-        topics.push(result("guilty", ErrorCode::InconsistentTopicId));
-        let code = ErrorCode::InconsistentTopicId.code();
-        let failure = check_topics("mirror m", code, None, &topics).unwrap_err();
-        assert_eq!(failure.to_string(), "mirror m: nothing was changed: guilty: INCONSISTENT_TOPIC_ID");
-        let all: Vec<TopicResult> =
-            (0..2_000).map(|n| result(&format!("t-{n}"), ErrorCode::InvalidRequest)).collect();
-        let failure = check_topics("mirror m", code, None, &all).unwrap_err().to_string();
-        assert!(failure.ends_with("and 1990 more") && failure.len() < 1_000, "{failure}");
-        assert!(check_topics("mirror m", 0, None, &[result("t", ErrorCode::None)]).is_ok());
-        assert!(check_topics("mirror m", code, Some("why"), &[]).is_err());
-    }
 }

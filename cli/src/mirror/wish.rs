@@ -7,10 +7,8 @@ use common::config::mirror::topics::INCLUDE;
 use common::names::is_valid_topic_name;
 
 use super::selection::Selection;
+pub use crate::admin::configs::Stored;
 use crate::failure::Failure;
-
-/// The keys that a mirror has set. A secret has no value, because no node shows a secret.
-pub type Stored = BTreeMap<String, Option<String>>;
 
 pub const HIDDEN: &str = "[hidden]";
 

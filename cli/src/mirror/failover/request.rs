@@ -9,8 +9,9 @@ use protocol::mirror::remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest,
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use crate::admin::older_requests::check_topics;
 use crate::failure::Failure;
-use crate::mirror::change::{check_topics, text};
+use crate::mirror::change::text;
 use crate::mirror::gather::{MirrorLook, look_at};
 use crate::mirror::history::Command;
 use crate::session::Session;

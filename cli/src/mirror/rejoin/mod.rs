@@ -19,7 +19,7 @@ use protocol::mirror::plan_mirror::PlannedTopic;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::change::{check_topics, text};
+use super::change::text;
 use super::cuts::Cuts;
 use super::gather::{DescribedPartition, MirrorLook, look_at};
 use super::history::Command;
@@ -27,6 +27,7 @@ use super::older::OlderConsent;
 use super::reverse::Filters;
 use super::selection::Selection;
 use super::wait::{OnProgress, Standing, Wanted, watch};
+use crate::admin::older_requests::check_topics;
 use crate::failure::Failure;
 use crate::session::Session;
 

@@ -1,0 +1,139 @@
+//! Below metadata level 3, one older request stands for an operation. The broker that takes the request checks it, so
+//! this file decides nothing.
+
+use protocol::ErrorCode;
+use protocol::messages::TopicName;
+use protocol::mirror::add_topics_to_mirror::{self as add, TopicResult};
+use protocol::mirror::mirror_commands::{ResumeConsent, action};
+use protocol::mirror::operations::Kind;
+use protocol::mirror::remove_topics_from_mirror as remove;
+use protocol::mirror::{ControlMirrorRequest, StartMirrorOperationRequest};
+
+use super::NOTHING_CHANGED;
+use super::configs::alter_mirror;
+use super::operation::Operation;
+use crate::failure::Failure;
+use crate::session::Session;
+
+/// Topics named in a message.
+const NAMED: usize = 10;
+
+pub(super) async fn send(session: &mut Session, operation: Operation) -> Result<(), Failure> {
+    let what = operation.subject();
+    let Operation { request, is_all, shown } = operation;
+    let StartMirrorOperationRequest { mirror_name, kind, topics, consent, options, configs, command, .. } =
+        request;
+    let topics = topics.unwrap_or_default().into_iter();
+    match kind {
+        Kind::Failover | Kind::Drill => {
+            let topics = topics
+                .map(|one| remove::TopicState { topic_id: one.topic_id, topic_name: TopicName(one.name) })
+                .collect();
+            let request = remove::RemoveTopicsFromMirrorRequest { mirror_name, topics, all: is_all, command };
+            let response = session.change(&what, request).await?.response;
+            check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+        }
+        Kind::Add | Kind::Undo | Kind::Failback => {
+            let topics = topics
+                .map(|one| add::TopicState {
+                    topic_id: one.topic_id,
+                    topic_name: TopicName(one.name),
+                    mirror_name: Some(mirror_name.clone()),
+                })
+                .collect();
+            let request = add::AddTopicsToMirrorRequest {
+                topics,
+                recopy: consent.recopy,
+                delete_local_records: consent.delete_local_records && kind != Kind::Undo,
+                undo: kind == Kind::Undo,
+                failback: if kind == Kind::Failback { options.force } else { -1 },
+                no_salvage: consent.no_salvage,
+                delete_older_records: consent.delete_older_records,
+                shown,
+                skip_mirrored: true,
+                command,
+                ..Default::default()
+            };
+            let response = session.change(&what, request).await?.response;
+            check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+        }
+        Kind::Resume => {
+            let consent = Some(ResumeConsent { delete_older_records: consent.delete_older_records, shown });
+            let request = ControlMirrorRequest {
+                mirror_name,
+                action: action::RESUME,
+                command,
+                consent,
+                ..Default::default()
+            };
+            let response = session.change(&what, request).await?.response;
+            Failure::check(&what, response.error_code, response.error_message.as_deref())
+        }
+        Kind::Alter => {
+            let changes = configs
+                .iter()
+                .map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned)))
+                .collect();
+            alter_mirror(session, &mirror_name, &changes, false).await
+        }
+        Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence => {
+            Err(Failure::refused(format!("{what}: this needs `kagami quorum upgrade` first")))
+        }
+    }
+}
+
+/// The topics that caused the head's error. Those that only shared the request with them say nothing: with an
+/// expression they may be thousands.
+pub fn check_topics(
+    what: &str,
+    code: i16,
+    message: Option<&str>,
+    topics: &[TopicResult],
+) -> Result<(), Failure> {
+    let innocent = [ErrorCode::None.code(), ErrorCode::OperationNotAttempted.code()];
+    let refused: Vec<String> = topics
+        .iter()
+        .filter(|topic| !innocent.contains(&topic.error_code))
+        .map(|topic| {
+            let name = topic.topic_name.to_string();
+            Failure::words(&name, topic.error_code, topic.error_message.as_deref())
+        })
+        .collect();
+    // A reason that is not of the topics, but of all of them, is told once.
+    let is_heads =
+        |topic: &TopicResult| topic.error_code == code && topic.error_message.as_deref() == message;
+    if refused.is_empty() || (topics.len() > 1 && topics.iter().all(is_heads)) {
+        return Failure::check(what, code, message);
+    }
+    let more = refused.len().saturating_sub(NAMED);
+    let more = if more > 0 { format!("; and {more} more") } else { String::new() };
+    let shown = refused[..refused.len().min(NAMED)].join("; ");
+    Err(Failure::refused(format!("{what}: {NOTHING_CHANGED}{shown}{more}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::text;
+
+    fn result(name: &str, code: ErrorCode) -> TopicResult {
+        let topic_name = TopicName(text(name));
+        TopicResult { topic_name, error_code: code.code(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_refusal_names_the_topics_that_caused_it_and_not_the_others() {
+        let mut topics: Vec<TopicResult> =
+            (0..2_000).map(|n| result(&format!("innocent-{n}"), ErrorCode::OperationNotAttempted)).collect();
+        topics.push(result("guilty", ErrorCode::InconsistentTopicId));
+        let code = ErrorCode::InconsistentTopicId.code();
+        let failure = check_topics("mirror m", code, None, &topics).unwrap_err();
+        assert_eq!(failure.to_string(), "mirror m: nothing was changed: guilty: INCONSISTENT_TOPIC_ID");
+        let all: Vec<TopicResult> =
+            (0..2_000).map(|n| result(&format!("t-{n}"), ErrorCode::InvalidRequest)).collect();
+        let failure = check_topics("mirror m", code, None, &all).unwrap_err().to_string();
+        assert!(failure.ends_with("and 1990 more") && failure.len() < 1_000, "{failure}");
+        assert!(check_topics("mirror m", 0, None, &[result("t", ErrorCode::None)]).is_ok());
+        assert!(check_topics("mirror m", code, Some("why"), &[]).is_err());
+    }
+}
