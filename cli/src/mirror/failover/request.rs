@@ -1,17 +1,15 @@
-//! RemoveTopicsFromMirror for the topics that do not take writes yet.
+//! Starts the failover or the drill of the topics that do not take writes yet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::messages::TopicName;
 use protocol::mirror::cut_detail::NO_CUTS;
-use protocol::mirror::remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest, TopicState};
+use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::admin::older_requests::check_topics;
+use crate::admin::operation::Operation;
 use crate::failure::Failure;
-use crate::mirror::change::text;
 use crate::mirror::gather::{MirrorLook, look_at};
 use crate::mirror::history::Command;
 use crate::session::Session;
@@ -46,25 +44,20 @@ pub async fn remove(
     all: bool,
     command: &Command,
 ) -> Result<(), Failure> {
-    let what = format!("mirror {mirror}");
     let command = command.having_seen(look.head.newest_number);
     let mut left = to_ask(look, &command);
     let stops_patterns = all && look.head.patterns_active;
-    let open_end = session.open_end();
+    let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
     while !left.is_empty() || stops_patterns {
-        let topic =
-            |(name, id): (&String, &Uuid)| TopicState { topic_id: *id, topic_name: TopicName(text(name)) };
-        let topics = left.iter().map(topic).collect();
-        let request =
-            RemoveTopicsFromMirrorRequest { mirror_name: text(mirror), topics, all, command: command.note() };
-        let response = session.change(&what, request).await.map_err(&open_end)?.response;
-        match check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics) {
-            // One topic that is stopped already refuses the whole call, and another command, or this one's
-            // unanswered first try, may have stopped it: the rest is still to be done.
+        let operation =
+            Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
+        match (Operation { is_all: all, ..operation }).start(session).await {
+            // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
+            // first try, may have stopped it: the rest is still to be done.
             Err(Failure::Refused(why)) if !command.begins_drill() => {
                 left = fewer(session, mirror, left, why).await?
             }
-            result => return result.map_err(open_end),
+            result => return result,
         }
     }
     // The controller has accepted no request, so the history may have no entry of this command.
