@@ -368,7 +368,7 @@ fn code_of(waiting: &Waiting) -> ReasonCode {
     match waiting {
         Waiting::SourceIsEmpty | Waiting::SourceLostRecords { .. } => ReasonCode::SourceShorter,
         Waiting::SourceIsReadOnly => ReasonCode::ReadOnlySource,
-        Waiting::SharesNothing { .. } => ReasonCode::NeedsRecopy,
+        Waiting::SharesNothing { .. } => ReasonCode::SourceDiffers,
         Waiting::HasLocalRecords { .. } | Waiting::NotShown { .. } => ReasonCode::NeedsConsent,
     }
 }
@@ -429,6 +429,7 @@ mod tests {
         cluster.produce_all(1, 5).await;
         let broker = &cluster.broker(1).context;
         let plan = Plan {
+            kind: Kind::Addition,
             client: FakeSource::new(Vec::new()).client(),
             mirroring: broker.mirroring.clone(),
             image: cluster.image(),

@@ -12,14 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::mirror::direction::Force;
-use protocol::messages::TopicName;
-use protocol::mirror::add_topics_to_mirror::{AddTopicsToMirrorRequest, TopicState};
 use protocol::mirror::cut_detail::{NO_CUTS, PREPARING_CUTS};
+use protocol::mirror::operations::{Kind, OperationConsent};
 use protocol::mirror::plan_mirror::PlannedTopic;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::change::text;
 use super::cuts::Cuts;
 use super::gather::{DescribedPartition, MirrorLook, look_at};
 use super::history::Command;
@@ -27,7 +25,7 @@ use super::older::OlderConsent;
 use super::reverse::Filters;
 use super::selection::Selection;
 use super::wait::{OnProgress, Standing, Wanted, watch};
-use crate::admin::older_requests::check_topics;
+use crate::admin::operation::Operation;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -148,29 +146,25 @@ impl Rejoin {
         if !self.configs.is_empty() {
             self.filters.create(session, &self.mirror, &self.configs).await?;
         }
-        let mirror_name = Some(text(&self.mirror));
-        let topic = |name: &String| TopicState {
-            topic_id: Uuid::nil(),
-            topic_name: TopicName(text(name)),
-            mirror_name: mirror_name.clone(),
+        let kind = match self.may_cut {
+            MayCut::Nothing => Kind::Add,
+            MayCut::SinceTheFailover => Kind::Undo,
+            MayCut::WhatTheSourceLacks => Kind::Failback,
         };
-        let request = AddTopicsToMirrorRequest {
-            topics: self.topics.iter().map(topic).collect(),
-            delete_local_records: self.may_cut == MayCut::WhatTheSourceLacks,
-            failback: if self.may_cut == MayCut::WhatTheSourceLacks { self.force.code() } else { -1 },
-            undo: self.may_cut == MayCut::SinceTheFailover,
+        let topics = self.topics.iter().map(|name| (name, Uuid::nil()));
+        let mut operation = Operation::new(kind, &self.mirror, command.note()).of_topics(topics);
+        (operation.shown, operation.request.options.force) = (self.shown, self.force.code());
+        operation.request.consent = OperationConsent {
+            delete_local_records: self.may_cut != MayCut::Nothing,
             no_salvage: self.no_salvage,
             delete_older_records: self.older.delete_older_records,
-            shown: self.shown,
-            skip_mirrored: true,
-            command: command.note(),
             ..Default::default()
         };
-        let what = format!("mirror {}", self.mirror);
-        let open_end = session.open_end();
-        let response = session.change(&what, request).await.map_err(&open_end)?.response;
-        check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
-            .map_err(open_end)?;
+        match self.may_cut {
+            // The last step of a switchover is no operation of its own.
+            MayCut::Nothing => operation.send_as_older_request(session).await?,
+            _ => operation.start(session).await?,
+        }
         let (standing, partitions) =
             watch(session, &self.mirror, &self.topics, Wanted::Mirroring, PREPARING_CUTS, progress).await?;
         if partitions.is_empty() {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror::reason::ReasonCode;
-use protocol::ErrorCode;
-use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
+use common::mirror::operation::addition;
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use protocol::mirror::plan_mirror::PlannedTopic;
 
 use super::{MayCut, Rejoin};
 use crate::failure::Failure;
@@ -14,47 +14,25 @@ struct Obstacle {
     topic: String,
     /// Waiting does not help.
     lasts: bool,
-    /// The way out is a new copy of the whole log.
-    needs_recopy: bool,
+    code: ReasonCode,
     why: String,
 }
 
 /// Those that last come first.
 pub struct Obstacles(Vec<Obstacle>);
 
-fn of_topic(topic: &PlannedTopic) -> Vec<Obstacle> {
-    let name = topic.name.as_str();
-    let obstacle = |code: i16, why: String| {
-        // For Kafka's clients another topic id is only old metadata. Here the source has made the topic anew.
-        let may_pass = |code: ErrorCode| code.retriable() && code != ErrorCode::InconsistentTopicId;
-        let lasts = !ErrorCode::from_code(code).is_some_and(may_pass);
-        Obstacle { topic: name.to_owned(), lasts, needs_recopy: false, why }
-    };
-    if topic.error_code != 0 {
-        let why = topic.error_message.as_deref().unwrap_or_default();
-        return vec![obstacle(topic.error_code, format!("{name}: {why}"))];
+impl From<Refusal> for Obstacle {
+    fn from(refusal: Refusal) -> Obstacle {
+        let (lasts, Reason { code, topic, detail, .. }) = (!refusal.may_pass(), refusal.reason);
+        Obstacle { topic: topic.as_deref().unwrap_or_default().to_owned(), lasts, code, why: detail }
     }
-    let of_partition = |one: &PlannedPartition| {
-        let why = match one.records_to_delete {
-            0 => return None,
-            ..0 => one.error_message.as_deref().unwrap_or_default(),
-            _ if one.cut.is_none() => {
-                "its leader cannot save records. Upgrade all nodes, then `kagami quorum upgrade`"
-            }
-            _ => return None,
-        };
-        Some(obstacle(one.error_code, format!("{name}-{}: {why}", one.partition_index)))
-    };
-    topic.partitions.iter().filter_map(of_partition).collect()
 }
 
-fn of_cleaner(topic: &PlannedTopic) -> Option<Obstacle> {
-    let (name, first) = (topic.name.to_string(), topic.partitions.iter().find(|one| one.lacks_records)?);
-    let why = format!(
-        "{name}-{}: the cleaner here has removed records that the source keeps",
-        first.partition_index
-    );
-    Some(Obstacle { topic: name, lasts: true, needs_recopy: true, why })
+fn of_topic(topic: &PlannedTopic) -> Vec<Obstacle> {
+    match Refusal::of_planned_topic(topic).map(Obstacle::from) {
+        Some(whole) => vec![Obstacle { why: format!("{}: {}", whole.topic, whole.why), ..whole }],
+        None => addition::obstacles(topic).map(Obstacle::from).collect(),
+    }
 }
 
 /// The command that saves the logs here and copies them anew. The topics must be writable.
@@ -71,7 +49,7 @@ impl Obstacles {
         let mut all: Vec<Obstacle> = topics.iter().flat_map(of_topic).collect();
         // In a switchover the log here was production a moment ago, and production must not stay without a copy.
         if may_cut != MayCut::Nothing {
-            all.extend(topics.iter().filter_map(of_cleaner));
+            all.extend(topics.iter().filter_map(addition::thinned).map(Obstacle::from));
         }
         all.sort_by_key(|obstacle| !obstacle.lasts);
         Obstacles(all)
@@ -103,7 +81,7 @@ impl Obstacles {
     }
 
     fn way_to_recopy(&self, rejoin: &Rejoin, flags: &str) -> String {
-        let thinned = self.0.iter().filter(|obstacle| obstacle.needs_recopy);
+        let thinned = self.0.iter().filter(|obstacle| obstacle.code == ReasonCode::NeedsRecopy);
         let topics: BTreeSet<&str> = thinned.map(|obstacle| obstacle.topic.as_str()).collect();
         if topics.is_empty() {
             return String::new();
@@ -141,8 +119,7 @@ impl Obstacles {
 
     /// A source that is itself a copy stays read-only, so no later undo would work.
     fn way_out_of_chain(&self, rejoin: &Rejoin, flags: &str, stuck: &BTreeSet<&str>) -> String {
-        let read_only =
-            self.0.iter().filter(|obstacle| obstacle.why.contains(ReasonCode::ReadOnlySource.text()));
+        let read_only = self.0.iter().filter(|obstacle| obstacle.code == ReasonCode::ReadOnlySource);
         let topics: BTreeSet<&str> = read_only
             .map(|obstacle| obstacle.topic.as_str())
             .filter(|topic| stuck.contains(*topic))
@@ -184,7 +161,9 @@ impl Obstacles {
 
 #[cfg(test)]
 mod tests {
+    use protocol::ErrorCode;
     use protocol::messages::TopicName;
+    use protocol::mirror::plan_mirror::PlannedPartition;
     use uuid::Uuid;
 
     use super::*;
