@@ -7,10 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use common::names::is_valid_topic_name;
 use common::process::clock::{Clock, SystemClock};
-use protocol::messages::TopicName;
-use protocol::mirror::add_topics_to_mirror::{AddTopicsToMirrorRequest, TopicState};
 use protocol::mirror::cut_detail::PREPARING_CUTS;
 use protocol::mirror::list_source_topics::{ListSourceTopicsRequest, SourceTopic};
+use protocol::mirror::operations::{Kind, OperationConsent};
 use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -25,7 +24,7 @@ use super::older::OlderConsent;
 use super::plan::{self, Counted};
 use super::selection::Selection;
 use super::wait::{Wanted, wait_until, watch};
-use crate::admin::older_requests::check_topics;
+use crate::admin::operation::Operation;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
@@ -102,17 +101,12 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
     };
     let copied = copied_already(&mut session, mirror).await?;
     let command = Command::begin(&mut session, "add").await;
-    let flags = AddTopicsToMirrorRequest {
-        recopy,
-        delete_local_records,
-        no_salvage,
-        delete_older_records,
-        shown: counted.as_ref().filter(|_| consent.will_ask()).map(|counted| counted.planned.clone()),
-        ..Default::default()
-    };
+    let mut operation = Operation::new(Kind::Add, mirror, command.note());
+    operation.request.consent =
+        OperationConsent { recopy, delete_local_records, no_salvage, delete_older_records, up_to: None };
+    operation.shown = counted.as_ref().filter(|_| consent.will_ask()).map(|counted| counted.planned.clone());
     let began = Instant::now();
-    add_topics(&mut session, mirror, &chosen, AddTopicsToMirrorRequest { command: command.note(), ..flags })
-        .await?;
+    add_topics(&mut session, operation, &chosen).await?;
     interrupt::last_line(format!("The copying goes on. Look: {}", session.site().status_command()));
     let partitions = chosen.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect();
     let names: Vec<String> = chosen.into_iter().map(|topic| topic.name).collect();
@@ -204,24 +198,14 @@ async fn dry_run(session: &mut Session, mirror: &str, arguments: &AddArguments) 
     plan::show(session, mirror, arguments, &chosen).await
 }
 
-/// `flags` is the request without its topics. Topics that the mirror copies already count as done.
-async fn add_topics(
-    session: &mut Session,
-    mirror: &str,
-    chosen: &[Chosen],
-    flags: AddTopicsToMirrorRequest,
-) -> Result<(), Failure> {
-    let topics = chosen.iter().map(|topic| TopicState {
-        topic_id: topic.topic_id,
-        topic_name: TopicName(text(&topic.name)),
-        mirror_name: Some(text(mirror)),
-    });
-    let request = AddTopicsToMirrorRequest { topics: topics.collect(), skip_mirrored: true, ..flags };
-    let what = format!("mirror {mirror}");
-    let open_end = session.open_end();
-    let response = session.change(&what, request).await.map_err(&open_end)?.response;
-    check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
-        .map_err(open_end)
+/// Topics that the mirror copies already count as done.
+async fn add_topics(session: &mut Session, operation: Operation, chosen: &[Chosen]) -> Result<(), Failure> {
+    let operation = operation.of_topics(chosen.iter().map(|topic| (&topic.name, topic.topic_id)));
+    // An operation looks a bare name up at the source. The older request lets that name wait for its topic.
+    match chosen.iter().any(|topic| topic.topic_id.is_nil()) {
+        true => operation.send_as_older_request(session).await,
+        false => operation.start(session).await,
+    }
 }
 
 /// Adds the topics that the checks have found at the source and not here.
@@ -235,8 +219,7 @@ pub async fn add_new_topics(session: &mut Session, mirror: &str, checks: &Checks
         [] => Ok(()),
         chosen => {
             let command = Command::begin(session, "add").await.note();
-            add_topics(session, mirror, chosen, AddTopicsToMirrorRequest { command, ..Default::default() })
-                .await
+            add_topics(session, Operation::new(Kind::Add, mirror, command), chosen).await
         }
     }
 }
