@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::{Drill, ResumeConsent, action};
+use protocol::mirror::operations::Kind;
 use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 use serde_json::json;
 
@@ -14,6 +15,7 @@ use super::gather::{MirrorLook, look_at_visible};
 use super::history::{Command, milliseconds, newest_number};
 use super::resumption::Resumption;
 use super::wait::{OnProgress, Standing, Wanted, watch};
+use crate::admin::operation::Operation;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
@@ -189,7 +191,7 @@ pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> R
         return confirm_resume(session, mirror, &command).await;
     }
     Resumption::count(session, mirror).await.check(&session.site().flags(), mirror)?;
-    send_resume(session, mirror, &command, ResumeConsent::default()).await.map(drop)
+    resumption(mirror, &command).start(session).await
 }
 
 /// For a mirror that is not paused. The entry stops a pause that is still on its way (ADR 43). The command must have
@@ -199,22 +201,11 @@ async fn confirm_resume(session: &mut Session, mirror: &str, command: &Command) 
     if command.note().history_seen < 0 {
         return Ok(());
     }
-    send_resume(session, mirror, command, ResumeConsent::default()).await.map(drop)
+    resumption(mirror, command).start(session).await
 }
 
-/// `false`: the mirror was not paused.
-async fn send_resume(
-    session: &mut Session,
-    mirror: &str,
-    command: &Command,
-    consent: ResumeConsent,
-) -> Result<bool, Failure> {
-    let request = ControlMirrorRequest {
-        command: command.note(),
-        consent: Some(consent),
-        ..request(mirror, action::RESUME, None)
-    };
-    Ok(send(session, request).await.map_err(session.open_end())?.changed)
+fn resumption(mirror: &str, command: &Command) -> Operation {
+    Operation::new(Kind::Resume, mirror, command.note())
 }
 
 /// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
@@ -275,7 +266,7 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
     let command = Command::begin(&mut session, "resume").await;
-    let mut changed = is_paused(&mut session, &mirror).await?;
+    let changed = is_paused(&mut session, &mirror).await?;
     if changed {
         let counted = Resumption::count(&mut session, &mirror).await;
         output::fields(json!({ "older": counted.as_value() }));
@@ -284,8 +275,10 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
         }
         counted.show();
         let consent = Consent { dry_run: arguments.dry_run, yes: arguments.yes };
-        let shown = Some(counted.older.plan.clone()).filter(|plan| consent.will_ask() && !plan.is_empty());
-        let given = ResumeConsent { delete_older_records: arguments.delete_older_records, shown };
+        let mut operation = resumption(&mirror, &command);
+        operation.shown =
+            Some(counted.older.plan.clone()).filter(|plan| consent.will_ask() && !plan.is_empty());
+        operation.request.consent.delete_older_records = arguments.delete_older_records;
         if counted.older.may_lose() {
             let look_again = async |session: &mut Session, _: Resumption| {
                 Ok::<_, Failure>(Resumption::count(session, &mirror).await)
@@ -295,7 +288,7 @@ pub async fn run_resume(arguments: ResumeArguments) -> Result<(), Failure> {
             output::fields(json!({ "older": counted.as_value() }));
         }
         if !arguments.dry_run {
-            changed = send_resume(&mut session, &mirror, &command, given).await?;
+            operation.start(&mut session).await?;
         }
     } else if !arguments.dry_run {
         confirm_resume(&mut session, &mirror, &command).await?;
