@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::check::require_same_source;
 use super::choice::{MirrorChoice, list_mirrors};
-use super::exclusion::{ConfigConsent, EXCLUDE, NewlyCopied};
+use super::exclusion::{self, ConfigConsent, EXCLUDE, NewlyCopied};
 use super::history::Command;
 use super::pause::check_delete;
 pub use crate::admin::configs::{alter_mirror, configs_of, visible_configs};
@@ -85,6 +85,7 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     if changes.contains_key(BOOTSTRAP_SERVERS) {
         Box::pin(require_same_source(&mut session, &mirror, &changes)).await?;
     }
+    let mut seen = None;
     if let Some(copied) = NewlyCopied::ask(&mut session, &mirror, &changes).await? {
         output::fields(json!({ "older": copied.as_value() }));
         copied.check(&mirror, arguments.consent)?;
@@ -94,10 +95,14 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
                 NewlyCopied::ask(session, &mirror, &changes).await
             };
             let question = ("the mirror's name", mirror.as_str());
-            Box::pin(consent.ask(&mut session, question, Some(copied), look_again)).await?;
+            seen = Box::pin(consent.ask(&mut session, question, Some(copied), look_again)).await?;
+            seen.take_if(|_| !consent.will_ask());
         }
     }
-    alter_mirror(&mut session, &mirror, &changes, arguments.dry_run).await?;
+    match arguments.dry_run {
+        true => alter_mirror(&mut session, &mirror, &changes, true).await?,
+        false => exclusion::alter(&mut session, &mirror, &changes, arguments.consent, seen.as_ref()).await?,
+    }
     let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });
     if arguments.dry_run {
         let keys = words::some_of(changes.keys());

@@ -4,19 +4,21 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use common::config::MirrorConfig;
 use common::config::mirror::TopicPropertiesExclude;
-use common::config::topic::deleting;
+pub use common::mirror::operation::following::EXCLUDE;
+use common::mirror::operation::following::{self, no_longer_excluded};
+use protocol::mirror::create_mirror::MirrorConfig;
+use protocol::mirror::operations::Kind;
 use serde_json::Value;
 
-use super::change::configs_of;
+use super::change::{alter_mirror, configs_of, text};
+use super::history::Command;
 use super::resumption::Resumption;
-use crate::command_config::BOOTSTRAP_SERVERS;
+use super::wish::is_secret;
+use crate::admin::operation::Operation;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
-
-pub const EXCLUDE: &str = "mirror.topic.properties.exclude";
 
 #[derive(Args, Clone, Copy)]
 pub struct ConfigConsent {
@@ -25,18 +27,30 @@ pub struct ConfigConsent {
     pub delete_older_records: bool,
 }
 
-/// Reads the list as the brokers do. They never read it without an address, so any address stands in.
 pub fn excluded(list: Option<String>) -> Result<TopicPropertiesExclude, Failure> {
-    let mut values = BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), "source:9092".to_owned())]);
-    values.extend(list.map(|list| (EXCLUDE.to_owned(), list)));
-    let config = MirrorConfig::from_values(&values).map_err(|error| Failure::refused(error.to_string()))?;
-    Ok(config.topic_properties_exclude)
+    following::excluded(list).map_err(Failure::refused)
 }
 
-/// PURE: the configs that can delete records, and that only the old list excludes.
-fn no_longer_excluded(old: Option<String>, new: Option<String>) -> Result<Vec<&'static str>, Failure> {
-    let (old, new) = (excluded(old)?, excluded(new)?);
-    Ok(deleting::keys().filter(|key| old.is_excluded(key) && !new.is_excluded(key)).collect())
+/// The cluster counts again, and holds the change to the flag, and to the loss that a person has seen.
+pub async fn alter(
+    session: &mut Session,
+    mirror: &str,
+    changes: &BTreeMap<String, Option<String>>,
+    consent: ConfigConsent,
+    seen: Option<&NewlyCopied>,
+) -> Result<(), Failure> {
+    // An operation cannot keep a secret during its check.
+    if !changes.contains_key(EXCLUDE) || changes.keys().any(|key| is_secret(key)) {
+        return alter_mirror(session, mirror, changes, false).await;
+    }
+    let mut operation = Operation::new(Kind::Alter, mirror, Command::new("alter").note());
+    let configs = changes
+        .iter()
+        .map(|(key, value)| MirrorConfig { name: text(key), value: value.as_deref().map(text) });
+    operation.request.configs = configs.collect();
+    operation.request.consent.delete_older_records = consent.delete_older_records;
+    operation.shown = seen.map(|seen| seen.counted.older.plan.clone()).filter(|plan| !plan.is_empty());
+    operation.start(session).await
 }
 
 /// What the copies delete under a new list.
@@ -54,7 +68,7 @@ impl NewlyCopied {
     ) -> Result<Option<NewlyCopied>, Failure> {
         let Some(new) = changes.get(EXCLUDE) else { return Ok(None) };
         let old = configs_of(session, mirror).await?.and_then(|mut stored| stored.remove(EXCLUDE)?);
-        let keys = no_longer_excluded(old, new.clone())?;
+        let keys = no_longer_excluded(old, new.clone()).map_err(Failure::refused)?;
         if keys.is_empty() {
             return Ok(None);
         }

@@ -14,7 +14,7 @@ use super::change::{alter_mirror, configs_of};
 use super::check::{Checks, check_source};
 use super::choice::list_mirrors;
 use super::create::{Purpose, create_mirror, stopped_patterns};
-use super::exclusion::{ConfigConsent, NewlyCopied};
+use super::exclusion::{self, ConfigConsent, NewlyCopied};
 use super::gather::describe_all;
 use super::selection::Selection;
 use super::wish::{Difference, Stored, Wish, in_force, is_secret};
@@ -115,12 +115,26 @@ impl Plan {
         self.rows.iter().filter(|row| row.action != LEFT_ALONE)
     }
 
-    async fn carry_out(&self, session: &mut Session) -> Result<(), Failure> {
+    async fn carry_out(
+        &self,
+        session: &mut Session,
+        consent: ConfigConsent,
+        was_asked: bool,
+    ) -> Result<(), Failure> {
         let mirror = &self.wish.mirror;
         match &self.changes {
             None => create_mirror(session, mirror, &self.wish.configs, Purpose::Ordinary).await.map(drop)?,
             Some(changes) if changes.is_empty() => {}
-            Some(changes) => alter_mirror(session, mirror, changes, false).await?,
+            Some(changes) => {
+                exclusion::alter(
+                    session,
+                    mirror,
+                    changes,
+                    consent,
+                    self.newly_copied.as_ref().filter(|_| was_asked),
+                )
+                .await?
+            }
         }
         add_new_topics(session, mirror, &self.checks).await
     }
@@ -218,7 +232,7 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     let plans = Box::pin(agree(&mut session, plans, consent, arguments.force)).await?;
     let changes = plans.iter().flat_map(Plan::actions).count();
     for plan in &plans {
-        plan.carry_out(&mut session).await?;
+        plan.carry_out(&mut session, arguments.consent, consent.will_ask()).await?;
     }
     output::done(&format!("Made {}.", words::count(changes, "change")), json!({ "changed": changes }))
 }
