@@ -38,29 +38,43 @@ p_e2e() {
   kafka_down k; kagami_down g
 }
 A=127.0.0.1:$P B=127.0.0.1:$((P + 100)) G=127.0.0.1:$((P + 200))
-p_mirror() { # 1 GiB, 8 partitions, from one real Kafka: into real Kafka by MirrorMaker 2, into Kagami by itself
-  kafka_up A "$P"
-  for ((r = 0; r < RUNS; r++)); do
-    kafka_down B; rm -rf "$W/mm2"; kafka_up B $((P + 100))
-    MM2_TASKS=8 bench --label kafka --bootstrap $A --nodes "$W/B,$W/mm2" drain --dest $B --records 1048576 \
-      --mirror-start "'$KAFKA_HARNESS/mm2-up.sh' '$W/mm2' $A $B backlog" --mirror-stop "'$KAFKA_HARNESS/kafka-down.sh' '$W/mm2'"
-    kafka_down B; kagami_down G; kagami_up G $((P + 200))
-    bench --label kagami --bootstrap $A --nodes "$W/G" drain --dest $G --records 1048576 \
-      --mirror-start "'$KAGAMI_BIN/kagami' mirror create --bootstrap-server $G --mirror m --source $A >&2 && '$KAGAMI_BIN/kagami' mirror add --bootstrap-server $G --mirror m --topic backlog >&2" --mirror-stop true
-    kagami_down G
+tuned_for_throughput() { # COMPRESSION
+  printf 'producer.override.%s\n' batch.size=524288 linger.ms=50 buffer.memory=134217728 send.buffer.bytes=-1 "compression.type=$1"
+  printf 'source.consumer.%s\n' max.poll.records=10000 max.partition.fetch.bytes=8388608 receive.buffer.bytes=-1
+}
+# 2 GiB, 8 partitions, from one real Kafka: into real Kafka by MirrorMaker 2, into Kagami by itself. Both mirrors are
+# paused while a backlog is written, so the processes stay warm. The first backlog does not count.
+p_mirror() {
+  local mirror="'$KAGAMI_BIN/kagami' mirror" at="--bootstrap-server $G --mirror m >/dev/null" compression mm2 warm backlog
+  for compression in none zstd; do
+    kafka_up A "$P"; kafka_up B $((P + 100)); kagami_up G $((P + 200))
+    "$KAGAMI_BIN/kagami" topic create --bootstrap-server $A --topic backlog --partitions 8 >/dev/null
+    sh -c "$mirror create --source $A $at && $mirror add --topic backlog --wait $at && $mirror pause $at"
+    MM2_MODE=standalone MM2_TASKS=2 MM2_HEAP="-Xms2G -Xmx2G" MM2_PROPS=$(tuned_for_throughput $compression) \
+      "$KAFKA_HARNESS/mm2-up.sh" "$W/mm2" $A $B backlog
+    mm2=$(cat "$W/mm2/pid"); kill -STOP "$mm2"; warm=warm
+    for ((r = 1; r <= RUNS + 1; r++)); do
+      backlog=(drain --compression "$compression" --records $((r * 2097152)))
+      bench --label "${warm:-kafka}" --bootstrap $A --nodes "$W/B,$W/mm2" "${backlog[@]}" --dest $B \
+        --mirror-start "kill -CONT $mm2" --mirror-stop "sleep 1; kill -STOP $mm2"
+      bench --label "${warm:-kagami}" --bootstrap $A --nodes "$W/G" "${backlog[@]}" --dest $G \
+        --mirror-start "$mirror resume $at" --mirror-stop "$mirror pause $at"
+      warm=
+    done
+    kill -CONT "$mm2"; kafka_down mm2; kagami_down G; kafka_down B; kafka_down A
   done
-  kafka_down A
 }
 p_lag() {
   kafka_up A "$P"; kagami_up G $((P + 200))
   topic=$(python3 "$KAFKA_HARNESS/kprobe.py" create $A steady 1 8 >/dev/null; python3 "$KAFKA_HARNESS/kprobe.py" metadata $A | grep -o 'steady[^"]*' | head -n 1)
   "$KAGAMI_BIN/kagami" mirror create --bootstrap-server $G --mirror m --source $A >/dev/null
   "$KAGAMI_BIN/kagami" mirror add --bootstrap-server $G --mirror m --topic "$topic" --wait >/dev/null
-  bench --label warm --out /dev/null --bootstrap $A lag --dest $G --topic "$topic" || true
+  bench --label warm --out /dev/null --bootstrap $A lag --dest $G --topic "$topic" --seconds 30 || true
   for ((r = 0; r < RUNS; r++)); do bench --label kagami --bootstrap $A --nodes "$W/G" lag --dest $G --topic "$topic"; done
-  kagami_down G; kafka_up B $((P + 100)); "$KAFKA_HARNESS/mm2-up.sh" "$W/mm2" $A $B "$topic"
+  kagami_down G; kafka_up B $((P + 100))
+  MM2_MODE=standalone MM2_TASKS=2 MM2_PROPS=producer.override.linger.ms=0 "$KAFKA_HARNESS/mm2-up.sh" "$W/mm2" $A $B "$topic"
   sleep 5
-  bench --label warm --out /dev/null --bootstrap $A lag --dest $B --topic "$topic" || true
+  bench --label warm --out /dev/null --bootstrap $A lag --dest $B --topic "$topic" --seconds 60 || true
   for ((r = 0; r < RUNS; r++)); do bench --label kafka --bootstrap $A --nodes "$W/B,$W/mm2" lag --dest $B --topic "$topic"; done
   "$KAFKA_HARNESS/kafka-down.sh" "$W/mm2" >/dev/null; kafka_down B; kafka_down A
 }

@@ -2,6 +2,7 @@
 
 failover    The source is killed, and one of the copy's three brokers is dead. A Java producer is already trying to
             write to the first, the middle and the last partition. Times count from the start of the command's process.
+            The command ends when the last partition takes writes. With --brokers 1, the copy has one living broker.
 failback    Both sites have written since the failover. Measures the command, which ends when all partitions are
             MIRRORING, and compares the copied bytes with the bytes that only the new source has.
 switchover  A Java producer writes 2,000 records/s to 12 partitions. The pause lasts from its last acknowledgement at
@@ -99,10 +100,10 @@ class Site:
 
 
 @contextlib.contextmanager
-def sites(options, source_brokers):
+def sites(options, source_brokers, copy_brokers=3):
     with tempfile.TemporaryDirectory() as work:
         paris = Site(Path(work), "paris", options.port, source_brokers)
-        berlin = Site(Path(work), "berlin", options.port + 5, 3)
+        berlin = Site(Path(work), "berlin", options.port + 5, copy_brokers)
         try:
             paris.start()
             berlin.start()
@@ -145,26 +146,28 @@ def report(title, names, runs):
 
 
 def failover(options, java):
-    with sites(options, source_brokers=1) as (paris, berlin):
+    with sites(options, source_brokers=1, copy_brokers=options.brokers) as (paris, berlin):
         partitions = []
         for size in sorted(map(int, options.sizes.split(","))):
-            berlin.await_isr(3)
+            berlin.await_isr(options.brokers)
             while len(partitions) < size:
                 topic, count = f"orders{len(partitions):05}", min(size - len(partitions), LARGEST_TOPIC)
                 mirror_topic(java, paris, berlin, topic, count)
                 partitions += [f"{topic}:{index}" for index in range(count)]
-            berlin.kill("broker-3")
+            if options.brokers == 3:
+                berlin.kill("broker-3")
             probed = {partitions[0], partitions[size // 2], partitions[-1]}
             runs = [fail_over_once(java, paris, berlin, probed) for _ in range(options.runs)]
-            names = ["first acknowledged write", "a write to each probed partition", "end of the command"]
+            names = ["first acknowledged write", "a write to each probed partition", "the last partition takes writes"]
             report(f"failover of {size} partitions", names, runs)
-            each = " ".join(f"{first * 1000:.0f} ({stolen * 1000:.0f})" for first, *_, stolen in runs)
-            print(f"  each first write (and CPU time that the host withheld), ms: {each}", flush=True)
-            berlin.cluster("start", "broker-3")
+            each = " ".join(f"{last * 1000:.0f} ({stolen * 1000:.0f})" for *_, last, stolen in runs)
+            print(f"  each run (and CPU time that the host withheld), ms: {each}", flush=True)
+            if options.brokers == 3:
+                berlin.cluster("start", "broker-3")
 
 
 def fail_over_once(java, paris, berlin, probed):
-    berlin.await_isr(2)
+    berlin.await_isr(min(2, len(berlin.brokers)))
     berlin.await_copy()
     paris.kill()
     java.ask("try", berlin.bootstrap, *probed)
@@ -227,6 +230,7 @@ def main():
     parser.add_argument("parts", nargs="*", metavar="PART", help="default: all parts")
     parser.add_argument("--runs", type=int, default=20, help="of each failover and of the switchover (%(default)s)")
     parser.add_argument("--sizes", default="1,1000,10000", help="partitions of the failovers (%(default)s)")
+    parser.add_argument("--brokers", type=int, choices=(1, 3), default=3, help="of the copy in a failover (%(default)s)")
     parser.add_argument("--partitions", type=int, default=1000, help="of the failback (%(default)s)")
     parser.add_argument("--port", type=int, default=29600, help="the first of 100 free ports (%(default)s)")
     options = parser.parse_args()

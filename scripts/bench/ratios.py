@@ -9,6 +9,7 @@ for line in open(sys.argv[1]):
     if r["label"] not in (base, other): continue
     bench, size, rf = r["bench"], r.get("size"), f" RF {r['rf']}" if r.get("rf", -1) > 1 else ""
     name = f"{bench}{rf} {size} B" if bench in ("produce", "consume") else f"{bench}{rf} {r['rate']}/s" if bench in ("e2e", "lag") else bench
+    if r.get("compression", "none") != "none": name += f" {r['compression']}"
     if r.get("variant"): name += f", {r['variant']}"
     put = lambda what, value: rows.setdefault((name, what), {}).setdefault(r["label"], []).append(value)
     # With controllers in processes of their own, the brokers alone are meant where there are three of them.
@@ -19,8 +20,7 @@ for line in open(sys.argv[1]):
     if bench in ("produce", "consume"):
         put("MB/s", r["MB_s"]); put("CPU s/GB", cpu / (r["records"] * size / 1e9))
     elif bench == "drain":
-        put("MB/s", r["MB_s"]); put("CPU s/GB", cpu / (r["bytes"] / 1e9))
-        put("CPU s/GB, start included", sum(r["cpu_s_total_since_start"].values()) / (r["bytes"] / 1e9))
+        put("MB/s", r["MB_s"]); put("CPU s/GB", cpu / (r.get("metered_bytes", r["bytes"]) / 1e9))
     elif bench in ("e2e", "lag"):
         for q in ("p50", "p99"): put(f"{q} ms", r["lat_ms"][q])
         if cpu: put("CPU s per million records", cpu / r["sent"] * 1e6)
