@@ -298,8 +298,8 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionData, DecodeError>
                 partition.snapshot_id.epoch = content.i32()?;
             }
             _ if tag == u32::from(MISSED_CLEANING_TAG) => {
-                let (below, is_stale) = (content.i64()?.to_be_bytes(), content.i8()?.to_be_bytes());
-                let field = below.into_iter().chain(is_stale).collect();
+                let (below, flags) = (content.i64()?.to_be_bytes(), content.i16()?.to_be_bytes());
+                let field = below.into_iter().chain(flags).collect();
                 partition.unknown_tagged_fields.insert(MISSED_CLEANING_TAG.into(), field);
                 return Ok(true);
             }
