@@ -7,11 +7,12 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::Path;
 
-use common::ids::{CutId, MetadataOffset, TopicId};
+use common::ids::{CutId, MetadataOffset, Offset, TopicId};
 
 use super::checkpoint::{checked_entries, read_text, with_crc};
 use super::error::LogError;
 use super::partition_metadata::PartitionMetadata;
+use super::refill::MissedCleaning;
 
 pub(super) const MANIFEST: &str = "log-manifest";
 
@@ -23,7 +24,7 @@ pub(super) struct Manifest {
     pub applied_cut: Option<CutId>,
     pub doubts_cuts: bool,
     /// What `missed-cleaning` says, if the log is stale.
-    pub stale_below: Option<i64>,
+    pub stale: Option<MissedCleaning>,
     pub compacted_end: i64,
     /// `epochs_crc` covers the leader epochs from the log start to this offset.
     pub epochs_end: i64,
@@ -76,7 +77,10 @@ impl Manifest {
             ["undone", start] => self.undone_starts.push(offset(start)?),
             ["cut", id] => self.applied_cut = Some(CutId(id.parse().ok()?)),
             ["doubts-cuts"] => self.doubts_cuts = true,
-            ["stale", below] => self.stale_below = Some(below.parse().ok()?),
+            ["stale", below, is_verified] => {
+                let (below, is_verified) = (Offset(below.parse().ok()?), is_verified.parse().ok()?);
+                self.stale = Some(MissedCleaning { below, is_stale: true, is_verified });
+            }
             ["compacted", end] => self.compacted_end = offset(end)?,
             ["epochs", end, crc] => (self.epochs_end, self.epochs_crc) = (offset(end)?, crc.parse().ok()?),
             ["segment", base, end, size, newest, aborted] => self.segments.push(ListedSegment {
@@ -103,8 +107,8 @@ impl Manifest {
         if self.doubts_cuts {
             text.push_str("doubts-cuts\n");
         }
-        if let Some(below) = self.stale_below {
-            let _ = writeln!(text, "stale {below}");
+        if let Some(MissedCleaning { below, is_verified, .. }) = self.stale {
+            let _ = writeln!(text, "stale {below} {is_verified}");
         }
         for start in &self.undone_starts {
             let _ = writeln!(text, "undone {start}");

@@ -156,7 +156,7 @@ impl Log {
             applied_cut: self.applied_cut,
             undone_starts: self.undone_starts.clone(),
             doubts_cuts: self.doubts_cuts,
-            stale_below: self.missed_cleaning().filter(|missed| missed.is_stale).map(|missed| missed.below.0),
+            stale: self.missed_cleaning().filter(|missed| missed.is_stale),
             compacted_end: if self.compacted_end == DROPPING { 0 } else { self.compacted_end },
             epochs_end,
             epochs_crc: epochs_crc(&self.epochs, self.log_start..epochs_end),

@@ -26,7 +26,6 @@ use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::recent_batches::RecentBatches;
 use super::recovery::{CorruptSegment, RecoveryReport};
-use super::refill::MissedCleaning;
 use super::segment::{LOG, MAX_RELATIVE, OFFSET_INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX, segment_path};
 use super::truncate::{RESTARTING, complete_restart};
 
@@ -171,10 +170,10 @@ impl Log {
         log.recall_missing(manifest.map_or(&[], |manifest| &manifest.missing));
         log.mend_compacted_end(noted_compacted_end)?;
         log.finish_opening()?;
-        if let Some(below) = manifest.and_then(|manifest| manifest.stale_below).map(Offset)
-            && !log.missed_cleaning().is_some_and(|missed| missed.is_stale && missed.below >= below)
+        if let Some(stale) = manifest.and_then(|manifest| manifest.stale)
+            && !log.missed_cleaning().is_some_and(|missed| missed.is_stale && missed.below >= stale.below)
         {
-            log.store_missed_cleaning(MissedCleaning::stale_below(below))?;
+            log.store_missed_cleaning(stale)?;
         }
         // A cut leaves the recovery point there (`note_active_cut`), and the broker may have died before the flush.
         log.owes_flush = log.recovery_point == log.log_end.saturating_sub(1);
