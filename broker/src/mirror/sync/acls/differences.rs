@@ -13,9 +13,10 @@ pub fn only_here(acl: &Acl) -> Reason {
 
 /// The command gives nobody a right, because the source has chosen the ACL (ADR 33).
 pub fn allows_more(skipped: &Acl) -> Reason {
+    // `kagami acl add` takes only principals of the type User.
+    let for_nobody = Acl { principal: "User:skipped-by-mirror".into(), ..skipped.placeholder() };
     let denies = skipped.permission == Permission::Deny;
-    let closing =
-        denies.then(|| command("add", skipped)).flatten().or_else(|| command("add", &skipped.placeholder()));
+    let closing = denies.then(|| command("add", skipped)).flatten().or_else(|| command("add", &for_nobody));
     Reason {
         command: closing,
         ..Reason::new(ReasonCode::ResourceOpen, format!("the mirror skips {skipped}"))
