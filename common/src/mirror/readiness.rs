@@ -101,7 +101,7 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
         image.config(ConfigResourceType::Mirror, name).and_then(|configs| configs.get(acls::INCLUDE));
     let skips_acls = copies && acl_rules.is_some_and(|rules| Include::turns_off(rules));
     let conditions = [
-        (skips_acls, ReasonCode::NotChecked, "the ACLs of the source, because mirror.acl.include is NONE"),
+        (skips_acls, ReasonCode::AclsDiffer, "mirror.acl.include is NONE, so the mirror copies none"),
         (image.is_paused(name), ReasonCode::Paused, ""),
         (mode.is_some_and(|mode| mode.drill.is_some()), ReasonCode::Drill, ""),
         // After a failover of the whole mirror, nobody expects new topics.

@@ -100,7 +100,7 @@ impl Planner {
         let mut tried = BTreeSet::new();
         let allows_more = |acl: &&Acl| {
             let denies = acl.permission == Permission::Deny
-                && !acl.is_placeholder()
+                && acl.principal.starts_with("User:")
                 && acl.check().is_ok()
                 && !self.policy.is_super_user(&acl.principal)
                 && here.origin(acl).is_none();
