@@ -179,3 +179,23 @@ async fn create_tells_the_verdict_with_one_warning_for_all_topics_that_differ_al
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn an_acl_that_the_source_has_from_here_and_that_is_lost_here_fails() -> Result<()> {
+    let _room = slots::take(&[&small_cluster().cluster; 2]).await?;
+    let (east, west) = tokio::try_join!(Secured::start(small_cluster()), Secured::start(small_cluster()))?;
+    let original = [Acl::allow("User:alice", Operation::Read, ORDERS)];
+    acls::set(&east, &original).await?;
+    east.client(SASL, "admin")?.create_topic("orders", 1, 1, &[]).await?;
+    acls::mirror(&west, "admin", east.bootstrap(SASL), east.settings(SASL, "admin")?, "orders").await?;
+    acls::await_exactly(&west, &original).await?;
+    acls::kagami(&west, "mirror failover --all").await?;
+    acls::set(&east, &[]).await?;
+
+    west.client(SASL, "admin")?.create_topic("payments", 1, 1, &[]).await?;
+    acls::mirror(&east, "admin", west.bootstrap(SASL), west.settings(SASL, "admin")?, "payments").await?;
+    let found = await_secured(&east, AclsNotCopied).await?;
+    ensure!(found["fails"] == true && found.to_string().contains("User:alice"), "{found}");
+    acls::set(&east, &original).await?;
+    acls::kagami(&east, "status --wait").await.map(drop)
+}

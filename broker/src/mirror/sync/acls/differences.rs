@@ -11,6 +11,13 @@ pub fn only_here(acl: &Acl) -> Reason {
     Reason { command: command("remove", acl), ..reason }
 }
 
+/// The mirror does not copy such an ACL back, because it cannot tell a loss from a deletion.
+pub fn lost_here(acl: &Acl) -> Reason {
+    let detail =
+        format!("the source has {acl} from this cluster, which lacks it. Add it here, or remove it there");
+    Reason { command: command("add", acl), ..Reason::new(ReasonCode::AclsNotCopied, detail) }
+}
+
 /// The command gives nobody a right, because the source has chosen the ACL (ADR 33).
 pub fn allows_more(skipped: &Acl) -> Reason {
     // `kagami acl add` takes only principals of the type User.

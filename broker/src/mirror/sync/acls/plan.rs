@@ -29,11 +29,17 @@ pub struct Plan {
     pub only_here: Vec<Acl>,
     /// The ACLs of the source that the mirror does not copy.
     pub skipped: Vec<Acl>,
+    /// The source has these ACLs from this cluster, which lacks them, as after the rebuilding of a site.
+    pub lost_here: Vec<Acl>,
 }
 
-/// The copies that the source no longer lists, each with the time of the first such listing.
 #[derive(Debug, Default)]
-pub struct Missing(BTreeMap<Acl, i64>);
+pub struct Missing {
+    /// The copies that the source no longer lists, each with the time of the first such listing.
+    since_ms: BTreeMap<Acl, i64>,
+    /// The originals of the source's copies that a round has seen here. If one is missing, somebody has deleted it.
+    seen_here: BTreeSet<Acl>,
+}
 
 #[derive(Clone, Debug)]
 pub struct Planner {
@@ -53,7 +59,15 @@ impl Planner {
     ) -> Result<Plan, String> {
         let mut plan = Plan::default();
         let (mut wanted, from_here) = self.wanted(listing, &mut plan)?;
-        let missed_before = std::mem::take(&mut missing.0);
+        missing.seen_here.retain(|acl| from_here.contains(acl));
+        for acl in from_here.iter().filter(|acl| self.config.include.admits(acl, &self.policy)) {
+            if here.origin(acl).is_some() {
+                missing.seen_here.insert(acl.clone());
+            } else if !missing.seen_here.contains(acl) && !acl.is_placeholder() {
+                plan.lost_here.push(acl.clone());
+            }
+        }
+        let missed_before = std::mem::take(&mut missing.since_ms);
         let mut due = Vec::new();
         for (acl, origin) in here.iter().filter(|(acl, _)| self.config.include.admits(acl, &self.policy)) {
             if !origin.has_mirror(&self.mirror) {
@@ -65,7 +79,7 @@ impl Planner {
                 plan.round.copied += 1;
             } else {
                 let since_ms = missed_before.get(acl).copied();
-                missing.0.insert(acl.clone(), since_ms.unwrap_or(now_ms));
+                missing.since_ms.insert(acl.clone(), since_ms.unwrap_or(now_ms));
                 let wait_ms = since_ms.unwrap_or(now_ms) + self.config.delete_delay_ms - now_ms;
                 if since_ms.is_some() && wait_ms <= 0 {
                     due.push(acl.clone());
@@ -123,7 +137,8 @@ impl Planner {
             }
         };
         let skipped = plan.skipped.iter().filter(allows_more).map(differences::allows_more);
-        bounded(skipped.chain(plan.only_here.iter().map(differences::only_here)))
+        let lost = plan.lost_here.iter().map(differences::lost_here);
+        bounded(skipped.chain(lost).chain(plan.only_here.iter().map(differences::only_here)))
     }
 
     /// The ACLs to copy, and the ACLs that the source has from this cluster.
