@@ -334,6 +334,8 @@ impl MirrorStatus {
         self.verdict.clone().only(|reason| match code(reason) {
             Some(Paused | Drill | SourceSilent | Preparing | FailingOver | CatchingUp | Behind) => false,
             Some(PatternsStopped | TopicSkipped) => false,
+            // The offsets wait for the records.
+            Some(GroupOffsetsAwaited) => self.count(Kind::FirstCopy) + self.count(Kind::Preparing) == 0,
             Some(ListingFails) => self.listing_error.is_none() && self.hears_source(),
             // Groups come and go at a living source. That matters only at a change of sides.
             Some(RemovedAtSource) => false,
