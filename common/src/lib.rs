@@ -18,5 +18,4 @@ pub mod process;
 pub mod rate;
 pub mod security;
 pub mod service;
-pub mod switchover;
 pub mod topic_patterns;

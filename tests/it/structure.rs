@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
         "common",
         "common",
         &[
-            &["client", "service", "switchover"],
+            &["client", "service"],
             &["network"],
             &["process"],
             &["mirror"],

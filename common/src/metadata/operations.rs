@@ -78,7 +78,7 @@ codes!(Kind {
     0 Add, 1 Failover, 2 Drill, 3 Undo, 4 Failback, 5 Resume, 6 Alter, 7 SwitchoverSource, 8 SwitchoverCopy, 9 Unfence
 });
 codes!(Step {
-    0 Checking, 1 Releasing, 2 Preparing, 3 Ready, 4 Fenced, 5 Confirmed, 6 Sealed, 7 Reversing, 8 Cancelling
+    0 Checking, 1 Releasing, 2 Preparing, 3 Ready, 4 Fenced, 5 Confirmed, 6 Sealed, 8 Cancelling
 });
 codes!(State { 0 Running, 1 Done, 2 Failed, 3 Cancelled });
 

@@ -4,6 +4,8 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::alter_fence::TopicStanding;
+use super::operations::{Kind, OperationTopic, Progress};
 use crate::wire::structure;
 
 structure! {
@@ -16,6 +18,28 @@ structure! {
     tagged {
         /// The same for the mirror's ACLs.
         0 => hurry_acls: bool,
+        /// The other cluster of a switchover asks, with the login of its mirror. Such a request hurries nothing.
+        30 => switchover: Option<SwitchoverQuestion>,
+    }
+
+    pub struct SwitchoverQuestion {
+        id: Uuid,
+        /// Of the operation at the cluster that answers.
+        kind: Kind,
+        topics: Vec<OperationTopic>,
+    }
+
+    /// All fields are of one metadata offset. Both lists lack the topics that the client may not read.
+    pub struct SwitchoverView {
+        cluster_id: StrBytes,
+        metadata_offset: i64 = -1,
+        /// In the order of the question.
+        topics: Vec<TopicStanding>,
+        /// Null: this cluster has no such operation.
+        progress: Option<Progress>,
+        mirror_name: StrBytes,
+        /// The topics of the operation.
+        moved: Vec<Uuid>,
     }
 
     pub struct DescribeDrainResponse {
@@ -31,6 +55,7 @@ structure! {
     tagged {
         /// Only after `hurry_acls`, and only the broker that coordinates the mirror tells this.
         0 => acls: Option<super::describe_mirrors::AclReport>,
+        30 => switchover: Option<SwitchoverView>,
     }
 
     pub struct PartitionEnd {

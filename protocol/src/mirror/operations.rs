@@ -57,7 +57,6 @@ named! {
         Fenced = 4 "fenced",
         Confirmed = 5 "confirmed",
         Sealed = 6 "sealed",
-        Reversing = 7 "reversing",
         Cancelling = 8 "cancelling",
     }
     State {

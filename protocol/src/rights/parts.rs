@@ -30,7 +30,6 @@ pub fn all_named(request: &Request, kind: Kind, may: May<'_>) -> bool {
             request.subscribed_topic_names.iter().flatten().all(|name| may(name))
         }
         (Kind::Topic, R::AlterFence(request)) => request.topics.iter().all(|topic| may(&topic.name)),
-        (Kind::Topic, R::DescribeDrain(request)) => request.topics.iter().all(|name| may(name)),
         (Kind::Topic, R::PlanMirror(request)) => request.topics.iter().all(|topic| may(&topic.name)),
         (Kind::Topic, R::VerifyMirror(request)) => request.topics.iter().all(|topic| may(&topic.name)),
         (Kind::Mirror, R::AddTopicsToMirror(request)) if request.only_prepares() => {
@@ -73,7 +72,6 @@ fn mirror(request: &Request) -> Option<&str> {
         Request::DeleteMirror(request) => request.mirror_name.as_str(),
         Request::RemoveTopicsFromMirror(request) => request.mirror_name.as_str(),
         Request::AlterFence(request) => request.mirror_name.as_str(),
-        Request::DescribeDrain(request) => request.mirror_name.as_str(),
         Request::PlanMirror(request) => request.mirror_name.as_str(),
         Request::ListSourceTopics(request) => request.mirror_name.as_str(),
         Request::VerifyMirror(request) => request.mirror_name.as_str(),

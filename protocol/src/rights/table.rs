@@ -164,7 +164,12 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("to copy anew or to delete local records: DELETE on the topic (whole)"),
         ],
         Api::RemoveTopicsFromMirror => &[Whole(Alter, Mirror), Handler("ALTER_CONFIGS on the topic (whole)")],
-        Api::AlterFence | Api::DescribeDrain => &[Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
+        Api::DescribeDrain => &[
+            BrokerSuffices,
+            Handler("ALTER on the mirror and ALTER_CONFIGS on the topic (whole)"),
+            Handler("for the other cluster of a switchover, only READ on the topic (whole, or left out)"),
+        ],
+        Api::AlterFence => &[Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
         Api::PlanMirror => &[
             BrokerSuffices,
             Whole(Alter, Mirror),

@@ -3,6 +3,8 @@
 #[cfg(debug_assertions)]
 mod faults;
 mod kinds;
+#[cfg(debug_assertions)]
+mod switchover;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use common::client::{Cluster, Dialer, NodeKind};

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use common::ids::TopicIdPartition;
+use common::mirror::operation::switchover::{partition_end, view};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
-use common::switchover::partition_end;
+use common::service::gate::Denied;
 use protocol::mirror::{DescribeDrainRequest, DescribeDrainResponse};
+use protocol::rights::{Kind, Verb};
 
 use crate::api::BrokerContext;
 
@@ -15,13 +17,50 @@ pub async fn handle(
     broker: &BrokerContext,
     request: DescribeDrainRequest,
 ) -> DescribeDrainResponse {
+    if let Err(denied) = authorize(call, &request) {
+        let error_message = Some(denied.to_string().into());
+        return DescribeDrainResponse {
+            error_code: denied.code().code(),
+            error_message,
+            ..Default::default()
+        };
+    }
+    let mut response = match &request.switchover {
+        Some(asked) => {
+            let may_read = |topic: &str| call.may_quietly(Operation::Read, Resource::Topic(topic));
+            DescribeDrainResponse {
+                switchover: Some(view(&call.image, asked, may_read)),
+                ..Default::default()
+            }
+        }
+        None => rounds(call, broker, &request),
+    };
+    let names: BTreeSet<&str> = request.topics.iter().map(|name| name.as_str()).collect();
+    response.has_transactions = !names.is_empty() && broker.transactions.may_write_to(&names);
+    // The replicas have acted on the image of the call before the call began.
+    for topic in names.iter().filter_map(|name| call.image.topic(name)) {
+        let ids = (0..topic.partitions.len() as i32).map(|index| TopicIdPartition::new(topic.id, index));
+        let end = |id| partition_end(&call.image, id, broker.replicas.partition(id)?.end_as_leader()?);
+        response.partitions.extend(ids.filter_map(end));
+    }
+    response
+}
+
+/// The login of a mirror may read how far a switchover has come, and gains no right to change anything.
+fn authorize(call: &Call, request: &DescribeDrainRequest) -> Result<(), Denied> {
+    let verb = match request.switchover {
+        Some(_) => Verb::Read,
+        None => call.require(Verb::Alter, Kind::Mirror, &request.mirror_name).map(|()| Verb::AlterConfigs)?,
+    };
+    request.topics.iter().try_for_each(|topic| call.require(verb, Kind::Topic, topic.as_str()))
+}
+
+fn rounds(call: &Call, broker: &BrokerContext, request: &DescribeDrainRequest) -> DescribeDrainResponse {
     let mirrors = broker.mirroring.manager.mirrors();
     if request.hurry_group_offsets {
         mirrors.hurry_group_offsets(&request.mirror_name);
     }
-    let names: BTreeSet<&str> = request.topics.iter().map(|name| name.as_str()).collect();
     let mut response = DescribeDrainResponse {
-        has_transactions: !names.is_empty() && broker.transactions.may_write_to(&names),
         group_offsets: mirrors.group_offsets(&request.mirror_name),
         ..Default::default()
     };
@@ -40,12 +79,6 @@ pub async fn handle(
         {
             round.named_to_delete.clear();
         }
-    }
-    // The replicas have acted on the image of the call before the call began.
-    for topic in names.iter().filter_map(|name| call.image.topic(name)) {
-        let ids = (0..topic.partitions.len() as i32).map(|index| TopicIdPartition::new(topic.id, index));
-        let end = |id| partition_end(&call.image, id, broker.replicas.partition(id)?.end_as_leader()?);
-        response.partitions.extend(ids.filter_map(end));
     }
     response
 }

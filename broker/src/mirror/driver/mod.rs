@@ -1,12 +1,15 @@
 //! Runs the operations of the mirrors that this broker coordinates (ADR 58). `common::mirror::operation` decides. The
 //! driver keeps nothing that the next coordinator would need.
 
+mod switchover;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::MetadataOffset;
 use common::metadata::operations::{MirrorOperation, OperationTopic, Step};
+use common::mirror::operation::switchover::runs as is_switchover;
 use common::mirror::operation::{Next, Observed, Question, next};
 use common::mirror::reason::Refusal;
 use common::process::fault;
@@ -76,6 +79,9 @@ impl Driver {
     }
 
     async fn drive(&self, id: Uuid) {
+        if self.operation(id).is_some_and(|operation| is_switchover(operation.kind)) {
+            Box::pin(switchover::drive(self, id)).await;
+        }
         let began = Instant::now();
         while let Some(operation) = self.operation(id) {
             if operation.progress.step != Step::Checking {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::config::mirror::WAITS_FOR_RECORDS;
+use common::mirror::operation::switchover::Side;
 use common::mirror_state::MirrorState;
-use common::switchover::Side;
 use protocol::mirror::alter_fence::TopicStanding;
 use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote, DescribeMirrorsRequest};
 use serde_json::json;

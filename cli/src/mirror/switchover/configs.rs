@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::config::mirror::TopicPropertiesExclude;
-use common::config::topic::copying::{DescribedTopic, LocalTopic, MayKeepLess};
+use common::config::topic::copying::DescribedTopic;
+use common::mirror::operation::switchover::checks::differing_key;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::mirror::alter_fence::TopicStanding;
@@ -45,7 +46,7 @@ impl Comparison {
         )?;
         let mut first = None;
         for ((topic, there), here) in std::mem::take(&mut self.open).into_iter().zip(&there).zip(&here) {
-            if let Some(key) = differing_key(there, here, &self.excluded) {
+            if let Some(key) = differing_key(there, here, |key| self.excluded.is_excluded(key)) {
                 first.get_or_insert_with(|| {
                     format!("the mirror has not copied the config {key} of topic {topic}")
                 });
@@ -73,16 +74,6 @@ pub async fn await_equal(pair: &mut Pair, topics: &[TopicStanding]) -> Result<()
     }
     terminal::clear_progress();
     Ok(())
-}
-
-/// A key that the mirror is going to change.
-fn differing_key(
-    there: &DescribedTopic,
-    here: &DescribedTopic,
-    excluded: &TopicPropertiesExclude,
-) -> Option<String> {
-    let here = LocalTopic { own: &here.own, defaults: std::slice::from_ref(&here.inherited) };
-    here.plan(there, |key| excluded.is_excluded(key), MayKeepLess::OwnValues).changes.into_keys().next()
 }
 
 /// In the order of `topics`.
@@ -130,7 +121,7 @@ mod tests {
         ] {
             let excluded = excluded(list.map(str::to_owned)).unwrap();
             assert_eq!(
-                differing_key(&configs(there), &configs(here), &excluded).as_deref(),
+                differing_key(&configs(there), &configs(here), |key| excluded.is_excluded(key)).as_deref(),
                 key,
                 "{there} | {here}"
             );

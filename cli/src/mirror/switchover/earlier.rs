@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use common::mirror::direction::{Direction, FORKS};
-use common::switchover::named;
+use common::mirror::operation::switchover::named;
 use protocol::mirror::alter_fence::TopicStanding;
 
 use super::pair::{Pair, topic_names};

@@ -1,11 +1,15 @@
-//! Steps 2 to 4: sends the requests of `common::switchover`, and lifts the fence if the drain fails.
+//! Steps 2 to 4 if a cluster stores no operations: the command runs both halves, and lifts the fence if they fail.
 
 use std::time::Duration;
 
+use common::metadata::operations::{Kind, MirrorOperation, State, Step};
+use common::mirror::operation::switchover::checks::NO_ROUND_OF_OFFSETS;
+use common::mirror::operation::switchover::{Answers, Half, Memory, Next, Question, Side, named};
+use common::mirror::reason::ReasonCode;
 use common::process::fault;
-use common::switchover::{Side, Step, Switchover, named};
 use protocol::mirror::AlterFenceRequest;
-use protocol::mirror::alter_fence::{FenceAction, FenceStage, TopicStanding};
+use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
+use protocol::mirror::describe_drain::SwitchoverView;
 use tokio::time::{Instant, sleep};
 
 use super::check::{copies_groups, require_normal_mode};
@@ -21,7 +25,13 @@ const LIFT_PATIENCE: Duration = Duration::from_secs(3);
 
 struct Run<'a> {
     pair: &'a mut Pair,
-    machine: Switchover,
+    topics: &'a [TopicStanding],
+    /// Of the source and of the copy.
+    halves: [(MirrorOperation, Memory); 2],
+    began: Instant,
+    with_groups: bool,
+    configs: Comparison,
+    has_fenced: bool,
     waits_for: String,
     may_have_ticket: bool,
 }
@@ -38,9 +48,26 @@ pub async fn hand_over(
     let (began, max_pause) = (Instant::now(), pair.arguments.max_pause);
     pair.go_on_for(max_pause + LIFT_PATIENCE);
     let waits_for = "the source has not confirmed the fence".to_owned();
-    let mut run = Run { pair, machine: Switchover::new(topics.to_vec()), waits_for, may_have_ticket: false };
+    // Step 1 has made the checks of both halves.
+    let halves =
+        [(Kind::SwitchoverSource, Step::Fenced), (Kind::SwitchoverCopy, Step::Ready)].map(|(kind, step)| {
+            let mut half = MirrorOperation { kind, ..Default::default() };
+            (half.progress.step, half.options.move_clients) = (step, pair.arguments.move_clients);
+            (half, Memory::default())
+        });
+    let mut run = Run {
+        pair,
+        topics,
+        halves,
+        began,
+        with_groups,
+        configs,
+        has_fenced: false,
+        waits_for,
+        may_have_ticket: false,
+    };
     let drained = tokio::select! {
-        drained = Box::pin(run.drain(began, with_groups, configs)) => Some(drained),
+        drained = Box::pin(run.drain()) => Some(drained),
         () = interrupts.pressed() => Some(Err(Failure::Interrupted("interrupted".to_owned()).into())),
         () = sleep(max_pause) => None,
     };
@@ -49,7 +76,7 @@ pub async fn hand_over(
     run.pair.renew();
     let has_begun_step_4 = result.is_ok();
     if has_begun_step_4 {
-        result = despite(interrupts, Box::pin(run.seal_and_take_over())).await;
+        result = despite(interrupts, Box::pin(run.until(Step::Releasing))).await;
     }
     let failure = match result {
         Ok(()) => return Ok((progress == Progress::NotBegun).then_some(began)),
@@ -62,16 +89,14 @@ pub async fn hand_over(
             Err(_) => Failure::refused(why),
         },
     };
-    let has_no_fence = was_refused_a_fence(progress, run.machine.step, &failure);
+    let has_no_fence = was_refused_a_fence(progress, run.has_fenced, &failure);
     let outlook = Box::pin(run.give_up(progress, has_begun_step_4, has_no_fence)).await;
     Err(and(failure, &format!("{outlook}. Run the switchover again: {}", run.pair.again())))
 }
 
 /// A request without an answer may have set the fence all the same.
-fn was_refused_a_fence(progress: Progress, step: Step, failure: &Failure) -> bool {
-    progress == Progress::NotBegun
-        && step == Step::Ask(Side::Source, FenceAction::Set)
-        && matches!(failure, Failure::Refused(_))
+fn was_refused_a_fence(progress: Progress, has_fenced: bool, failure: &Failure) -> bool {
+    progress == Progress::NotBegun && !has_fenced && matches!(failure, Failure::Refused(_))
 }
 
 /// From step 4 on, an end in the middle would leave both clusters read-only.
@@ -82,6 +107,14 @@ pub async fn despite<T>(interrupts: &mut Interrupts, mut work: impl Future<Outpu
             () = interrupts.pressed() => eprintln!("kagami: the hand-over has begun, so the switchover goes on"),
         }
     }
+}
+
+pub fn fenced_text(source: &str, topics: &[TopicStanding], since_ms: Option<i64>) -> String {
+    let since = since_ms.map(|ms| format!(" since {}", words::rfc3339(ms))).unwrap_or_default();
+    format!(
+        "{source} refuses writes to {}{since}; producers wait and try again",
+        words::count(topics.len(), "topic")
+    )
 }
 
 pub fn drained_text(topics: &[TopicStanding], with_groups: bool) -> String {
@@ -101,109 +134,108 @@ pub async fn copy_offsets(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(
 }
 
 impl Run<'_> {
-    async fn ask(&mut self, side: Side, action: FenceAction) -> Result<(), Stop> {
-        fault::point("switchover.before", format!("{action:?}")).await;
-        self.may_have_ticket |= action == FenceAction::Expect;
-        let duration_ms = match action {
-            FenceAction::Set => self.pair.arguments.max_pause.as_millis() as i64,
-            _ => self.pair.move_clients_ms(),
-        };
-        let topics =
-            self.pair.alter(side, AlterFenceRequest { duration_ms, ..self.machine.request(action) }).await?;
-        self.machine
-            .answered(topics)
-            .map_err(|_| Stop::Outdated(format!("the fence was lifted; {}", self.waits_for)))
+    async fn alter(&mut self, side: Side, request: AlterFenceRequest) -> Result<Vec<TopicStanding>, Stop> {
+        fault::point("switchover.before", format!("{:?}", request.action)).await;
+        self.may_have_ticket |= request.action == FenceAction::Expect;
+        self.pair.alter(side, request).await
     }
 
-    async fn drain(&mut self, began: Instant, with_groups: bool, configs: Comparison) -> Result<(), Stop> {
-        self.ask(Side::Source, FenceAction::Set).await?;
-        let ((source, _), since_ms) = (self.pair.names(), self.machine.fence.since_ms);
-        let (topics, since) = (words::count(self.machine.topics.len(), "topic"), words::rfc3339(since_ms));
+    async fn drain(&mut self) -> Result<(), Stop> {
+        let (topics, duration_ms) = (named(self.topics), self.pair.arguments.max_pause.as_millis() as i64);
+        let set = AlterFenceRequest { action: FenceAction::Set, topics, duration_ms, ..Default::default() };
+        let fenced = self.alter(Side::Source, set).await?;
+        self.has_fenced = true;
         self.waits_for = "the leaders have not told where their logs end".to_owned();
-        step_done(
-            2,
-            &format!("{source} refuses writes to {topics} since {since}; producers wait and try again"),
-        )
-        .await;
-        while self.machine.step != Step::Ask(Side::Source, FenceAction::Seal) {
-            Box::pin(self.await_copy(began, with_groups, configs.clone())).await?;
-            Box::pin(self.take_ticket()).await?;
-        }
-        step_done(3, &drained_text(&self.machine.topics, with_groups)).await;
+        let since_ms = fenced.first().and_then(|topic| Some(topic.fence.as_ref()?.since_ms));
+        step_done(2, &fenced_text(&self.pair.names().0, self.topics, since_ms)).await;
+        Box::pin(self.until(Step::Confirmed)).await?;
+        step_done(3, &drained_text(self.topics, self.with_groups)).await;
         Ok(())
     }
 
-    async fn await_copy(
-        &mut self,
-        began: Instant,
-        with_groups: bool,
-        mut configs: Comparison,
-    ) -> Result<(), Stop> {
+    /// Gives both halves their turns until the copy has come to that step.
+    async fn until(&mut self, step: Step) -> Result<(), Stop> {
         let mut progress = terminal::Progress::begin();
-        while self.machine.step != Step::CopyOffsets {
-            if let Step::Ask(side, action) = self.machine.step {
-                self.ask(side, action).await?;
-            }
-            let there = self.pair.ends(Side::Source, &self.machine.topics).await?;
-            let here = self.pair.ends(Side::Copy, &self.machine.topics).await?;
-            if let Err(hindrance) = self.machine.drained(&there, &here) {
-                self.waits_for = hindrance.to_string();
+        while self.halves[Side::Copy as usize].0.progress.step != step {
+            let there = self.pair.look(Side::Source, named(self.topics)).await?;
+            let standings = [there, self.pair.look(Side::Copy, named(self.topics)).await?];
+            let has_moved = Box::pin(self.turn(Side::Copy, &standings)).await?
+                || Box::pin(self.turn(Side::Source, &standings)).await?;
+            if !has_moved {
                 progress.show(&self.waits_for);
-                pause_since(began).await;
+                pause_since(self.began).await;
             }
-        }
-        // Step 1 has waited for the configs. So this loop waits only for a change since then.
-        self.waits_for = "the brokers have not told the configs of the topics".to_owned();
-        while let Some(why) = configs.hindrance(self.pair).await? {
-            self.waits_for = why;
-            progress.show(&self.waits_for);
-            pause_since(began).await;
-        }
-        self.waits_for = "the brokers have not told of the ACLs".to_owned();
-        let since = Instant::now();
-        while let Some(why) = acls::hindrance(self.pair, &self.machine.topics, since).await? {
-            self.waits_for = why;
-            progress.show(&self.waits_for);
-            pause_since(since).await;
         }
         terminal::clear_progress();
-        self.waits_for = "no full round of group offsets has ended".to_owned();
-        if with_groups {
-            copy_offsets(self.pair, &self.machine.topics).await?;
-        }
-        self.machine.offsets_copied();
         Ok(())
     }
 
-    /// Ends when the leaders of the copy have confirmed the ticket, or when the drain must begin anew.
-    async fn take_ticket(&mut self) -> Result<(), Stop> {
-        self.waits_for = "the copy has not confirmed the ticket".to_owned();
-        let (since, mut progress) = (Instant::now(), terminal::Progress::begin());
-        while let Step::Ask(Side::Copy, action) = self.machine.step {
-            self.ask(Side::Copy, action).await?;
-            let here = self.pair.ends(Side::Copy, &self.machine.topics).await?;
-            if let Err(hindrance) = self.machine.confirmed(&here) {
-                self.waits_for = hindrance.to_string();
-                progress.show(&self.waits_for);
-                pause_since(since).await;
+    /// False: the half waits.
+    async fn turn(&mut self, side: Side, standings: &[Vec<TopicStanding>; 2]) -> Result<bool, Stop> {
+        let (own, other) = (side as usize, 1 - side as usize);
+        let ids = [self.pair.source_id.clone(), self.pair.copy_id.clone()];
+        let operation = self.halves[own].0.clone();
+        let (cluster_id, peer_id) = (ids[own].clone(), ids[other].clone());
+        let half = Half { operation: &operation, topics: standings[own].clone(), cluster_id, peer_id };
+        let mut answers = Answers::default();
+        let proposal = loop {
+            let now = Instant::now();
+            match half.next(&answers, &mut self.halves[own].1, (now - self.began).as_millis() as i64) {
+                Next::Ask(Question::Peer) => {
+                    answers.peer = Some(Ok(SwitchoverView {
+                        cluster_id: ids[other].clone(),
+                        topics: standings[other].clone(),
+                        progress: Some(self.halves[other].0.progress.clone()),
+                        ..Default::default()
+                    }));
+                }
+                Next::Ask(Question::Ends(Side::Source)) => {
+                    answers.source_ends = Some(self.pair.ends(Side::Source, self.topics).await?);
+                }
+                Next::Ask(Question::Ends(Side::Copy)) => {
+                    answers.copy_ends = Some(self.pair.ends(Side::Copy, self.topics).await?);
+                }
+                Next::Ask(Question::Rounds { within_ms }) => {
+                    let since = now - Duration::from_millis(within_ms.unsigned_abs());
+                    answers.rounds = Some(Box::pin(self.missing_round(since)).await?.map_or(Ok(()), Err));
+                }
+                // Steps 1 and 5 of the command ask these.
+                Next::Ask(Question::Verdict | Question::WayBack) => return Ok(false),
+                Next::Wait(reason) => {
+                    if reason.code == ReasonCode::Draining {
+                        self.waits_for = reason.detail;
+                    }
+                    return Ok(false);
+                }
+                Next::Propose(proposal) => break *proposal,
             }
+        };
+        if proposal.progress.state != State::Running {
+            let why = proposal.progress.reason.as_ref().map(crate::verdict::sentence).unwrap_or_default();
+            return Err(Stop::Outdated(format!("{why}; {}", self.waits_for)));
         }
-        Ok(())
+        if let Some(request) = proposal.fence {
+            self.alter(side, request).await?;
+        }
+        self.halves[own].0.progress = proposal.progress;
+        Ok(true)
     }
 
-    async fn seal_and_take_over(&mut self) -> Result<(), Stop> {
-        while let Step::Ask(side, action) = self.machine.step {
-            self.ask(side, action).await?;
-        }
-        Ok(())
+    async fn missing_round(&mut self, since: Instant) -> Result<Option<String>, Stop> {
+        let has_offsets = !self.with_groups || self.pair.has_copied_offsets(since).await?;
+        Ok(match acls::hindrance(self.pair, self.topics, since).await? {
+            None if has_offsets => self.configs.clone().hindrance(self.pair).await?,
+            None => Some(NO_ROUND_OF_OFFSETS.to_owned()),
+            why => why,
+        })
     }
 
     /// Says who takes writes now. A permanent fence stays.
     async fn give_up(&mut self, progress: Progress, has_begun_step_4: bool, has_no_fence: bool) -> String {
         let (source, copy) = self.pair.names();
-        let topics = named(&self.machine.topics);
+        let topics = named(self.topics);
         let request = |action| AlterFenceRequest { action, topics: topics.clone(), ..Default::default() };
-        let was_sealed = progress == Progress::Sealed || self.machine.fence.stage == FenceStage::Permanent;
+        let was_sealed = progress == Progress::Sealed;
         self.pair.go_on_for(LIFT_PATIENCE);
         match self.pair.alter(Side::Source, request(FenceAction::Lift)).await {
             Ok(_) => {
@@ -229,10 +261,10 @@ mod tests {
 
     #[test]
     fn only_a_refusal_of_the_first_request_proves_that_no_fence_was_set() {
-        let (set, refused) = (Step::Ask(Side::Source, FenceAction::Set), Failure::refused("held"));
-        assert!(was_refused_a_fence(Progress::NotBegun, set, &refused));
-        assert!(!was_refused_a_fence(Progress::NotBegun, set, &Failure::timed_out("silent")));
-        assert!(!was_refused_a_fence(Progress::NotBegun, Step::Drain, &refused));
-        assert!(!was_refused_a_fence(Progress::Fenced, set, &refused));
+        let refused = Failure::refused("held");
+        assert!(was_refused_a_fence(Progress::NotBegun, false, &refused));
+        assert!(!was_refused_a_fence(Progress::NotBegun, false, &Failure::timed_out("silent")));
+        assert!(!was_refused_a_fence(Progress::NotBegun, true, &refused));
+        assert!(!was_refused_a_fence(Progress::Fenced, false, &refused));
     }
 }

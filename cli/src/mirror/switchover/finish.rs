@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::switchover::{Side, fence_for, named};
+use common::mirror::operation::switchover::{Side, fence_for, named};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use serde_json::json;

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::config::HostPort;
-use common::switchover::{Ends, Side, named};
+use common::mirror::operation::switchover::checks::has_round_of_offsets;
+use common::mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
 use futures::future::join_all;
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse};
-use protocol::mirror::alter_fence::{FenceStage, LONGEST_NAME, ListedFence, TopicStanding, TopicToFence};
+use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, DescribeDrainRequest, DescribeDrainResponse};
 use protocol::{ApiKey, ErrorCode, StrBytes};
@@ -26,7 +27,6 @@ use crate::{output, words};
 const BROKER_PATIENCE: Duration = Duration::from_secs(3);
 /// For a cluster that is probably lost, while the clients wait.
 pub const PEER_PATIENCE: Duration = Duration::from_secs(3);
-const MOVE_CLIENTS_MS: i64 = 600_000;
 
 pub struct Pair {
     pub arguments: SwitchoverArguments,
@@ -170,7 +170,7 @@ impl Pair {
         let request = AlterFenceRequest {
             mirror_name: text(&self.mirror),
             peer_cluster_id: peer_id.clone(),
-            peer_name: text(peer_name(&peer.site().reference())),
+            peer_name: peer_name(&peer.site().reference()),
             command: self.command.note(),
             ..request
         };
@@ -230,9 +230,7 @@ impl Pair {
         let topics = topics.iter().map(|topic| topic.name.clone()).collect();
         let answers =
             Box::pin(self.ask_brokers(side, DescribeDrainRequest { topics, ..Default::default() })).await?;
-        let mut ends = Ends::default();
-        answers.into_iter().for_each(|answer| ends.add(answer));
-        Ok(ends)
+        Ok(Ends::from_iter(answers))
     }
 
     /// Whether a full round of group offsets has begun since that moment. If not, the next round begins soon.
@@ -241,7 +239,7 @@ impl Pair {
         let request = DescribeDrainRequest { hurry_group_offsets: true, ..Default::default() };
         let answers = Box::pin(self.ask_brokers(Side::Copy, request)).await?;
         let mut reports = answers.iter().filter_map(|answer| answer.group_offsets.as_ref());
-        Ok(reports.any(|report| (0..passed_ms).contains(&report.full_round_began_ms_ago)))
+        Ok(reports.any(|report| has_round_of_offsets(report, passed_ms)))
     }
 
     pub async fn ask_brokers(
@@ -271,16 +269,6 @@ fn cannot_have_fences(answer: &Result<AlterFenceResponse, Failure>, lacks_api: b
         Ok(response) => response.error_code == ErrorCode::UnsupportedVersion.code(),
         Err(_) => lacks_api,
     }
-}
-
-/// `unfence` finds the other cluster only by this text. So the text has as many whole addresses as a fence can hold.
-fn peer_name(mut reference: &str) -> &str {
-    while reference.len() > LONGEST_NAME
-        && let Some((shorter, _)) = reference.rsplit_once(',')
-    {
-        reference = shorter;
-    }
-    reference
 }
 
 async fn chosen_mirror(arguments: &SwitchoverArguments, copy: &mut Session) -> Result<ListedMirror, Failure> {
@@ -353,8 +341,8 @@ mod tests {
 
     #[test]
     fn a_fence_gets_as_many_whole_addresses_as_it_can_hold() {
-        assert_eq!(peer_name("a:1,b:2"), "a:1,b:2");
-        assert_eq!(peer_name(&["berlin:9092"; 200].join(",")), ["berlin:9092"; 83].join(","));
+        assert_eq!(peer_name("a:1,b:2").as_str(), "a:1,b:2");
+        assert_eq!(peer_name(&["berlin:9092"; 200].join(",")).as_str(), ["berlin:9092"; 83].join(","));
     }
 
     #[test]

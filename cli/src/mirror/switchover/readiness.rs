@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use common::mirror::reason::{ReasonCode, Severity};
+use common::mirror::operation::switchover::checks::stops_switchover;
+use common::mirror::reason::ReasonCode;
 use serde_json::json;
 
 use super::pair::Pair;
@@ -17,10 +18,8 @@ pub async fn require(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Fa
     let obstacles = |verdict: &Verdict| {
         verdict.clone().of_topics(|topic| moved.contains(topic)).only(|reason| match code(reason) {
             _ if accepts_all => false,
-            // If the source becomes a copy, `starts` counts these records and asks for their own consent.
-            Some(ReasonCode::StartsAboveSource) => source_keeps_records,
-            // The drain ends a lag.
-            code => reason.fails && code.is_none_or(|code| code.severity() != Severity::Lags),
+            Some(ReasonCode::StartsAboveSource) if source_keeps_records => true,
+            _ => stops_switchover(reason, |_| true),
         })
     };
     let verdict =

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::switchover::{Side, fence_for};
+use common::mirror::operation::switchover::{Side, fence_for};
 use protocol::StrBytes;
 use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding};

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::switchover::{Side, fence_for, named};
+use common::mirror::operation::switchover::checks::obstacle_at_source;
+use common::mirror::operation::switchover::{Side, fence_for, named};
 use protocol::StrBytes;
 use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::{FenceStage, TopicStanding, TopicToFence};
@@ -162,16 +163,7 @@ fn judge(
                 mirror: mirror.to_string(),
             });
         }
-        let obstacles = [
-            (
-                there.partitions == 0,
-                "does not exist with the id of the copy. First fail that topic over at the copy, or delete it there",
-            ),
-            (!there.released, "is a read-only copy itself"),
-            (there.fence.is_some(), "is part of a switchover to another cluster"),
-            (there.partitions != here.partitions, "has partitions that the copy does not have yet"),
-        ];
-        if let Some((_, why)) = obstacles.into_iter().find(|(holds, _)| *holds) {
+        if let Some(why) = obstacle_at_source(there, here) {
             return Err(Obstacle::AtSource(there.name.to_string(), why));
         }
         topics.push(there.clone());

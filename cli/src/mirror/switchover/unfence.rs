@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use common::mirror::operation::switchover::AtCopy;
 use futures::future::join_all;
 use protocol::StrBytes;
 use protocol::messages::MetadataRequest;
@@ -54,10 +55,10 @@ enum Peer {
 impl Peer {
     /// `topics` are the fenced topics, as the other cluster has them.
     fn judge(site: Site, topics: &[TopicStanding], here_id: &StrBytes) -> Peer {
-        if topics.iter().any(|topic| topic.partitions > 0 && topic.copied_from.is_none()) {
+        if topics.iter().any(|topic| AtCopy::of(topic, here_id) == AtCopy::TakenOver) {
             return Peer::TakenOver;
         }
-        let lacking = topics.iter().filter(|topic| topic.copied_from.as_ref() != Some(here_id));
+        let lacking = topics.iter().filter(|topic| AtCopy::of(topic, here_id) == AtCopy::Lost);
         let names = Vec::from_iter(lacking.map(|topic| topic.name.to_string()));
         if names.is_empty() { Peer::Copy(site) } else { Peer::Lacks(site, names) }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::client::QUICK;
-use common::switchover::{Ends, Hindrance, Side, named};
+use common::mirror::operation::switchover::{Ends, Hindrance, Side, named};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{BrokerId, ListOffsetsRequest};
 use protocol::mirror::AlterFenceRequest;

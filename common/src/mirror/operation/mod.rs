@@ -5,6 +5,7 @@ pub mod addition;
 mod end;
 pub mod following;
 mod release;
+pub mod switchover;
 #[cfg(test)]
 mod tests;
 

@@ -95,7 +95,9 @@ pub fn require_fitting_mode(
                        name its topics";
             return Err(Reason::new(ReasonCode::Refused, why).into());
         }
-        Kind::Drill => require_no_drill(mirror).map_err(coded(ReasonCode::Drill))?,
+        Kind::Drill | Kind::SwitchoverSource | Kind::SwitchoverCopy => {
+            require_no_drill(mirror).map_err(coded(ReasonCode::Drill))?;
+        }
         Kind::Add | Kind::Undo | Kind::Failback if !new.topics.iter().all(|topic| is_there(&topic.name)) => {}
         _ => return Ok(()),
     }

@@ -2,6 +2,7 @@
 //! stays with them: associations, cuts, releases with the cluster id of their source (rules.md#last-mirrored-offsets).
 
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::operation::switchover;
 use protocol::error_code::ErrorCode;
 
 use super::{every_partition_writable, validate_mirror_name};
@@ -16,6 +17,13 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         return refuse(ErrorCode::UnknownMirror, format!("there is no mirror '{name}'"));
     };
     super::mode::require_no_drill(mirror)?;
+    // Without its mirror, an operation could neither lift its fence nor copy back.
+    if let Some(half) =
+        image.operations.running().find(|one| *one.mirror == *name && switchover::runs(one.kind))
+    {
+        let why = format!("the {} {} needs mirror '{name}'. Cancel it first", half.kind.name(), half.id);
+        return refuse(ErrorCode::InvalidRequest, why);
+    }
     let held = held_topics(image, name);
     if !held.is_empty() {
         let more = held.len().saturating_sub(NAMED);

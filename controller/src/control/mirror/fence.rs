@@ -11,7 +11,8 @@ use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_drill;
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord};
-use protocol::mirror::alter_fence::{FenceAction, LONGEST_NAME, TopicStanding, TopicToFence};
+use common::mirror::operation::switchover::standing;
+use protocol::mirror::alter_fence::{FenceAction, LONGEST_NAME, TopicToFence};
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use protocol::{ErrorCode, StrBytes};
 
@@ -21,7 +22,7 @@ use super::topics::{INTERNAL_TOPICS, TopicState, removed};
 use super::{every_partition_writable, validate_mirror_name};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
-const LONGEST_MS: i64 = 3_600_000;
+pub(super) const LONGEST_MS: i64 = 3_600_000;
 const LARGEST_EPOCH_JUMP: i64 = 1_000_000;
 
 pub fn alter_fence(
@@ -32,7 +33,7 @@ pub fn alter_fence(
     validate(image, request)?;
     let mut response = AlterFenceResponse {
         cluster_id: StrBytes::from_string(image.cluster_id.as_deref().unwrap_or_default().to_owned()),
-        topics: request.topics.iter().map(|asked| standing(image, asked)).collect(),
+        topics: request.topics.iter().map(|asked| standing(image, &asked.name.0, asked.topic_id)).collect(),
         ..Default::default()
     };
     if request.action == FenceAction::Look {
@@ -149,21 +150,6 @@ fn find<'a>(image: &'a MetadataImage, asked: &TopicToFence) -> Option<&'a TopicI
 fn copied_from<'a>(image: &'a MetadataImage, topic: &TopicImage) -> Option<&'a str> {
     let mirror = topic.mirror.as_ref().filter(|mirror| !mirror.removed)?;
     Some(image.mirrors.get(&mirror.mirror)?.source_cluster_id.as_deref().unwrap_or_default())
-}
-
-fn standing(image: &MetadataImage, asked: &TopicToFence) -> TopicStanding {
-    let absent = TopicStanding { name: asked.name.clone(), topic_id: asked.topic_id, ..Default::default() };
-    let Some(topic) = find(image, asked) else { return absent };
-    let epochs = topic.partitions.iter().map(|partition| partition.registration.leader_epoch.0);
-    TopicStanding {
-        partitions: topic.partitions.len() as i32,
-        highest_leader_epoch: epochs.max().unwrap_or(-1),
-        released: every_partition_writable(topic),
-        copied_from: copied_from(image, topic).map(|id| StrBytes::from_string(id.to_owned())),
-        fence: image.fences.get(&topic.id).map(Fence::described),
-        drilled_by: image.drilled_by(topic).map(|mirror| StrBytes::from_string(mirror.to_owned())),
-        ..absent
-    }
 }
 
 struct Change<'a> {

@@ -367,7 +367,8 @@ pub fn after_addition(
         mode.leave_drill(|topic| returning.contains(&topic));
         if let Some(topics) = by_mirror.remove(&*mirror.name) {
             require_no_pause(mirror)?;
-            mode.patterns_stopped &= topics.iter().all(|name| returns(name).is_none());
+            mode.patterns_stopped &=
+                verb != "switchover" && topics.iter().all(|name| returns(name).is_none());
             let change =
                 Accepted { mirror: &mirror.name, verb, topics, released: Vec::new(), effect, remark };
             decided.records.extend(history::accepted(image, asker, now_ms, &change));

@@ -2,6 +2,7 @@
 
 pub mod changes;
 mod request;
+mod switchover;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use common::metadata::operations::{
     Kind, MirrorOperation, OperationTopic, Progress, STORED_OPERATIONS_LEVEL, State, Step,
 };
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::operation::switchover::runs as is_switchover;
 use common::mirror::operation::{Next, Observed, next, settled};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
@@ -22,7 +24,6 @@ use uuid::Uuid;
 pub use self::request::{requested, require_rights};
 use super::before_add::needed_state_topic;
 use super::conflicts::{replaced_by, require_fitting_mode};
-use super::fence::{alter_fence, with_history};
 use super::history::{self, Asker};
 use super::mode::known;
 use super::patterns::May;
@@ -103,6 +104,10 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
         let why =
             Reason::new(ReasonCode::Replaced, format!("the {} {}", operation.kind.name(), operation.id));
         let mut old = old.clone();
+        if old.kind == Kind::SwitchoverCopy {
+            // Otherwise the topics that stay copies would keep their ticket, and the source could not open them.
+            records.extend(switchover::cancel(image, &mut old, deciding.wall_ms).unwrap_or_default());
+        }
         (old.progress.state, old.progress.reason) = (State::Cancelled, Some(why.described()));
         records.extend(store(image, &mut old, deciding.wall_ms));
     }
@@ -138,14 +143,11 @@ fn begin(
     may: May<'_>,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let image = deciding.image;
-    if matches!(operation.kind, Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence) {
-        return Err(Refusal::new(
-            ErrorCode::UnsupportedVersion,
-            "a switchover takes its steps with AlterFence",
-        ));
-    }
     require_fitting_mode(image, known(image, &operation.mirror)?, operation)?;
     replaced_by(image, operation)?;
+    if is_switchover(operation.kind) {
+        return switchover::begin(deciding, operation);
+    }
     // What the controller would refuse after the check, it refuses now.
     let knows_topics = !(operation.is_all && matches!(operation.kind, Kind::Add | Kind::Failback));
     let changes = if knows_topics { changes::of(deciding, operation, may)? } else { Vec::new() };
@@ -182,8 +184,7 @@ pub fn take_step(
     }
     let mut records = Vec::new();
     if let Some(fence) = &proposal.fence {
-        let decided = alter_fence(image, fence, wall_ms)?;
-        records = with_history(image, &asker_of(&operation), wall_ms, fence, decided.records)?;
+        records = switchover::change_fence(image, &operation, fence, wall_ms)?;
     }
     if proposal.apply {
         // The start has checked the rights.
@@ -210,6 +211,11 @@ pub fn take_step(
 pub fn cancel(deciding: &mut Deciding<'_>, mut operation: MirrorOperation) -> Decided {
     if !operation.is_running() || settled(&operation, deciding.image).is_some() {
         return Ok(ControllerResult::unchanged(operation));
+    }
+    if is_switchover(operation.kind) {
+        let mut records = switchover::cancel(deciding.image, &mut operation, deciding.wall_ms)?;
+        records.extend(store(deciding.image, &mut operation, deciding.wall_ms));
+        return Ok(ControllerResult::new(records, operation));
     }
     let way_out = match operation.progress.step {
         Step::Checking => {

@@ -135,7 +135,7 @@ pub(super) fn resolve(image: &MetadataImage, operation: &mut MirrorOperation) {
                 topic.is_copy_in(&mirror)
                     || (every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name))
             }
-            _ => false,
+            _ => super::switchover::may_take(image, kind, &mirror, topic),
         };
         // Other topics than those of the drill may have had a real failover.
         let ids = drill

@@ -59,6 +59,14 @@ pub struct Ends {
     has_transactions: bool,
 }
 
+impl FromIterator<DescribeDrainResponse> for Ends {
+    fn from_iter<I: IntoIterator<Item = DescribeDrainResponse>>(answers: I) -> Ends {
+        let mut ends = Ends::default();
+        answers.into_iter().for_each(|answer| ends.add(answer));
+        ends
+    }
+}
+
 impl Ends {
     /// If two brokers say that they lead a partition, the newer leader counts.
     pub fn add(&mut self, answer: DescribeDrainResponse) {
@@ -89,6 +97,14 @@ impl Ends {
                 Err(Hindrance::OpenTransaction(name()))
             }
             Some(_) => Ok(()),
+        })
+    }
+
+    /// `self` is the copy.
+    pub(super) fn are_copied(&self, topics: &[TopicStanding]) -> Result<(), Hindrance> {
+        each(topics, |key, name| match self.partitions.get(&key) {
+            Some(end) if end.is_prepared => Ok(()),
+            _ => Err(Hindrance::NotCopied(name())),
         })
     }
 

@@ -1,0 +1,81 @@
+//! Group offsets, ACLs and configs arrive only at intervals, and stop at the take-over. So a switchover waits for them.
+//! The driver runs beside the jobs that copy them.
+
+use std::sync::Arc;
+
+use common::config::topic::copying::{self, DescribedTopic};
+use common::metadata::operations::MirrorOperation;
+use common::metadata::record::ConfigResourceType;
+use common::mirror::operation::switchover::checks::{self, AclVerdict};
+use protocol::Response;
+
+use crate::metadata::topic_config_sources;
+use crate::mirror::driver::Driver;
+use crate::mirror::source::SourceClient;
+use crate::mirror::sync::configs;
+
+/// An answer has all keys of each topic.
+const TOPICS_IN_A_REQUEST: usize = 1_000;
+
+/// An error says what the copy still lacks. It names no group and no ACL, for which a client needs further rights.
+pub async fn require(
+    driver: &Driver,
+    client: &SourceClient,
+    operation: &MirrorOperation,
+    within_ms: i64,
+) -> Result<(), String> {
+    let (mirrors, mirror) = (driver.mirroring.manager.mirrors(), &*operation.mirror);
+    let mut lacking = None;
+    if let AclVerdict::Wait(why) = checks::judge_acls(mirrors.acls(mirror).as_ref(), within_ms) {
+        mirrors.hurry_acls(mirror);
+        lacking = Some(why);
+    }
+    let has_offsets =
+        mirrors.group_offsets(mirror).is_some_and(|told| checks::has_round_of_offsets(&told, within_ms));
+    if !has_offsets && client.settings().groups.is_some() {
+        mirrors.hurry_group_offsets(mirror);
+        lacking = Some(checks::NO_ROUND_OF_OFFSETS.to_owned());
+    }
+    match lacking {
+        Some(why) => Err(why),
+        None => require_configs(driver, client, operation).await,
+    }
+}
+
+async fn require_configs(
+    driver: &Driver,
+    client: &SourceClient,
+    operation: &MirrorOperation,
+) -> Result<(), String> {
+    let (image, settings) = (driver.mirroring.cache.image(), client.settings());
+    let config = driver.config.current();
+    let inherited =
+        copying::defaults(topic_config_sources(&image, driver.mirroring.broker, &config.properties, ""));
+    let mut here = DescribedTopic { inherited, ..Default::default() };
+    for chunk in operation.topics.chunks(TOPICS_IN_A_REQUEST) {
+        let names: Vec<Arc<str>> = chunk.iter().map(|topic| topic.name.as_str().into()).collect();
+        let results = match client.call(configs::request(&names).into()).await {
+            Ok((Response::DescribeConfigs(answer), _)) => answer.results,
+            Ok(_) => Vec::new(),
+            Err(why) => return Err(why.to_string()),
+        };
+        for name in &names {
+            let Some(told) =
+                results.iter().find(|told| *told.resource_name == **name && told.error_code == 0)
+            else {
+                if operation.options.accept_differences {
+                    continue;
+                }
+                return Err(format!("the source has not told the configs of topic {name}"));
+            };
+            here.own =
+                image.config(ConfigResourceType::Topic, name).map(|own| (**own).clone()).unwrap_or_default();
+            if let Some(key) =
+                checks::differing_key(&DescribedTopic::of(told), &here, |key| settings.excludes(key))
+            {
+                return Err(format!("the mirror has not copied the config {key} of topic {name}"));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! The start and the cancel of a switchover's half, and of an unfence (ADR 59). Their driver takes all other steps.
+
+use common::config::mirror::topics::has_active_patterns;
+use common::metadata::commands::UNFENCE;
+use common::metadata::fences::FenceStage;
+use common::metadata::image::TopicImage;
+use common::metadata::mirror_mode::MirrorMode;
+use common::metadata::operations::{Kind, MirrorOperation};
+use common::metadata::record::ConfigResourceType;
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::operation::switchover::{DEFAULT_PAUSE_MS, Half, peer_name};
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use protocol::ErrorCode;
+use protocol::mirror::AlterFenceRequest;
+use protocol::mirror::alter_fence::LONGEST_NAME;
+
+use super::{Deciding, asker_of, store};
+use crate::control::mirror::before_add::needed_state_topic;
+use crate::control::mirror::every_partition_writable;
+use crate::control::mirror::fence::{LONGEST_MS, alter_fence, with_history};
+use crate::control::mirror::mode::{changed, copied, known};
+use crate::control::mirror::topics::INTERNAL_TOPICS;
+use crate::control::result::ControlError;
+
+/// Whether the operation can take this topic. The source narrows its list when it has read the list of the copy.
+pub(super) fn may_take(image: &MetadataImage, kind: Kind, mirror: &str, topic: &TopicImage) -> bool {
+    let fence = image.fences.get(&topic.id);
+    let peer_id = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
+    match kind {
+        Kind::SwitchoverCopy => topic.is_copy_in(mirror),
+        Kind::SwitchoverSource => every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name),
+        Kind::Unfence => fence.is_some_and(|fence| {
+            Some(&*fence.peer_cluster_id) == peer_id
+                && !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected)
+        }),
+        _ => false,
+    }
+}
+
+fn validate(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), Refusal> {
+    let (options, invalid) = (&operation.options, |why: String| Refusal::new(ErrorCode::InvalidRequest, why));
+    let mistakes = [
+        (operation.consent.delete_local_records, "a switchover cuts no record, so it takes no such consent"),
+        (options.duration_ms > LONGEST_MS, "a fence lasts at most one hour"),
+        (
+            options.peer_name.len() > LONGEST_NAME || options.peer_name.contains(char::is_control),
+            "the name of the other cluster is too long, or is not printable",
+        ),
+    ];
+    if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
+        return Err(invalid(why.to_owned()));
+    }
+    let wanted = match operation.kind {
+        Kind::SwitchoverCopy => "a copy in this mirror",
+        Kind::SwitchoverSource => "writable here",
+        _ => "fenced for the source of this mirror",
+    };
+    for asked in &operation.topics {
+        let topic = image.topic(asked.name.as_str()).filter(|topic| topic.id.0 == asked.topic_id);
+        if !topic.is_some_and(|topic| may_take(image, operation.kind, &operation.mirror, topic)) {
+            return Err(invalid(format!("topic '{}' is not {wanted}", asked.name.as_str())));
+        }
+    }
+    if operation.topics.is_empty() { Err(invalid(format!("no topic is {wanted}"))) } else { Ok(()) }
+}
+
+pub(super) fn begin(
+    deciding: &mut Deciding<'_>,
+    operation: &mut MirrorOperation,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let (image, name) = (deciding.image, operation.mirror.clone());
+    let (mirror, options) = (known(image, &name)?, &mut operation.options);
+    if options.duration_ms == 0 {
+        options.duration_ms = DEFAULT_PAUSE_MS;
+    }
+    let configs = image.config(ConfigResourceType::Mirror, &name).filter(|_| options.peer_name.is_empty());
+    if let Some(addresses) = configs.and_then(|configs| configs.get("bootstrap.servers")) {
+        options.peer_name = peer_name(addresses);
+    }
+    validate(image, operation)?;
+    let mut records = needed_state_topic(image, deciding.settings, deciding.random)?;
+    match operation.kind {
+        _ if operation.validate_only => {}
+        // Until the sides have changed, the patterns of the mirror back would take topics of the copy.
+        Kind::SwitchoverSource
+            if has_active_patterns(image, &name) && copied(image, &name).next().is_none() =>
+        {
+            records.extend(changed(mirror, MirrorMode { patterns_stopped: true, ..mirror.mode.clone() }));
+        }
+        // The copy withdraws its ticket when it reads that the source gives up.
+        Kind::Unfence => {
+            let first = operation.topics.first();
+            let mut halves = image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
+            if let Some(half) = halves
+                .find(|half| !half.validate_only && first.is_some_and(|topic| half.topics.contains(topic)))
+            {
+                let mut half = MirrorOperation::clone(half);
+                records.extend(cancel(image, &mut half, deciding.wall_ms)?);
+                records.extend(store(image, &mut half, deciding.wall_ms));
+            }
+        }
+        _ => {}
+    }
+    Ok(records)
+}
+
+/// The caller stores the operation.
+pub(super) fn cancel(
+    image: &MetadataImage,
+    operation: &mut MirrorOperation,
+    wall_ms: i64,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let too_late =
+        || Reason::new(ReasonCode::TooLateToCancel, "the copy has taken over. Switch back afterwards");
+    let proposal = Half::of(operation, image).cancel().ok_or_else(too_late)?;
+    let records =
+        proposal.fence.map(|request| change_fence(image, operation, &request, wall_ms)).transpose()?;
+    operation.progress = proposal.progress;
+    Ok(records.unwrap_or_default())
+}
+
+/// Only the driver knows whether a lifting is forced, and so is a change of sides.
+pub(super) fn change_fence(
+    image: &MetadataImage,
+    operation: &MirrorOperation,
+    request: &AlterFenceRequest,
+    wall_ms: i64,
+) -> Result<Vec<MetadataRecord>, ControlError> {
+    let mut asker = asker_of(operation);
+    asker.note.verb = if *request.command.verb == *UNFENCE { UNFENCE } else { "switchover" }.into();
+    with_history(image, &asker, wall_ms, request, alter_fence(image, request, wall_ms)?.records)
+}
