@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use common::metadata::features::METADATA_FEATURE;
 use kagami_tests::client::{text, topic_name};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::group_offset::GroupOffset;
@@ -12,8 +13,9 @@ use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS, Running, Sites};
 use kagami_tests::transactional::{Producer, Version, read_to_end};
 use protocol::ErrorCode;
-use protocol::messages::CreatePartitionsRequest;
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::messages::{CreatePartitionsRequest, UpdateFeaturesRequest};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
 use protocol::outcome::first_error;
@@ -30,6 +32,8 @@ const TO_PARIS: &str = "mirror switchover --cluster paris --from berlin --max-pa
 const FENCED: &str = "switchover.step@2";
 const DRAINED: &str = "switchover.step@3";
 const SEALED: &str = "switchover.before@TakeOver";
+/// At the broker that drives the half of the copy.
+const COPY_IS_READY: &str = "switchover.turn@ready";
 const TAKEN_OVER: &str = "switchover.step@4";
 
 /// With a short session, a busy machine fences brokers, and step 1 refuses.
@@ -37,6 +41,18 @@ async fn stage(brokers_at_paris: i32) -> Result<Stage> {
     let spec = |brokers| ClusterSpec::new(1, brokers).with("broker.session.timeout.ms", "9000");
     // A stall must not shrink the ISR just before a test kills the leader.
     Stage::start(spec(brokers_at_paris).with("replica.lag.time.max.ms", "30000"), spec(1)).await
+}
+
+/// Paris stores no operations, so the command takes the steps itself.
+async fn stage_of_two_levels() -> Result<Stage> {
+    const UNSAFE_DOWNGRADE: i8 = 3;
+    let mut stage = stage(1).await?;
+    let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
+    let update = update.with_max_version_level(2).with_upgrade_type(UNSAFE_DOWNGRADE);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+    let answer = stage.paris.client.call_any(request.into(), 1).await?;
+    ensure!(first_error(&answer).is_none(), "{answer:?}");
+    Ok(stage)
 }
 
 async fn held_at(stage: &Stage, place: &str, line: &str) -> Result<Running> {
@@ -92,10 +108,36 @@ async fn follow_advice(sites: &Sites, page: &str) -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_killed_command_changes_nothing_and_an_interrupted_command_cancels() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let copy = stage.berlin.faults(1);
+    copy.hold(COPY_IS_READY)?;
+    let mut running = stage.sites.spawn(TO_BERLIN)?;
+    running.await_text("refuses writes").await?;
+    running.signal("INT")?;
+    assert_ends(&running.finish().await?, 130, "interrupted");
+    stage.paris.write(ORDERS, 0, batch(&["Ctrl-C"])).await?;
+
+    killed_at(&stage, FENCED, TO_BERLIN).await?;
+    stage.sites.kagami(&format!("{TO_BERLIN} --cancel")).await?;
+    stage.paris.write(ORDERS, 0, batch(&["cancelled"])).await?;
+    assert_ends(&stage.sites.run(&TO_BERLIN.replace("80s", "1s")).await?, 3, "Run the switchover again");
+
+    killed_at(&stage, FENCED, TO_BERLIN).await?;
+    copy.release(COPY_IS_READY)?;
+    stage.paris.await_partitions(DR, ORDERS, 1, Wanted::State("MIRRORING")).await?;
+    assert_eq!(stage.berlin.write(ORDERS, 0, batch(&["killed"])).await?, 2);
+    assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::ReadOnlyTopic);
+    assert_ends(&stage.sites.run(TO_BERLIN).await?, 0, "1 of 1 MIRRORING");
+    Ok(())
+}
+
 /// Each round goes the other way. Partition 1 stays empty.
 #[tokio::test]
 async fn case_25_a_second_run_completes_a_switchover_that_was_killed() -> Result<()> {
-    let mut stage = stage(1).await?;
+    let mut stage = stage_of_two_levels().await?;
     stage.mirror(&[(ORDERS, 2)]).await?;
     let places = [
         "switchover.step@1",
@@ -151,6 +193,7 @@ async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
     stage.mirror(&[(ORDERS, 1)]).await?;
     let writer = Writer::start(&stage.paris.bootstrap(), ORDERS, 0);
     writer.more(1).await?;
+    stage.berlin.faults(1).hold(COPY_IS_READY)?;
     let running = held_at(&stage, FENCED, &TO_BERLIN.replace("80s", "5s")).await?;
     stage.sites.set_link(Link::Refused);
     let fenced = Instant::now();
@@ -166,7 +209,7 @@ async fn case_24_the_fence_lifts_itself_when_the_link_breaks() -> Result<()> {
 
 #[tokio::test]
 async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<()> {
-    let mut stage = stage(1).await?;
+    let mut stage = stage_of_two_levels().await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     let (faults, controller) =
         (stage.sites.faults(), stage.paris.faults(stage.paris.cluster.controllers()[0]));
@@ -227,7 +270,7 @@ async fn an_interrupted_switchover_never_leaves_two_writable_sides() -> Result<(
 /// The first fence names berlin only by addresses. The first address hangs.
 #[tokio::test]
 async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sides() -> Result<()> {
-    let mut stage = stage(1).await?;
+    let mut stage = stage_of_two_levels().await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     let hanging = std::net::TcpListener::bind("127.0.0.1:0")?;
     let addresses = format!("--bootstrap-server {},{}", hanging.local_addr()?, stage.berlin.bootstrap());
@@ -273,7 +316,7 @@ async fn unfence_cancels_a_running_switchover_or_the_switchover_tells_of_two_sid
 
 #[tokio::test]
 async fn unfence_does_not_take_another_cluster_for_the_copy() -> Result<()> {
-    let mut stage = stage(1).await?;
+    let mut stage = stage_of_two_levels().await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     killed_at(&stage, SEALED, TO_BERLIN).await?;
     let (sites, unfence) = (&stage.sites, "mirror unfence --cluster paris --yes");
@@ -307,7 +350,7 @@ async fn the_source_has_its_state_topic_before_the_fence() -> Result<()> {
 
 #[tokio::test]
 async fn a_switchover_names_the_way_for_a_late_topic_and_for_a_deleted_mirror() -> Result<()> {
-    let mut stage = stage(1).await?;
+    let mut stage = stage_of_two_levels().await?;
     stage.mirror(&[(ORDERS, 1)]).await?;
     let stopped = format!("{TO_BERLIN} --writers-stopped");
     stage.sites.kagami("mirror failover --cluster berlin --all").await?;
@@ -389,10 +432,13 @@ async fn a_new_leader_at_the_source_keeps_the_fence() -> Result<()> {
     stage.mirror(&[(ORDERS, 1)]).await?;
     stage.paris.write(ORDERS, 0, batch(&["kept"])).await?;
     stage.sites.kagami("mirror create --cluster paris --mirror back --source berlin").await?;
+    let copy = stage.berlin.faults(1);
+    copy.hold(COPY_IS_READY)?;
     let running = held_at(&stage, FENCED, TO_BERLIN).await?;
     let leader = stage.paris.leader(ORDERS, 0).await?;
     stage.paris.kill(leader)?;
     assert_eq!(refusal(&mut stage.paris).await?, ErrorCode::NotEnoughReplicas);
+    copy.release(COPY_IS_READY)?;
     stage.sites.faults().release(FENCED)?;
     assert_ends(&running.finish().await?, 0, "1 of 1 MIRRORING");
     assert_eq!(values_of(&stage.berlin.consume(ORDERS, 0).await?)?, ["kept"]);

@@ -5,7 +5,8 @@ use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::FenceAction;
 use serde_json::json;
 
-use super::pair::{Pair, topic_names};
+use super::halves::{self, Found};
+use super::pair::{Pair, Stop, topic_names};
 use super::stranded;
 use super::survey::{Progress, survey};
 use crate::failure::Failure;
@@ -30,11 +31,25 @@ pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
         output::done(&format!("{source} would take writes to {count}. Nothing was changed."), fields)?;
         return stranded::require_none(pair, &stranded);
     }
+    let found = Box::pin(halves::find(pair)).await?;
+    if let Found::Running(id) | Found::OnlyCopy(id) | Found::Leftover(id) = found {
+        halves::cancel(&mut pair.copy, id).await?;
+    }
     // The fence was read before the withdrawal. So its ticket is void afterwards, and a newer ticket stops the lifting.
     let fence = topics.first().and_then(|topic| topic.fence.clone()).unwrap_or_default();
     for (side, action) in [(Side::Copy, FenceAction::Withdraw), (Side::Source, FenceAction::Lift)] {
         let (version, ticket, topics) = (fence.version, fence.ticket, named(&topics));
-        pair.alter(side, AlterFenceRequest { action, version, ticket, topics, ..Default::default() }).await?;
+        match pair
+            .alter(side, AlterFenceRequest { action, version, ticket, topics, ..Default::default() })
+            .await
+        {
+            // The source has sealed meanwhile, and lifts that fence itself.
+            Err(Stop::Outdated(_)) if side == Side::Source && matches!(found, Found::Running(_)) => {}
+            result => drop(result?),
+        }
+    }
+    if let Found::Running(id) = found {
+        halves::cancel(&mut pair.source, id).await?;
     }
     output::done(&format!("{source} takes writes to {count}, and {copy} stays the copy."), fields)?;
     stranded::require_none(pair, &stranded)

@@ -13,9 +13,11 @@ use super::check::WayBack;
 use super::pair::{PEER_PATIENCE, Pair, Stop, and, pause_since, topic_names};
 use super::{left_behind, step_done};
 use crate::failure::Failure;
+use crate::mirror::cuts::Cuts;
 use crate::mirror::describe_all;
 use crate::mirror::history::Ended;
 use crate::mirror::rejoin::fail_back;
+use crate::mirror::wait::Standing;
 use crate::{output, words};
 
 /// For so long a broker of either cluster may not have heard of the release or of the new mirror.
@@ -68,7 +70,7 @@ pub async fn reverse(
     pause: Duration,
 ) -> Result<(), Failure> {
     pair.renew();
-    let ((source, copy), began) = (pair.names(), Instant::now());
+    let began = Instant::now();
     let result = loop {
         match Box::pin(copy_back(pair, topics, way_back)).await {
             Err(Failure::Refused(_)) if began.elapsed() < NEWS_TAKE => sleep(NEWS_TAKE / 50).await,
@@ -81,6 +83,17 @@ pub async fn reverse(
         .ended(&mut pair.copy, &pair.mirror, ended(), pause, if result.is_ok() { "nothing" } else { "" })
         .await;
     pair.command.ended(&mut pair.source, &way_back.mirror, ended(), began.elapsed(), "").await;
+    tell_end(pair, topics, way_back, result).await
+}
+
+/// `result` counts the partitions that the old source copies.
+pub async fn tell_end(
+    pair: &mut Pair,
+    topics: &[TopicStanding],
+    way_back: &WayBack,
+    result: Result<usize, Failure>,
+) -> Result<(), Failure> {
+    let (source, copy) = pair.names();
     let count = match result {
         Ok(count) => words::number(count),
         Err(failure) => return Err(and(failure, &Box::pin(outlook(pair, topics)).await)),
@@ -126,10 +139,7 @@ async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
     if pair.arguments.move_clients {
         begin_move(pair, topics).await?;
     }
-    if !way_back.exists {
-        let configs = pair.copy.site().mirror_configs_for(pair.source.site())?;
-        way_back.filters.create(&mut pair.source, &way_back.mirror, &configs).await?;
-    }
+    create_way_back(pair, way_back).await?;
     let names = topic_names(topics);
     let joined = fail_back(
         &mut pair.source,
@@ -141,12 +151,23 @@ async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack
         &mut |_| {},
     )
     .await?;
-    output::fields(json!({ "older_files": joined.cuts.older.as_value() }));
-    for (label, text) in joined.cuts.older.rows() {
+    copied_back(pair, &joined.cuts, &joined.standing)
+}
+
+pub async fn create_way_back(pair: &mut Pair, way_back: &WayBack) -> Result<(), Failure> {
+    if way_back.exists {
+        return Ok(());
+    }
+    let configs = pair.copy.site().mirror_configs_for(pair.source.site())?;
+    way_back.filters.create(&mut pair.source, &way_back.mirror, &configs).await
+}
+
+pub fn copied_back(pair: &Pair, cuts: &Cuts, standing: &Standing) -> Result<usize, Failure> {
+    output::fields(json!({ "older_files": cuts.older.as_value() }));
+    for (label, text) in cuts.older.rows() {
         println!("{label} at {}: {text}", pair.source.site().name());
     }
-    joined.standing.check()?;
-    Ok(joined.standing.partitions)
+    standing.check().map(|()| standing.partitions)
 }
 
 /// The time for the clients begins anew, because an earlier command may have sealed the fence long ago.

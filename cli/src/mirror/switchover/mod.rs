@@ -7,6 +7,7 @@ mod configs;
 mod earlier;
 mod fenced;
 mod finish;
+mod halves;
 mod left_behind;
 mod notice;
 mod pair;
@@ -24,6 +25,7 @@ use common::process::fault;
 use serde_json::json;
 
 pub use self::check::copies_groups;
+use self::halves::Found;
 pub use self::notice::notice;
 use self::pair::Pair;
 use self::survey::Progress;
@@ -94,6 +96,12 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     // The survey takes a drill for a failover, and would advise a failback.
     check::require_normal_mode(&mut pair.copy, &pair.mirror).await?;
     let (progress, topics) = Box::pin(survey::survey(&mut pair)).await?;
+    let found = Box::pin(halves::find(&mut pair)).await?;
+    // The command itself ends a switchover that has begun without operations, or whose last step has failed.
+    let (is_stored, mut progress) = match found {
+        Found::Running(_) => (true, progress.max(Progress::Fenced)),
+        _ => (found != Found::NoLevel && progress == Progress::NotBegun, progress),
+    };
     let stranded = Box::pin(stranded::find(&mut pair)).await?;
     let way_back = Box::pin(check::check(&mut pair, progress, &topics)).await?;
     if pair.arguments.dry_run {
@@ -103,6 +111,14 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     // These topics get a message of their own.
     pair.known_to_stay.extend(stranded.values().flatten().cloned());
     let mut interrupts = interrupt::take_over();
+    if is_stored && progress == Progress::NotBegun {
+        // Another command may have done all steps during step 1.
+        progress = Box::pin(survey::survey(&mut pair)).await?.0;
+    }
+    if is_stored && progress != Progress::Reversed {
+        Box::pin(halves::run(&mut pair, found, &topics, &way_back, &mut interrupts)).await?;
+        return stranded::require_none(&pair, &stranded);
+    }
     let mut paused_at = None;
     if progress < Progress::TakenOver {
         paused_at = Box::pin(fenced::hand_over(&mut pair, progress, &topics, &mut interrupts)).await?;

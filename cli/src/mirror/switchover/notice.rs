@@ -38,15 +38,15 @@ pub fn notice(listed: &ListedFence, here: &str) -> Notice {
         FenceStage::Permanent => {
             let unfence = format!("kagami mirror unfence {} --mirror {mirror} --dry-run", target(here));
             let text = format!(
-                "SWITCHOVER to {peer} has not ended: {here} refuses writes to {topics} since {since}. If no command is \
-                 at work, run the switchover again."
+                "SWITCHOVER to {peer} has not ended: {here} refuses writes to {topics} since {since}. If that \
+                 lasts, run the switchover again."
             );
             (text, vec![again(peer, here), (unfence, format!("if {peer} is lost"))])
         }
         FenceStage::Expected => {
             let text = format!(
-                "SWITCHOVER from {peer} has not ended: since {since}, both clusters may refuse writes to {topics}. If no \
-                 command is at work, run the switchover again."
+                "SWITCHOVER from {peer} has not ended: since {since}, both clusters may refuse writes to {topics}. If \
+                 that lasts, run the switchover again."
             );
             (text, vec![again(here, peer)])
         }

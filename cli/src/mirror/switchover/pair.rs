@@ -11,6 +11,7 @@ use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
 use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
+use protocol::mirror::operations::PartitionLoss;
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, DescribeDrainRequest, DescribeDrainResponse};
 use protocol::{ApiKey, ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
@@ -42,6 +43,8 @@ pub struct Pair {
     pub known_to_stay: BTreeSet<String>,
     /// The last warning about ACLs, so that step 3 does not repeat step 1.
     pub acl_warning: Option<String>,
+    /// What a person has read before a typed answer.
+    pub agreed_loss: Option<Vec<PartitionLoss>>,
 }
 
 /// Why a step was not done.
@@ -106,6 +109,7 @@ impl Pair {
             source_history_seen: -1,
             known_to_stay,
             acl_warning: None,
+            agreed_loss: None,
         })
     }
 

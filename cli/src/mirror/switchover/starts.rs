@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::client::QUICK;
+use common::mirror::loss::Losses;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use protocol::mirror::alter_fence::TopicStanding;
@@ -62,6 +63,8 @@ pub async fn agree(
     let question = ("the mirror's name", pair.mirror.as_str());
     let older = consent.ask(&mut pair.source, question, shown, look_again).await?;
     output::fields(json!({ "older": older.as_value() }));
+    // A person who accepts "not known" accepts any amount.
+    pair.agreed_loss = (older.unknown_partitions == 0).then(|| Losses::of_following(&older.plan).listed());
     pair.renew();
     Ok(true)
 }

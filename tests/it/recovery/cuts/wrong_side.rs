@@ -11,6 +11,8 @@ use super::{action, ensure_refused};
 use crate::recovery::{DR, Stage};
 use crate::support::{MIRROR_RESOURCE, Side, Wanted, batch};
 
+/// The source has sealed the ticket, and has not looked at the copy since.
+const SEALED: &str = "switchover.turn@sealed";
 const TO_BERLIN: &str = "mirror switchover --cluster berlin --from paris --max-pause 80s";
 const AT_PARIS: &str = "failback --cluster paris --from berlin --yes";
 const AT_BERLIN: &str = "failback --cluster berlin --from paris --yes";
@@ -145,6 +147,7 @@ async fn after_a_forced_unfence_a_failback_does_not_cut_the_old_source() -> Resu
     let mut stage = stage().await?;
     let (faults, taken_over) = (stage.sites.faults(), "switchover.step@4");
     faults.hold(taken_over)?;
+    stage.paris.faults(1).hold(SEALED)?;
     let running = stage.sites.spawn(TO_BERLIN)?;
     faults.reached(taken_over).await?;
     running.signal("KILL")?;
@@ -155,6 +158,7 @@ async fn after_a_forced_unfence_a_failback_does_not_cut_the_old_source() -> Resu
     let lifted = stage.sites.run("mirror unfence --cluster paris --force --yes").await?;
     ensure!(lifted.code == 0 && lifted.output.contains("--mirror dr --undo --topic "), "{lifted:?}");
     stage.sites.set_link_to(BERLIN, 1, Link::Open);
+    stage.paris.faults(1).release(SEALED)?;
     // The broker that takes this write also knows its new writer epoch.
     stage.paris.write("orders", 0, batch(&["production"])).await?;
 
@@ -174,6 +178,7 @@ async fn unfence_asks_the_other_cluster_and_the_mirror_back_inherits_the_filters
     let mut stage = stage().await?;
     let (faults, taken_over) = (stage.sites.faults(), "switchover.step@4");
     faults.hold(taken_over)?;
+    stage.paris.faults(1).hold(SEALED)?;
     let running = stage.sites.spawn(TO_BERLIN)?;
     faults.reached(taken_over).await?;
     // On a busy machine berlin can answer too late for one try.
@@ -181,12 +186,13 @@ async fn unfence_asks_the_other_cluster_and_the_mirror_back_inherits_the_filters
     stage.sites.run_until(unfence, |told| told.code == 1 && told.errors.contains("has taken over")).await?;
     let forced = format!("{unfence} --force");
     stage.sites.run_until(&forced, |told| told.code == 1 && told.errors.contains("has taken over")).await?;
+    stage.paris.faults(1).release(SEALED)?;
     faults.release(taken_over)?;
     let outcome = running.finish().await?;
     ensure!(outcome.code == 0 && outcome.output.contains("inherits mirror.acl.include=NONE"), "{outcome:?}");
     await_copy_of_new_topic(&mut stage, DR).await?;
 
-    let sealed = "switchover.before@TakeOver";
+    let (faults, sealed) = (stage.paris.faults(1), "switchover.before@TakeOver");
     faults.hold(sealed)?;
     let running = stage.sites.spawn("mirror switchover --cluster paris --from berlin --max-pause 80s")?;
     faults.reached(sealed).await?;
@@ -208,6 +214,7 @@ async fn a_fenced_topic_that_the_copy_has_deleted_is_named_and_can_still_move() 
     let mut stage = stage().await?;
     let (faults, taken_over) = (stage.sites.faults(), "switchover.step@4");
     faults.hold(taken_over)?;
+    stage.paris.faults(1).hold(SEALED)?;
     let running = stage.sites.spawn(TO_BERLIN)?;
     faults.reached(taken_over).await?;
     running.signal("KILL")?;
@@ -215,6 +222,8 @@ async fn a_fenced_topic_that_the_copy_has_deleted_is_named_and_can_still_move() 
     faults.release(taken_over)?;
     stage.berlin.delete_topic("orders").await?;
     await_unlisted(&stage, "topic", "orders").await?;
+    stage.paris.faults(1).release(SEALED)?;
+    stage.paris.await_partitions(DR, "payments", 1, Wanted::State("MIRRORING")).await?;
 
     let add = "mirror add --cluster berlin --mirror dr --topic orders --wait";
     let told = stage.sites.run(TO_BERLIN).await?;
@@ -253,14 +262,14 @@ async fn a_switchover_notices_a_topic_that_the_copy_has_added_again_after_the_co
 
     let (broker, compared, preparing) =
         (stage.berlin.faults(1), "switchover.before@Expect", "mirror.cut.send");
-    faults.hold(compared)?;
+    broker.hold(compared)?;
     let mut running = stage.sites.spawn(TO_BERLIN)?;
-    faults.reached(compared).await?;
+    broker.reached(compared).await?;
     // Without its first cut, the new copy stays empty.
     broker.hold(preparing)?;
     add_orders_again(&mut stage).await?;
     broker.reached(preparing).await?;
-    faults.release(compared)?;
+    broker.release(compared)?;
     running.await_text("no leader at the copy says that it copies orders-0").await?;
     broker.release(preparing)?;
     let told = running.finish().await?;

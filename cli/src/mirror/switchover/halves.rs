@@ -1,0 +1,331 @@
+//! Steps 2 to 5 if both clusters store operations: the command starts a half at each cluster, and only watches.
+
+use common::mirror::operation::switchover::{Side, listed, peer_name};
+use common::mirror::reason::ReasonCode;
+use protocol::mirror::DeleteMirrorRequest;
+use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::cut_detail::PREPARING_CUTS;
+use protocol::mirror::operations::{
+    CancelMirrorOperationRequest, DescribeMirrorOperationsRequest, DescribedOperation, Kind,
+    OperationConsent, OperationOptions, Progress, StartMirrorOperationRequest, State, Step,
+};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::check::{WayBack, copies_groups};
+use super::fenced::{despite, drained_text, fenced_text};
+use super::pair::{PEER_PATIENCE, Pair, and, pause_since, topic_names};
+use super::{finish, step_done};
+use crate::admin::operation::stores_operations;
+use crate::admin::text;
+use crate::failure::Failure;
+use crate::interrupt::Interrupts;
+use crate::mirror::cuts::Cuts;
+use crate::mirror::wait::{Wanted, watch};
+use crate::session::Session;
+use crate::terminal;
+use crate::verdict::{code, sentence};
+
+/// What the clusters know of a switchover of this mirror.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Found {
+    /// A cluster is below the level of stored operations.
+    NoLevel,
+    Nothing,
+    /// Another command is between its two starts, or has died there.
+    OnlyCopy(Uuid),
+    /// The source has ended its half, and the copy has not read that yet.
+    Leftover(Uuid),
+    Running(Uuid),
+}
+
+pub async fn find(pair: &mut Pair) -> Result<Found, Failure> {
+    if !(stores_operations(&mut pair.copy).await? && stores_operations(&mut pair.source).await?) {
+        return Ok(Found::NoLevel);
+    }
+    let of_mirror =
+        DescribeMirrorOperationsRequest { mirror_name: Some(text(&pair.mirror)), ..Default::default() };
+    let at_copy = describe(&mut pair.copy, of_mirror).await?;
+    let at_source = describe(&mut pair.source, DescribeMirrorOperationsRequest::default()).await?;
+    let runs = |half: &DescribedOperation| half.progress.state == State::Running;
+    let mut halves = at_copy.iter().filter(|half| half.kind == Kind::SwitchoverCopy);
+    let found = halves.find_map(|copy| match at_source.iter().find(|source| source.id == copy.id) {
+        Some(source) if runs(source) => Some(Found::Running(copy.id)),
+        Some(_) => runs(copy).then_some(Found::Leftover(copy.id)),
+        None => runs(copy).then_some(Found::OnlyCopy(copy.id)),
+    });
+    Ok(found.unwrap_or(Found::Nothing))
+}
+
+async fn describe(
+    session: &mut Session,
+    request: DescribeMirrorOperationsRequest,
+) -> Result<Vec<DescribedOperation>, Failure> {
+    let name = session.site().name().to_owned();
+    // As a change, the question outlasts an election of the controllers.
+    let told = Box::pin(session.change(&name, request)).await?.response;
+    Failure::check(&name, told.error_code, told.error_message.as_deref())?;
+    Ok(told.operations.into_iter().filter(|operation| !operation.validate_only).collect())
+}
+
+async fn progress(session: &mut Session, id: Uuid) -> Result<Progress, Failure> {
+    let mut told = describe(session, DescribeMirrorOperationsRequest { id, ..Default::default() }).await?;
+    told.pop().map(|half| half.progress).ok_or_else(|| Failure::not_told("the step of the switchover"))
+}
+
+fn why(progress: &Progress) -> String {
+    progress.reason.as_ref().map_or("another command has cancelled this switchover".to_owned(), sentence)
+}
+
+/// Waits for the end, or for a step. After a time-out, the failure says what the half waits for.
+async fn await_end(session: &mut Session, id: Uuid, or_step: Step) -> Result<Progress, Failure> {
+    let (began, mut waits_for) = (Instant::now(), "The switchover goes on".to_owned());
+    loop {
+        let told = progress(session, id).await.map_err(|failure| and(failure, &waits_for))?;
+        if told.state != State::Running || told.step == or_step {
+            return Ok(told);
+        }
+        if told.reason.is_some() {
+            waits_for = format!("The switchover waits: {}", why(&told));
+        }
+        if session.time_left().is_zero() {
+            return Err(Failure::timed_out(waits_for));
+        }
+        pause_since(began).await;
+    }
+}
+
+/// Ends when the half has ended without a change of sides.
+pub async fn cancel(session: &mut Session, id: Uuid) -> Result<(), Failure> {
+    let (name, request) =
+        (session.site().name().to_owned(), CancelMirrorOperationRequest { id, ..Default::default() });
+    let told = Box::pin(session.change(&name, request)).await?.response;
+    Failure::check(&name, told.error_code, told.error_message.as_deref())?;
+    match await_end(session, id, Step::Preparing).await?.step {
+        Step::Releasing | Step::Preparing => Err(Failure::refused("the copy has taken over already")),
+        _ => Ok(()),
+    }
+}
+
+struct Watch<'a> {
+    pair: &'a mut Pair,
+    topics: &'a [TopicStanding],
+    way_back: &'a WayBack,
+    id: Uuid,
+    /// The last moment at which the source surely took writes.
+    open_at: Option<Instant>,
+}
+
+pub async fn run(
+    pair: &mut Pair,
+    found: Found,
+    topics: &[TopicStanding],
+    way_back: &WayBack,
+    interrupts: &mut Interrupts,
+) -> Result<(), Failure> {
+    pair.renew();
+    let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
+    let mut watch = Watch { id: pair.command.note().id, pair, topics, way_back, open_at: None };
+    if let Err(failure) = Box::pin(watch.start(found)).await {
+        Box::pin(watch.delete_new_mirror()).await;
+        return Err(failure);
+    }
+    let drained = tokio::select! {
+        drained = Box::pin(watch.drain(with_groups)) => drained,
+        () = interrupts.pressed() => Err(Failure::Interrupted("interrupted".to_owned())),
+    };
+    if let Err(failure) = drained {
+        Box::pin(watch.give_up(failure)).await?;
+    }
+    despite(interrupts, Box::pin(watch.finish())).await
+}
+
+impl Watch<'_> {
+    async fn start(&mut self, mut found: Found) -> Result<(), Failure> {
+        finish::create_way_back(self.pair, self.way_back).await?;
+        if let Found::Leftover(id) = found {
+            cancel(&mut self.pair.copy, id).await?;
+        }
+        if matches!(found, Found::Nothing | Found::Leftover(_))
+            && let Err(failure) = Box::pin(self.start_half(Side::Copy)).await
+        {
+            // Another command may have been first.
+            found = Box::pin(find(self.pair)).await?;
+            if !matches!(found, Found::OnlyCopy(_) | Found::Running(_)) {
+                return Err(failure);
+            }
+        }
+        if let Found::OnlyCopy(id) | Found::Running(id) = found {
+            self.id = id;
+        }
+        if matches!(found, Found::Running(_)) {
+            return Ok(());
+        }
+        self.open_at = Some(Instant::now());
+        let started = Box::pin(self.start_half(Side::Source)).await;
+        if started.is_err() {
+            // The start may still arrive. Without its partner it fences nothing.
+            self.pair.go_on_for(PEER_PATIENCE);
+            let _ = cancel(&mut self.pair.copy, self.id).await;
+        }
+        started
+    }
+
+    async fn start_half(&mut self, side: Side) -> Result<(), Failure> {
+        let Pair { arguments, source, copy, mirror, command, agreed_loss, .. } = &mut *self.pair;
+        let consent = OperationConsent {
+            delete_older_records: arguments.older.delete_older_records,
+            no_salvage: arguments.no_salvage,
+            up_to: agreed_loss.clone(),
+            ..Default::default()
+        };
+        let (kind, session, peer, mirror, consent) = match side {
+            Side::Source => (Kind::SwitchoverSource, source, copy, &self.way_back.mirror, consent),
+            Side::Copy => (Kind::SwitchoverCopy, copy, source, &*mirror, OperationConsent::default()),
+        };
+        let request = StartMirrorOperationRequest {
+            id: self.id,
+            mirror_name: text(mirror),
+            kind,
+            topics: Some(listed(self.topics)),
+            consent,
+            options: OperationOptions {
+                duration_ms: arguments.max_pause.as_millis() as i64,
+                move_clients: arguments.move_clients,
+                accept_differences: arguments.accept_differences,
+                peer_name: peer_name(&peer.site().reference()),
+                ..Default::default()
+            },
+            command: command.note(),
+            ..Default::default()
+        };
+        let name = session.site().name().to_owned();
+        let told = Box::pin(session.change(&name, request)).await?.response;
+        Failure::check(&name, told.error_code, told.error_message.as_deref())
+    }
+
+    async fn drain(&mut self, with_groups: bool) -> Result<(), Failure> {
+        let max_pause = self.pair.arguments.max_pause;
+        self.pair.go_on_for(max_pause + self.pair.arguments.target.common.timeout());
+        Box::pin(self.until(|source, _| has_fenced(source))).await?;
+        self.pair.go_on_for(max_pause + PEER_PATIENCE);
+        step_done(2, &fenced_text(&self.pair.names().0, self.topics, None)).await;
+        Box::pin(self.until(|source, copy| source.step == Step::Sealed || copy.step == Step::Releasing))
+            .await?;
+        step_done(3, &drained_text(self.topics, with_groups)).await;
+        Ok(())
+    }
+
+    /// `is_reached` gets the progress of the source and of the copy.
+    async fn until(&mut self, is_reached: fn(&Progress, &Progress) -> bool) -> Result<(), Failure> {
+        let (began, mut shown) = (Instant::now(), terminal::Progress::begin());
+        let mut waits_for = None;
+        let failure = loop {
+            let asked_at = Instant::now();
+            let told = tokio::try_join!(
+                progress(&mut self.pair.source, self.id),
+                progress(&mut self.pair.copy, self.id)
+            );
+            let (source, copy) = match told {
+                Ok(told) => told,
+                Err(failure) => break failure,
+            };
+            if !has_fenced(&source) {
+                self.open_at = Some(asked_at);
+            }
+            if is_reached(&source, &copy) {
+                terminal::clear_progress();
+                return Ok(());
+            }
+            // One half often only points to the other half.
+            let mut halves = [&source, &copy];
+            halves.sort_by_key(|half| {
+                matches!(
+                    half.reason.as_ref().and_then(code),
+                    Some(ReasonCode::PeerGaveUp | ReasonCode::WaitsForPeer)
+                )
+            });
+            match halves.iter().find(|half| matches!(half.state, State::Failed | State::Cancelled)) {
+                Some(half) if has_fenced(&source) => break Failure::timed_out(why(half)),
+                Some(half) => return Err(Failure::refused(why(half))),
+                None if self.pair.copy.time_left().is_zero() => break Failure::timed_out("the time is over"),
+                None => {
+                    waits_for =
+                        halves.iter().find_map(|half| half.reason.as_ref()).map(sentence).or(waits_for)
+                }
+            }
+            if let Some(reason) = &waits_for {
+                shown.show(reason);
+            }
+            pause_since(began).await;
+        };
+        Err(match waits_for {
+            Some(reason) => and(failure, &format!("Until then, {reason}")),
+            None => failure,
+        })
+    }
+
+    /// The failure then says who takes writes. `Ok`: the copy has taken over meanwhile.
+    async fn give_up(&mut self, failure: Failure) -> Result<(), Failure> {
+        let (source, copy) = self.pair.names();
+        self.pair.go_on_for(PEER_PATIENCE);
+        let at_copy = cancel(&mut self.pair.copy, self.id).await;
+        if at_copy.is_err()
+            && progress(&mut self.pair.copy, self.id).await.is_ok_and(|told| told.step == Step::Releasing)
+        {
+            eprintln!("kagami: the hand-over has begun, so the switchover goes on");
+            return Ok(());
+        }
+        self.pair.go_on_for(PEER_PATIENCE);
+        let outlook = match (cancel(&mut self.pair.source, self.id).await, at_copy) {
+            (Ok(()), _) => {
+                Box::pin(self.delete_new_mirror()).await;
+                format!("{source} takes writes again")
+            }
+            (Err(_), Ok(())) => format!(
+                "{source} did not confirm the end of the fence, but lifts the fence by itself: after --max-pause, or \
+                 when it reaches {copy}"
+            ),
+            (Err(_), Err(_)) => format!("{source} and {copy} end the switchover when they reach each other"),
+        };
+        Err(and(failure, &format!("{outlook}. Run the switchover again: {}", self.pair.again())))
+    }
+
+    /// `status` would call a mirror without topics not ready. The source keeps a mirror that anything uses.
+    async fn delete_new_mirror(&mut self) {
+        if !self.way_back.exists {
+            self.pair.go_on_for(PEER_PATIENCE);
+            let request =
+                DeleteMirrorRequest { mirror_name: text(&self.way_back.mirror), ..Default::default() };
+            let _ = self.pair.source.change("the mirror back", request).await;
+        }
+    }
+
+    async fn finish(&mut self) -> Result<(), Failure> {
+        self.pair.renew();
+        let copy = await_end(&mut self.pair.copy, self.id, Step::Releasing).await?;
+        if copy.step != Step::Releasing {
+            Box::pin(self.give_up(Failure::timed_out(why(&copy)))).await?;
+        }
+        Box::pin(finish::await_release(self.pair, self.topics, self.open_at)).await?;
+        self.pair.renew();
+        let result = Box::pin(self.await_way_back()).await;
+        Box::pin(finish::tell_end(self.pair, self.topics, self.way_back, result)).await
+    }
+
+    async fn await_way_back(&mut self) -> Result<usize, Failure> {
+        let (session, names) = (&mut self.pair.source, topic_names(self.topics));
+        let source = await_end(session, self.id, Step::Preparing).await?;
+        if source.step != Step::Preparing {
+            return Err(Failure::refused(why(&source)));
+        }
+        let (standing, partitions) =
+            watch(session, &self.way_back.mirror, &names, Wanted::Mirroring, PREPARING_CUTS, &mut |_| {})
+                .await?;
+        finish::copied_back(self.pair, &Cuts::of(&partitions), &standing)
+    }
+}
+
+fn has_fenced(source: &Progress) -> bool {
+    !matches!(source.step, Step::Checking | Step::Ready)
+}
