@@ -21,6 +21,7 @@ use crate::admin::text;
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
 use crate::mirror::cuts::Cuts;
+use crate::mirror::history::Ended;
 use crate::mirror::wait::{Wanted, watch};
 use crate::session::Session;
 use crate::terminal;
@@ -307,9 +308,14 @@ impl Watch<'_> {
         if copy.step != Step::Releasing {
             Box::pin(self.give_up(Failure::timed_out(why(&copy)))).await?;
         }
-        Box::pin(finish::await_release(self.pair, self.topics, self.open_at)).await?;
+        let pause = Box::pin(finish::await_release(self.pair, self.topics, self.open_at)).await?;
         self.pair.renew();
         let result = Box::pin(self.await_way_back()).await;
+        if result.is_ok() {
+            // The controller has ended the entry of the history. Only the command has measured the pause.
+            let pair = &mut *self.pair;
+            pair.command.ended(&mut pair.copy, &pair.mirror, Ended::Done, pause, "nothing").await;
+        }
         Box::pin(finish::tell_end(self.pair, self.topics, self.way_back, result)).await
     }
 
