@@ -17,7 +17,7 @@ use self::questions::Questions;
 use super::Driver;
 use crate::mirror::sync::findings::printable;
 
-/// Each new reason costs a commit, so a short wait tells none.
+/// Each new reason costs a commit, so a short wait tells none, and a long wait tells few.
 const TELLS_AFTER: Duration = Duration::from_millis(500);
 
 /// Ends when only the leaders have work left, as in a failover or a failback.
@@ -45,7 +45,7 @@ pub(super) async fn drive(driver: &Driver, id: Uuid) {
             (moved_at, told_at) = (Instant::now(), Instant::now());
             continue;
         };
-        if told_at.elapsed() > TELLS_AFTER {
+        if told_at.elapsed() > TELLS_AFTER.max(moved_at.elapsed() / 10) {
             Box::pin(tell(driver, operation, reason)).await;
             told_at = Instant::now();
         }

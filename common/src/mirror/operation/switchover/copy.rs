@@ -12,7 +12,7 @@ use crate::metadata::operations::{State, Step};
 use crate::mirror::reason::{Reason, ReasonCode};
 
 /// The mirror copies configs only at intervals.
-const ROUNDS_PATIENCE_MS: i64 = 60_000;
+pub(super) const ROUNDS_PATIENCE_MS: i64 = 60_000;
 
 /// The logs of both clusters were equal behind this fence.
 #[derive(Debug)]

@@ -80,6 +80,7 @@ pub struct Answers {
 #[derive(Debug, Default)]
 pub struct Memory {
     checks_since_ms: Option<i64>,
+    ready_since_ms: Option<i64>,
     comparison: Option<copy::Comparison>,
 }
 

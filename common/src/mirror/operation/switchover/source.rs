@@ -8,7 +8,7 @@ use protocol::mirror::describe_drain::SwitchoverView;
 use protocol::mirror::operations::StepProposal;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
-use super::copy::ticket_of;
+use super::copy::{ROUNDS_PATIENCE_MS, ticket_of};
 use super::{
     Answers, AtCopy, Half, Hindrance, MOVE_CLIENTS_MS, Memory, Next, Question, SETTLES_MS, Side, Turn,
 };
@@ -82,6 +82,12 @@ impl Half<'_> {
                 false => self.peer(answers).map(|copy| self.choose_topics(copy)),
             };
             return self.within(memory.checked_for_ms(now_ms), SETTLES_MS, check);
+        }
+        // A link that returns after hours must not stop the writes on the word of an old check.
+        let patience_ms = ROUNDS_PATIENCE_MS.max(self.operation.options.duration_ms) + 2 * SETTLES_MS;
+        if has_topics && now_ms - *memory.ready_since_ms.get_or_insert(now_ms) > patience_ms {
+            let reason = Reason::new(ReasonCode::WaitsForPeer, "the copy has not told of its checks in time");
+            return Ok(self.end(State::Failed, reason));
         }
         let copy = self.peer(answers)?;
         if let Some(state) = given_up(copy) {

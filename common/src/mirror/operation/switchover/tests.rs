@@ -150,3 +150,13 @@ fn a_copy_that_stays_unready_fails_before_the_fence_unless_the_operator_accepts_
         assert!(matches!(&later, Next::Propose(end) if end.progress.state == expected), "{later:?}");
     }
 }
+
+#[test]
+fn a_source_gives_up_before_the_fence_if_the_copy_falls_silent() {
+    for (ready_since_ms, expected) in [(-1_000, None), (-3_600_000, Some((State::Failed, Step::Ready, None)))]
+    {
+        let answers = Answers { peer: Some(Err("no answer".to_owned())), ..Default::default() };
+        let memory = &mut Memory { ready_since_ms: Some(ready_since_ms), ..Default::default() };
+        assert_eq!(decide((Kind::SwitchoverSource, Step::Ready), writable(), &answers, memory), expected);
+    }
+}
