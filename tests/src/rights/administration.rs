@@ -207,6 +207,11 @@ fn mirrors() -> Vec<Row> {
             message!(DescribeMirrorOperationsRequest { mirror_name: name(SPARE) })
         }),
         row(&[(Alter, mirror)], |_| message!(CancelMirrorOperationRequest { mirror_name: name(SPARE) })),
+        row(&[(Read, topic)], |_| DescribeDrainRequest {
+            topics: vec![name(ORDERS)],
+            switchover: Some(Default::default()),
+            ..Default::default()
+        }),
         row(&change, |_| DescribeDrainRequest {
             mirror_name: name(SPARE),
             topics: vec![name(ORDERS)],
