@@ -60,7 +60,7 @@ async fn an_old_source_that_takes_writes_fails_the_verdict_until_it_is_a_copy() 
 }
 
 #[tokio::test]
-async fn the_end_of_a_chain_is_not_ready_while_the_middle_is_paused() -> Result<()> {
+async fn the_end_of_a_chain_is_not_ready_while_the_middle_is_paused_or_skips_a_topic() -> Result<()> {
     let spec = || ClusterSpec::new(1, 1);
     let _room = slots::take(&[&spec(), &spec(), &spec()]).await?;
     let (mut paris, mut berlin, mut rome) =
@@ -78,7 +78,23 @@ async fn the_end_of_a_chain_is_not_ready_while_the_middle_is_paused() -> Result<
     berlin.kagami(&["mirror", "pause", "--bootstrap-server", &middle]).await?;
     await_failure(&rome, ReasonCode::SourceNotReady, "paused").await?;
     berlin.kagami(&["mirror", "resume", "--bootstrap-server", &middle]).await?;
-    await_ready(&rome).await
+    await_ready(&rome).await?;
+
+    paris.client.create_topic("clash", 1, 1, &[]).await?;
+    berlin.client.create_topic("clash", 1, 1, &[]).await?;
+    for side in [&berlin, &rome] {
+        let here = side.bootstrap();
+        side.kagami(&[
+            "mirror",
+            "alter",
+            "--bootstrap-server",
+            &here,
+            "--config",
+            "mirror.topics.include=.*",
+        ])
+        .await?;
+    }
+    await_failure(&rome, ReasonCode::SourceNotReady, "clash").await
 }
 
 #[tokio::test]

@@ -158,7 +158,8 @@ async fn a_resource_that_a_skipped_acl_leaves_open_fails_until_it_is_closed() ->
         let (_, rest) =
             found["command"].as_str().and_then(|line| line.rsplit_once(flag)).context("no command")?;
         acls::kagami(&here, &format!("acl add {flag}{}", rest.replace('\'', ""))).await?;
-        acls::kagami(&here, "status --wait").await?;
+        let page = acls::kagami(&here, "status --wait").await?;
+        ensure!(page.contains("allow.everyone.if.no.acl.found"), "{page}");
     }
     Ok(())
 }
@@ -198,4 +199,14 @@ async fn an_acl_that_the_source_has_from_here_and_that_is_lost_here_fails() -> R
     ensure!(found["fails"] == true && found.to_string().contains("User:alice"), "{found}");
     acls::set(&east, &original).await?;
     acls::kagami(&east, "status --wait").await.map(drop)
+}
+
+#[tokio::test]
+async fn a_topic_that_fits_a_pattern_and_is_hidden_from_the_mirror_fails() -> Result<()> {
+    let (source, here, _room) = mirror_open_source(small_cluster()).await?;
+    acls::set(&source, &[Acl::allow("User:alice", Operation::Read, Resource::Topic("hidden"))]).await?;
+    source.client(SASL, "admin")?.create_topic("hidden", 1, 1, &[]).await?;
+    acls::kagami(&here, "mirror alter --mirror dr --config mirror.topics.include=.*").await?;
+    assert_eq!(await_secured(&here, ListingFails).await?["topic"], "hidden");
+    Ok(())
 }

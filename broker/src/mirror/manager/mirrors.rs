@@ -270,7 +270,9 @@ impl Mirrors {
     pub fn source_role(&self, mirror: &str, image: &MetadataImage) -> Vec<Reason> {
         let findings =
             self.running.lock().get(mirror).and_then(|one| Some(one.role.as_ref()?.findings.clone()));
-        findings.map(|found| found.lock().reasons(image, self.deps.clock.steady_ms())).unwrap_or_default()
+        findings
+            .map(|found| found.lock().reasons(image, mirror, self.deps.clock.steady_ms()))
+            .unwrap_or_default()
     }
 
     /// What the jobs have not checked yet. `None`: as for `differences`.

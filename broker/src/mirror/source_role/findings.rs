@@ -3,13 +3,16 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use common::config::mirror::topics::{StandingPatterns, has_active_patterns};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 
 use crate::mirror::sync::checked::Checked;
+use crate::mirror::sync::findings::bounded;
 
 /// An old source whose logs have not grown for so long takes no writes.
 const QUIET_MS: i64 = 60_000;
@@ -25,6 +28,8 @@ fn key(topic: &TopicImage) -> Key {
 pub struct Findings {
     pub checked: Checked,
     chain: Vec<(Key, Reason)>,
+    /// The topics that fit a pattern here, and that the middle of a chain does not copy.
+    skipped_before: Vec<Reason>,
     beyond_release: HashMap<Key, BeyondRelease>,
 }
 
@@ -64,7 +69,7 @@ pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage
 }
 
 impl Findings {
-    pub fn reasons(&self, image: &MetadataImage, now_ms: i64) -> Vec<Reason> {
+    pub fn reasons(&self, image: &MetadataImage, mirror: &str, now_ms: i64) -> Vec<Reason> {
         let current = |of: &Key| image.topic_by_id(of.0).filter(|topic| key(topic) == *of);
         let chain = self.chain.iter().filter_map(|(of, reason)| {
             let topic = current(of).filter(|topic| !topic.is_failover_accepted())?;
@@ -73,7 +78,24 @@ impl Findings {
         let writes = self.beyond_release.iter();
         let writes =
             writes.filter_map(|(of, beyond)| Some(beyond.reason(now_ms).of_topic(current(of)?.name.clone())));
-        chain.chain(writes).collect()
+        let skipped = self.skipped_before.iter().filter(|_| has_active_patterns(image, mirror));
+        chain.chain(writes).chain(skipped.cloned()).collect()
+    }
+
+    /// `told` has the source's own mirrors.
+    pub fn note_skipped(&mut self, image: &MetadataImage, mirror: &str, told: &[DescribedMirror]) {
+        let skipped = told
+            .iter()
+            .filter(|there| there.patterns_active)
+            .flat_map(|there| &there.skipped_topics)
+            .map(|topic| topic.name.as_str());
+        let mut names: BTreeSet<&str> = skipped.filter(|name| is_valid_topic_name(name)).collect();
+        if !names.is_empty() {
+            let patterns = StandingPatterns::in_force(image, mirror);
+            names.retain(|name| patterns.as_ref().is_some_and(|patterns| patterns.fits(name)));
+        }
+        let reason = Reason::new(ReasonCode::SourceNotReady, ReasonCode::TopicSkipped.text());
+        self.skipped_before = bounded(names.into_iter().map(|name| reason.clone().of_topic(name)));
     }
 
     pub fn note_ends(

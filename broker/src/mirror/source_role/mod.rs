@@ -105,6 +105,7 @@ impl RoleWatch {
         let ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
         let mut found = self.findings.lock();
         found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
+        found.note_skipped(image, &client.mirror, verdicts.as_deref().unwrap_or_default());
         found.note_ends(&released, &ends, self.clock.steady_ms());
         found.checked = checked;
         Ok(())

@@ -9,6 +9,7 @@ use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 use common::names::is_valid_topic_name;
+use common::security::acl::{Pattern, ResourceType};
 use common::topic_patterns::SubscriptionPattern;
 
 use super::topics::TopicPlan;
@@ -16,6 +17,7 @@ use crate::mirror::source::SourceMetadata;
 
 /// So many expressions are tried alone against all names of the source. Plain names have no limit.
 const MOST_EXPRESSIONS: usize = 100;
+const MOST_ASKED_BY_NAME: usize = 1_000;
 
 pub fn reasons(
     image: &MetadataImage,
@@ -38,6 +40,30 @@ pub fn reasons(
         reasons.extend(of_patterns(image, mirror, configs, listing));
     }
     reasons
+}
+
+/// A listing leaves out what the mirror's user may not describe. These unlisted names fit a pattern, and have an ACL at
+/// the source.
+pub fn maybe_hidden(image: &MetadataImage, mirror: &str, listing: &SourceMetadata) -> Vec<Arc<str>> {
+    let mut names = BTreeSet::<&str>::new();
+    for (acl, origin) in image.acls.iter() {
+        let names_topic = acl.resource_type == ResourceType::Topic && acl.pattern == Pattern::Literal;
+        if names_topic && origin.has_mirror(mirror) && !listing.topics.contains_key(&*acl.name) {
+            names.insert(&*acl.name);
+        }
+    }
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let Some(patterns) = StandingPatterns::in_force(image, mirror) else { return Vec::new() };
+    let fitting = names.into_iter().filter(|name| is_valid_topic_name(name) && patterns.fits(name));
+    fitting.take(MOST_ASKED_BY_NAME).map(Arc::from).collect()
+}
+
+pub fn hidden(name: Arc<str>) -> Reason {
+    let detail =
+        format!("its user may not describe this topic. Give the right, or name the topic in {EXCLUDE}");
+    Reason::new(ReasonCode::ListingFails, detail).of_topic(name)
 }
 
 fn not_found(name: &str) -> Reason {

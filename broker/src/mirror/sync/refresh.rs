@@ -16,7 +16,7 @@ use common::mirror_state::SourceGone;
 use common::process::fault;
 use parking_lot::Mutex;
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
-use protocol::{Request, Response};
+use protocol::{ErrorCode, Request, Response};
 use tracing::{info, warn};
 
 use crate::metadata::MetadataCache;
@@ -130,12 +130,16 @@ impl SyncJob for Refresh {
         plan.present.sort();
         fault::point("mirror.configs.compare", &self.mirror).await;
         let has_compared = self.sync_configs(&plan.present, &defaults, memory).await;
+        let hidden = Box::pin(self.hidden_topics(&image, &listing)).await;
         let of_configs = memory.compared.values().flat_map(|compared| &compared.reasons).cloned();
         let of_topics = coverage::reasons(&image, &self.mirror, &listing, &plan);
         let of_brokers = self.defaults.unchecked(&image, &memory.files);
         let created = plan.creates.iter().filter_map(|(_, id, _)| image.topic_by_id(*id));
         let checked = Checked::of(topics::mirrored(&began_with, &self.mirror).chain(created));
-        self.publish(bounded(of_topics.into_iter().chain(of_configs).chain(of_brokers)), checked);
+        self.publish(
+            bounded(of_topics.into_iter().chain(hidden).chain(of_configs).chain(of_brokers)),
+            checked,
+        );
         // After a failed cycle the runner tries again soon. A new topic must not wait for the whole interval.
         let why = || SourceFailure::CouldNotAsk("the configs of some topics have not arrived".to_owned());
         (has_configs && has_compared).then_some(()).ok_or_else(why)
@@ -192,6 +196,22 @@ impl Refresh {
             }
         }
         Ok(found)
+    }
+
+    async fn hidden_topics(&self, image: &MetadataImage, listing: &SourceMetadata) -> Vec<Reason> {
+        let mut names = coverage::maybe_hidden(image, &self.mirror, listing);
+        if names.is_empty() {
+            return Vec::new();
+        }
+        let Ok(by_name) = self.client.metadata(Some(&names)).await else {
+            return vec![Reason::new(
+                ReasonCode::NotKnown,
+                "the source has not told whether it hides topics",
+            )];
+        };
+        let denied = Some(ErrorCode::TopicAuthorizationFailed);
+        names.retain(|name| by_name.topics.get(name).is_some_and(|topic| topic.error == denied));
+        names.into_iter().map(coverage::hidden).collect()
     }
 
     /// Each missing topic once more by its name: only a clear answer counts.

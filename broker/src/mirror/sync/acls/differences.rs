@@ -18,6 +18,13 @@ pub fn lost_here(acl: &Acl) -> Reason {
     Reason { command: command("add", acl), ..Reason::new(ReasonCode::AclsNotCopied, detail) }
 }
 
+/// Kafka does not tell its value of that key.
+pub fn open_by_default() -> Reason {
+    let detail =
+        "allow.everyone.if.no.acl.found opens each resource without an ACL here, and the source may close it";
+    Reason::new(ReasonCode::NotChecked, detail)
+}
+
 /// The command gives nobody a right, because the source has chosen the ACL (ADR 33).
 pub fn allows_more(skipped: &Acl) -> Reason {
     // `kagami acl add` takes only principals of the type User.

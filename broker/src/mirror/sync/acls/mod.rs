@@ -216,7 +216,8 @@ impl AclSync {
             let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
             (planner.differences(&plan, &image.acls, &topics), plan.round)
         });
-        let (differences, round) = naming.await.map_err(|error| error.to_string())?;
+        let (mut differences, round) = naming.await.map_err(|error| error.to_string())?;
+        differences.extend(self.planner.policy.allow_if_no_acl.then(differences::open_by_default));
         self.report.lock().differences = differences;
         Ok(round)
     }
