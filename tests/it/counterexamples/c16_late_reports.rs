@@ -23,7 +23,7 @@ const ADDED: &str = "topic orders added to mirror";
 async fn counterexample_16_an_add_repeated_before_the_first_one_shows() -> Result<()> {
     let mut pair = start_with_own_records(ClusterSpec::new(3, 3)).await?;
     let active = pair.here.active_controller().await?;
-    let adding = "controller.operation@AddTopicsToMirror";
+    let adding = "controller.operation@TakeStep";
     let faults = pair.here.faults(active);
     faults.hold(adding)?;
     let server = pair.here.bootstrap();

@@ -46,7 +46,7 @@ async fn a_record_written_after_the_typed_answer_is_not_cut() -> Result<()> {
     let mut stage = with_five_records().await?;
     stage.sites.kagami("mirror failover --cluster berlin --all").await?;
     stage.berlin.write(TOPIC, 0, batch(&["shown"])).await?;
-    let accepting = "controller.operation@AddTopicsToMirror";
+    let accepting = "controller.operation@TakeStep";
     stage.berlin.cluster.faults(101).hold(accepting)?;
     let _waiting = typed_undo(&stage).await?;
     stage.berlin.cluster.faults(101).reached(accepting).await?;
