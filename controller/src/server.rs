@@ -16,7 +16,7 @@ use common::network::{self, InFlightBytes, Limits};
 use common::process::clock::SystemClock;
 use common::process::storage::{self, DirectoryLock, StorageError, first_users};
 use common::process::task::TaskGroup;
-use common::process::telemetry::{Metrics, NetworkMetrics, Status, serve_http};
+use common::process::telemetry::{Metrics, NetworkMetrics, Status};
 use common::security::node_name::NodeName;
 use common::security::sealing;
 use common::service::{Authorizer, Dispatcher, Logins, Node, Quotas, Role};
@@ -216,7 +216,7 @@ impl ControllerServer {
         }
         if let Some((bound, _)) = http {
             let status = StatusPages { context: context.clone() };
-            tasks.spawn("metrics listener", serve_http(bound, all_metrics, status, shutdown));
+            tasks.spawn("metrics listener", network::http::serve_status(bound, all_metrics, status, shutdown));
         }
         tracing::info!(
             node = context.node.id,

@@ -7,7 +7,7 @@ use common::config::BrokerConfig;
 use common::ids::{BrokerEpoch, BrokerId};
 use common::network::{self, InFlightBytes, Limits};
 use common::process::task::TaskGroup;
-use common::process::telemetry::{Metrics, Status, serve_http};
+use common::process::telemetry::{Metrics, Status};
 use common::service::Dispatcher;
 use tokio::net::TcpListener;
 
@@ -63,7 +63,7 @@ pub(super) async fn serve_metrics(
     let failed = |source| StartError::Listen { address: address.to_string(), source };
     let listener = network::bind(&address.host, address.port).await.map_err(failed)?;
     let local = listener.local_addr().map_err(failed)?;
-    group.spawn("metrics-http", serve_http(listener, metrics, status, group.shutdown_token()));
+    group.spawn("metrics-http", network::http::serve_status(listener, metrics, status, group.shutdown_token()));
     Ok(Some(local))
 }
 

@@ -4,9 +4,8 @@
 //! name that points here), Origin and a token in each form (against foreign forms), and a cookie (against other users
 //! of the machine).
 
-use std::net::IpAddr;
-
 use common::security::Secret;
+use common::security::http_headers::{host_name, is_loopback};
 
 /// What opens a session.
 pub enum Key {
@@ -31,14 +30,10 @@ impl Access {
         if self.has_tls { "https" } else { "http" }
     }
 
-    /// The port of Host does not count, since a tunnel has its own port.
     pub fn check_place(&self, host: Option<&str>, origin: Option<&str>) -> Result<(), &'static str> {
         let host = host.unwrap_or_default();
-        let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
-        let name = name.map_or(host, |(name, _)| name).trim_start_matches('[').trim_end_matches(']');
-        let is_loopback =
-            name == "localhost" || name.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-        if !is_loopback && !self.hosts.iter().any(|own| own.eq_ignore_ascii_case(name)) {
+        let name = host_name(host);
+        if !is_loopback(name) && !self.hosts.iter().any(|own| own.eq_ignore_ascii_case(name)) {
             return Err("This console does not answer to that host name. Its flag --host adds a name.");
         }
         if origin.is_some_and(|origin| origin != format!("{}://{host}", self.scheme())) {

@@ -7,7 +7,6 @@
 mod access;
 mod actions;
 mod chart;
-mod listener;
 mod pages;
 mod reading;
 mod server;
@@ -17,9 +16,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use common::config::Properties;
+use common::network::Entrance;
+use common::network::http::{self, HttpLimits};
 use common::security::tls::{TlsContext, TlsSettings};
 use common::security::{Secret, Settings};
 use futures::future::{join_all, try_join_all};
@@ -32,11 +34,17 @@ use crate::failure::Failure;
 use crate::site::Site;
 use crate::{interrupt, output};
 use access::{Access, Key};
-use listener::Listener;
 use pages::failover::Run;
 use watching::{Watched, keep_looking};
 
 const SHORTEST_PASSWORD: usize = 12;
+/// The events of a page last long, and the browser opens them again. It also sends the cookies of all other ports.
+const LIMITS: HttpLimits = HttpLimits {
+    connections: 256,
+    head_bytes: 64 << 10,
+    timeout: Duration::from_secs(3600),
+    uses_reserve: false,
+};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -166,8 +174,10 @@ pub async fn run(command: ConsoleCommand) -> Result<(), Failure> {
         Arc::new(Console { access, is_read_only: command.read_only, clusters, failovers, login_turn });
     let looking = console.clusters.iter().zip(observers);
     let looking = join_all(looking.map(|(watched, observer)| keep_looking(&console, watched, observer)));
+    let entrance =
+        tls.map_or_else(|| Entrance::plaintext("console"), |tls| Entrance::with_tls("console", tls));
     tokio::select! {
-        ended = axum::serve(Listener::new(socket, tls), server::router(console.clone())) => ended.map_err(cannot_serve),
+        () = http::serve(socket, entrance, server::router(console.clone()), LIMITS) => Ok(()),
         _ = looking => Ok(()),
     }
 }

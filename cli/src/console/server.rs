@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Query, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::sse::{Event, Sse};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Form, Router};
+use common::network::http::text_of;
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -46,11 +47,6 @@ fn answer(status: StatusCode, page: &Page) -> Response {
 
 pub fn refusal(status: StatusCode, why: &str) -> Response {
     answer(status, &pages::message(status.canonical_reason().unwrap_or_default(), why))
-}
-
-/// A header that is not text counts as empty, and not as absent.
-fn text_of(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
-    headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
 async fn guard(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {

@@ -29,6 +29,10 @@ impl Entrance {
         }
     }
 
+    pub fn with_tls(name: &str, tls: TlsContext) -> Entrance {
+        Entrance { protocol: SecurityProtocol::Ssl, tls: Some(tls), ..Entrance::plaintext(name) }
+    }
+
     /// Also returns the user that the client's certificate names.
     pub(super) async fn enter(&self, socket: TcpStream) -> Result<(Stream, Option<String>), HandshakeError> {
         let Some(tls) = &self.tls else { return Ok((Stream::Plain(socket), None)) };

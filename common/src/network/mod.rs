@@ -19,6 +19,7 @@ use crate::config::SecurityProtocol;
 mod connection;
 mod entrance;
 pub mod grpc;
+pub mod http;
 mod limits;
 mod listener;
 mod lobby;

@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub mod authority;
+pub mod http_headers;
 pub mod node_name;
 pub mod reach;
 pub mod sasl;

@@ -1,4 +1,4 @@
-//! Logs, metrics, and the small HTTP server that shows them.
+//! Logs, metrics, and the HTTP pages that show them.
 
 mod deprecated;
 mod http;
@@ -9,7 +9,7 @@ mod own_process;
 mod page;
 mod reason;
 
-pub use http::{Status, serve_http};
+pub use http::{Status, status_pages};
 pub use line_limit::LineLimit;
 pub use logging::{LogFormat, init_logging};
 pub use metrics::{Metrics, NetworkMetrics, RequestMetrics};

@@ -4,6 +4,7 @@ mod acls;
 mod batch_samples;
 mod checkpoint;
 mod group_records;
+mod http_headers;
 mod index;
 mod log;
 mod log_files;
@@ -48,6 +49,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "group-records", make: || Box::new(group_records::GroupRecords) },
     TargetEntry { name: "tls-store", make: || Box::new(tls_store::TlsStores) },
     TargetEntry { name: "node-name", make: || Box::new(node_name::NodeNames) },
+    TargetEntry { name: "http-headers", make: || Box::new(http_headers::HttpHeaders) },
     TargetEntry { name: "acls", make: || Box::new(acls::PeerAcls) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];
