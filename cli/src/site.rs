@@ -102,8 +102,8 @@ impl Site {
         flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
-    /// As `flags`, for a verb that lacks `--bootstrap-controller`, such as `status`. If only controllers are known, the
-    /// operator must fill in a broker.
+    /// As `flags`, for a verb that lacks `--bootstrap-controller`. If only controllers are known, the operator must
+    /// fill in a broker.
     pub fn broker_flags(&self) -> String {
         if !self.addresses.are_controllers {
             return self.flags();
@@ -117,7 +117,7 @@ impl Site {
 
     /// The command that shows how this cluster stands, for a hint.
     pub fn status_command(&self) -> String {
-        format!("kagami status {}", self.broker_flags())
+        format!("kagami status {}", self.flags())
     }
 
     /// The text from which `parse` finds this cluster again: its name, or else all its addresses.
@@ -222,6 +222,6 @@ mod tests {
         assert_eq!(with_file.broker_flags(), "--bootstrap-server HOST:PORT --command-config f");
         let named = Site { named: Some(("berlin".to_owned(), PathBuf::new())), ..at(true) };
         assert_eq!(named.broker_flags(), "--cluster berlin");
-        assert_eq!(at(true).status_command(), "kagami status --bootstrap-server HOST:PORT");
+        assert_eq!(at(true).status_command(), "kagami status --bootstrap-controller a:1");
     }
 }

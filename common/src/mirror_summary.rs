@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::mirror::describe_mirrors::{PartitionDetail, PartitionGroup, TopicPartitions};
+use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, PartitionGroup, TopicPartitions};
 
 /// A group names so many of its partitions.
 pub const NAMED: usize = 3;
@@ -34,6 +34,43 @@ pub fn groups(topics: &[TopicPartitions]) -> Vec<PartitionGroup> {
         }
     }
     alike.into_values().flatten().collect()
+}
+
+/// The answers of several brokers, so that each partition counts once. Each leader speaks for its own partitions. The
+/// first broker speaks for all other partitions.
+#[derive(Default)]
+pub struct Spoken {
+    /// In the order of the answers.
+    pub by_broker: Vec<Vec<PartitionGroup>>,
+    /// Above 0: the leaders of so many partitions change at this moment.
+    pub by_nobody: i64,
+}
+
+impl Spoken {
+    pub fn by(answers: &[(i32, &DescribedMirror)]) -> Spoken {
+        let Some(&(first, _)) = answers.first() else { return Spoken::default() };
+        let mut by_broker: Vec<Vec<PartitionGroup>> = answers
+            .iter()
+            .map(|(_, mirror)| [mirror.summary.clone(), groups(&mirror.topics)].concat())
+            .collect();
+        // Every broker lists the topics that wait to be created. At most one broker knows why they wait.
+        let is_explained =
+            |group: &PartitionGroup| group.like.partition_index < 0 && group.like.leader_id.0 >= 0;
+        let explaining = answers.iter().zip(&by_broker).find(|(_, summary)| summary.iter().any(is_explained));
+        let explaining = explaining.map_or(first, |((broker, _), _)| *broker);
+        let speaker = |group: &PartitionGroup| match group.like.leader_id.0 {
+            _ if group.like.partition_index < 0 => explaining,
+            leader if answers.iter().any(|(broker, _)| *broker == leader) => leader,
+            _ => first,
+        };
+        let count =
+            |summary: &Vec<PartitionGroup>| summary.iter().map(|group| i64::from(group.count)).sum::<i64>();
+        let total = by_broker.iter().map(count).max().unwrap_or(0);
+        for ((broker, _), summary) in answers.iter().zip(&mut by_broker) {
+            summary.retain(|group| speaker(group) == *broker);
+        }
+        Spoken { by_nobody: total - by_broker.iter().map(count).sum::<i64>(), by_broker }
+    }
 }
 
 /// -1: not known.

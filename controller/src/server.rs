@@ -24,6 +24,7 @@ use futures::future::BoxFuture;
 use protocol::frame::MAX_REQUEST_BYTES;
 use protocol::proto::controller::controller_server::ControllerServer as ControllerService;
 use protocol::proto::controller::peers_server::PeersServer;
+use protocol::proto::controller::relay_server::RelayServer;
 use protocol::proto::metadata::metadata_server::MetadataServer;
 use raft_log::first_release::{Converters, migrate};
 use raft_log::{OpenError, RaftLog, RaftLogConfig, RaftLogError, VoterId};
@@ -73,6 +74,8 @@ pub struct Addresses {
     /// Kafka's protocol, one for each of `listeners`.
     pub listeners: Vec<SocketAddr>,
     pub metrics: Option<SocketAddr>,
+    /// The HTTP API.
+    pub admin: Option<SocketAddr>,
 }
 
 /// A running controller.
@@ -141,6 +144,10 @@ impl ControllerServer {
             Some(address) => Some(bind(&address.host, address.port).await?),
             None => None,
         };
+        let admin = match &config.admin_listener {
+            Some(admin) => Some((admin.clone(), bind(&admin.address.host, admin.address.port).await?)),
+            None => None,
+        };
 
         let client_threads = ClientThreads::new().map_err(StartError::Threads)?;
         let listener = MetadataListener::new();
@@ -180,6 +187,7 @@ impl ControllerServer {
             listener: listener.clone(),
             raft: raft.clone(),
             reports: MirrorReports::default(),
+            questions: Default::default(),
             rivals: Rivals::default(),
             forwarded: Forwarded::new(&client_threads),
             acls_known_at: Default::default(),
@@ -200,6 +208,7 @@ impl ControllerServer {
             quorum: quorum_address,
             listeners: kafka.iter().map(|(_, _, address)| *address).collect(),
             metrics: http.as_ref().map(|(_, address)| *address),
+            admin: admin.as_ref().map(|(_, (_, address))| *address),
         };
         let in_flight = InFlightBytes::new(in_flight_bytes(&context.config));
         for (endpoint, bound, _) in kafka {
@@ -214,15 +223,27 @@ impl ControllerServer {
                 Ok::<(), String>(())
             });
         }
+        if let Some((admin, (bound, _))) = admin
+            && let Some(entrance) = entrances.get(&admin.like.name).cloned()
+        {
+            let (router, shutdown) = (crate::http::router(context.clone(), admin), shutdown.clone());
+            let serving = network::http::serve(bound, entrance, router, crate::http::LIMITS);
+            let _entered = client_threads.listeners.handle().enter();
+            tasks.spawn("admin listener", async move {
+                shutdown.run_until_cancelled(serving).await;
+            });
+        }
         if let Some((bound, _)) = http {
             let status = StatusPages { context: context.clone() };
-            tasks.spawn("metrics listener", network::http::serve_status(bound, all_metrics, status, shutdown));
+            tasks
+                .spawn("metrics listener", network::http::serve_status(bound, all_metrics, status, shutdown));
         }
         tracing::info!(
             node = context.node.id,
             cluster = %context.node.cluster_id,
             quorum = %addresses.quorum,
             listeners = ?addresses.listeners,
+            admin = addresses.admin.map(tracing::field::display),
             "controller started"
         );
         Ok(ControllerServer { addresses, context, tasks, _client_threads: client_threads, _lock: lock })
@@ -420,6 +441,7 @@ fn serve_quorum(
                 .max_encoding_message_size(MAX_MESSAGE_BYTES),
         )
         .add_service(MetadataServer::new(services.clone()).max_encoding_message_size(MAX_MESSAGE_BYTES))
+        .add_service(RelayServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES))
         .add_service(PeersServer::new(services));
     let door = Door { routes: routes.prepare(), context: context.clone() };
     let served = tonic::transport::Server::builder()

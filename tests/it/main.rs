@@ -10,6 +10,7 @@ mod documents;
 mod durability;
 mod failover;
 mod groups;
+mod http_api;
 mod markers;
 mod metadata;
 mod mirror;

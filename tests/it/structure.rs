@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
     (
         "controller",
         "controller",
-        &[&["main"], &["recovery"], &["server"], &["metrics"], &["api"], &["quorum"], &["control"]],
+        &[&["main"], &["recovery"], &["server"], &["metrics", "http"], &["api"], &["quorum"], &["control"]],
     ),
     (
         "broker",

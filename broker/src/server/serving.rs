@@ -13,6 +13,7 @@ use tokio::net::TcpListener;
 
 use super::StartError;
 use crate::api::BrokerContext;
+use crate::api::mirror::controller_questions;
 use crate::metadata::lifecycle::is_unfenced;
 use crate::metadata::master_keys::MasterKeyCheck;
 use crate::metadata::{ControllerChannel, MetadataCache};
@@ -51,6 +52,10 @@ pub(super) fn serve_listeners(
             }
         });
     }
+    let shutdown = group.shutdown_token();
+    group.spawn("controller-questions", async move {
+        shutdown.run_until_cancelled(Box::pin(controller_questions::keep_answering(context))).await;
+    });
 }
 
 pub(super) async fn serve_metrics(
@@ -63,7 +68,10 @@ pub(super) async fn serve_metrics(
     let failed = |source| StartError::Listen { address: address.to_string(), source };
     let listener = network::bind(&address.host, address.port).await.map_err(failed)?;
     let local = listener.local_addr().map_err(failed)?;
-    group.spawn("metrics-http", network::http::serve_status(listener, metrics, status, group.shutdown_token()));
+    group.spawn(
+        "metrics-http",
+        network::http::serve_status(listener, metrics, status, group.shutdown_token()),
+    );
     Ok(Some(local))
 }
 

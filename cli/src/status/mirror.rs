@@ -4,7 +4,7 @@ use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror::readiness::{BEHIND_MS, of_partition};
 use common::mirror::reason::{ReasonCode, codes_in, codes_of};
 use common::mirror_state::MirrorState;
-use common::mirror_summary::{self, NAMED};
+use common::mirror_summary::{NAMED, Spoken};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 
 use super::model::{Names, Tone};
@@ -198,28 +198,12 @@ pub struct MirrorStatus {
 }
 
 impl MirrorStatus {
-    /// Each leader speaks for its own partitions. The first broker speaks for all other partitions.
     pub fn of(all: &[Told], source: Option<Names>, at_ms: i64) -> Option<MirrorStatus> {
         let first = all.first()?;
-        let (mut groups, mut deaf_brokers, mut total) = (Vec::new(), Vec::new(), 0);
-        let summaries: Vec<Vec<PartitionGroup>> = all
-            .iter()
-            .map(|told| [told.mirror.summary.clone(), mirror_summary::groups(&told.mirror.topics)].concat())
-            .collect();
-        // Every broker lists the topics that wait to be created. At most one broker knows why they wait.
-        let is_explained =
-            |group: &PartitionGroup| group.like.partition_index < 0 && group.like.leader_id.0 >= 0;
-        let explaining = all.iter().zip(&summaries).find(|(_, summary)| summary.iter().any(is_explained));
-        let explaining = explaining.map_or(first.broker, |(told, _)| told.broker);
-        let speaker = |group: &PartitionGroup| match group.like.leader_id.0 {
-            _ if group.like.partition_index < 0 => explaining,
-            leader if all.iter().any(|told| told.broker == leader) => leader,
-            _ => first.broker,
-        };
-        for (told, summary) in all.iter().zip(&summaries) {
-            total = total.max(summary.iter().map(|group| i64::from(group.count)).sum());
-            let own = summary.iter().filter(|group| speaker(group) == told.broker);
-            let own: Vec<Group> = own.map(|group| Group::of(group, told)).collect();
+        let (mut groups, mut deaf_brokers) = (Vec::new(), Vec::new());
+        let spoken = Spoken::by(&Vec::from_iter(all.iter().map(|told| (told.broker, &told.mirror))));
+        for (told, own) in all.iter().zip(&spoken.by_broker) {
+            let own: Vec<Group> = own.iter().map(|group| Group::of(group, told)).collect();
             if own.iter().any(|group| group.kind == Kind::Silent) {
                 deaf_brokers.push((told.broker, told.mirror.source_error.as_deref().map(str::to_owned)));
             }
@@ -227,7 +211,7 @@ impl MirrorStatus {
         }
         let mut verdict = Verdict::default();
         all.iter().for_each(|told| verdict.add(told.mirror.readiness.clone()));
-        if let count @ 1.. = total - groups.iter().map(|group| group.count).sum::<i64>() {
+        if let count @ 1.. = spoken.by_nobody {
             verdict.add_unknown("a leader changes at this moment".to_owned());
             let reason = Some("the leader changes at this moment".to_owned());
             groups.push(Group { count, reason, ..Group::of(&PartitionGroup::default(), first) });

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::failure::Failure;
 use crate::site::Site;
-use crate::target::ServerTarget;
+use crate::target::AnyTarget;
 use crate::terminal::Progress;
 use crate::{interrupt, output, verdict, words};
 use mirror::Kind;
@@ -49,7 +49,7 @@ pub struct StatusCommand {
     #[arg(long, value_name = "MIRROR", conflicts_with = "watch")]
     copying: Option<String>,
     #[command(flatten)]
-    target: ServerTarget,
+    target: AnyTarget,
 }
 
 /// The cluster whose file names a broker of the mirror's source.

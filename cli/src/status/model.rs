@@ -65,8 +65,10 @@ impl Finding {
 pub struct Status {
     pub names: Names,
     pub at_ms: i64,
-    /// `None`: no broker answers.
+    /// `None`: no node has told of the cluster.
     pub facts: Option<ClusterFacts>,
+    /// The summary in that case.
+    pub without_facts: &'static str,
     pub findings: Vec<Finding>,
     pub mirrors: Vec<MirrorStatus>,
 }
@@ -80,17 +82,24 @@ impl Status {
         fences: Vec<Finding>,
     ) -> Status {
         let findings = [fences, facts.findings(&names, at_ms)].concat();
-        Status { names, at_ms, facts: Some(facts), findings, mirrors }
+        Status { names, at_ms, facts: Some(facts), without_facts: "", findings, mirrors }
     }
 
     pub fn unreachable(names: Names, at_ms: i64, why: &str) -> Status {
         let text = format!("Nothing is known of its nodes, partitions and mirrors: {why}.");
         let findings = vec![Finding::new(Tone::Bad, text)];
-        Status { names, at_ms, facts: None, findings, mirrors: Vec::new() }
+        Status {
+            names,
+            at_ms,
+            facts: None,
+            without_facts: "NO BROKER ANSWERS",
+            findings,
+            mirrors: Vec::new(),
+        }
     }
 
     pub fn summary(&self) -> Vec<String> {
-        self.facts.as_ref().map_or_else(|| vec!["NO BROKER ANSWERS".to_owned()], ClusterFacts::summary)
+        self.facts.as_ref().map_or_else(|| vec![self.without_facts.to_owned()], ClusterFacts::summary)
     }
 
     /// Without the mirrors.

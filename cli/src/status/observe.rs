@@ -1,5 +1,7 @@
 //! Asks all nodes of a cluster at once, with one time limit, so that a node that hangs hides nothing but itself.
 
+mod controllers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -42,6 +44,17 @@ pub fn now_ms() -> i64 {
 /// `Err`: why the node could not be asked.
 type Asked<T> = Result<T, String>;
 
+/// What the nodes have told in one look.
+struct Seen {
+    /// The node that has answered for the whole cluster.
+    entry: String,
+    cluster_id: String,
+    brokers: Vec<(Node, Vec<Told>)>,
+    voters: Result<Vec<Node>, QuorumError>,
+    partitions: Option<Partitions>,
+    fences: Vec<Finding>,
+}
+
 /// Keeps its connections from one look to the next.
 pub struct Observer {
     site: Site,
@@ -72,25 +85,25 @@ impl Observer {
     pub async fn look(&mut self, source_of: &(dyn Fn(&DescribedMirror) -> Option<Site> + Sync)) -> Status {
         self.deadline = Instant::now() + self.limit;
         let names = Names { name: self.site.name().to_owned(), flags: self.site.flags() };
-        let (entry, cluster) = match self.find_entry().await {
-            Ok(found) => found,
+        let seen = match self.site.addresses().are_controllers {
+            true => Box::pin(self.see_through_controllers()).await,
+            false => Box::pin(self.see_brokers()).await,
+        };
+        let Seen { entry, cluster_id, brokers, voters, partitions, fences } = match seen {
+            Ok(seen) => seen,
+            Err(why) if self.site.addresses().are_controllers => {
+                return Status {
+                    without_facts: "NO CONTROLLER GIVES THE STATUS",
+                    ..Status::unreachable(names, now_ms(), &why)
+                };
+            }
             Err(why) => return Status::unreachable(names, now_ms(), &why),
         };
-        let brokers = cluster.brokers.iter().map(|broker| {
-            let node = Node::new(broker.broker_id.0, Role::Broker, address(&broker.host, broker.port));
-            self.broker(Node { is_fenced: broker.is_fenced, ..node })
-        });
-        let (brokers, voters, metadata, fences) = tokio::join!(
-            join_all(brokers),
-            self.voters(&entry),
-            self.ask(&entry, MetadataRequest::default().with_topics(None)),
-            self.fences(&entry),
-        );
         let (mut nodes, told): (Vec<Node>, Vec<Vec<Told>>) = brokers.into_iter().unzip();
-        self.remember(entry, &nodes);
+        let bootstrap = self.broker_bootstrap(&nodes);
         let quorum_error = voters.map(|voters| nodes.extend(voters)).err();
-        let partitions = metadata.ok().flatten().as_ref().map(partitions);
-        let facts = ClusterFacts { id: cluster.cluster_id.to_string(), nodes, quorum_error, partitions };
+        self.remember(entry, &nodes);
+        let facts = ClusterFacts { id: cluster_id, nodes, quorum_error, partitions };
         let mut by_mirror: BTreeMap<String, Vec<Told>> = BTreeMap::new();
         for told in told.into_iter().flatten() {
             by_mirror.entry(told.mirror.mirror_name.to_string()).or_default().push(told);
@@ -106,15 +119,43 @@ impl Observer {
                     mirror.verdict.add_unknown(format!("broker {} has not told of this mirror", node.id));
                 }
             }
-            mirror.verdict.address_commands(&names.flags, &self.site.bootstrap());
+            mirror.verdict.address_commands(&names.flags, &bootstrap);
             Some(mirror)
         });
         let mirrors = mirrors.collect();
         Status::of(names, now_ms, facts, mirrors, fences)
     }
 
-    fn remember(&mut self, entry: String, brokers: &[Node]) {
-        let known = brokers.iter().map(|node| &node.address).chain(&self.site.addresses().addresses);
+    async fn see_brokers(&self) -> Asked<Seen> {
+        let (entry, cluster) = self.find_entry().await?;
+        let brokers = cluster.brokers.iter().map(|broker| {
+            let node = Node::new(broker.broker_id.0, Role::Broker, address(&broker.host, broker.port));
+            self.broker(Node { is_fenced: broker.is_fenced, ..node })
+        });
+        let (brokers, voters, metadata, fences) = tokio::join!(
+            join_all(brokers),
+            self.voters(&entry),
+            self.ask(&entry, MetadataRequest::default().with_topics(None)),
+            self.fences(&entry),
+        );
+        let partitions = metadata.ok().flatten().as_ref().map(partitions);
+        Ok(Seen { entry, cluster_id: cluster.cluster_id.to_string(), brokers, voters, partitions, fences })
+    }
+
+    /// For Kafka's tools in a mending command.
+    fn broker_bootstrap(&self, brokers: &[Node]) -> String {
+        match brokers.iter().find(|node| node.trouble.is_none()) {
+            Some(broker) if self.site.addresses().are_controllers => broker.address.clone(),
+            _ => self.site.bootstrap(),
+        }
+    }
+
+    fn remember(&mut self, entry: String, nodes: &[Node]) {
+        let are_controllers = self.site.addresses().are_controllers;
+        let alike = nodes
+            .iter()
+            .filter(|node| (node.role != Role::Broker) == are_controllers && !node.address.is_empty());
+        let known = alike.map(|node| &node.address).chain(&self.site.addresses().addresses);
         let others: BTreeSet<String> = known.filter(|address| **address != entry).cloned().collect();
         self.addresses = std::iter::once(entry).chain(others).collect();
     }

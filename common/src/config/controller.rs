@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::ids::ControllerId;
+use crate::security::http_headers::is_loopback;
+use crate::security::tls::ClientAuth;
 
 use super::broker::{
     check_role, idle_timeout, log_dirs, metrics_listener, node_id, queued_max_request_bytes,
@@ -31,6 +33,7 @@ pub struct ControllerConfig {
     /// A controller has one data directory.
     pub log_dir: PathBuf,
     pub metrics_listener: Option<HostPort>,
+    pub admin_listener: Option<AdminListener>,
     pub security: SecurityConfig,
 
     pub quorum_heartbeat_interval_ms: u64,
@@ -67,6 +70,16 @@ pub struct ControllerConfig {
     pub properties: Properties,
 }
 
+/// Where the HTTP API is served.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AdminListener {
+    pub address: HostPort,
+    /// The Kafka listener whose TLS and logins count.
+    pub like: ListenerEndpoint,
+    /// Each client must use TLS and log in.
+    pub is_secured: bool,
+}
+
 impl ControllerConfig {
     pub fn from_properties(properties: &Properties) -> Result<(ControllerConfig, Vec<Warning>), ConfigError> {
         let (reader, mut warnings) = Reader::new(CONTROLLER_CONFIGS, BROKER_CONFIGS, properties)?;
@@ -84,8 +97,10 @@ impl ControllerConfig {
         let topic_defaults = TopicConfig::defaults(properties);
         let listeners = listeners(&reader)?;
         let node = NodeFile { properties, listeners: &listeners, inter_broker_listener: None };
+        let security = SecurityConfig::read(&node, &mut warnings)?;
         let config = ControllerConfig {
-            security: SecurityConfig::read(&node, &mut warnings)?,
+            admin_listener: admin_listener(&reader, &listeners, &security)?,
+            security,
             node_id: ControllerId(node_id),
             listeners,
             quorum_listener,
@@ -163,6 +178,28 @@ fn listeners(reader: &Reader<'_>) -> Result<Vec<ListenerEndpoint>, ConfigError> 
     Ok(listeners)
 }
 
+fn admin_listener(
+    reader: &Reader<'_>,
+    listeners: &[ListenerEndpoint],
+    security: &SecurityConfig,
+) -> Result<Option<AdminListener>, ConfigError> {
+    const KEY: &str = "admin.listener";
+    let (Some(text), Some(like)) = (reader.non_empty_text(KEY)?, listeners.first()) else { return Ok(None) };
+    let address = parse_address(KEY, text)?;
+    let tls = security.tls.get(&like.name);
+    let is_secured =
+        tls.is_some_and(|tls| like.security_protocol.uses_sasl() || tls.client_auth == ClientAuth::Required);
+    if !is_secured && !is_loopback(&address.host) {
+        let reason = format!(
+            "without TLS and a login the host must be a loopback address. For another host, give the listener {} \
+             SASL_SSL, or SSL with ssl.client.auth=required",
+            like.name
+        );
+        return Err(ConfigError::inconsistent(KEY, address, reason));
+    }
+    Ok(Some(AdminListener { address, like: like.clone(), is_secured }))
+}
+
 fn log_dir(reader: &Reader<'_>) -> Result<PathBuf, ConfigError> {
     let mut dirs = log_dirs(reader)?;
     match (dirs.pop(), dirs.is_empty()) {
@@ -213,6 +250,7 @@ mod tests {
     fn what_does_not_fit_is_refused() {
         let cases: &[(&[(&str, &str)], &str)] = &[
             (&[("node.id", "11")], "does not list it"),
+            (&[("admin.listener", "0.0.0.0:9095")], "must be a loopback address"),
             (&[("log.dirs", "/a,/b")], "one directory"),
             (&[("quorum.listener", "9094")], "allowed is host:port"),
             (&[("quorum.heartbeat.interval.ms", "200")], "quorum.election.timeout.ms (200)"),

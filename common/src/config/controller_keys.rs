@@ -85,6 +85,12 @@ const KEYS: &[ConfigDef] = &[
         Some("300000"),
         "Time between two looks for partitions that only an unclean election can help.",
     ),
+    ConfigDef::new(
+        "admin.listener",
+        ValueType::String,
+        None,
+        "Where the HTTP API is served, as host:port, with the security of the first of listeners. Off if absent.",
+    ),
     shared_keys::METRICS_LISTENER,
     ConfigDef::new(
         "quorum.listener",

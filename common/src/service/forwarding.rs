@@ -67,9 +67,27 @@ pub fn call(
     image: Arc<MetadataImage>,
     authorizer: Option<Arc<Authorizer>>,
 ) -> Result<Call, NoCall> {
+    unpack(request, Some(BrokerId(request.broker_id)), image, authorizer)
+}
+
+/// The call of a client that has come to a controller. No broker has checked the request.
+pub fn relayed_call(
+    request: &ForwardRequest,
+    image: Arc<MetadataImage>,
+    authorizer: Option<Arc<Authorizer>>,
+) -> Result<Call, NoCall> {
+    unpack(request, None, image, authorizer)
+}
+
+fn unpack(
+    request: &ForwardRequest,
+    broker: Option<BrokerId>,
+    image: Arc<MetadataImage>,
+    authorizer: Option<Arc<Authorizer>>,
+) -> Result<Call, NoCall> {
     let spec = i16::try_from(request.api_key).ok().and_then(api::spec);
     let spec = spec.ok_or(NoCall::Api(request.api_key))?;
-    if !spec.forwarded {
+    if broker.is_some() && !spec.forwarded {
         return Err(NoCall::NotForwarded(spec.name));
     }
     let api_version = i16::try_from(request.api_version).map_err(|_| NoCall::Version(request.api_version))?;
@@ -89,7 +107,10 @@ pub fn call(
         correlation_id: 0,
         client_id: request.client_id.clone().map(protocol::StrBytes::from_string),
     };
-    let session = Arc::new(Session::sent_on(caller, BrokerId(request.broker_id), software));
+    let session = Arc::new(match broker {
+        Some(broker) => Session::sent_on(caller, broker, software),
+        None => Session::new(caller),
+    });
     let authorizer = authorizer.or_else(|| authorizer_of_the_broker(request));
     Ok(Call { session, header, spec, image, authorizer })
 }

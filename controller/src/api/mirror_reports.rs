@@ -94,7 +94,7 @@ pub fn report_mirror(
         if error.code == ErrorCode::NotController {
             return Err(context.inactive());
         }
-        return Ok(wire::ReportMirrorResponse { error_code: i32::from(error.code.code()) });
+        return Ok(wire::ReportMirrorResponse { error_code: i32::from(error.code.code()), question: None });
     }
     let term = context.controller.status().borrow().term;
     for partition in request.partitions {
@@ -118,7 +118,24 @@ pub fn report_mirror(
         };
         context.reports.take(term, &image, id, report);
     }
-    Ok(wire::ReportMirrorResponse { error_code: 0 })
+    Ok(wire::ReportMirrorResponse { error_code: 0, question: None })
+}
+
+/// Takes the broker's answer to its last question, and waits a while for the next question.
+pub async fn await_question(
+    context: &ApiContext,
+    mut request: wire::ReportMirrorRequest,
+) -> Result<wire::ReportMirrorResponse, Status> {
+    let (broker, answer) = (BrokerId(request.broker_id), request.answer.take());
+    let mut response = report_mirror(context, request)?;
+    if response.error_code == 0 {
+        if let Some(answer) = answer {
+            context.questions.take_answer(broker, answer);
+        }
+        response.question =
+            context.shutdown.run_until_cancelled(context.questions.next_for(broker)).await.flatten();
+    }
+    Ok(response)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub mod admin;
 pub mod alter_partition;
 mod assign_directories;
 pub mod clients;
+mod cluster_report;
 pub mod connection;
 pub mod door;
 pub mod lifecycle;
@@ -14,6 +15,8 @@ pub mod mirror_reports;
 pub mod peers;
 pub mod producer_ids;
 pub mod propose_mirror;
+pub mod questions;
+pub mod relay;
 pub mod rivals;
 pub mod service;
 pub mod subscribe;
@@ -39,6 +42,7 @@ use crate::quorum::{MetadataListener, QuorumController, WriteError};
 use clients::Forwarded;
 use mirror_reports::MirrorReports;
 use peers::Peers;
+use questions::Questions;
 use rivals::Rivals;
 
 /// Names the active controller's node id in a refusal of an inactive one; -1: none known.
@@ -56,6 +60,7 @@ pub struct ApiContext {
     pub listener: Arc<MetadataListener>,
     pub raft: RaftLog,
     pub reports: MirrorReports,
+    pub questions: Questions,
     pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,
@@ -131,6 +136,17 @@ impl ApiContext {
             status.metadata_mut().insert(MEMBERS_KEY, value);
         }
         status
+    }
+
+    /// Asks the quorum, because a controller that was deposed must not answer from an old image.
+    async fn is_still_active(&self) -> bool {
+        self.controller.is_active() && self.raft.read_index().await.is_ok()
+    }
+
+    /// The quorum's leader, if that is another controller to which requests may go.
+    fn other_leader(&self) -> Option<i32> {
+        let leader = self.controller.status().borrow().leader?;
+        i32::try_from(leader).ok().filter(|leader| *leader != self.node.id && self.may_name_others())
     }
 
     pub fn check_active(&self) -> Result<(), Status> {

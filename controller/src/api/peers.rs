@@ -71,7 +71,7 @@ impl Peers {
         known.iter().map(|(id, (_, peer))| (*id, peer.clone())).collect()
     }
 
-    fn channel(&self, address: &str) -> Option<Channel> {
+    pub(super) fn channel(&self, address: &str) -> Option<Channel> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Some(channel.clone());

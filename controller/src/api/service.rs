@@ -11,6 +11,7 @@ use futures::Stream;
 use protocol::proto::controller as wire;
 use protocol::proto::controller::controller_server::Controller;
 use protocol::proto::controller::peers_server::Peers;
+use protocol::proto::controller::relay_server::Relay;
 use protocol::proto::metadata::metadata_server::Metadata;
 use protocol::proto::metadata::{SubscribeRequest, SubscribeResponse};
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,7 +20,7 @@ use tonic::{Request, Response, Status};
 use super::connection::Connection;
 use super::{
     ApiContext, admin, alter_partition, assign_directories, lifecycle, log_ends, mirror_reports,
-    producer_ids, propose_mirror, subscribe,
+    producer_ids, propose_mirror, relay, subscribe,
 };
 
 /// Serves all of them.
@@ -152,6 +153,14 @@ impl Controller for Services {
         &self,
         request: Request<wire::ReportMirrorRequest>,
     ) -> Result<Response<wire::ReportMirrorResponse>, Status> {
+        if request.get_ref().awaits_question {
+            // This call waits on purpose, so its time stays out of the metrics.
+            self.context.check_cluster(&request.get_ref().cluster_id)?;
+            self.check_broker(connection_of(&request)?, request.get_ref().broker_id)?;
+            return mirror_reports::await_question(&self.context, request.into_inner())
+                .await
+                .map(Response::new);
+        }
         of_broker!(
             self,
             request,
@@ -175,6 +184,18 @@ impl Metadata for Services {
         }
         let messages = subscribe::subscribe(self.context.clone(), request.into_inner()).await?;
         Ok(Response::new(Box::pin(ReceiverStream::new(messages))))
+    }
+}
+
+#[tonic::async_trait]
+impl Relay for Services {
+    async fn ask(
+        &self,
+        request: Request<wire::ForwardRequest>,
+    ) -> Result<Response<wire::ForwardResponse>, Status> {
+        self.context.check_cluster(&request.get_ref().cluster_id)?;
+        connection_of(&request)?.peer.check_is(NodeName::Controller(request.get_ref().broker_id))?;
+        relay::relayed(&self.context, request.into_inner()).await.map(Response::new)
     }
 }
 

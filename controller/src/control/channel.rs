@@ -24,7 +24,8 @@ fn rule(path: &str) -> Option<Rule> {
         (
             "raft.Raft",
             "Probe" | "PreVote" | "Vote" | "StreamAppend" | "InstallSnapshot" | "TransferLeader" | "Announce",
-        ) => Rule::Controllers,
+        )
+        | ("controller.Relay", "Ask") => Rule::Controllers,
         ("controller.Controller", "RegisterBroker") => Rule::Brokers,
         (
             "controller.Controller",

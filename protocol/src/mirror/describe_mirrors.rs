@@ -22,6 +22,8 @@ structure! {
         2 => include_cuts: i8,
         /// The answer has `readiness` and `log_damage`.
         3 => include_readiness: bool,
+        /// At a controller: the answer has `cluster`, and `mirrors` has only refusals.
+        50 => ask_brokers: bool,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -34,6 +36,8 @@ structure! {
         0 => failing_coordinator_partitions: Option<Vec<StrBytes>>,
         /// The replicas of this broker that have lost records, of the topics that belong to no mirror.
         1 => log_damage: Vec<DescribedReason>,
+        /// Null: not asked for, refused, or the node is older or a broker.
+        50 => cluster: Option<super::cluster_report::ClusterReport>,
     }
 
     pub struct DescribedMirror {

@@ -6,6 +6,7 @@
 pub mod add_topics_to_mirror;
 pub mod alter_fence;
 pub mod check_mirror_source;
+pub mod cluster_report;
 pub mod copied_offsets;
 pub mod create_mirror;
 pub mod cut_detail;

@@ -6,7 +6,7 @@ use std::fmt;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use subtle::ConstantTimeEq;
 
-use super::{Identity, Refusal};
+use super::{Credentials, Identity, Refusal};
 
 /// The users of one listener. Hashes have one length, so the time of a comparison tells nothing about a password.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -28,6 +28,11 @@ impl PlainUsers {
         if !acts_as.is_empty() && acts_as != user {
             return Err(Refusal::ActsAsOther);
         }
+        self.check_credentials(&Credentials::new(user, password))
+    }
+
+    pub fn check_credentials(&self, given: &Credentials) -> Result<Identity, Refusal> {
+        let (user, password) = (given.user(), given.password());
         let known = self.0.get(user);
         let is_equal =
             hashed(password).as_slice().ct_eq(known.map_or(&[0; SHA256_OUTPUT_LEN][..], Vec::as_slice));

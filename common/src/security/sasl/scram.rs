@@ -125,6 +125,10 @@ impl ScramKeys {
         &self.both
     }
 
+    pub fn are_of(&self, password: &SaltedPassword) -> bool {
+        password.keys(self.hash).expose().ct_eq(self.expose()).into()
+    }
+
     pub(super) fn accepts(&self, proof: &[u8], exchange: &str) -> bool {
         let client_key = Zeroizing::new(self.mask(proof, exchange));
         proof.len() == self.hash.output_bytes()

@@ -3,6 +3,7 @@
 
 mod accounts;
 pub mod conversation;
+mod one_request;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,7 @@ use tracing::{debug, info};
 
 use self::accounts::{AccountsNow, Issuer};
 use self::conversation::{Conversation, Failure, Route, Step, Surroundings};
-use super::{Principal, Session};
+use super::{Caller, Principal, Session};
 use crate::config::ConfigError;
 use crate::config::security::SecurityConfig;
 use crate::config::security::sasl::SaslListener;
@@ -144,21 +145,13 @@ impl Login {
 
     /// `None`: the operating system gives no random numbers.
     fn step(&self, frame: Frame, image: &MetadataImage) -> Option<Step> {
-        let Listener { config, issuer, master_keys, .. } = &*self.listener;
-        let now_ms = SystemClock::new().now_ms();
-        let accounts = AccountsNow {
-            plain_users: &config.plain_users,
-            image,
-            master_keys,
-            issuer: issuer.as_ref(),
-            now_ms,
-        };
+        let accounts = self.listener.accounts(image);
         let around = Surroundings {
-            mechanisms: &config.mechanisms,
+            mechanisms: &self.listener.config.mechanisms,
             accounts: &accounts,
             nonce: fresh_nonce()?,
             age: self.began.elapsed(),
-            now_ms,
+            now_ms: accounts.now_ms,
         };
         Some(self.conversation.lock().receive(frame.body.freeze(), around))
     }
@@ -173,16 +166,37 @@ impl Login {
         if let Some(user) = self.conversation.lock().user() {
             self.user.get_or_init(|| Arc::new(self.stranger.logged_in(Principal::user(user))));
         }
-        let caller = &self.session().caller;
+        self.listener.record(&self.session().caller, mechanism, result, verdict);
+    }
+}
+
+impl Listener {
+    fn accounts<'a>(&'a self, image: &'a MetadataImage) -> AccountsNow<'a> {
+        AccountsNow {
+            plain_users: &self.config.plain_users,
+            image,
+            master_keys: &self.master_keys,
+            issuer: self.issuer.as_ref(),
+            now_ms: SystemClock::new().now_ms(),
+        }
+    }
+
+    fn record(
+        &self,
+        caller: &Caller,
+        mechanism: Option<Mechanism>,
+        result: &str,
+        verdict: Result<(), Failure>,
+    ) {
         let (listener, mechanism) = (&*caller.listener, mechanism.map_or("none", Mechanism::name));
         let labels = [("listener", listener), ("mechanism", mechanism), ("result", result)];
-        self.listener.logins.get_or_create(&labels.map(|(label, value)| (label, value.to_owned()))).inc();
+        self.logins.get_or_create(&labels.map(|(label, value)| (label, value.to_owned()))).inc();
         match verdict {
             Ok(()) => {
                 debug!(client = %caller.address, principal = %caller.principal, mechanism, "login {result}")
             }
             Err(reason) => {
-                if let Some(left_out) = self.listener.refusal_lines.pass() {
+                if let Some(left_out) = self.refusal_lines.pass() {
                     info!(event = "security.refused", client = %caller.address, listener, mechanism, %reason,
                         left_out, "login refused");
                 }

@@ -17,8 +17,8 @@ use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, Topic
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
 use super::text;
-use crate::api::ApiContext;
 use crate::api::mirror_reports::MirrorReport;
+use crate::api::{ApiContext, cluster_report};
 use crate::control::mirror::create::BOOTSTRAP_SERVERS_CONFIG;
 use crate::control::mirror::is_released;
 
@@ -30,6 +30,10 @@ pub async fn handle(
     context: &ApiContext,
     request: DescribeMirrorsRequest,
 ) -> DescribeMirrorsResponse {
+    if request.ask_brokers {
+        return Box::pin(cluster_report::describe(call, context, request.mirror_names.unwrap_or_default()))
+            .await;
+    }
     let image = context.image();
     let all = request.mirror_names.as_ref().is_none_or(Vec::is_empty);
     let names: Vec<String> = if all {

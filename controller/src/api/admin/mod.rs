@@ -69,7 +69,11 @@ impl Service for ApiContext {
     }
 }
 
-async fn answer_within_rights(call: &Call, context: &ApiContext, mut request: Request) -> Option<Response> {
+pub(super) async fn answer_within_rights(
+    call: &Call,
+    context: &ApiContext,
+    mut request: Request,
+) -> Option<Response> {
     repeats::remove(&mut request);
     match gate::admit(call, &mut request) {
         Ok(admitted) => {

@@ -1,0 +1,124 @@
+//! PURE: loss and consent as JSON. A client gives the loss of a dry run back as its consent, so both ways lose nothing.
+
+use protocol::mirror::{operations as wire, plan_mirror};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::known;
+
+/// For a field whose absence allows more. A script with an empty variable sends null, which must not count as absent.
+pub fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(input).map(Some)
+}
+
+/// What the operation may delete. Without a flag, it deletes nothing.
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Consent {
+    /// Records above those that both logs share. In an undo: the records since the failover.
+    #[serde(default)]
+    delete_local_records: bool,
+    /// A whole log that shares nothing provable with the source.
+    #[serde(default)]
+    recopy: bool,
+    /// What the source's log start and the source's configs take.
+    #[serde(default)]
+    delete_older_records: bool,
+    /// Cut even if the leader cannot save the records in a file.
+    #[serde(default)]
+    no_salvage: bool,
+    /// The `loss` of a dry run. The flags then allow no more than that.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    up_to: Option<Vec<PartitionLoss>>,
+}
+
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PartitionLoss {
+    topic: String,
+    #[schema(value_type = String)]
+    topic_id: Uuid,
+    partition: i32,
+    /// Null: the end of the log stays.
+    cut: Option<LostRange>,
+    /// Null: not known.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    older_records: Option<i64>,
+    stricter_configs: Vec<StricterConfig>,
+}
+
+/// The offsets from `from` to before `end`. Null: not known, and as a consent: any.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LostRange {
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    from: Option<i64>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    end: Option<i64>,
+    last_epoch: Option<i32>,
+}
+
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct StricterConfig {
+    name: String,
+    old_value: String,
+    new_value: String,
+}
+
+impl From<Consent> for wire::OperationConsent {
+    fn from(consent: Consent) -> Self {
+        let Consent { delete_local_records, recopy, delete_older_records, no_salvage, up_to } = consent;
+        let up_to = up_to.map(|losses| losses.into_iter().map(Into::into).collect());
+        Self { delete_local_records, recopy, delete_older_records, no_salvage, up_to }
+    }
+}
+
+impl From<PartitionLoss> for wire::PartitionLoss {
+    fn from(loss: PartitionLoss) -> Self {
+        let configs = loss.stricter_configs.into_iter().map(|config| plan_mirror::StricterConfig {
+            name: config.name.into(),
+            old_value: config.old_value.into(),
+            new_value: config.new_value.into(),
+        });
+        Self {
+            topic: loss.topic.into(),
+            topic_id: loss.topic_id,
+            partition: loss.partition,
+            cut: loss.cut.map(|cut| wire::LostRange {
+                from: cut.from.unwrap_or(-1),
+                end: cut.end.unwrap_or(-1),
+                last_epoch: cut.last_epoch.unwrap_or(-1),
+            }),
+            older_records: loss.older_records.unwrap_or(-1),
+            stricter_configs: configs.collect(),
+        }
+    }
+}
+
+impl From<wire::PartitionLoss> for PartitionLoss {
+    fn from(loss: wire::PartitionLoss) -> Self {
+        let configs = loss.stricter_configs.into_iter().map(|config| StricterConfig {
+            name: config.name.to_string(),
+            old_value: config.old_value.to_string(),
+            new_value: config.new_value.to_string(),
+        });
+        Self {
+            topic: loss.topic.to_string(),
+            topic_id: loss.topic_id,
+            partition: loss.partition,
+            cut: loss.cut.map(|cut| LostRange {
+                from: known(cut.from),
+                end: known(cut.end),
+                last_epoch: known(cut.last_epoch),
+            }),
+            older_records: known(loss.older_records),
+            stricter_configs: configs.collect(),
+        }
+    }
+}

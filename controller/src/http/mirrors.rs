@@ -1,0 +1,220 @@
+//! The routes that list, show, create, change and delete mirrors.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::{Extension, Path};
+use axum::http::StatusCode;
+use common::config::ConfigSource;
+use common::metadata::record::ConfigResourceType;
+use protocol::messages::DescribeConfigsRequest;
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::mirror::operations::{DescribeMirrorOperationsRequest, Kind, StartMirrorOperationRequest};
+use protocol::mirror::{
+    CreateMirrorRequest, DeleteMirrorRequest, DescribeMirrorsRequest, ListMirrorsRequest,
+};
+use protocol::rights::{self, Verb};
+use protocol::{ApiKey, ErrorCode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::error::ApiError;
+use super::operations::{self, LONGEST_WAIT_MS, Operation, State};
+use super::verdict::MirrorStatus;
+use super::{Client, status};
+use crate::api::relay;
+
+#[derive(Serialize, ToSchema)]
+pub struct MirrorList {
+    mirrors: Vec<ListedMirror>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ListedMirror {
+    name: String,
+    source_bootstrap: String,
+    /// Null before the first contact.
+    source_cluster_id: Option<String>,
+    topic_count: i32,
+}
+
+/// Lists the mirrors that the client may describe.
+#[utoipa::path(
+    get, path = "/v1/mirrors",
+    responses(
+        (status = 200, description = "The mirrors", body = MirrorList),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn list_mirrors(Extension(client): Extension<Client>) -> Result<Json<MirrorList>, ApiError> {
+    let listed = client.ask(ListMirrorsRequest::default()).await?.mirrors;
+    // A script without any right must not conclude that it has nothing to fail over.
+    if listed.is_empty() {
+        relay::call_of(&client.context, &client.caller, ApiKey::ListMirrors)
+            .require(Verb::Describe, rights::Kind::Cluster, "")
+            .map_err(|denied| ApiError::new(denied.code(), format!("{denied} or on a mirror")))?;
+    }
+    let mirrors = listed.into_iter().map(|mirror| ListedMirror {
+        name: mirror.mirror_name.to_string(),
+        source_bootstrap: mirror.source_bootstrap.to_string(),
+        source_cluster_id: mirror.source_cluster_id.map(|id| id.to_string()),
+        topic_count: mirror.topic_count,
+    });
+    Ok(Json(MirrorList { mirrors: mirrors.collect() }))
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct Mirror {
+    #[serde(flatten)]
+    status: MirrorStatus,
+    /// As far as the client may see them.
+    topics: Vec<String>,
+    /// The keys that are set, without the secrets. Null: the client lacks DESCRIBE_CONFIGS on the mirror.
+    configs: Option<BTreeMap<String, String>>,
+    /// The names of the secret keys that are set.
+    secrets: Option<Vec<String>>,
+    /// The operations that run.
+    operations: Vec<Operation>,
+}
+
+/// Shows a mirror, with its verdict on readiness.
+#[utoipa::path(
+    get, path = "/v1/mirrors/{name}", params(("name" = String, Path)),
+    responses(
+        (status = 200, description = "The mirror", body = Mirror),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn get_mirror(
+    Extension(client): Extension<Client>,
+    Path(name): Path<String>,
+) -> Result<Json<Mirror>, ApiError> {
+    let request =
+        DescribeMirrorsRequest { mirror_names: Some(vec![name.clone().into()]), ..Default::default() };
+    let described = client.ask(request.clone()).await?.mirrors;
+    let report = status::ask_brokers(&client, request).await?;
+    let (configs, secrets) = match configs_and_secrets(&client, &name).await {
+        Err(error) if error.status == StatusCode::FORBIDDEN => (None, None),
+        other => Some(other?).unzip(),
+    };
+    let request =
+        DescribeMirrorOperationsRequest { mirror_name: Some(name.clone().into()), ..Default::default() };
+    let operations = client.ask(request).await?.operations.into_iter().map(Operation::from);
+    let topics = described.iter().flat_map(|mirror| &mirror.topics);
+    Ok(Json(Mirror {
+        status: MirrorStatus::of(&name, &report.brokers),
+        topics: topics.map(|topic| topic.topic_name.to_string()).collect(),
+        configs,
+        secrets,
+        operations: operations.filter(|operation| operation.state == State::Running).collect(),
+    }))
+}
+
+async fn configs_and_secrets(
+    client: &Client,
+    name: &str,
+) -> Result<(BTreeMap<String, String>, Vec<String>), ApiError> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigResourceType::Mirror.code())
+        .with_resource_name(name.to_owned().into())
+        .with_configuration_keys(None);
+    let results = client.ask(DescribeConfigsRequest::default().with_resources(vec![resource])).await?.results;
+    let entries = results.into_iter().flat_map(|result| result.configs);
+    let (mut configs, mut secrets) = (BTreeMap::new(), Vec::new());
+    for entry in entries.filter(|entry| entry.config_source != ConfigSource::Default.code()) {
+        if let Some(value) = entry.value {
+            configs.insert(entry.name.to_string(), value.to_string());
+        } else {
+            secrets.push(entry.name.to_string());
+        }
+    }
+    Ok((configs, secrets))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MirrorSettings {
+    /// A new mirror needs `bootstrap.servers`. Null sets a key back to its default. Keys that are left out stay.
+    configs: BTreeMap<String, Option<String>>,
+    /// The new mirror is for a failback or a switchover, which will bring its topics.
+    #[serde(default)]
+    way_back: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct SavedMirror {
+    name: String,
+    /// The `alter` of a mirror that existed.
+    operation: Option<Operation>,
+}
+
+/// Creates a mirror, or sets keys of the mirror that exists.
+#[utoipa::path(
+    put, path = "/v1/mirrors/{name}", params(("name" = String, Path)), request_body = MirrorSettings,
+    responses(
+        (status = 200, description = "The keys are set", body = SavedMirror),
+        (status = 201, description = "The mirror is new", body = SavedMirror),
+        (status = 202, description = "The cluster still checks what the change would delete", body = SavedMirror),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn put_mirror(
+    Extension(client): Extension<Client>,
+    Path(name): Path<String>,
+    Json(settings): Json<MirrorSettings>,
+) -> Result<(StatusCode, Json<SavedMirror>), ApiError> {
+    let configs = operations::wire_configs(settings.configs);
+    let create = CreateMirrorRequest {
+        mirror_name: Some(name.clone().into()),
+        config: configs.iter().filter(|config| config.value.is_some()).cloned().collect(),
+        way_back: settings.way_back,
+    };
+    let Err(refusal) = client.ask(create).await else {
+        return Ok((StatusCode::CREATED, Json(SavedMirror { name, operation: None })));
+    };
+    // A client may have the right to change a mirror, but not to create one.
+    let is_denied = refusal.status == StatusCode::FORBIDDEN;
+    if !refusal.is(ErrorCode::MirrorAlreadyExists) && !is_denied {
+        return Err(refusal);
+    }
+    let (id, mirror_name) = (Uuid::new_v4(), name.clone().into());
+    let alter =
+        StartMirrorOperationRequest { id, mirror_name, kind: Kind::Alter, configs, ..Default::default() };
+    let operation = match operations::start(&client, alter).await {
+        Ok(started) if started.state == State::Running => {
+            operations::await_end(&client, id, LONGEST_WAIT_MS).await?
+        }
+        Err(error) if is_denied && [StatusCode::FORBIDDEN, StatusCode::NOT_FOUND].contains(&error.status) => {
+            return Err(refusal);
+        }
+        other => other?,
+    };
+    match (operation.state, &operation.reason) {
+        (State::Running | State::Done, _) => {
+            Ok((operation.status(), Json(SavedMirror { name, operation: Some(operation) })))
+        }
+        (_, Some(reason)) => {
+            Err(ApiError::invalid(format!("operation {id}: {}", reason.text)).with_reason(&reason.code))
+        }
+        (_, None) => {
+            Err(ApiError::invalid(format!("operation {id} was cancelled")).with_status(StatusCode::CONFLICT))
+        }
+    }
+}
+
+/// Deletes a mirror that copies no topic. The topics stay.
+#[utoipa::path(
+    delete, path = "/v1/mirrors/{name}", params(("name" = String, Path)),
+    responses(
+        (status = 204, description = "The mirror is deleted"),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn delete_mirror(
+    Extension(client): Extension<Client>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    client.ask(DeleteMirrorRequest { mirror_name: name.into(), ..Default::default() }).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,238 @@
+//! The routes that start, show and cancel an operation.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::{Extension, Path, Query};
+use axum::http::StatusCode;
+use common::mirror::direction::Force;
+use protocol::mirror::create_mirror::MirrorConfig;
+use protocol::mirror::operations as wire;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::error::ApiError;
+use super::loss::{Consent, PartitionLoss, not_null};
+use super::verdict::Reason;
+use super::{Client, incomplete, known};
+
+pub const LONGEST_WAIT_MS: i32 = 10_000;
+
+/// An enum of the protocol as JSON. If the protocol gains a value, this file no longer compiles.
+macro_rules! json_enum {
+    ($name:ident: $($value:ident)*) => {
+        #[derive(Clone, Copy, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
+        #[serde(rename_all = "snake_case")]
+        pub enum $name { $($value,)* }
+
+        impl From<wire::$name> for $name {
+            fn from(value: wire::$name) -> Self {
+                match value { $(wire::$name::$value => Self::$value,)* }
+            }
+        }
+
+        impl From<$name> for wire::$name {
+            fn from(value: $name) -> Self {
+                match value { $($name::$value => Self::$value,)* }
+            }
+        }
+    };
+}
+
+json_enum!(Kind: Add Failover Drill Undo Failback Resume Alter SwitchoverSource SwitchoverCopy Unfence);
+json_enum!(State: Running Done Failed Cancelled);
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewOperation {
+    kind: Kind,
+    /// A UUID. The same id means the same operation, so a client may repeat the request. Absent: a new id.
+    #[schema(value_type = Option<String>)]
+    id: Option<Uuid>,
+    /// Absent: all.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    topics: Option<Vec<String>>,
+    #[serde(default)]
+    consent: Consent,
+    /// The operation ends after its checks, and changes no mirror and no topic.
+    #[serde(default)]
+    dry_run: bool,
+    /// `failback` and `unfence`: go on although the direction is in doubt.
+    #[serde(default)]
+    force: bool,
+    /// `drill`: its planned length. A switchover: its longest pause.
+    duration_ms: Option<u32>,
+    /// A switchover: the old source sends its clients back to their bootstrap address.
+    #[serde(default)]
+    move_clients: bool,
+    /// A switchover: go on although the copy differs from its source.
+    #[serde(default)]
+    accept_differences: bool,
+    /// A switchover: what messages call the other cluster.
+    peer_name: Option<String>,
+    /// `alter`: the keys to set. Null sets a key back to its default.
+    #[serde(default)]
+    configs: BTreeMap<String, Option<String>>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct Operation {
+    #[schema(value_type = String)]
+    pub id: Uuid,
+    pub state: State,
+    kind: Kind,
+    mirror: String,
+    dry_run: bool,
+    /// After the end: the last step.
+    step: String,
+    /// What a running operation waits for, or why an operation has failed or was cancelled.
+    pub reason: Option<Reason>,
+    /// As far as the client may see them.
+    topics: Vec<String>,
+    /// The partitions that lose records. Null: nobody has counted.
+    loss: Option<Vec<PartitionLoss>>,
+    principal: String,
+    started_ms: i64,
+    ended_ms: Option<i64>,
+}
+
+impl From<wire::DescribedOperation> for Operation {
+    fn from(operation: wire::DescribedOperation) -> Operation {
+        Operation {
+            id: operation.id,
+            state: operation.progress.state.into(),
+            kind: operation.kind.into(),
+            mirror: operation.mirror_name.to_string(),
+            dry_run: operation.validate_only,
+            step: operation.progress.step.name().to_owned(),
+            reason: operation.progress.reason.map(Into::into),
+            topics: operation.topics.iter().map(|topic| topic.name.to_string()).collect(),
+            loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
+            principal: operation.principal.to_string(),
+            started_ms: operation.started_ms,
+            ended_ms: known(operation.ended_ms),
+        }
+    }
+}
+
+impl Operation {
+    pub fn status(&self) -> StatusCode {
+        if self.state == State::Running { StatusCode::ACCEPTED } else { StatusCode::OK }
+    }
+}
+
+pub fn wire_configs(configs: BTreeMap<String, Option<String>>) -> Vec<MirrorConfig> {
+    configs
+        .into_iter()
+        .map(|(name, value)| MirrorConfig { name: name.into(), value: value.map(Into::into) })
+        .collect()
+}
+
+/// In the protocol, zero stands for a new id or for all operations.
+fn not_nil(id: Uuid) -> Result<Uuid, ApiError> {
+    if id.is_nil() { Err(ApiError::invalid("an id must not be the nil UUID")) } else { Ok(id) }
+}
+
+impl NewOperation {
+    fn into_request(self, mirror: String) -> Result<wire::StartMirrorOperationRequest, ApiError> {
+        let topic = |name: String| wire::OperationTopic { name: name.into(), ..Default::default() };
+        Ok(wire::StartMirrorOperationRequest {
+            // Chosen here, because the relay may send the request twice.
+            id: not_nil(self.id.unwrap_or_else(Uuid::new_v4))?,
+            mirror_name: mirror.into(),
+            kind: self.kind.into(),
+            topics: self.topics.map(|names| names.into_iter().map(topic).collect()),
+            validate_only: self.dry_run,
+            consent: self.consent.into(),
+            options: wire::OperationOptions {
+                force: if self.force { Force::Always } else { Force::No }.code(),
+                fail_fast: false,
+                duration_ms: self.duration_ms.map_or(0, i64::from),
+                move_clients: self.move_clients,
+                accept_differences: self.accept_differences,
+                peer_name: self.peer_name.unwrap_or_default().into(),
+            },
+            configs: wire_configs(self.configs),
+            ..Default::default()
+        })
+    }
+}
+
+pub(super) async fn start(
+    client: &Client,
+    request: wire::StartMirrorOperationRequest,
+) -> Result<Operation, ApiError> {
+    client.ask(request).await?.operation.map(Into::into).ok_or_else(incomplete)
+}
+
+pub(super) async fn await_end(client: &Client, id: Uuid, max_wait_ms: i32) -> Result<Operation, ApiError> {
+    let request =
+        wire::DescribeMirrorOperationsRequest { id: not_nil(id)?, max_wait_ms, ..Default::default() };
+    client.ask(request).await?.operations.pop().map(Into::into).ok_or_else(incomplete)
+}
+
+/// Starts an operation, which the cluster finishes by itself.
+#[utoipa::path(
+    post, path = "/v1/mirrors/{name}/operations", params(("name" = String, Path)), request_body = NewOperation,
+    responses(
+        (status = 200, description = "The operation has ended: see its state", body = Operation),
+        (status = 202, description = "The operation runs", body = Operation),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn start_operation(
+    Extension(client): Extension<Client>,
+    Path(name): Path<String>,
+    Json(new): Json<NewOperation>,
+) -> Result<(StatusCode, Json<Operation>), ApiError> {
+    let operation = start(&client, new.into_request(name)?).await?;
+    Ok((operation.status(), Json(operation)))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Wait {
+    #[serde(default)]
+    wait_ms: i32,
+}
+
+/// Shows an operation.
+#[utoipa::path(
+    get, path = "/v1/operations/{id}",
+    params(
+        ("id" = String, Path),
+        ("wait_ms" = Option<i32>, Query, description = "Wait so long for the end, but at most 10 seconds"),
+    ),
+    responses(
+        (status = 200, description = "The operation", body = Operation),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn get_operation(
+    Extension(client): Extension<Client>,
+    Path(id): Path<Uuid>,
+    Query(wait): Query<Wait>,
+) -> Result<Json<Operation>, ApiError> {
+    await_end(&client, id, wait.wait_ms.clamp(0, LONGEST_WAIT_MS)).await.map(Json)
+}
+
+/// Cancels an operation that can still go back.
+#[utoipa::path(
+    delete, path = "/v1/operations/{id}", params(("id" = String, Path)),
+    responses(
+        (status = 200, description = "The operation has ended: see its state", body = Operation),
+        (status = 202, description = "The operation takes its steps back", body = Operation),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn cancel_operation(
+    Extension(client): Extension<Client>,
+    Path(id): Path<Uuid>,
+) -> Result<(StatusCode, Json<Operation>), ApiError> {
+    let response =
+        client.ask(wire::CancelMirrorOperationRequest { id: not_nil(id)?, mirror_name: None }).await?;
+    let operation = Operation::from(response.operation.ok_or_else(incomplete)?);
+    Ok((operation.status(), Json(operation)))
+}

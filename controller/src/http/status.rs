@@ -1,0 +1,99 @@
+//! The route that tells how the cluster stands.
+
+use axum::Json;
+use axum::extract::Extension;
+use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::cluster_report::{BrokerReport, ClusterReport};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::error::ApiError;
+use super::verdict::{MirrorStatus, Verdict, missing_parts, not_known};
+use super::{Client, incomplete, known};
+
+/// `ready` also needs each mirror to be ready. `reasons` has only what belongs to no mirror.
+#[derive(Serialize, ToSchema)]
+pub struct Status {
+    #[serde(flatten)]
+    verdict: Verdict,
+    cluster_id: String,
+    active_controller: i32,
+    metadata_level: Option<i16>,
+    brokers: Vec<Broker>,
+    /// This count and the next two are of the topics that the client may see.
+    partitions: i32,
+    partitions_without_leader: usize,
+    partitions_with_small_isr: usize,
+    mirrors: Vec<MirrorStatus>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Broker {
+    id: i32,
+    address: String,
+    fenced: bool,
+    /// Why the broker has told nothing.
+    trouble: Option<String>,
+    version: Option<String>,
+}
+
+impl From<BrokerReport> for Broker {
+    fn from(broker: BrokerReport) -> Broker {
+        Broker {
+            id: broker.broker_id,
+            address: broker.address.to_string(),
+            fenced: broker.is_fenced,
+            trouble: broker.trouble.map(|why| why.to_string()),
+            version: broker.version.map(|version| version.to_string()),
+        }
+    }
+}
+
+impl From<ClusterReport> for Status {
+    fn from(report: ClusterReport) -> Status {
+        let mut reasons = missing_parts(&report.brokers, |broker| broker.trouble.is_none());
+        for broker in &report.brokers {
+            reasons.extend(broker.log_damage.iter().cloned());
+            let failing = broker.failing_coordinator_partitions.iter().flatten();
+            reasons
+                .extend(failing.map(|partition| not_known(format!("a coordinator cannot load {partition}"))));
+        }
+        if report.hidden_mirrors > 0 {
+            reasons.push(not_known("the client lacks DESCRIBE on a mirror"));
+        }
+        let mirrors =
+            Vec::from_iter(report.mirror_names.iter().map(|name| MirrorStatus::of(name, &report.brokers)));
+        let mut verdict = Verdict::of(reasons);
+        verdict.ready &= mirrors.iter().all(|mirror| mirror.verdict.ready);
+        Status {
+            verdict,
+            cluster_id: report.cluster_id.to_string(),
+            active_controller: report.controller_id,
+            metadata_level: known(report.metadata_level),
+            brokers: report.brokers.into_iter().map(Into::into).collect(),
+            partitions: report.partitions,
+            partitions_without_leader: report.without_leader.len(),
+            partitions_with_small_isr: report.small_isr.len(),
+            mirrors,
+        }
+    }
+}
+
+pub(super) async fn ask_brokers(
+    client: &Client,
+    request: DescribeMirrorsRequest,
+) -> Result<ClusterReport, ApiError> {
+    client.ask(DescribeMirrorsRequest { ask_brokers: true, ..request }).await?.cluster.ok_or_else(incomplete)
+}
+
+/// Asks all brokers whether production could move here now.
+#[utoipa::path(
+    get, path = "/v1/status",
+    responses(
+        (status = 200, description = "The status, ready or not", body = Status),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn get_status(Extension(client): Extension<Client>) -> Result<Json<Status>, ApiError> {
+    Ok(Json(ask_brokers(&client, DescribeMirrorsRequest::default()).await?.into()))
+}

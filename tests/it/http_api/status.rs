@@ -1,0 +1,62 @@
+//! The verdict on readiness through a controller: by HTTP, and by `kagami status --bootstrap-controller`.
+
+use anyhow::{Result, ensure};
+use kagami_tests::json_schema;
+use serde_json::Value;
+
+use super::{Api, spec, standby, start};
+use crate::support::Side;
+
+async fn kagami_status(side: &Side, flags: &[&str], exit_code: i32) -> Result<Value> {
+    let (code, output, errors) = side.run_kagami(&[&["status", "-o", "json"], flags].concat()).await?;
+    ensure!(code == exit_code, "{output}{errors}");
+    let status = serde_json::from_str(&output)?;
+    json_schema::check("status", &status);
+    Ok(status)
+}
+
+fn has_reason(verdict: &Value, code: &str) -> bool {
+    let mut reasons = verdict["reasons"].as_array().into_iter().flatten();
+    verdict["ready"] == false && reasons.any(|reason| reason["code"] == code)
+}
+
+#[tokio::test]
+async fn a_controller_gives_the_verdict_of_the_brokers_and_silence_is_not_ready() -> Result<()> {
+    let mut pair = start(spec(1), spec(3).with("broker.session.timeout.ms", "60000")).await?;
+    let standby = standby(&mut pair.here).await?;
+    let (api, address) =
+        (Api::of(&pair.here.cluster, standby), pair.here.cluster.controller_address(standby));
+    let at_controller = ["--bootstrap-controller", &address];
+    api.mirror(&pair.source).await?;
+    let status =
+        kagami_status(&pair.here, &["--bootstrap-controller", &address, "--wait", "--copying", "dr"], 0)
+            .await?;
+    assert_eq!(status["mirrors"][0]["readiness"]["ready"], true, "{status}");
+
+    pair.here.pause(1)?;
+    let (by_http, by_command) =
+        tokio::try_join!(api.get("/v1/status"), kagami_status(&pair.here, &at_controller, 1))?;
+    ensure!(
+        has_reason(&by_http, "not_known") && has_reason(&by_http["mirrors"][0], "not_known"),
+        "{by_http}"
+    );
+    ensure!(by_command.to_string().contains("NO ANSWER from broker 1"), "{by_command}");
+    pair.here.resume(1)?;
+
+    pair.source.kill(1)?;
+    let by_http =
+        api.get_until("/v1/status", |status| has_reason(&status["mirrors"][0], "source_silent")).await?;
+    assert_eq!(by_http["ready"], false);
+    let by_command = kagami_status(&pair.here, &at_controller, 1).await?;
+    ensure!(has_reason(&by_command["mirrors"][0]["readiness"], "source_silent"), "{by_command}");
+    ensure!(by_command.to_string().contains("mirror failover --bootstrap-controller"), "{by_command}");
+
+    for other in pair.here.cluster.controllers().into_iter().filter(|id| *id != standby) {
+        pair.here.kill(other)?;
+    }
+    tokio::try_join!(
+        api.expect(503, "GET /v1/status", Value::Null),
+        kagami_status(&pair.here, &at_controller, 1)
+    )?;
+    Ok(())
+}
