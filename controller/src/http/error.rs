@@ -22,6 +22,8 @@ pub struct ApiError {
     error: String,
     /// A reason code, if the state of the mirror is the cause.
     reason: Option<String>,
+    /// The topic that the refusal is about.
+    topic: Option<String>,
     /// For people.
     message: String,
 }
@@ -32,6 +34,7 @@ impl ApiError {
             status: status_of(code),
             error: code.name().to_owned(),
             reason: None,
+            topic: None,
             message: message.into(),
         }
     }
@@ -78,9 +81,12 @@ fn status_of(code: ErrorCode) -> StatusCode {
 pub fn check(response: &protocol::Response) -> Result<(), ApiError> {
     let Some((code, message)) = first_error(response) else { return Ok(()) };
     let code = ErrorCode::from_peer(code);
-    let error = ApiError::new(code, message.as_deref().unwrap_or(code.message()));
+    let mut error = ApiError::new(code, message.as_deref().unwrap_or(code.message()));
     let reason = match response {
-        protocol::Response::StartMirrorOperation(response) => response.reason_code.as_deref(),
+        protocol::Response::StartMirrorOperation(response) => {
+            error.topic = response.refused_topic.as_deref().map(str::to_owned);
+            response.reason_code.as_deref()
+        }
         protocol::Response::CancelMirrorOperation(response) => response.reason_code.as_deref(),
         _ => None,
     };
