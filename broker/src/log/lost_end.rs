@@ -27,7 +27,9 @@ pub(super) fn is_for_good(log_directory: &Path) -> bool {
 
 fn write_ending(log_directory: &Path, lost: &Range<i64>, ending: &str) -> Result<(), LogError> {
     let text = format!("{} {}{ending}", lost.start, lost.end);
-    replace_file(&log_directory.join(LOST_RECORDS), text.as_bytes(), Durability::Process)
+    // No later start could find a batch that was given up.
+    let durability = if ending == FOR_GOOD { Durability::Power } else { Durability::Process };
+    replace_file(&log_directory.join(LOST_RECORDS), text.as_bytes(), durability)
 }
 
 pub(super) fn read(log_directory: &Path) -> Result<Option<Range<i64>>, LogError> {
