@@ -89,11 +89,10 @@ impl Half<'_> {
             let obstacle =
                 verdict.find(|reason| checks::stops_switchover(reason, |name| names.contains(name)));
             if let Some(told) = obstacle.filter(|_| !options.accept_differences) {
+                // The details can name ACLs and groups, for which a client needs further rights.
+                let words = ReasonCode::from_name(&told.code).map_or("", ReasonCode::text);
                 let topic = told.topic.as_deref().map(Into::into);
-                return Err(Next::Wait(Reason {
-                    topic,
-                    ..Reason::new(ReasonCode::NotReady, told.text.as_str())
-                }));
+                return Err(Next::Wait(Reason { topic, ..Reason::new(ReasonCode::NotReady, words) }));
             }
             // A release needs enough replicas. Without this check the writes would stop in vain.
             let ends = answer(&answers.copy_ends, Question::Ends(Side::Copy))?;
