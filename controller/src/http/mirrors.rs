@@ -215,6 +215,9 @@ pub(super) async fn delete_mirror(
     Extension(client): Extension<Client>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    client.ask(DeleteMirrorRequest { mirror_name: name.into(), ..Default::default() }).await?;
-    Ok(StatusCode::NO_CONTENT)
+    match client.ask(DeleteMirrorRequest { mirror_name: name.into(), ..Default::default() }).await {
+        // The request has only a name, so the state of the mirror is the cause.
+        Err(error) if error.is(ErrorCode::InvalidRequest) => Err(error.with_status(StatusCode::CONFLICT)),
+        other => other.map(|_| StatusCode::NO_CONTENT),
+    }
 }

@@ -108,6 +108,7 @@ async fn bad_input_and_foreign_pages_change_nothing() -> Result<()> {
     api.expect(201, "PUT /v1/mirrors/other", json!({"configs": configs})).await?;
     api.expect(400, "DELETE /v1/mirrors/other", json!({"dry_run": true})).await?;
     api.expect(204, "DELETE /v1/mirrors/other", Null).await?;
+    api.expect(409, "DELETE /v1/mirrors/dr", Null).await?;
     api.expect(400, "PUT /v1/mirrors/dr", json!({"configs": {"no.such.key": "1"}})).await?;
     api.expect(404, "POST /v1/mirrors/other/operations", failover()).await?;
     api.expect(404, &format!("GET /v1/operations/{}", Uuid::new_v4()), Null).await?;
@@ -118,4 +119,25 @@ async fn bad_input_and_foreign_pages_change_nothing() -> Result<()> {
     let mirror = api.get_until("/v1/mirrors/dr", |mirror| mirror["ready"] == true).await?;
     assert_eq!((&mirror["partitions"][0]["state"], &mirror["configs"]), (&json!("MIRRORING"), &configs));
     Ok(())
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn a_forced_unfence_opens_a_source_whose_copy_is_lost() -> Result<()> {
+    const BACK: &str = "POST /v1/mirrors/back/operations";
+    const TAKE_OVER: &str = "switchover.before@TakeOver";
+    let mut pair = start(spec(1), spec(1)).await?;
+    let (source, copy) = (Api::of(&pair.source.cluster, 101), Api::of(&pair.here.cluster, 101));
+    copy.mirror(&pair.source).await?;
+    let settings = json!({"configs": {"bootstrap.servers": pair.here.bootstrap()}});
+    source.expect(201, "PUT /v1/mirrors/back", settings).await?;
+    pair.here.faults(1).hold(TAKE_OVER)?;
+    let id = Uuid::new_v4();
+    copy.expect(202, OPERATIONS, json!({"kind": "switchover_copy", "id": id})).await?;
+    source.expect(202, BACK, json!({"kind": "switchover_source", "id": id})).await?;
+    pair.here.faults(1).reached(TAKE_OVER).await?;
+    pair.here.kill(1)?;
+    assert_eq!(source.get("/v1/mirrors/back").await?["operations"][0]["step"], "sealed");
+    source.operate(BACK, json!({"kind": "unfence", "force": true}), "done").await?;
+    pair.source.write(TOPIC, 0, batch(&["open again"])).await.map(drop)
 }
