@@ -151,8 +151,8 @@ fn of_group_offsets(told: &GroupOffsets, groups: Option<&MirrorGroups>) -> Vec<R
     let mut reasons = Vec::new();
     if told.without_full_round_ms > BEHIND_MS + i64::from(groups.sync_interval_ms) {
         reasons.push(Reason::new(GroupOffsetsOld, ""));
-    } else if told.full_round_ended_ms_ago < 0 {
-        reasons.push(Reason::new(NotChecked, "no round of group offsets has been complete yet"));
+    } else if told.full_round_ended_ms_ago < 0 && told.without_full_round_ms >= 0 {
+        reasons.push(Reason::new(GroupOffsetsAwaited, "no round has been complete yet"));
     }
     match (told.not_waited_for.len(), groups.wait_max_ms) {
         (0, _) => {}

@@ -44,7 +44,7 @@ fn old_or_early_group_offsets_fail_unless_the_operator_chose_that() {
     let early = || GroupOffsets { not_waited_for: vec!["orders-0".into()], ..told(5, 5) };
     for (told, sync_interval_ms, wait_max_ms, codes) in [
         (told(5, 5), 1_000, 1, &[][..]),
-        (told(5, -1), 1_000, 1, &[NotChecked]),
+        (told(5, -1), 1_000, 1, &[GroupOffsetsAwaited]),
         (told(62_000, -1), 1_000, 1, &[GroupOffsetsOld]),
         (told(62_000, 62_000), 1_000, 1, &[GroupOffsetsOld]),
         (told(62_000, 62_000), 300_000, 1, &[]),
