@@ -31,7 +31,7 @@ impl MissedCleaning {
     pub fn verified(own: Option<MissedCleaning>, log_end: Offset) -> MissedCleaning {
         // Followers know a new note by its offset, and an idle log can differ twice.
         let below = own.map_or(log_end, |own| log_end.max(Offset(own.below.0.saturating_add(1))));
-        let unmended = own.filter(|own| own.is_stale && own.is_verified);
+        let unmended = own.filter(|own| own.is_stale);
         unmended.unwrap_or(MissedCleaning { below, is_stale: true, is_verified: true })
     }
 
