@@ -45,6 +45,27 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
     ),
 ];
 
+/// A crate, a module in it, and the layers of that module. These layers are coarser: modules of one layer may know each
+/// other, and each module that is not named stands in a last layer.
+const INNER_LAYERS: &[(&str, &[&str], &[&[&str]])] = &[
+    (
+        "cli",
+        &[],
+        &[&["main", "manual", "console", "dev"], &["mirror", "verify"], &["status", "topic"], &["admin"]],
+    ),
+    (
+        "broker",
+        &["mirror"],
+        &[
+            &["driver"],
+            &["plan"],
+            &["subsystem", "manager", "leaders", "readiness", "source_role", "stalled"],
+            &["sync", "verify", "fetcher", "source"],
+            &["context"],
+        ],
+    ),
+];
+
 /// The few things that files may use of a higher layer.
 const FROM_ABOVE: &[(&str, &[&str])] = &[
     // Each part reads its own keys, for nodes, mirrors and the command alike.
@@ -252,12 +273,16 @@ fn spread(before: &[String], tree: &str, found: &mut BTreeSet<Vec<String>>) {
 
 /// The module of the same crate that a path names, seen from `module`.
 fn top_module(module: &[String], path: &[String]) -> Option<String> {
+    from_the_root(module, path)?.into_iter().next()
+}
+
+fn from_the_root(module: &[String], path: &[String]) -> Option<Vec<String>> {
     match path.first()?.as_str() {
-        "crate" => path.get(1).cloned(),
+        "crate" => Some(path[1..].to_vec()),
         "super" => {
             let up = path.iter().take_while(|part| *part == "super").count();
             let kept = module.len().checked_sub(up)?;
-            module[..kept].first().or(path.get(up)).cloned()
+            Some([&module[..kept], &path[up..]].concat())
         }
         _ => None,
     }
@@ -285,6 +310,25 @@ fn each_layer_uses_only_those_below_it() {
                     wrong.push(format!("{} uses {}, which is not below {own}", source.path, path.join("::")));
                 }
             }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn no_layer_of_the_command_or_of_mirroring_uses_a_higher_one() {
+    let mut wrong = Vec::new();
+    for (folder, parent, layers) in INNER_LAYERS {
+        let layer_of = |path: &[String]| {
+            let name = path.get(parent.len()).filter(|_| path[..parent.len()] == **parent)?;
+            Some(layers.iter().position(|layer| layer.contains(&name.as_str())).unwrap_or(layers.len()))
+        };
+        for source in sources(folder) {
+            let Some(own) = layer_of(&source.module) else { continue };
+            let used =
+                paths(&source.code).into_iter().filter_map(|path| from_the_root(&source.module, &path));
+            let higher = used.filter(|path| layer_of(path).is_some_and(|layer| layer < own));
+            wrong.extend(higher.map(|path| format!("{} uses {}", source.path, path.join("::"))));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -35,45 +35,23 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::coordinator::MirrorStateService;
-use super::deps::{LocalPartition, SourceConnector};
+use super::context::MirrorDeps;
 use super::fetcher::throttle::ThrottledTopics;
 use super::fetcher::{FetchBudget, FetcherManager};
 use super::lag::Lag;
 use super::leaders::watch_leaders;
-use super::local::{MirrorController, random};
+use super::local::random;
 use super::metrics::MirrorMetrics;
-use super::salvage::{Salvage, SalvageConfig};
+use super::salvage::SalvageConfig;
 use super::source::SourceClient;
 use super::stalled::watch_stalled;
 use super::state::{MirrorEffect, MirrorEvent, MirrorFacts, MirrorPartition, Moment, RetryPolicy};
 use super::view::{MirrorView, Now};
-use crate::coordinator::{Peers, Timers};
-use crate::metadata::MetadataCache;
-use crate::replica::ReplicaManager;
+use crate::coordinator::Timers;
 
 use effects::Batches;
 pub use mirrors::Mirrors;
 pub use planning::{Planned, Positions};
-
-/// Everything mirroring needs, put together by the broker's composition root.
-#[derive(Clone)]
-pub struct MirrorDeps {
-    pub clock: Arc<dyn Clock>,
-    pub metadata: Arc<MetadataCache>,
-    pub replicas: Arc<ReplicaManager>,
-    pub controller: MirrorController,
-    pub states: Arc<MirrorStateService>,
-    pub peers: Arc<Peers>,
-    pub salvage: Arc<Salvage>,
-    pub connector: Arc<dyn SourceConnector>,
-}
-
-impl MirrorDeps {
-    fn partition(&self, id: TopicIdPartition) -> Option<Arc<dyn LocalPartition>> {
-        self.replicas.partition(id).map(|partition| partition as Arc<dyn LocalPartition>)
-    }
-}
 
 #[derive(Clone, Debug)]
 pub struct MirrorManagerConfig {

@@ -4,6 +4,7 @@
 //! `manager` turns metadata and answers into its events and carries out its effects, `fetcher` copies,
 //! `source` asks, `sync` keeps topics and configs in line. `deps` is all they need of the broker.
 
+pub mod context;
 pub mod coordinator;
 pub mod deps;
 pub mod driver;
@@ -27,5 +28,5 @@ pub(crate) mod testing;
 pub mod verify;
 pub mod view;
 
-pub use manager::{MirrorDeps, MirrorManager, MirrorManagerConfig};
+pub use manager::{MirrorManager, MirrorManagerConfig};
 pub use subsystem::Mirroring;

@@ -15,9 +15,10 @@ use crate::coordinator::{CoordinatorRuntime, Peers};
 use crate::metadata::{ControllerChannel, MetadataCache, MetadataSubscriber};
 use crate::replica::ReplicaManager;
 
+use super::context::MirrorDeps;
 use super::coordinator::{MirrorShard, MirrorStateService};
 use super::local::{MirrorController, NetworkConnector};
-use super::manager::{MirrorDeps, MirrorManager, MirrorManagerConfig};
+use super::manager::{MirrorManager, MirrorManagerConfig};
 use super::salvage::Salvage;
 
 /// How long a state record waits for its replicas (KIP-1279's `mirror.coordinator.write.timeout.ms`).

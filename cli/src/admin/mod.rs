@@ -1,8 +1,15 @@
 //! Typed calls to a cluster, for the verbs, the status and the console. No flags are read here, and no page is printed.
 
 pub mod configs;
-pub mod older_requests;
+pub mod control;
+pub mod gather;
+pub mod history;
+pub mod leaders;
+pub mod metadata;
+mod older_requests;
 pub mod operation;
+pub mod settling;
+pub mod wait;
 
 use protocol::{ErrorCode, StrBytes};
 
@@ -20,4 +27,9 @@ pub fn was_found(what: &str, code: i16, message: Option<&str>) -> Result<bool, F
         return Ok(false);
     }
     Failure::check(what, code, message).map(|()| true)
+}
+
+/// Any client of the source chooses group ids, and a terminal obeys control characters.
+pub fn printable(text: &str) -> String {
+    text.replace(char::is_control, "?")
 }

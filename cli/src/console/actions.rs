@@ -20,9 +20,9 @@ use super::pages::failover::{Done, Run};
 use super::reading::source_name;
 use super::server::refusal;
 use super::watching::Watched;
+use crate::admin::history::{Command, Ended};
+use crate::admin::wait::Standing;
 use crate::failure::Failure;
-use crate::mirror::history::{Command, Ended};
-use crate::mirror::wait::Standing;
 use crate::mirror::{Selection, failover, pause};
 use crate::session::Session;
 

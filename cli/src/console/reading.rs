@@ -9,9 +9,11 @@ use super::Console;
 use super::pages::failover::Outlook;
 use super::pages::{self, Page, Wish};
 use super::watching::{LIMIT, Watched};
+use crate::admin::gather::DescribedPartition;
+use crate::admin::gather::describe_all;
+use crate::admin::history;
 use crate::failure::Failure;
-use crate::mirror::gather::DescribedPartition;
-use crate::mirror::{Selection, describe_all, failover, history};
+use crate::mirror::{Selection, failover};
 use crate::runbook;
 use crate::status::observe::now_ms;
 

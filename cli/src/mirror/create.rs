@@ -11,10 +11,13 @@ use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use super::add::add_new_topics;
-use super::change::{NOTHING_CHANGED, read_mirror_config, text, visible_configs, was_found, wire_configs};
+use super::change::{read_mirror_config, wire_configs};
 use super::check::{Checks, check_source};
-use super::gather::settled_verdict;
-use super::wish::{Stored, Wish};
+use super::wish::Wish;
+use crate::admin::configs::Stored;
+use crate::admin::configs::visible_configs;
+use crate::admin::gather::settled_verdict;
+use crate::admin::{NOTHING_CHANGED, text, was_found};
 use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
 use crate::failure::Failure;
 use crate::session::Session;

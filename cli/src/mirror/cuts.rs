@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
 use serde_json::{Value, json};
 
-use super::gather::{DescribedPartition, not_negative};
 use super::older::OlderFiles;
+use crate::admin::gather::{DescribedPartition, not_negative};
 use crate::words::{self, count};
 
 #[derive(Clone, Debug)]

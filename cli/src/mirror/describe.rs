@@ -7,9 +7,9 @@ use protocol::StrBytes;
 use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use serde_json::{Value, json};
 
-use super::gather::{DescribedPartition, Reports, describe_with_reports};
 use super::selection::Selection;
 use super::{acls, group_offsets};
+use crate::admin::gather::{DescribedPartition, Reports, describe_with_reports};
 use crate::failure::Failure;
 use crate::output;
 use crate::target::AnyTarget;

@@ -11,11 +11,12 @@ use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::operations::Kind;
 use serde_json::Value;
 
-use super::change::{alter_mirror, configs_of, text};
-use super::history::Command;
 use super::resumption::Resumption;
 use super::wish::is_secret;
+use crate::admin::configs::{alter_mirror, configs_of};
+use crate::admin::history::Command;
 use crate::admin::operation::Operation;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};

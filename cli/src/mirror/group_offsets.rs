@@ -4,7 +4,8 @@ use protocol::mirror::describe_mirrors::GroupOffsets;
 use serde_json::{Value, json};
 
 use super::change::plural;
-use super::gather::not_negative;
+use crate::admin::gather::not_negative;
+use crate::admin::printable;
 use crate::words;
 
 /// Groups and partitions that the text names. JSON has all that the broker has told.
@@ -97,11 +98,6 @@ pub fn failover_value(told: Option<&GroupOffsets>, at_ms: i64) -> Value {
         Copied::NotKnown => (None, None),
     };
     json!({ "copied": copied, "up_to": up_to, "obstacle": told.and_then(|told| told.obstacle.as_deref()) })
-}
-
-/// Any client of the source chooses group ids, and a terminal obeys control characters.
-pub fn printable(text: &str) -> String {
-    text.replace(char::is_control, "?")
 }
 
 pub fn as_value(told: &GroupOffsets) -> Value {

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::gather::DescribedPartition;
+use crate::admin::gather::DescribedPartition;
 use crate::words;
 
 /// Partitions shown to people; JSON has all.

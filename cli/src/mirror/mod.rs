@@ -12,10 +12,8 @@ mod describe;
 mod drill;
 mod exclusion;
 pub mod failover;
-pub mod gather;
 mod group_offsets;
-pub mod history;
-mod leaders;
+mod history;
 mod level2;
 pub mod missing;
 mod older;
@@ -27,9 +25,8 @@ mod remove;
 mod resumption;
 mod reverse;
 mod selection;
-mod settling;
 pub mod switchover;
-pub mod wait;
+mod wait;
 mod wish;
 
 use clap::Subcommand;
@@ -38,7 +35,6 @@ use crate::failure::Failure;
 use crate::target::AnyTarget;
 
 pub use add::source_topics;
-pub use gather::describe_all;
 pub use selection::Selection;
 
 #[derive(Subcommand)]

@@ -11,7 +11,7 @@ use protocol::mirror::plan_mirror::PlannedTopic;
 use serde_json::{Value, json};
 
 use super::cuts::Cut;
-use super::gather::not_negative;
+use crate::admin::gather::not_negative;
 use crate::failure::Failure;
 use crate::stakes::{AtStake, Stakes};
 use crate::words;

@@ -1,21 +1,21 @@
-//! `kagami mirror pause` and `resume`, and the other uses of their request.
+//! `kagami mirror pause` and `resume`.
 
 use std::time::Duration;
 
 use clap::Args;
+use protocol::mirror::ControlMirrorRequest;
 use protocol::mirror::cut_detail::NO_CUTS;
-use protocol::mirror::mirror_commands::{Drill, ResumeConsent, action};
+use protocol::mirror::mirror_commands::action;
 use protocol::mirror::operations::Kind;
-use protocol::mirror::{ControlMirrorRequest, ControlMirrorResponse};
 use serde_json::json;
 
-use super::change::{text, was_found};
 use super::choice::MirrorChoice;
-use super::gather::{MirrorLook, look_at_visible};
-use super::history::{Command, milliseconds, newest_number};
 use super::resumption::Resumption;
-use super::wait::{OnProgress, Standing, Wanted, watch};
+use crate::admin::control::{is_paused, request, send};
+use crate::admin::gather::{MirrorLook, look_at_visible};
+use crate::admin::history::{Command, newest_number};
 use crate::admin::operation::Operation;
+use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
@@ -69,22 +69,6 @@ pub(super) fn length(text: &str) -> Result<Duration, &'static str> {
     let allowed = Duration::from_millis(1)..=Duration::from_secs(366 * 24 * 3_600);
     let length = humantime::parse_duration(text).ok().filter(|length| allowed.contains(length));
     length.ok_or("give a time with its unit, such as 90s, 15m or 2h: above 0, and at most 366 days")
-}
-
-fn request(mirror: &str, action: i8, length: Option<Duration>) -> ControlMirrorRequest {
-    let duration_ms = length.map_or(-1, milliseconds);
-    ControlMirrorRequest { mirror_name: text(mirror), action, duration_ms, ..Default::default() }
-}
-
-/// Each action may be repeated.
-async fn send(
-    session: &mut Session,
-    request: ControlMirrorRequest,
-) -> Result<ControlMirrorResponse, Failure> {
-    let what = format!("mirror {}", &*request.mirror_name);
-    let response = session.change(&what, request).await?.response;
-    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-    Ok(response)
 }
 
 /// In a drill the controller refuses the pause, and tells the better reason.
@@ -175,15 +159,6 @@ async fn await_leaders(
     if length.is_some() { Ok(Some(ended)) } else { Err(Failure::refused(ended)) }
 }
 
-/// The controller makes all its checks of a resume, and changes nothing.
-pub(super) async fn is_paused(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
-    // With this consent, no broker counts the loss.
-    let consent = Some(ResumeConsent { delete_older_records: true, shown: None });
-    let request =
-        ControlMirrorRequest { validate_only: true, consent, ..request(mirror, action::RESUME, None) };
-    Ok(send(session, request).await?.changed)
-}
-
 /// Refuses as `resume` without `--delete-older-records` does.
 pub async fn resume(session: &mut Session, mirror: &str, command: &Command) -> Result<(), Failure> {
     let command = command.having_seen(newest_number(session).await);
@@ -206,19 +181,6 @@ async fn confirm_resume(session: &mut Session, mirror: &str, command: &Command) 
 
 fn resumption(mirror: &str, command: &Command) -> Operation {
     Operation::new(Kind::Resume, mirror, command.note())
-}
-
-/// Gives the refusal that DeleteMirror would give. An old controller would ignore a new flag there, and delete.
-/// `false`: there is no such mirror.
-pub async fn check_delete(session: &mut Session, mirror: &str) -> Result<bool, Failure> {
-    let what = format!("mirror {mirror}");
-    let response = session.change(&what, request(mirror, action::CHECK_DELETE, None)).await?.response;
-    was_found(&what, response.error_code, response.error_message.as_deref())
-}
-
-/// The drill that runs, as the active controller knows it. An error: no drill can begin.
-pub(super) async fn check_drill(session: &mut Session, mirror: &str) -> Result<Option<Drill>, Failure> {
-    Ok(send(session, request(mirror, action::CHECK_DRILL, None)).await?.drill)
 }
 
 pub async fn run_pause(arguments: PauseArguments) -> Result<(), Failure> {
@@ -312,7 +274,7 @@ mod tests {
     use protocol::mirror::describe_mirrors::DescribedMirror;
 
     use super::*;
-    use crate::mirror::gather::DescribedPartition;
+    use crate::admin::gather::DescribedPartition;
 
     #[test]
     fn only_a_mirror_that_can_copy_nothing_counts_as_failed_over() {

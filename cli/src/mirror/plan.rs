@@ -9,11 +9,12 @@ use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan
 use serde_json::{Value, json};
 
 use super::add::{AddArguments, Chosen};
-use super::change::{plural, text};
+use super::change::plural;
 use super::cuts::{lines, reopened_row};
 use super::older::Older;
 use super::planned_loss;
-use super::settling::Settling;
+use crate::admin::settling::Settling;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;

@@ -5,10 +5,10 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::choice::MirrorChoice;
-use super::history::{Command, Ended};
 use super::selection::Selection;
 use super::wait::wait_until;
 use super::{cuts, failover};
+use crate::admin::history::{Command, Ended};
 use crate::failure::Failure;
 use crate::target::AnyTarget;
 use crate::{output, words};

@@ -9,10 +9,10 @@ use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
 use serde_json::Value;
 
-use super::change::text;
-use super::gather::look_at;
 use super::older::{Older, OlderConsent};
-use super::settling::Settling;
+use crate::admin::gather::look_at;
+use crate::admin::settling::Settling;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};

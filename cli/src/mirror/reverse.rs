@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use common::config::mirror::{acls, topics};
 
-use super::change::visible_configs;
 use super::create::{Purpose, create_mirror};
 use super::wish::in_force;
+use crate::admin::configs::visible_configs;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::words;

@@ -7,7 +7,7 @@ use common::config::mirror::topics::INCLUDE;
 use common::names::is_valid_topic_name;
 
 use super::selection::Selection;
-pub use crate::admin::configs::Stored;
+use crate::admin::configs::Stored;
 use crate::failure::Failure;
 
 pub const HIDDEN: &str = "[hidden]";

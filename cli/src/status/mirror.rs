@@ -8,7 +8,7 @@ use common::mirror_summary::{NAMED, Spoken};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 
 use super::model::{Names, Tone};
-use crate::mirror::gather::{listing_error, not_negative};
+use crate::admin::gather::{listing_error, not_negative};
 use crate::verdict::{Verdict, code};
 
 const UNRECORDED: &str = "the leader has not recorded the failover yet";

@@ -4,6 +4,7 @@ pub mod advice;
 pub mod cluster;
 pub mod mirror;
 pub mod model;
+mod notice;
 pub mod observe;
 mod page;
 #[cfg(test)]

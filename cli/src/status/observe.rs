@@ -25,8 +25,8 @@ use tokio::time::{Instant, timeout_at};
 use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, QuorumError, Role};
 use super::mirror::{MirrorStatus, Told};
 use super::model::{Finding, Names, Next, Status, Tone};
+use super::notice::notice;
 use crate::failure::Failure;
-use crate::mirror::switchover;
 use crate::site::Site;
 
 /// An address gets this lead before the next address is asked too.
@@ -304,7 +304,7 @@ impl Observer {
             }
         };
         let findings = fences.iter().map(|fence| {
-            let notice = switchover::notice(fence, self.site.name());
+            let notice = notice(fence, self.site.name());
             let next = notice.next.into_iter().map(|(command, why)| Next { command, why }).collect();
             Finding {
                 tone: if notice.needs_person { Tone::Bad } else { Tone::Note },

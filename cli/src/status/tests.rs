@@ -14,9 +14,9 @@ use protocol::mirror::describe_mirrors::{
 use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, QuorumError, Role};
 use super::mirror::{Condition, Kind, MirrorStatus, Told};
 use super::model::{Names, Status};
+use super::notice::notice;
 use super::page;
 use crate::Cli;
-use crate::mirror::switchover;
 
 /// 08:44:15 UTC.
 const NOW_MS: i64 = 1_797_497_055_000;
@@ -332,7 +332,7 @@ fn case_06_each_command_under_next_has_no_error_of_usage() {
                 peer_name: peer.into(),
                 ..Default::default()
             };
-            let notice = switchover::notice(&ListedFence { fence, ..Default::default() }, here);
+            let notice = notice(&ListedFence { fence, ..Default::default() }, here);
             commands.extend(notice.next.into_iter().map(|(command, _)| command));
         }
     }

@@ -10,7 +10,8 @@ use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{CreateTopicsRequest, DescribeConfigsResponse};
 use tokio::time::{Instant, sleep};
 
-use super::{describe_configs, metadata, mirror_name, topic_name};
+use super::{describe_configs, mirror_name, topic_name};
+use crate::admin::metadata::metadata;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::storage::random_uuid;

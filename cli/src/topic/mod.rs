@@ -10,16 +10,14 @@ use common::mirror_state::MIRROR_NAME_CONFIG;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::messages::delete_topics_request::DeleteTopicState;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResponse,
-    MetadataRequest, MetadataResponse, TopicName,
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResponse, TopicName,
 };
 use protocol::{ErrorCode, StrBytes};
 use serde_json::json;
 
 use self::contents::Contents;
+use crate::admin::metadata::metadata;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -205,25 +203,6 @@ async fn delete(target: AnyTarget, topic: String, consent: Consent) -> Result<()
 async fn exists(session: &mut Session, topic: &str) -> Result<bool, Failure> {
     let described = describe_configs(session, topic, None).await?;
     Ok(described.results.first().is_some_and(|result| result.error_code == ErrorCode::None.code()))
-}
-
-/// A topic, or with `None` all of them.
-pub async fn metadata(session: &mut Session, topic: Option<&str>) -> Result<MetadataResponse, Failure> {
-    let topics = topic.map(|topic| vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))]);
-    metadata_of(session, topics).await
-}
-
-/// The brokers that are up.
-pub async fn brokers(session: &mut Session) -> Result<Vec<MetadataResponseBroker>, Failure> {
-    Ok(metadata_of(session, Some(Vec::new())).await?.brokers)
-}
-
-async fn metadata_of(
-    session: &mut Session,
-    topics: Option<Vec<MetadataRequestTopic>>,
-) -> Result<MetadataResponse, Failure> {
-    let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-    session.call(request).await
 }
 
 async fn list(target: ServerTarget) -> Result<(), Failure> {

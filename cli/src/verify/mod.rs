@@ -17,12 +17,13 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::comparison::{Compared, Comparison, Id};
+use crate::admin::gather::describe_all;
+use crate::admin::metadata::metadata;
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
-use crate::mirror::{Selection, describe_all, source_topics};
+use crate::mirror::{Selection, source_topics};
 use crate::session::Session;
 use crate::target::ServerTarget;
-use crate::topic::metadata;
 use crate::{output, words};
 
 /// Between two rounds in which nothing could be compared.

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::{Answer, Page, address, table};
-use crate::mirror::history::{COLUMNS, Entry};
+use crate::admin::history::{COLUMNS, Entry};
 
 pub fn page(answers: &[Answer<Entry>], now_ms: i64) -> Page {
     let headings = [&COLUMNS[..], &["report"]].concat();

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::{Answer, Page, Wish, address, marked, or_not_known, table};
-use crate::mirror::gather::{DescribedPartition, not_negative};
+use crate::admin::gather::{DescribedPartition, not_negative};
 use crate::status::model::Tone;
 use crate::words::{clock, count, duration_ms, number};
 

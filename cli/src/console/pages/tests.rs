@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::admin::gather::DescribedPartition;
 use crate::console::watching::Seen;
-use crate::mirror::gather::DescribedPartition;
 use crate::status::model::Status;
 use crate::status::tests::{disaster, failed_over, names};
 

@@ -10,14 +10,15 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::add::add_new_topics;
-use super::change::{alter_mirror, configs_of};
 use super::check::{Checks, check_source};
 use super::choice::list_mirrors;
 use super::create::{Purpose, create_mirror, stopped_patterns};
 use super::exclusion::{self, ConfigConsent, NewlyCopied};
-use super::gather::describe_all;
 use super::selection::Selection;
-use super::wish::{Difference, Stored, Wish, in_force, is_secret};
+use super::wish::{Difference, Wish, in_force, is_secret};
+use crate::admin::configs::Stored;
+use crate::admin::configs::{alter_mirror, configs_of};
+use crate::admin::gather::describe_all;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};

@@ -19,12 +19,15 @@ use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
 use serde_json::{Value, json};
 
 use self::judge::{Facts, Grade, Row};
-use super::change::{text, visible_configs, wire_configs};
+use super::change::wire_configs;
 use super::selection::Selection;
-use super::wish::Stored;
+use crate::admin::configs::Stored;
+use crate::admin::configs::visible_configs;
+use crate::admin::metadata::brokers;
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::{output, topic, words};
+use crate::{output, words};
 
 /// Longer than a broker waits for the source.
 const PATIENCE: Duration = Duration::from_secs(22);
@@ -121,7 +124,7 @@ pub async fn check_source(
         patterns: patterns.iter().map(|pattern| text(pattern)).collect(),
         with_survey: true,
     };
-    let brokers = topic::brokers(session).await?;
+    let brokers = brokers(session).await?;
     let mut first = match session.call(request.clone()).await {
         // The broker has just accepted the login, so the broker is older than this API.
         Err(Failure::Refused(why)) => return Ok(Checks::not_made(why)),

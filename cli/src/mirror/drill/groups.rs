@@ -8,9 +8,9 @@ use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::{Instant, sleep};
 
 use super::report::Groups;
-use crate::mirror::gather::look_at;
-use crate::mirror::group_offsets::printable;
-use crate::mirror::history::milliseconds;
+use crate::admin::gather::look_at;
+use crate::admin::history::milliseconds;
+use crate::admin::printable;
 use crate::mirror::switchover::copies_groups;
 use crate::session::Session;
 use crate::words;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::admin::history::milliseconds;
 use crate::failure::Failure;
-use crate::mirror::history::milliseconds;
 use crate::verdict::{Verdict, sentence};
 use crate::verify::totals::Totals;
 use crate::words;

@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::cuts::Cuts;
-use super::gather::{MirrorLook, look_with_verdict};
 use super::group_offsets;
-use super::history::Command;
 use super::missing::Missing;
 use super::selection::Selection;
-use super::wait::{OnProgress, Standing, Wanted, topics_of, watch};
+use crate::admin::gather::{MirrorLook, look_with_verdict};
+use crate::admin::history::Command;
+use crate::admin::wait::{OnProgress, Standing, Wanted, topics_of, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
@@ -348,7 +348,7 @@ pub async fn fail_over(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::gather::DescribedPartition;
+    use crate::admin::gather::DescribedPartition;
 
     #[test]
     fn the_failover_of_the_last_copied_topics_takes_the_rest() {

@@ -8,10 +8,10 @@ use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use crate::admin::gather::{MirrorLook, look_at};
+use crate::admin::history::Command;
 use crate::admin::operation::Operation;
 use crate::failure::Failure;
-use crate::mirror::gather::{MirrorLook, look_at};
-use crate::mirror::history::Command;
 use crate::session::Session;
 
 /// How long a refusal may turn out to be of topics that are done: a controller knows of a release before
@@ -85,7 +85,7 @@ async fn fewer(session: &mut Session, mirror: &str, left: Topics, why: String) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::gather::DescribedPartition;
+    use crate::admin::gather::DescribedPartition;
 
     #[test]
     fn a_topic_is_left_while_one_partition_is_not_writable() {

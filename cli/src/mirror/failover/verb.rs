@@ -5,14 +5,14 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::{FailedOver, Preview, finish, preview_for, submit};
+use crate::admin::history::{self, Command, Entry};
+use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
 use crate::mirror::cuts::lines;
-use crate::mirror::history::{self, Command, Entry};
 use crate::mirror::older::OlderConsent;
 use crate::mirror::rejoin;
 use crate::mirror::selection::Selection;
-use crate::mirror::wait::Standing;
 use crate::session::Session;
 use crate::target::AnyTarget;
 use crate::terminal::{Consent, Progress};

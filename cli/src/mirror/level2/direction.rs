@@ -8,10 +8,10 @@ use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::HistoryEntry;
 
+use crate::admin::gather::{MirrorLook, look_at};
+use crate::admin::history::{self, Entry};
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
-use crate::mirror::gather::{MirrorLook, look_at};
-use crate::mirror::history::{self, Entry};
 use crate::session::Session;
 use crate::words;
 
@@ -289,8 +289,8 @@ pub fn warn_of_unknown(unknown: Vec<&str>, production: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::change::text;
-    use crate::mirror::gather::DescribedPartition;
+    use crate::admin::gather::DescribedPartition;
+    use crate::admin::text;
 
     /// Each line is `at_ms verb topics...`. With `is_exact`, an entry has the list of its releases. The verb `give-up`
     /// stands for a failover during a failback.

@@ -10,8 +10,8 @@ use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::mirror_commands::DescribeMirrorHistoryRequest;
 use protocol::{ApiKey, ErrorCode};
 
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
 use crate::session::Session;
 use crate::topic::TOPIC_RESOURCE;
 

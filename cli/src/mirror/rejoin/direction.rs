@@ -9,11 +9,11 @@ use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
 
+use crate::admin::gather::look_at;
+use crate::admin::history::{self, Entry};
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
 use crate::mirror::choice::list_mirrors;
-use crate::mirror::gather::look_at;
-use crate::mirror::history::{self, Entry};
 use crate::mirror::level2::direction::{
     DOUBTS, Past, taken_over_here, times_of, unchecked, warn_of_unknown, writable,
 };

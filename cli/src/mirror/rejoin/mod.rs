@@ -19,13 +19,13 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::cuts::Cuts;
-use super::gather::{DescribedPartition, MirrorLook, look_at};
-use super::history::Command;
 use super::older::OlderConsent;
 use super::reverse::Filters;
 use super::selection::Selection;
-use super::wait::{OnProgress, Standing, Wanted, watch};
+use crate::admin::gather::{DescribedPartition, MirrorLook, look_at};
+use crate::admin::history::Command;
 use crate::admin::operation::Operation;
+use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 

@@ -167,7 +167,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::mirror::change::text;
+    use crate::admin::text;
     use crate::mirror::rejoin::Drilled;
 
     /// The topics a, b and c have one partition each.

@@ -11,13 +11,13 @@ use uuid::Uuid;
 
 use super::obstacles::Obstacles;
 use super::{MayCut, Rejoin};
+use crate::admin::leaders;
+use crate::admin::settling::Settling;
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
 use crate::mirror::cuts::{Cut, Cuts};
-use crate::mirror::leaders;
 use crate::mirror::older::Older;
 use crate::mirror::planned_loss;
-use crate::mirror::settling::Settling;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
 use crate::{output, words};

@@ -37,7 +37,7 @@ mod tests {
     use protocol::mirror::plan_mirror::PlannedPartition;
 
     use super::*;
-    use crate::mirror::change::text;
+    use crate::admin::text;
     use crate::mirror::rejoin::MayCut;
 
     #[test]

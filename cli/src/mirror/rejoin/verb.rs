@@ -5,13 +5,13 @@ use serde_json::json;
 
 use super::direction::{check_undo, failed_over_ms};
 use super::{Rejoin, Rejoined, tombstones};
+use crate::admin::control::check_drill;
+use crate::admin::history::{Command, newest_number};
+use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::cuts::{Cuts, lines};
-use crate::mirror::history::{Command, newest_number};
 use crate::mirror::older::OlderConsent;
-use crate::mirror::pause::check_drill;
 use crate::mirror::selection::Selection;
-use crate::mirror::wait::Standing;
 use crate::session::Session;
 use crate::terminal::{Consent, Progress};
 use crate::{interrupt, output, words};

@@ -13,8 +13,9 @@ use protocol::mirror::alter_fence::TopicStanding;
 use tokio::time::Instant;
 
 use super::pair::{Pair, pause_since, topic_names};
+use crate::admin::configs::configs_of;
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::{configs_of, text};
 use crate::mirror::exclusion::{EXCLUDE, excluded};
 use crate::session::Session;
 use crate::terminal;

@@ -8,8 +8,8 @@ use common::mirror::operation::switchover::named;
 use protocol::mirror::alter_fence::TopicStanding;
 
 use super::pair::{Pair, topic_names};
+use crate::admin::history::{self, Entry};
 use crate::failure::Failure;
-use crate::mirror::history::{self, Entry};
 use crate::mirror::level2::direction::{DOUBTS, Objections, Past, taken_over_here, warn_of_unknown};
 use crate::mirror::rejoin::direction;
 use crate::{output, words};

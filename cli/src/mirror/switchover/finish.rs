@@ -12,12 +12,12 @@ use tokio::time::{Instant, sleep};
 use super::check::WayBack;
 use super::pair::{PEER_PATIENCE, Pair, Stop, and, pause_since, topic_names};
 use super::{left_behind, step_done};
+use crate::admin::gather::describe_all;
+use crate::admin::history::Ended;
+use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::cuts::Cuts;
-use crate::mirror::describe_all;
-use crate::mirror::history::Ended;
 use crate::mirror::rejoin::fail_back;
-use crate::mirror::wait::Standing;
 use crate::{output, words};
 
 /// For so long a broker of either cluster may not have heard of the release or of the new mirror.

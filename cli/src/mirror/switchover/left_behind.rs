@@ -6,8 +6,8 @@ use protocol::mirror::alter_fence::TopicStanding;
 use serde_json::json;
 
 use super::pair::{PEER_PATIENCE, Pair, all_topics, topic_names};
+use crate::admin::gather::describe_all;
 use crate::failure::Failure;
-use crate::mirror::describe_all;
 use crate::session::Session;
 use crate::{output, words};
 

@@ -17,12 +17,12 @@ use protocol::{ApiKey, ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
 use super::SwitchoverArguments;
+use crate::admin::history::Command;
+use crate::admin::metadata::brokers;
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
 use crate::mirror::choice::list_mirrors;
-use crate::mirror::history::Command;
 use crate::session::Session;
-use crate::topic::brokers;
 use crate::{output, words};
 
 const BROKER_PATIENCE: Duration = Duration::from_secs(3);

@@ -7,8 +7,8 @@ use common::mirror::reason::ReasonCode;
 use serde_json::json;
 
 use super::pair::Pair;
+use crate::admin::gather::settled_verdict;
 use crate::failure::Failure;
-use crate::mirror::gather::settled_verdict;
 use crate::output;
 use crate::verdict::{Verdict, code, sentence};
 

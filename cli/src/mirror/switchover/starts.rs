@@ -13,9 +13,9 @@ use serde_json::json;
 
 use super::check::WayBack;
 use super::pair::{Pair, address_of, all_topics};
+use crate::admin::leaders;
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
-use crate::mirror::leaders;
 use crate::mirror::older::Older;
 use crate::session::Session;
 use crate::terminal::Consent;

@@ -10,9 +10,9 @@ use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
 use super::pair::Pair;
+use crate::admin::gather::describe_all;
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
-use crate::mirror::describe_all;
 use crate::site::Site;
 use crate::{output, words};
 
@@ -169,7 +169,7 @@ mod tests {
     use protocol::mirror::alter_fence::DescribedFence;
 
     use super::*;
-    use crate::mirror::change::text;
+    use crate::admin::text;
 
     #[test]
     fn a_topic_is_stranded_if_its_fence_is_permanent_and_it_has_left_the_mirror() {

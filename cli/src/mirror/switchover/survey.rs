@@ -10,9 +10,9 @@ use protocol::mirror::alter_fence::{FenceStage, TopicStanding, TopicToFence};
 
 use super::pair::{Pair, and, topic_names};
 use super::{earlier, stranded};
+use crate::admin::gather::describe_all;
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
-use crate::mirror::describe_all;
 use crate::{output, words};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,9 +13,9 @@ use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, ListMirrorsRequest
 use serde_json::json;
 
 use super::pair::{PEER_PATIENCE, and};
+use crate::admin::history::Command;
+use crate::admin::text;
 use crate::failure::Failure;
-use crate::mirror::change::text;
-use crate::mirror::history::Command;
 use crate::session::Session;
 use crate::site::Site;
 use crate::stakes::{AtStake, Stakes};

@@ -19,8 +19,8 @@ use super::finish::await_release;
 use super::pair::{Pair, address_of, all_topics, and, partition_count, pause_since, topic_names};
 use super::survey::{mirrored_topics, require_open_source};
 use super::{DONE_BEFORE, show_step, step_done};
+use crate::admin::history::Ended;
 use crate::failure::Failure;
-use crate::mirror::history::Ended;
 use crate::{interrupt, output, words};
 
 const STILL_FOR: Duration = Duration::from_secs(5);

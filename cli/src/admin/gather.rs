@@ -21,11 +21,11 @@ use protocol::mirror::describe_mirrors::{
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
-use super::group_offsets::printable;
+use super::metadata::brokers;
+use super::printable;
 use super::settling::Settling;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::topic::brokers;
 use crate::verdict::Verdict;
 
 /// After an election or a change of the mirror, the brokers need a moment until they know all.

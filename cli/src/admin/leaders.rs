@@ -8,10 +8,10 @@ use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlanMirrorResponse, PlannedPartition, PlannedTopic};
 
-use super::change::text;
+use super::metadata::metadata;
+use super::text;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::topic::metadata;
 
 /// Longer than a leader works on its plan.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -1,0 +1,365 @@
+//! Reads the history. A verb also tells the history its name and its end.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use common::metadata::commands::{self, DURING_FAILBACK, UNFENCE};
+use protocol::mirror::mirror_commands::{HistoryEntry, action};
+use protocol::mirror::{
+    CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
+};
+use protocol::{ApiKey, ErrorCode, StrBytes};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::text;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::words;
+
+/// The work is done by then, so the history may hold up the exit only for a moment.
+const REPORT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// An entry names at most so many of its topics.
+const NAMED_TOPICS: usize = 10;
+
+pub const COLUMNS: [&str; 7] = ["when", "who", "from", "command", "result", "took", "missing here"];
+
+/// One run of a verb.
+#[derive(Clone, Debug)]
+pub struct Command {
+    note: CommandNote,
+    report: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    Done,
+    Failed,
+    TimedOut,
+}
+
+impl Ended {
+    pub fn of<T>(result: &Result<T, Failure>) -> Ended {
+        match result {
+            Ok(_) => Ended::Done,
+            Err(Failure::TimedOut(_)) => Ended::TimedOut,
+            Err(_) => Ended::Failed,
+        }
+    }
+}
+
+impl Command {
+    pub fn new(verb: &str) -> Command {
+        let note = CommandNote { id: Uuid::new_v4(), verb: text(verb), ..Default::default() };
+        Command { note, report: String::new() }
+    }
+
+    /// For a command whose requests must not take back a later command.
+    pub async fn begin(session: &mut Session, verb: &str) -> Command {
+        Command::new(verb).having_seen(newest_number(session).await)
+    }
+
+    /// The controller refuses a request if an opposing command has a later entry (ADR 43). Each cluster counts its own
+    /// entries. -1: no condition.
+    pub fn having_seen(&self, number: i64) -> Command {
+        let mut command = self.clone();
+        command.note.history_seen = number;
+        command
+    }
+
+    pub fn in_console(mut self) -> Command {
+        self.note.from_console = true;
+        self
+    }
+
+    /// The failover of this command begins a drill.
+    pub fn drill(length: Duration) -> Command {
+        let mut command = Command::new("drill");
+        command.note.drill_ms = milliseconds(length);
+        command
+    }
+
+    /// An undo that the controller accepts only while that drill runs. `verb` is "drill" if the drill ends itself.
+    pub fn end_of_drill(verb: &str, drill: Uuid) -> Command {
+        let mut command = Command::new(verb);
+        command.note.ends_drill = drill;
+        command
+    }
+
+    pub fn begins_drill(&self) -> bool {
+        self.note.drill_ms != 0
+    }
+
+    pub fn with_report(self, report: String) -> Command {
+        Command { report, ..self }
+    }
+
+    pub fn note(&self) -> CommandNote {
+        self.note.clone()
+    }
+
+    /// Cannot fail. If the cluster does not hear the end, the entry stays "accepted", which is true.
+    pub async fn ended(
+        &self,
+        session: &mut Session,
+        mirror: &str,
+        how: Ended,
+        took: impl Into<Option<Duration>>,
+        missing: &str,
+    ) {
+        let result = match how {
+            Ended::Done => "done",
+            Ended::Failed => "failed",
+            Ended::TimedOut => "timed out",
+        };
+        let request = ControlMirrorRequest {
+            consent: None,
+            proposal: None,
+            mirror_name: text(mirror),
+            action: action::REPORT_END,
+            validate_only: false,
+            command: self.note(),
+            duration_ms: took.into().map_or(-1, milliseconds),
+            result: text(result),
+            missing: text(missing),
+            report: text(&self.report),
+        };
+        let _ = tell(session, request).await;
+    }
+
+    /// For a failover with nothing to do. Its entry stops an undo or a failback that is still on its way (ADR 43).
+    pub async fn confirm_failover(&self, session: &mut Session, mirror: &str) {
+        if self.begins_drill() {
+            return;
+        }
+        let request = ControlMirrorRequest {
+            mirror_name: text(mirror),
+            action: action::CONFIRM_FAILOVER,
+            command: self.note(),
+            ..Default::default()
+        };
+        if let Err(failure) = tell(session, request).await
+            && !session.lacks(ApiKey::ControlMirror)
+        {
+            eprintln!(
+                "warning: the history may lack this failover ({failure}). If you have given up an undo or a \
+                 failback, the cluster may still carry it out. In that case repeat this command"
+            );
+        }
+    }
+}
+
+async fn tell(session: &mut Session, request: ControlMirrorRequest) -> Result<(), Failure> {
+    // The verb's time may be over. A new session could first meet a node that hangs.
+    let deadline = session.deadline();
+    session.go_on_until(tokio::time::Instant::now() + REPORT_PATIENCE);
+    let answer = tokio::time::timeout(REPORT_PATIENCE, Box::pin(session.call(request))).await;
+    session.go_on_until(deadline);
+    let response = answer.map_err(|_| Failure::timed_out("no answer"))??;
+    Failure::check("history", response.error_code, response.error_message.as_deref())
+}
+
+/// For `Command::having_seen`. A history that cannot be read must not stop a command.
+pub async fn newest_number(session: &mut Session) -> i64 {
+    let request = DescribeMirrorHistoryRequest { number_only: true, ..Default::default() };
+    match Box::pin(ask_if_kept(session, request)).await {
+        Ok(response) => response.newest_number,
+        Err(failure) => {
+            eprintln!(
+                "warning: the history is not known ({failure}), so a later command cannot stop this command"
+            );
+            -1
+        }
+    }
+}
+
+pub fn milliseconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub number: i64,
+    /// The report of a drill, as plain text.
+    pub report: Option<String>,
+    pub told: HistoryEntry,
+}
+
+impl From<HistoryEntry> for Entry {
+    fn from(mut told: HistoryEntry) -> Entry {
+        // `has_released` searches this list once for each topic.
+        if let Some(released) = &mut told.released {
+            released.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+        }
+        Entry { number: told.number, report: given(&told.report).map(str::to_owned), told }
+    }
+}
+
+fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+impl Entry {
+    /// The principal, if the entry belongs to that command.
+    pub fn author_of(&self, command: Uuid) -> Option<String> {
+        (self.told.command_id == command).then(|| self.told.principal.to_string())
+    }
+
+    pub fn cells(&self) -> [String; 7] {
+        let told = &self.told;
+        let detail = given(&told.detail).map(|detail| format!(", {detail}")).unwrap_or_default();
+        [
+            words::rfc3339(told.at_ms),
+            told.principal.to_string(),
+            given(&told.address).unwrap_or("-").to_owned()
+                + if told.from_console { " (console)" } else { "" },
+            format!("{} {}{detail}", &*told.verb, &*told.mirror_name),
+            told.result.to_string(),
+            if told.took_ms < 0 { "-".to_owned() } else { words::duration_ms(told.took_ms) },
+            given(&told.missing).unwrap_or("-").to_owned(),
+        ]
+    }
+
+    pub fn as_value(&self) -> Value {
+        let told = &self.told;
+        json!({
+            "number": self.number, "at": words::rfc3339(told.at_ms), "principal": &*told.principal,
+            "address": given(&told.address), "console": told.from_console, "mirror": &*told.mirror_name,
+            "verb": &*told.verb, "detail": given(&told.detail), "result": told.result.replace(' ', "_"),
+            "first_topics": told.topics.iter().map(|topic| topic.as_str()).collect::<Vec<_>>(),
+            "took_ms": (told.took_ms >= 0).then_some(told.took_ms), "missing": given(&told.missing),
+            "report": self.report, "peer_cluster_id": given(&told.peer_cluster_id),
+        })
+    }
+}
+
+/// Oldest first.
+pub async fn read(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
+    entries(ask(session, request_for(mirror)).await?)
+}
+
+/// As `read`. A cluster that is too old to keep a history has no entries. Every other failure stays a failure.
+pub async fn read_if_kept(session: &mut Session, mirror: Option<&str>) -> Result<Vec<Entry>, Failure> {
+    entries(ask_if_kept(session, request_for(mirror)).await?)
+}
+
+fn request_for(mirror: Option<&str>) -> DescribeMirrorHistoryRequest {
+    DescribeMirrorHistoryRequest { mirror_name: mirror.map(text), ..Default::default() }
+}
+
+async fn ask_if_kept(
+    session: &mut Session,
+    request: DescribeMirrorHistoryRequest,
+) -> Result<DescribeMirrorHistoryResponse, Failure> {
+    match ask(session, request).await {
+        Err(_) if session.lacks(ApiKey::DescribeMirrorHistory) => {
+            Ok(DescribeMirrorHistoryResponse::default())
+        }
+        Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => {
+            Ok(DescribeMirrorHistoryResponse::default())
+        }
+        answer => checked(answer?),
+    }
+}
+
+async fn ask(
+    session: &mut Session,
+    request: DescribeMirrorHistoryRequest,
+) -> Result<DescribeMirrorHistoryResponse, Failure> {
+    let response = session.call(request.clone()).await?;
+    // This broker may have lost its controllers a moment ago.
+    if response.error_code == ErrorCode::RequestTimedOut.code() && Box::pin(session.finds_current()).await {
+        return session.call(request).await;
+    }
+    Ok(response)
+}
+
+fn checked(response: DescribeMirrorHistoryResponse) -> Result<DescribeMirrorHistoryResponse, Failure> {
+    Failure::check("history", response.error_code, response.error_message.as_deref())?;
+    Ok(response)
+}
+
+fn entries(response: DescribeMirrorHistoryResponse) -> Result<Vec<Entry>, Failure> {
+    Ok(checked(response)?.entries.into_iter().map(Entry::from).collect())
+}
+
+/// The topics that a release has surely made writable.
+pub fn surely_released(told: &HistoryEntry) -> &[StrBytes] {
+    told.released.as_ref().unwrap_or(&told.topics)
+}
+
+/// Whether a release has made the topic writable. `None`: the entry has only its first topics, and cannot tell.
+pub fn has_released(told: &HistoryEntry, topic: &str) -> Option<bool> {
+    if let Some(released) = &told.released {
+        return Some(released.binary_search_by(|name| name.as_str().cmp(topic)).is_ok());
+    }
+    let is_named = told.topics.iter().any(|name| name.as_str() == topic);
+    (is_named || told.topics.len() < NAMED_TOPICS).then_some(is_named)
+}
+
+/// Such a release gives up a failback, or is a real failover in the middle of a failback. No cluster knows which.
+pub fn was_during_failback(told: &HistoryEntry) -> bool {
+    told.detail.as_str().ends_with(DURING_FAILBACK)
+}
+
+/// Whether `unfence` has taken the writes back from a copy that may have taken over. No mirror here has a part in that.
+pub fn is_reopening(entry: &Entry) -> bool {
+    &*entry.told.verb == UNFENCE && !surely_released(&entry.told).is_empty()
+}
+
+/// Whether the command has made topics of its mirror writable.
+pub fn is_release(entry: &Entry) -> bool {
+    commands::is_release(&entry.told.verb, entry.told.released.as_deref())
+}
+
+/// The command that has made the topic writable last. `None` also if the history cannot tell.
+pub fn last_release<'a>(entries: &'a [Entry], topic: &str) -> Option<&'a HistoryEntry> {
+    let last =
+        entries.iter().rfind(|entry| is_release(entry) && has_released(&entry.told, topic) != Some(false));
+    last.map(|entry| &entry.told).filter(|told| has_released(told, topic).is_some())
+}
+
+/// When a command last made topics of the mirror writable. `None` also if that may have been no change of sides.
+pub async fn last_release_ms(session: &mut Session, mirror: &str) -> Result<Option<i64>, Failure> {
+    Ok(last_change_of_sides_ms(read(session, Some(mirror)).await?))
+}
+
+fn last_change_of_sides_ms(entries: Vec<Entry>) -> Option<i64> {
+    let last = entries.into_iter().rfind(is_release)?.told;
+    (!was_during_failback(&last)).then_some(last.at_ms)
+}
+
+/// When `unfence` last took the writes back by force, for each name of a mirror at another cluster.
+pub async fn last_reopenings_ms(session: &mut Session) -> Result<BTreeMap<String, i64>, Failure> {
+    let reopenings = read_if_kept(session, None).await?.into_iter().filter(is_reopening);
+    Ok(reopenings.map(|entry| (entry.told.mirror_name.to_string(), entry.told.at_ms)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_json_of_an_entry_names_the_peer_of_a_fence() {
+        for (peer, shown) in [("berlin", json!("berlin")), ("", Value::Null)] {
+            let entry = Entry::from(HistoryEntry { peer_cluster_id: text(peer), ..Default::default() });
+            assert_eq!(entry.as_value().get("peer_cluster_id"), Some(&shown));
+        }
+    }
+
+    #[test]
+    fn a_failback_that_was_given_up_dates_no_change_of_sides() {
+        let failover = |at_ms, detail: &str| {
+            Entry::from(HistoryEntry {
+                at_ms,
+                verb: text("failover"),
+                detail: text(detail),
+                ..Default::default()
+            })
+        };
+        let (real, given_up) = (failover(5, "1 topic"), failover(7, "1 topic, during a failback"));
+        assert_eq!(last_change_of_sides_ms(vec![real.clone()]), Some(5));
+        assert_eq!(last_change_of_sides_ms(vec![real, given_up]), None);
+    }
+}

@@ -1,0 +1,279 @@
+//! Waits until every partition of some topics is where it should be, with what is left in the time-out's
+//! message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use common::mirror_state::MirrorState;
+use tokio::time::{Instant, sleep};
+
+use super::control::is_paused;
+use super::gather::{DescribedPartition, look_at_visible};
+use super::history::Ended;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::words;
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
+/// How far a command has come.
+#[derive(Clone, Debug, Default)]
+pub struct Standing {
+    pub partitions: usize,
+    pub done: usize,
+    /// Each with its state and reason.
+    pub left: Vec<String>,
+    /// Says that the user may not see some topics. Only the wait for a pause goes on without them.
+    pub hidden: Option<String>,
+}
+
+pub type OnProgress<'a> = &'a mut (dyn FnMut(&Standing) + Send);
+
+impl Standing {
+    /// For the standing at the end of a wait.
+    pub fn check(&self) -> Result<(), Failure> {
+        if self.left.is_empty() { Ok(()) } else { Err(Failure::timed_out(words::some_of(&self.left))) }
+    }
+
+    pub fn ended(&self) -> Ended {
+        Ended::of(&self.check())
+    }
+
+    /// `87 of 120 partitions`.
+    pub fn share(&self) -> String {
+        format!("{} of {}", words::number(self.done), words::count(self.partitions, "partition"))
+    }
+
+    pub fn line(&self, wanted: &str) -> String {
+        format!(
+            "{} of {} {wanted}; {}",
+            self.done,
+            self.partitions,
+            self.left.first().map_or("", String::as_str)
+        )
+    }
+}
+
+/// Partitions by topic and number.
+type ByPartition<T> = BTreeMap<(String, i32), T>;
+
+pub enum Wanted {
+    /// `add --wait`: what the source had when it was first seen is here. With the source's end at that time: it
+    /// moves on while clients write there, and a lag of 0 may never come. What the source told before the command
+    /// began does not count, since clients may have written there after it.
+    /// `partitions` has the topics' number of partitions at the source, where that is known.
+    CaughtUp {
+        partitions: BTreeMap<String, i32>,
+        source_ends: ByPartition<i64>,
+        begun: Instant,
+    },
+    /// `remove --wait`.
+    Writable,
+    /// The same for each topic that the mirror has by then, because a pattern can bring a topic at the last moment.
+    AllWritable,
+    Mirroring,
+    /// `pause`: no leader of the mirror can copy. If the pause ends first, the wait ends too.
+    Paused,
+}
+
+impl Wanted {
+    pub fn caught_up(partitions: BTreeMap<String, i32>) -> Wanted {
+        Wanted::CaughtUp { partitions, source_ends: ByPartition::new(), begun: Instant::now() }
+    }
+
+    /// What a topic lacks, whatever its partitions here have.
+    fn topic_lacks(&self, topic: &str, here: usize) -> Option<String> {
+        if here == 0 && !matches!(self, Wanted::Writable | Wanted::AllWritable | Wanted::Paused) {
+            return Some("not here yet".to_owned());
+        }
+        let Wanted::CaughtUp { partitions, .. } = self else { return None };
+        let there = partitions.get(topic).and_then(|count| usize::try_from(*count).ok()).unwrap_or(0);
+        (here < there).then(|| format!("has {here} of the source's {there} partitions"))
+    }
+
+    /// What a partition still lacks.
+    fn lacks(&mut self, partition: &DescribedPartition) -> Option<String> {
+        let reason = partition.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        let state = format!("{}{reason}", partition.state);
+        match self {
+            Wanted::Writable | Wanted::AllWritable => (!partition.writable).then_some(state),
+            Wanted::Mirroring => (partition.state != MirrorState::Mirroring.name()).then_some(state),
+            Wanted::Paused => {
+                // A FAILED or PREPARING partition can begin to copy at any time, so its leader has to confirm too.
+                let has_ended = partition.failover_accepted
+                    || partition.writable
+                    || partition.state == MirrorState::Stopped.name();
+                let can_copy = partition.partition >= 0 && !has_ended && !partition.shows_pause();
+                partition.leader.filter(|_| can_copy).map(|leader| format!("at broker {leader}"))
+            }
+            // Without a lag nobody knows where the source ends now, whatever it told before.
+            Wanted::CaughtUp { .. }
+                if partition.state != MirrorState::Mirroring.name() || partition.lag < 0 =>
+            {
+                Some(state)
+            }
+            Wanted::CaughtUp { source_ends, begun, .. } => {
+                let key = (partition.topic.clone(), partition.partition);
+                let waited_ms = i64::try_from(begun.elapsed().as_millis()).unwrap_or(i64::MAX);
+                // Controllers do not know how old the answer is.
+                let is_old = partition.source_answered_ms_ago.is_some_and(|age_ms| age_ms > waited_ms);
+                if is_old && !source_ends.contains_key(&key) {
+                    return Some(format!("{state}, the source's next answer"));
+                }
+                let end = *source_ends.entry(key).or_insert(partition.source_offset);
+                let left = end - partition.destination_offset;
+                (left > 0).then(|| format!("{state}, {left} records to copy"))
+            }
+        }
+    }
+}
+
+/// Ends when nothing is left, or at the session's deadline. Also returns the partitions as they were last seen.
+pub async fn watch(
+    session: &mut Session,
+    mirror: &str,
+    topics: &[String],
+    mut wanted: Wanted,
+    cuts: i8,
+    progress: OnProgress<'_>,
+) -> Result<(Standing, Vec<DescribedPartition>), Failure> {
+    let (chosen, began): (BTreeSet<&String>, _) = (topics.iter().collect(), Instant::now());
+    let (mut standing, mut partitions) = (Standing::default(), Vec::new());
+    loop {
+        let (asked, mut seems_resumed) = (Instant::now(), false);
+        match look_at_visible(session, mirror, cuts).await {
+            Ok((_, Some(hidden))) if !matches!(wanted, Wanted::Paused) => standing.left = vec![hidden],
+            Ok((look, hidden)) => {
+                partitions = look.partitions;
+                seems_resumed = matches!(wanted, Wanted::Paused) && look.head.pause.is_none();
+                let left = if matches!(wanted, Wanted::AllWritable | Wanted::Paused) {
+                    missing(&partitions, &topics_of(&partitions), &mut wanted)
+                } else {
+                    partitions.retain(|partition| chosen.contains(&partition.topic));
+                    missing(&partitions, topics, &mut wanted)
+                };
+                let done = partitions.iter().filter(|partition| wanted.lacks(partition).is_none()).count();
+                standing = Standing { partitions: partitions.len(), done, left, hidden };
+            }
+            Err(Failure::Usage(message)) => return Err(Failure::Usage(message)),
+            // What is missing says more than that there was no time left to ask once more.
+            Err(_) if session.time_left().is_zero() && !standing.left.is_empty() => {}
+            Err(failure) => standing.left = vec![failure.to_string()],
+        }
+        if standing.left.is_empty() || session.time_left().is_zero() {
+            return Ok((standing, partitions));
+        }
+        // A broker without the pause may only lag. The controller knows.
+        if seems_resumed && matches!(Box::pin(is_paused(session, mirror)).await, Ok(false)) {
+            return Ok((standing, partitions));
+        }
+        progress(&standing);
+        // The questions must leave the brokers time for the work itself.
+        sleep((asked.elapsed() * 2).max(began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+    }
+}
+
+pub fn topics_of(partitions: &[DescribedPartition]) -> Vec<String> {
+    BTreeSet::from_iter(partitions.iter().map(|partition| &partition.topic)).into_iter().cloned().collect()
+}
+
+/// What is not there yet, each with its state. A topic without a partition is not there either, unless a
+/// removal has just cleared a pending association.
+fn missing(partitions: &[DescribedPartition], topics: &[String], wanted: &mut Wanted) -> Vec<String> {
+    let mut by_topic: BTreeMap<&str, Vec<&DescribedPartition>> = BTreeMap::new();
+    for partition in partitions {
+        by_topic.entry(&partition.topic).or_default().push(partition);
+    }
+    let mut left = Vec::new();
+    for topic in topics {
+        let of_topic = by_topic.remove(topic.as_str()).unwrap_or_default();
+        // A topic that waits to be created is shown by one line, without a partition.
+        let here = of_topic.iter().filter(|partition| partition.partition >= 0).count();
+        let is_pending = here < of_topic.len();
+        left.extend(
+            wanted.topic_lacks(topic, here).filter(|_| !is_pending).map(|lacks| format!("{topic} ({lacks})")),
+        );
+        for partition in of_topic {
+            if let Some(lacks) = wanted.lacks(partition) {
+                left.push(match partition.partition {
+                    // It waits to be created here.
+                    ..0 => format!("{topic} {lacks}"),
+                    index => format!("{topic}-{index} {lacks}"),
+                });
+            }
+        }
+    }
+    left
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn partition(state: &str, source: i64, here: i64) -> DescribedPartition {
+        DescribedPartition {
+            topic: "t".to_owned(),
+            source_offset: source,
+            destination_offset: here,
+            lag: if source < 0 { -1 } else { source - here },
+            state: state.to_owned(),
+            ..DescribedPartition::default()
+        }
+    }
+
+    #[test]
+    fn caught_up_is_where_the_source_was_when_it_was_first_seen() {
+        let mut wanted = Wanted::caught_up(BTreeMap::new());
+        let topics = ["t".to_owned()];
+        let mut left = |partition| missing(&[partition], &topics, &mut wanted);
+        assert_eq!(left(partition("PREPARING", 100, 0)), ["t-0 PREPARING"]);
+        assert_eq!(left(partition("MIRRORING", -1, 0)), ["t-0 MIRRORING"], "the source has not told its end");
+        let before =
+            DescribedPartition { source_answered_ms_ago: Some(60_000), ..partition("MIRRORING", 40, 40) };
+        assert_eq!(left(before), ["t-0 MIRRORING, the source's next answer"], "it may have grown since");
+        assert_eq!(left(partition("MIRRORING", 100, 40)), ["t-0 MIRRORING, 60 records to copy"]);
+        assert_eq!(left(partition("MIRRORING", 250, 90)), ["t-0 MIRRORING, 10 records to copy"]);
+        assert_eq!(left(partition("MIRRORING", 400, 100)), [""; 0]);
+        assert_eq!(missing(&[], &topics, &mut Wanted::caught_up(BTreeMap::new())), ["t (not here yet)"]);
+        assert_eq!(missing(&[], &topics, &mut Wanted::Writable), [""; 0]);
+    }
+
+    #[test]
+    fn a_pause_waits_for_each_leader_that_can_copy() {
+        let led = |state: &str, reason: &str| DescribedPartition {
+            leader: Some(1),
+            reason: Some(reason.to_owned()),
+            reason_codes: common::mirror::reason::codes_in(reason),
+            ..partition(state, -1, 0)
+        };
+        for (partition, is_awaited) in [
+            (led("MIRRORING", ""), true),
+            (led("MIRRORING", "the mirror is paused"), false),
+            (led("UNKNOWN", "broker 1 leads it and did not answer"), true),
+            (led("", "not reported yet"), true),
+            (led("PREPARING", "could not ask the source"), true),
+            (led("FAILED", "too large"), true),
+            (led("FAILED", "the mirror is paused; too large"), false),
+            (led("STOPPED", ""), false),
+            (DescribedPartition { failover_accepted: true, ..led("STOPPING", "") }, false),
+            (DescribedPartition { leader: None, ..led("MIRRORING", "no leader; as last recorded") }, false),
+            (DescribedPartition { partition: -1, ..led("UNKNOWN", "waits to be created") }, false),
+        ] {
+            let left = missing(std::slice::from_ref(&partition), &["t".to_owned()], &mut Wanted::Paused);
+            assert_eq!(left, Vec::from_iter(is_awaited.then_some("t-0 at broker 1")), "{partition:?}");
+        }
+    }
+
+    #[test]
+    fn partitions_that_are_only_at_the_source_are_waited_for() {
+        let topics = ["t".to_owned()];
+        let left = |there: i32| {
+            let mut wanted = Wanted::caught_up(BTreeMap::from([("t".to_owned(), there)]));
+            missing(&[partition("MIRRORING", 5, 5)], &topics, &mut wanted)
+        };
+        assert_eq!(left(3), ["t (has 1 of the source's 3 partitions)"]);
+        assert_eq!(left(1), [""; 0]);
+        assert_eq!(left(-1), [""; 0], "not known");
+    }
+}
