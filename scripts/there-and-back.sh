@@ -27,8 +27,8 @@ finish() {
         case $answer in *'"state":"done"'*) return ;; *'"state":"running"'*) ;; *) exit 1 ;; esac
     done
 }
-await_ready() {
-    until api "$1" GET "mirrors/$2" && [[ $answer == *'"ready":true'* ]]; do
+await() {
+    until api "$1" GET "mirrors/$2" && [[ $answer == *"\"$3\":true"* && $answer != *"\"$3\":false"* ]]; do
         echo "$1: ${answer% *}"
         sleep 1
     done
@@ -41,24 +41,26 @@ for step in "${@:?name a step}"; do
             api BERLIN PUT mirrors/dr "{\"configs\": {\"bootstrap.servers\": \"$PARIS_BROKERS\"}}"
             start BERLIN dr add
             finish BERLIN
-            await_ready BERLIN dr
+            await BERLIN dr ready
             ;;
         failover)
             start BERLIN dr failover
             finish BERLIN
+            await BERLIN dr writable
             ;;
         failback)
             api PARIS PUT mirrors/back \
                 "{\"way_back\": true, \"configs\": {\"bootstrap.servers\": \"$BERLIN_BROKERS\"}}"
             start PARIS back failback "${CONSENT:+\"consent\": $CONSENT}"
             finish PARIS
-            await_ready PARIS back
+            await PARIS back ready
             ;;
         home)
             start PARIS back switchover_copy
             start BERLIN dr switchover_source
             finish PARIS
             finish BERLIN
+            await PARIS back writable
             ;;
         *) echo "unknown step: $step" >&2 && exit 2 ;;
     esac
