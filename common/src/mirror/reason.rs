@@ -125,6 +125,7 @@ reason_codes! {
     GroupOffsetsAwaited "group_offsets_awaited" Lags "the first group offsets have not arrived",
     GroupOffsetsOld "group_offsets_old" Lags "group offsets have not arrived for a minute",
     GroupOffsetsAhead "group_offsets_ahead" Lags "group offsets are ahead of the records",
+    GroupHeldBack "group_held_back" Fails "a group keeps an offset here that is behind the source",
     GroupOffsetsDiffer "group_offsets_differ" Warns "group offsets can differ from the source",
     NoAuthorizer "no_authorizer" Fails "the source has ACLs, and this cluster has no authorizer",
     AclsNotCopied "acls_not_copied" Fails "the ACLs of the source do not arrive",

@@ -198,6 +198,21 @@ async fn a_copy_that_begins_above_its_source_fails_unless_the_operator_chose_its
     await_ready(&stage.berlin).await
 }
 
+#[tokio::test]
+async fn a_group_in_use_here_fails_the_verdict_while_it_is_behind_the_source() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    stage.paris.write("orders", 0, batch(&["a", "b"])).await?;
+    stage.caught_up("orders", 0).await?;
+    let group = GroupOffset { group: "shop", topic: "orders" };
+    group.commit(&stage.berlin.bootstrap(), 1, -1).await?;
+    group.commit(&stage.paris.bootstrap(), 2, -1).await?;
+    await_failure(&stage.berlin, ReasonCode::GroupHeldBack, "shop").await?;
+    stage.sites.kagami("mirror alter --cluster berlin --config mirror.groups.idle.ms=0").await?;
+    group.becomes(&stage.berlin.bootstrap(), 2).await?;
+    await_ready(&stage.berlin).await
+}
+
 #[test]
 fn the_reference_has_each_code_with_its_effect() {
     let page = include_str!("../../../docs/reference/reasons.md");

@@ -444,6 +444,9 @@ impl Mirrors {
         let running = self.running.lock();
         let sync = running.get(mirror)?.sync.as_ref()?;
         let mut differences = sync.differences.lock().clone();
+        if sync.offsets_job.is_some() {
+            differences.of_groups.extend(sync.offsets_report.lock().held_back());
+        }
         let acls = sync.acls_report.lock();
         differences.reasons.extend(acls.failure.clone());
         differences.of_acls.clone_from(&acls.differences);

@@ -200,6 +200,13 @@ impl OffsetSync {
             if let Some(id) = here.as_ref().ok().and_then(|here| left_by_undo(&image, &source, here)) {
                 round.left_alone.insert((Cause::OnlyHere(topics.shown(id)), group.id.clone()));
             }
+            for (id, there) in &source {
+                let own =
+                    here.as_ref().ok().and_then(|here| here.get(id)).map_or(Offset::ZERO, |own| own.offset);
+                if let Some(topic) = topics.by_id.get(&id.topic_id).filter(|_| own < there.offset) {
+                    round.behind.entry(group.id.clone()).or_default().insert(topic.name.clone());
+                }
+            }
             match here.map(|here| Difference::of(source, memory.renewals.fresh(&group, here))) {
                 Ok(Some(difference)) => differences.push((group, difference)),
                 Ok(None) => round.groups_copied += 1,

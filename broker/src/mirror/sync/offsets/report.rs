@@ -1,13 +1,15 @@
 //! PURE: what `kagami mirror describe` tells of the rounds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use common::mirror::reason::{Reason, ReasonCode};
 use protocol::StrBytes;
 use protocol::mirror::describe_mirrors::{GroupLeftAlone, GroupOffsets};
 use thiserror::Error;
 
 use crate::mirror::sync::checked::Checked;
+use crate::mirror::sync::findings::{self, printable};
 
 /// Groups that one answer names. The rest is counted.
 const MOST_NAMED: usize = 1_000;
@@ -57,6 +59,8 @@ pub struct Round {
     pub raised_to_log_start: usize,
     pub left_alone: BTreeSet<(Cause, Arc<str>)>,
     pub not_waited_for: Vec<String>,
+    /// The groups that were behind the source before the round wrote, each with the topics where they were.
+    pub behind: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// Why the source may have more groups than it has listed.
     pub listing_failure: Option<String>,
 }
@@ -86,6 +90,27 @@ impl Report {
             self.awaited_since_ms = Some(began_ms);
         }
         self.newest = Some(round);
+    }
+
+    /// With the id of each group. After a change of sides, such a group would read records again.
+    pub fn held_back(&self) -> Vec<(Arc<str>, Reason)> {
+        let Some(round) = &self.newest else { return Vec::new() };
+        let mut reasons = Vec::new();
+        for (cause, group) in &round.left_alone {
+            if !matches!(cause, Cause::InUse | Cause::OtherType) {
+                continue;
+            }
+            for topic in round.behind.get(group).into_iter().flatten() {
+                let reason = Reason::new(ReasonCode::GroupHeldBack, printable(&format!("{group}: {cause}")));
+                if reasons.len() == findings::MOST_NAMED {
+                    // Without a topic, this reason stands for all that are not named.
+                    reasons.push((group.clone(), reason));
+                    return reasons;
+                }
+                reasons.push((group.clone(), reason.of_topic(topic.clone())));
+            }
+        }
+        reasons
     }
 
     pub fn described(&self, now_ms: i64) -> GroupOffsets {
