@@ -88,10 +88,6 @@ impl Dance {
                 let offsets = self.fail_over(disaster, first).await?;
                 let flags = format!("--from {} --yes", NAMES[copy]);
                 self.floor.command(source, "failback", &flags, second).await?;
-                // Trouble can keep the result from the history. The next failback would then need `--force`.
-                if second.is_some() {
-                    self.floor.command(source, "failback", &flags, None).await?;
-                }
                 self.became_copy(source, &offsets);
             }
             Figure::Undo(disaster) => {

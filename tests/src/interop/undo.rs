@@ -1,12 +1,14 @@
 //! `failover --undo` with real Kafka as the source: a part of the scenarios of `mirror_kafka`.
 
 use anyhow::{Result, ensure};
+use common::mirror::direction::Direction;
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
 use protocol::record_batch::BatchBuilder;
 use serde_json::Value;
 
 use super::mirroring::{MIRROR, http_get, kagami};
 use super::note;
-use crate::client::Client;
+use crate::client::{Client, text, topic_name};
 use crate::cluster::Cluster;
 use crate::transactional::batch_of;
 use crate::{salvage, segments};
@@ -37,6 +39,13 @@ pub async fn case_16_an_undo_saves_and_cuts_100_records(
     let refusal =
         kagami(&["mirror", "failback", "--bootstrap-server", kafka, "--from", &server, "--yes"]).await;
     ensure!(refusal.as_ref().is_err_and(|why| format!("{why:#}").contains("needs Kagami")), "{refusal:?}");
+    let topics = vec![TopicToPlan { name: topic_name(topic), ..Default::default() }];
+    let swapped = PlanMirrorRequest { mirror_name: text(MIRROR), topics, ..Default::default() };
+    // The leader has taken a write, so it knows of the failover.
+    let mut client = Client::new(&server);
+    let leader = client.leader(topic, 0).await?;
+    let plan = client.connection(&leader).await?.ask(swapped).await?;
+    ensure!(plan.topics.iter().map(Direction::of_plan).eq([Direction::Wrong]), "{plan:?}");
 
     let seen: Value =
         serde_json::from_str(&kagami(&[&failover[..], &["--undo", "--dry-run"]].concat()).await?)?;

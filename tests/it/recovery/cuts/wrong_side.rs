@@ -356,7 +356,8 @@ async fn neither_a_wrong_clock_nor_a_full_history_turns_the_direction() -> Resul
     ensure_refused(&stage, &format!("{AT_BERLIN} --dry-run"), 1, "made berlin writable").await?;
     action(&stage, &format!("{AT_PARIS} --dry-run"), 0).await?;
 
-    tokio::try_join!(fill_history(&mut stage.berlin, DR), fill_history(&mut stage.paris, "from-berlin"))?;
+    let (paris, berlin) = (stage.paris.bootstrap(), stage.berlin.bootstrap());
+    tokio::try_join!(fill_history(&mut stage.berlin, &paris), fill_history(&mut stage.paris, &berlin))?;
     let history = stage.sites.kagami("mirror history --cluster berlin -o json").await?;
     ensure!(!history.contains("\"failover\""), "the history still has a failover");
     ensure_refused(&stage, AT_BERLIN, 1, "made berlin writable").await?;
@@ -364,13 +365,17 @@ async fn neither_a_wrong_clock_nor_a_full_history_turns_the_direction() -> Resul
     stage.paris.await_end("orders", 0, 2).await
 }
 
-async fn fill_history(side: &mut Side, mirror: &str) -> Result<()> {
+/// A mirror without topics rebuilds no connection when it is altered.
+async fn fill_history(side: &mut Side, source: &str) -> Result<()> {
+    let mirror = "idle";
+    side.create_mirror(mirror, source).await?;
     for value in 1..=KEPT_COMMANDS {
         let set =
             side.set_config(MIRROR_RESOURCE, mirror, "mirror.groups.idle.ms", &value.to_string()).await?;
         ensure!(set.0 == ErrorCode::None, "{set:?}");
     }
-    Ok(())
+    let address = side.bootstrap();
+    side.kagami(&["mirror", "delete", "--bootstrap-server", &address, "--mirror", mirror]).await.map(drop)
 }
 
 async fn add_orders_again(stage: &mut Stage) -> Result<()> {
