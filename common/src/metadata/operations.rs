@@ -34,7 +34,7 @@ pub struct MirrorOperation {
     pub validate_only: bool,
     pub consent: OperationConsent,
     pub options: OperationOptions,
-    /// Of an `Alter` that waits for its check. Never a secret.
+    /// Of an `Alter`. Never a secret.
     pub configs: BTreeMap<String, Option<String>>,
     /// This field and the next two are for the history.
     pub principal: String,

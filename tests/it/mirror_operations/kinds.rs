@@ -56,6 +56,7 @@ async fn a_failback_needs_the_right_direction_and_cuts_no_more_than_its_consent(
     fail_over(&mut stage).await?;
     stage.paris.client.create_topic("only-here", 1, 1, &[]).await?;
     fails(&stage.berlin, cutting(DR, Kind::Failback), "wrong_direction").await?;
+    fails(&stage.berlin, cutting(DR, Kind::Add), "wrong_direction").await?;
     fails(&stage.paris, request(BACK, Kind::Failback), "needs_consent").await?;
 
     let mut failback = cutting(BACK, Kind::Failback);
@@ -100,7 +101,9 @@ async fn an_alter_and_a_resume_take_a_stricter_config_only_with_consent() -> Res
     };
     let mut stage = Stage::small().await?;
     stage.mirror(&[("orders", 1)]).await?;
-    done(&stage.berlin, excluding(RETENTION)).await?;
+    let id = done(&stage.berlin, excluding(RETENTION)).await?.id;
+    let other = ask(&stage.berlin, StartMirrorOperationRequest { id, ..excluding("segment.ms") }).await?;
+    assert_eq!(other.reason_code.as_deref(), Some("id_in_use"));
     stage.paris.write("orders", 0, batch(&["old"])).await?;
     stage.caught_up("orders", 0).await?;
     let pause = ControlMirrorRequest { mirror_name: text(DR), action: action::PAUSE, ..Default::default() };

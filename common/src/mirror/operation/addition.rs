@@ -36,11 +36,14 @@ pub(super) fn check(
     proposal.progress.loss = Some(Losses::of_addition(plan, cut).listed());
     // A consent outlasts the check. A partition that waits now would later cut records that nobody has counted.
     let may_wait = is_add && !kinds.allows_a_cut();
+    // Only an add that names its topics may cut against the direction, as it must to copy a log anew.
+    let is_failback =
+        operation.kind == Kind::Failback || (is_add && operation.is_all && kinds.allows_a_cut());
     require_none(plan.iter().filter_map(|topic| {
         let obstacle = || obstacles(topic).chain(thinned(topic)).min_by_key(Refusal::may_pass);
         let direction = || direction::refusal(topic, Force::from_code(operation.options.force));
         Refusal::of_planned_topic(topic)
-            .or_else(|| direction().filter(|_| operation.kind == Kind::Failback).map(Refusal::from))
+            .or_else(|| direction().filter(|_| is_failback).map(Refusal::from))
             .or_else(|| obstacle().filter(|_| !may_wait))
             .or_else(|| lacking_consent(topic, cut, kinds, shown.as_ref()))
     }))

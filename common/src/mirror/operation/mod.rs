@@ -10,7 +10,7 @@ pub mod switchover;
 mod tests;
 
 use protocol::mirror::PlanMirrorRequest;
-use protocol::mirror::operations::StepProposal;
+use protocol::mirror::operations::{PartitionLoss, StepProposal};
 use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};
 
 pub use self::end::{settled, unprepared, unreleased};
@@ -21,6 +21,9 @@ use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, 
 
 /// A check that waited for days would delete records when nobody expects it any more.
 const PATIENCE_MS: i64 = 30_000;
+/// A record must fit in a batch. A longer list of losses is not kept, and cannot be a consent.
+pub const MOST_LOSS_BYTES: usize = 8 << 20;
+const BYTES_OF_AN_ITEM: usize = 48;
 
 /// The answers to the questions of one round. `None`: not asked yet.
 #[derive(Clone, Debug, Default)]
@@ -73,9 +76,15 @@ pub fn next(operation: &MirrorOperation, image: &MetadataImage, seen: &Observed)
         (Step::Preparing, _) => addition::check_leaders(operation, image, seen),
         _ => return Next::Wait,
     };
+    let is_too_long = proposal.progress.loss.take_if(|loss| loss_bytes(loss) > MOST_LOSS_BYTES).is_some();
     let refusal = match checked {
         Err(Stop::Ask(question)) => return Next::Ask(question),
         Err(Stop::Refused(refusal)) => Some(refusal),
+        // A script would hand the missing list back as its limit, and so agree to any loss.
+        Ok(()) if operation.validate_only && is_too_long => Some(Refusal::new(
+            protocol::ErrorCode::PolicyViolation,
+            "the loss is too long to list. Take fewer topics",
+        )),
         Ok(()) => None,
     };
     let progress = &mut proposal.progress;
@@ -102,6 +111,12 @@ pub fn next(operation: &MirrorOperation, image: &MetadataImage, seen: &Observed)
         _ => (progress.loss, proposal.topics) = (operation.progress.loss.clone(), None),
     }
     Next::Propose(Box::new(proposal))
+}
+
+pub fn loss_bytes(losses: &[PartitionLoss]) -> usize {
+    let configs = losses.iter().flat_map(|loss| &loss.stricter_configs);
+    let configs = configs.map(|config| config.name.len() + config.old_value.len() + config.new_value.len());
+    losses.iter().map(|loss| loss.topic.len()).chain(configs).map(|bytes| bytes + BYTES_OF_AN_ITEM).sum()
 }
 
 fn patience_ms(operation: &MirrorOperation) -> i64 {

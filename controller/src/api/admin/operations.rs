@@ -204,6 +204,11 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
         progress.reason = progress.reason.or(waits_for.map(|reason| reason.described()));
         progress = settled(operation, image).unwrap_or(progress);
     }
+    // A sentence about the whole operation can name any of its topics.
+    if let Some(reason) = progress.reason.as_mut().filter(|reason| reason.topic.is_none()) {
+        let hidden = operation.topics.iter().find(|topic| !call.sees(Resource::Topic(&topic.name)));
+        reason.topic = hidden.map(|topic| topic.name.clone());
+    }
     hide_topics(call, progress.reason.as_mut_slice());
     if let Some(loss) = &mut progress.loss {
         loss.retain(|partition| call.sees(Resource::Topic(&partition.topic)));

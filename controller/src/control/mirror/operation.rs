@@ -101,8 +101,15 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
     let changes = begin(deciding, &mut operation, may)?;
     let mut records = Vec::new();
     for old in replaced_by(image, &operation)?.into_iter().filter(|_| !operation.validate_only) {
-        let why =
-            Reason::new(ReasonCode::Replaced, format!("the {} {}", operation.kind.name(), operation.id));
+        let rest = if old.progress.step == Step::Preparing {
+            ". Its cuts stay, and its other topics still become copies"
+        } else {
+            ""
+        };
+        let why = Reason::new(
+            ReasonCode::Replaced,
+            format!("the {} {}{rest}", operation.kind.name(), operation.id),
+        );
         let mut old = old.clone();
         if old.kind == Kind::SwitchoverCopy {
             // Otherwise the topics that stay copies would keep their ticket, and the source could not open them.
@@ -244,7 +251,7 @@ pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i6
     if !operation.is_running() {
         operation.ended_ms = Some(wall_ms);
         operation.consent.up_to = None;
-        operation.configs.clear();
+        operation.configs = request::kept_configs(operation);
         // The command of a drill goes on with the test, and tells the result of the whole drill.
         if !operation.validate_only && (operation.kind != Kind::Drill || operation.note.verb.is_empty()) {
             let is_done = operation.progress.state == State::Done;

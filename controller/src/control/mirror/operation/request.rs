@@ -1,8 +1,12 @@
 //! From a request to an operation: its limits, its topics and its rights.
 
+use std::collections::BTreeMap;
+
+use common::config::mirror::mirror_config_def;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationConsent, OperationTopic};
+use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
@@ -19,19 +23,17 @@ use crate::control::result::{ControlError, refuse};
 use crate::control::topic::validate_topic_name;
 
 const MOST_TOPICS: usize = 100_000;
-const MOST_CONSENT_BYTES: usize = 8 << 20;
-const BYTES_OF_AN_ITEM: usize = 48;
 const DRILL_MS: i64 = 3_600_000;
 
 fn check_limits(request: &StartMirrorOperationRequest) -> Result<(), ControlError> {
     let texts = request.options.peer_name.len().max(request.command.verb.len());
     at_most(texts, LONGEST_NAME, "bytes in the name of a peer or of a verb")?;
     at_most(request.topics.as_ref().map_or(0, Vec::len), MOST_TOPICS, "topics in one operation")?;
-    let losses = request.consent.up_to.iter().flatten();
-    let configs = losses.clone().flat_map(|loss| &loss.stricter_configs);
-    let configs = configs.map(|config| config.name.len() + config.old_value.len() + config.new_value.len());
-    let bytes = losses.map(|loss| loss.topic.len()).chain(configs).map(|bytes| bytes + BYTES_OF_AN_ITEM);
-    at_most(bytes.sum(), MOST_CONSENT_BYTES, "bytes in a consent; take fewer topics")
+    at_most(
+        request.consent.up_to.as_deref().map_or(0, loss_bytes),
+        MOST_LOSS_BYTES,
+        "bytes in a consent; take fewer topics",
+    )
 }
 
 pub fn requested(
@@ -97,12 +99,30 @@ pub fn requested(
     })
 }
 
+/// Enough of an alter to know a repetition: no secret, and no long value.
+pub(super) fn kept_configs(operation: &MirrorOperation) -> BTreeMap<String, Option<String>> {
+    let mut configs = operation.configs.clone();
+    for (key, value) in &mut configs {
+        value.take_if(|value| {
+            value.len() > LONGEST_NAME || mirror_config_def(key).is_none_or(|def| def.sensitive)
+        });
+    }
+    configs
+}
+
 /// The operation that has this id already. A dry run that has ended leaves its id free.
 pub(super) fn repeated(
     image: &MetadataImage,
     new: &MirrorOperation,
 ) -> Result<Option<MirrorOperation>, Refusal> {
     let Some(old) = find(image, new.id).filter(|old| old.is_running() || !old.validate_only) else {
+        // The history remembers longer. A late repetition must not cut what clients wrote after a later failover.
+        let may_cut = matches!(new.kind, Kind::Add | Kind::Undo | Kind::Failback);
+        if may_cut && image.commands.iter().any(|entry| entry.id == new.id) {
+            return Err(
+                Reason::new(ReasonCode::IdInUse, "only the history still tells of that request").into()
+            );
+        }
         return Ok(None);
     };
     let asked = |operation: &MirrorOperation| {
@@ -110,7 +130,12 @@ pub(super) fn repeated(
         let named =
             operation.topics.iter().filter(|_| !operation.is_all && operation.kind != Kind::SwitchoverSource);
         let flags = OperationConsent { up_to: None, ..operation.consent.clone() };
-        (Vec::from_iter(named.map(|topic| topic.name.clone())), flags, operation.options.force)
+        (
+            Vec::from_iter(named.map(|topic| topic.name.clone())),
+            flags,
+            operation.options.force,
+            kept_configs(operation),
+        )
     };
     let is_stored = image.operations.get(new.id).is_some();
     if (&old.mirror, old.kind, old.validate_only) != (&new.mirror, new.kind, new.validate_only)
