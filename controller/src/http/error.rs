@@ -73,6 +73,7 @@ fn status_of(code: ErrorCode) -> StatusCode {
             StatusCode::NOT_FOUND
         }
         E::UnknownServerError => StatusCode::INTERNAL_SERVER_ERROR,
+        E::InconsistentTopicId => StatusCode::CONFLICT,
         _ if code.retriable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::CONFLICT,
     }
