@@ -32,6 +32,8 @@ pub const DEFAULT_PAUSE_MS: i64 = 30_000;
 pub const MOVE_CLIENTS_MS: i64 = 600_000;
 /// After an election or a restart, a healthy cluster needs a moment until it passes a check.
 const SETTLES_MS: i64 = 15_000;
+/// So long a half waits to meet the other half. Whoever mends a link days later must not move production by that.
+const ALONE_MS: i64 = 600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
@@ -81,6 +83,7 @@ pub struct Answers {
 pub struct Memory {
     checks_since_ms: Option<i64>,
     ready_since_ms: Option<i64>,
+    alone_since_ms: Option<i64>,
     comparison: Option<copy::Comparison>,
 }
 
@@ -142,6 +145,9 @@ impl<'a> Half<'a> {
             (Kind::Unfence, _) => self.unfence(answers, memory.checked_for_ms(now_ms)),
             _ => self.at_source(answers, memory, now_ms),
         };
+        let is_alone = self.operation.progress.step == Step::Checking && memory.checks_since_ms.is_none();
+        let alone_for_ms = now_ms - *memory.alone_since_ms.get_or_insert(now_ms);
+        let turn = if is_alone { self.within(alone_for_ms, ALONE_MS, turn) } else { turn };
         turn.map_or_else(|next| next, |proposal| Next::Propose(Box::new(proposal)))
     }
 

@@ -57,7 +57,13 @@ impl Half<'_> {
             return self.after_seal(fence, copy, answers);
         }
         if let Some(state) = given_up(copy) {
-            return Ok(self.give_up_fence(state, Reason::new(ReasonCode::PeerGaveUp, "")));
+            let mut fates = copy.topics.iter().map(|topic| AtCopy::of(topic, &self.cluster_id));
+            let reason = if fates.any(|fate| fate == AtCopy::TakenOver) {
+                Reason::new(ReasonCode::TakenOver, "a failover came first, so both clusters take writes")
+            } else {
+                Reason::new(ReasonCode::PeerGaveUp, "")
+            };
+            return Ok(self.give_up_fence(state, reason));
         }
         let ends = answer(&answers.source_ends, Question::Ends(Side::Source))?;
         let change = |action| Ok(self.go_to(Step::Fenced, Some(self.change(action, &held))));

@@ -160,3 +160,17 @@ fn a_source_gives_up_before_the_fence_if_the_copy_falls_silent() {
         assert_eq!(decide((Kind::SwitchoverSource, Step::Ready), writable(), &answers, memory), expected);
     }
 }
+
+#[test]
+fn a_half_that_never_meets_the_other_half_fails() {
+    let answers = Answers { peer: Some(Err("no answer".to_owned())), ..Default::default() };
+    for (kind, here) in [(Kind::SwitchoverSource, writable()), (Kind::SwitchoverCopy, copied(None))] {
+        let memory = &mut Memory::default();
+        assert_eq!(decide((kind, Step::Checking), here.clone(), &answers, memory), None);
+        memory.alone_since_ms = Some(-ALONE_MS - 1);
+        assert_eq!(
+            decide((kind, Step::Checking), here, &answers, memory),
+            Some((State::Failed, Step::Checking, None))
+        );
+    }
+}
