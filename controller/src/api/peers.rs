@@ -15,6 +15,8 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+/// With the TLS handshake. The relay uses these channels too, and must get through to a distant or busy leader.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// What another controller says of itself.
@@ -76,7 +78,7 @@ impl Peers {
         if let Some(channel) = channels.get(address) {
             return Some(channel.clone());
         }
-        let channel = self.transport.channel(&grpc::endpoint(address).ok()?.connect_timeout(ASK_TIMEOUT));
+        let channel = self.transport.channel(&grpc::endpoint(address).ok()?.connect_timeout(CONNECT_TIMEOUT));
         channels.insert(address.to_owned(), channel.clone());
         Some(channel)
     }

@@ -38,7 +38,7 @@ fn logs(secured: &Secured) -> String {
 
 #[tokio::test]
 async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back() -> Result<()> {
-    let spec = SecuredSpec::new(3, 1).with_quorum_tls();
+    let spec = SecuredSpec::new(3, 1).with_quorum_tls().with("quorum.election.timeout.ms", "1000");
     let _room = slots::take(&[&spec.cluster]).await?;
     let mut secured = format(spec, &[(PROTOCOLS, "CONTROLLER:SASL_SSL")])?;
     secured.launch().await?;
@@ -100,9 +100,6 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
     ensure!(logs.lines().any(|line| audit.iter().all(|words| line.contains(words))), "{logs}");
 
     let alice = basic(&over_tls(&secured, 102), "alice");
-    kagami(&secured, "acl add --principal User:alice --operation describe --cluster").await?;
-    let status = alice.get("/v1/status").await?;
-    assert_eq!((&status["ready"], &status["mirrors"]), (&json!(false), &json!([])));
     kagami(&secured, "acl add --principal User:alice --operation describe --mirror dr").await?;
     assert_eq!(alice.get("/v1/mirrors/dr").await?["configs"], Null);
     alice.expect(403, OPERATIONS, json!({"kind": "failover"})).await?;
@@ -110,6 +107,11 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
     let saved =
         alice.expect(200, "PUT /v1/mirrors/dr", json!({"configs": {"request.timeout.ms": "9000"}})).await?;
     assert_eq!(saved["operation"]["principal"], "User:alice");
+    kagami(&secured, "acl add --principal User:alice --operation describe --cluster").await?;
+    kagami(&secured, "acl add --principal User:alice --operation describe --mirror dr --permission deny")
+        .await?;
+    let status = alice.get("/v1/status").await?;
+    assert_eq!((&status["ready"], &status["mirrors"]), (&json!(false), &json!([])));
     Ok(())
 }
 
