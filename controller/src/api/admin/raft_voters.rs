@@ -147,6 +147,7 @@ fn refusal(error: MembershipError) -> Refusal {
     let code = match &error {
         MembershipError::NotLeader
         | MembershipError::HandedOver(_)
+        | MembershipError::NotHandedOver
         | MembershipError::Lost
         | MembershipError::Shutdown => ErrorCode::NotController,
         MembershipError::AlreadyAVoter(_) | MembershipError::NodeIsAVoter { .. } => ErrorCode::DuplicateVoter,
@@ -155,10 +156,9 @@ fn refusal(error: MembershipError) -> Refusal {
         | MembershipError::NoMajority { .. }
         | MembershipError::NotAnObserver(_)
         | MembershipError::Refused(_) => ErrorCode::InvalidRequest,
-        MembershipError::InProgress
-        | MembershipError::NotCaughtUp(_)
-        | MembershipError::NotHandedOver
-        | MembershipError::TimedOut => ErrorCode::RequestTimedOut,
+        MembershipError::InProgress | MembershipError::NotCaughtUp(_) | MembershipError::TimedOut => {
+            ErrorCode::RequestTimedOut
+        }
     };
     (code, error.to_string())
 }
