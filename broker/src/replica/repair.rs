@@ -83,8 +83,9 @@ impl Repair {
         Repair { missed: log.missed_cleaning(), complete_ms: log.last_written_ms(), ..Repair::default() }
     }
 
+    /// Stops readers of committed data. A request that only compares must not do that.
     pub(super) fn is_stale(&self) -> bool {
-        self.missed.is_some_and(|missed| missed.is_stale)
+        self.missed.is_some_and(|missed| missed.is_stale && !missed.is_verified)
     }
 
     pub(super) fn forget_source(&mut self) {
@@ -189,7 +190,8 @@ impl Partition {
     /// VerifyMirror has found a difference from the source. Each replica copies its log anew.
     pub fn note_difference(&self) -> Result<(), LogError> {
         let mut inner = self.lock();
-        if !inner.mirroring {
+        // A stale log is copied anew anyway, and its note must go on stopping readers.
+        if !inner.mirroring || inner.repair.is_stale() {
             return Ok(());
         }
         let found = MissedCleaning::verified(inner.repair.missed, inner.log.read().log_end_offset());
