@@ -45,9 +45,11 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
     ),
 ];
 
+type Layers = &'static [&'static [&'static str]];
+
 /// A crate, a module in it, and the layers of that module. These layers are coarser: modules of one layer may know each
 /// other, and each module that is not named stands in a last layer.
-const INNER_LAYERS: &[(&str, &[&str], &[&[&str]])] = &[
+const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
     (
         "cli",
         &[],
