@@ -36,8 +36,9 @@ pub enum OpenError {
     UnknownData { path: PathBuf },
     #[error(
         "this controller had a store in {path}, and that store is gone. It does not begin empty, because the cluster \
-         could lose all topics. Put the store back. Otherwise empty the log directory: if the quorum still runs, \
-         `kagami storage format` it and `kagami quorum add` this controller; if not, see `kagami runbook quorum-lost`"
+         could lose all topics. Put the store back. Otherwise put the log directory aside. If the quorum still runs, \
+         `kagami storage format` a new one and `kagami quorum add` this controller. If not, see \
+         `kagami runbook quorum-lost`"
     )]
     StoreGone { path: PathBuf },
     #[error(
