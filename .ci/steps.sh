@@ -2,7 +2,7 @@
 # What .ci/run and .ci/release share (sourced, not run). A step that fails or hangs does not stop the later steps.
 
 # A panic names its line without debug information too, and the builds are faster.
-export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_DEBUG=0
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_RELEASE_DEBUG=0
 # The backtrace of an error that a test returns shows only the test runner, and pushes the message out of a log's end.
 export RUST_LIB_BACKTRACE=0
 
