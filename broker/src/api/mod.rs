@@ -117,35 +117,40 @@ impl Service for BrokerContext {
             // Boxed: a call to the controller is large, and every request allocates the size of the largest handler.
             return Box::pin(admin::handle(call, self, body)).await;
         }
-        match call.decode(body) {
-            // A Fetch that waits for records gives its share of the memory budget back.
-            Ok(Request::Fetch(request)) => Box::pin(fetch::handle(call, self, request, share)).await,
-            Ok(mut request) => {
-                // These wait for other members, whose requests need room in the budget.
-                let waits = matches!(
-                    request,
-                    Request::JoinGroup(_)
-                        | Request::SyncGroup(_)
-                        | Request::ShareFetch(_)
-                        | Request::ShareAcknowledge(_)
-                );
-                let _share = (!waits).then_some(share);
-                repeats::remove(&mut request);
-                let response = match gate::admit(call, &mut request) {
-                    Ok(admitted) => {
-                        let response = handler(&admitted.call, self, request).await;
-                        response.map(|response| admitted.complete(response))
-                    }
-                    Err(denied) => denied.refuse(call, &request),
-                };
-                match response {
-                    Some(response) => Answer::Response(response),
-                    None => Answer::Close("no handler for this API".to_owned()),
+        let (admitted, _share);
+        // No `Request` lives across an await here. It would add the size of the largest request to this future.
+        let handling = 'decoded: {
+            let fetching = match call.decode(body) {
+                // A Fetch that waits for records gives its share of the memory budget back.
+                Ok(Request::Fetch(request)) => Box::pin(fetch::handle(call, self, request, share)),
+                Ok(mut request) => {
+                    // These wait for other members, whose requests need room in the budget.
+                    let waits = matches!(
+                        request,
+                        Request::JoinGroup(_)
+                            | Request::SyncGroup(_)
+                            | Request::ShareFetch(_)
+                            | Request::ShareAcknowledge(_)
+                    );
+                    _share = (!waits).then_some(share);
+                    repeats::remove(&mut request);
+                    admitted = match gate::admit(call, &mut request) {
+                        Ok(admitted) => admitted,
+                        Err(denied) => return or_close(denied.refuse(call, &request)),
+                    };
+                    break 'decoded handler(&admitted.call, self, request);
                 }
-            }
-            Err(error) => error.into(),
-        }
+                Err(error) => return error.into(),
+            };
+            return fetching.await;
+        };
+        let response = handling.await;
+        or_close(response.map(|response| admitted.complete(response)))
     }
+}
+
+fn or_close(response: Option<Response>) -> Answer {
+    response.map_or_else(|| Answer::Close("no handler for this API".to_owned()), Answer::Response)
 }
 
 /// The future of `answer` is as large as the largest handler. Consumers send the first three requests all the time, so
