@@ -136,7 +136,23 @@ fn not_nil(id: Uuid) -> Result<Uuid, ApiError> {
 }
 
 impl NewOperation {
+    /// A failover with a `duration_ms` was meant as a drill.
+    fn field_of_another_kind(&self) -> Option<&'static str> {
+        let is_switchover = matches!(self.kind, Kind::SwitchoverSource | Kind::SwitchoverCopy);
+        let fields = [
+            ("force", self.force, matches!(self.kind, Kind::Failback | Kind::Unfence)),
+            ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),
+            ("move_clients", self.move_clients, is_switchover),
+            ("accept_differences", self.accept_differences, is_switchover),
+            ("peer_name", self.peer_name.is_some(), is_switchover),
+        ];
+        fields.into_iter().find_map(|(name, is_given, fits)| (is_given && !fits).then_some(name))
+    }
+
     fn into_request(self, mirror: String) -> Result<wire::StartMirrorOperationRequest, ApiError> {
+        if let Some(field) = self.field_of_another_kind() {
+            return Err(ApiError::invalid(format!("this kind of operation takes no {field}")));
+        }
         let topic = |name: String| wire::OperationTopic { name: name.into(), ..Default::default() };
         Ok(wire::StartMirrorOperationRequest {
             // Chosen here, because the relay may send the request twice.

@@ -80,6 +80,7 @@ async fn bad_input_and_foreign_pages_change_nothing() -> Result<()> {
         (422, "consent", json!({"up_to": null}), "up_to"),
         (422, "id", json!("mine"), "UUID"),
         (400, "id", json!(Uuid::nil()), "UUID"),
+        (400, "duration_ms", json!(5), "duration_ms"),
         (400, "configs", json!({"a": "b"}), "alter"),
     ] {
         let mut body = failover();
