@@ -353,6 +353,7 @@ fn operation() -> super::operations::MirrorOperation {
             fence_version: 12,
             ticket: 13,
         },
+        has_stopped_patterns: true,
     }
 }
 

@@ -45,6 +45,8 @@ pub struct MirrorOperation {
     /// The metadata offset of the last change.
     pub revision: i64,
     pub progress: Progress,
+    /// The source's half of a switchover has stopped the patterns of its mirror.
+    pub has_stopped_patterns: bool,
 }
 
 fields!(MirrorOperation {
@@ -63,7 +65,8 @@ fields!(MirrorOperation {
     started_ms,
     ended_ms,
     revision,
-    progress
+    progress,
+    has_stopped_patterns
 });
 fields!(OperationTopic { name, topic_id });
 fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to });

@@ -153,7 +153,7 @@ fn begin(
     require_fitting_mode(image, known(image, &operation.mirror)?, operation)?;
     replaced_by(image, operation)?;
     if is_switchover(operation.kind) {
-        return switchover::begin(deciding, operation);
+        return switchover::begin(deciding, operation, may);
     }
     // What the controller would refuse after the check, it refuses now.
     let knows_topics = !(operation.is_all && matches!(operation.kind, Kind::Add | Kind::Failback));
@@ -258,6 +258,7 @@ pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i6
             let result = if is_done { CommandResult::Done } else { CommandResult::Failed };
             records = history::finished(image, operation, result, wall_ms);
         }
+        records.extend(switchover::restart_patterns(image, operation));
     }
     records.push(MetadataRecord::MirrorOperation { operation: Arc::new(operation.clone()) });
     records

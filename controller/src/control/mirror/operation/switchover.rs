@@ -1,24 +1,28 @@
 //! The start and the cancel of a switchover's half, and of an unfence (ADR 59). Their driver takes all other steps.
 
+use std::collections::HashSet;
+
 use common::config::mirror::topics::has_active_patterns;
 use common::metadata::commands::UNFENCE;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::MirrorMode;
-use common::metadata::operations::{Kind, MirrorOperation};
+use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::metadata::record::ConfigResourceType;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::operation::switchover::{DEFAULT_PAUSE_MS, Half, peer_name};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 
-use super::{Deciding, asker_of, store};
+use super::{Deciding, asker_of, require_rights, store};
 use crate::control::mirror::before_add::needed_state_topic;
 use crate::control::mirror::every_partition_writable;
 use crate::control::mirror::fence::{LONGEST_MS, alter_fence, with_history};
 use crate::control::mirror::mode::{changed, copied, known};
+use crate::control::mirror::patterns::May;
 use crate::control::mirror::topics::INTERNAL_TOPICS;
 use crate::control::result::ControlError;
 
@@ -67,6 +71,7 @@ fn validate(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), Re
 pub(super) fn begin(
     deciding: &mut Deciding<'_>,
     operation: &mut MirrorOperation,
+    may: May<'_>,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let (image, name) = (deciding.image, operation.mirror.clone());
     let (mirror, options) = (known(image, &name)?, &mut operation.options);
@@ -80,28 +85,63 @@ pub(super) fn begin(
     validate(image, operation)?;
     let mut records = needed_state_topic(image, deciding.settings, deciding.random)?;
     match operation.kind {
-        _ if operation.validate_only => {}
         // Until the sides have changed, the patterns of the mirror back would take topics of the copy.
         Kind::SwitchoverSource
-            if has_active_patterns(image, &name) && copied(image, &name).next().is_none() =>
+            if !operation.validate_only
+                && has_active_patterns(image, &name)
+                && copied(image, &name).next().is_none() =>
         {
+            operation.has_stopped_patterns = true;
             records.extend(changed(mirror, MirrorMode { patterns_stopped: true, ..mirror.mode.clone() }));
         }
-        // The copy withdraws its ticket when it reads that the source gives up.
-        Kind::Unfence => {
-            let first = operation.topics.first();
-            let mut halves = image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
-            if let Some(half) = halves
-                .find(|half| !half.validate_only && first.is_some_and(|topic| half.topics.contains(topic)))
-            {
-                let mut half = MirrorOperation::clone(half);
-                records.extend(cancel(image, &mut half, deciding.wall_ms)?);
-                records.extend(store(image, &mut half, deciding.wall_ms));
-            }
-        }
+        Kind::Unfence => records.extend(cancel_halves(deciding, operation, may)?),
         _ => {}
     }
     Ok(records)
+}
+
+/// The copy withdraws its ticket when it reads that the source gives up. That opens all topics of the switchover, so the
+/// unfence needs the rights of a cancel.
+fn cancel_halves(
+    deciding: &Deciding<'_>,
+    unfence: &MirrorOperation,
+    may: May<'_>,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let (image, mut records) = (deciding.image, Vec::new());
+    let ids = HashSet::<_>::from_iter(unfence.topics.iter().map(|topic| topic.topic_id));
+    let halves = image.operations.running().filter(|half| {
+        half.kind == Kind::SwitchoverSource
+            && !half.validate_only
+            && half.progress.step != Step::Cancelling
+            && half.topics.iter().any(|topic| ids.contains(&topic.topic_id))
+    });
+    for half in halves {
+        let why = |lacking: &str| format!("an unfence cancels the whole switchover {}: {lacking}", half.id);
+        if !may(Operation::Alter, Resource::Mirror(&half.mirror)) {
+            return Err(Refusal::new(
+                ErrorCode::MirrorAuthorizationFailed,
+                why("this needs ALTER on its mirror"),
+            ));
+        }
+        require_rights(image, half, may).map_err(|error| Refusal::new(error.code, why(&error.message)))?;
+        if !unfence.validate_only {
+            let mut half = MirrorOperation::clone(half);
+            records.extend(cancel(image, &mut half, deciding.wall_ms)?);
+            records.extend(store(image, &mut half, deciding.wall_ms));
+        }
+    }
+    Ok(records)
+}
+
+/// At the end of an operation. If the copy may have taken over, the patterns stay stopped until a failback.
+pub(super) fn restart_patterns(image: &MetadataImage, ended: &MirrorOperation) -> Option<MetadataRecord> {
+    let mirror = image.mirrors.get(&ended.mirror).filter(|_| ended.has_stopped_patterns)?;
+    let code = ended.progress.reason.as_ref().and_then(|reason| ReasonCode::from_name(&reason.code));
+    let has_kept_sides = match ended.progress.step {
+        Step::Checking | Step::Ready | Step::Fenced => code != Some(ReasonCode::TakenOver),
+        _ => code == Some(ReasonCode::PeerGaveUp),
+    };
+    changed(mirror, MirrorMode { patterns_stopped: false, ..mirror.mode.clone() }).filter(|_| has_kept_sides)
 }
 
 /// The caller stores the operation.

@@ -1,6 +1,12 @@
+use common::config::mirror::topics::{INCLUDE, has_active_patterns};
 use common::metadata::features::METADATA_FEATURE;
+use common::metadata::mirror_mode::MirrorMode;
+use common::metadata::record::ConfigResourceType;
 use common::metadata::snapshot;
-use protocol::mirror::StartMirrorOperationRequest;
+use common::mirror::operation::switchover::{named, standings};
+use common::security::acl::Resource;
+use protocol::mirror::alter_fence::FenceAction;
+use protocol::mirror::{AlterFenceRequest, StartMirrorOperationRequest};
 
 use super::*;
 use crate::control::testing::*;
@@ -70,4 +76,83 @@ fn a_failover_replaces_a_failback_and_no_undo_joins_a_failover() {
     assert_eq!(started(&mut image, 3, Kind::Undo).unwrap_err().reason.code, ReasonCode::OperationConflict);
     let refusal = decide(&image, |deciding| cancel(deciding, failover)).unwrap_err();
     assert_eq!(refusal.reason.code, ReasonCode::TooLateToCancel);
+}
+
+/// `a` and `b` take writes, and `m` is the mirror back, with patterns.
+fn before_switchover() -> MetadataImage {
+    let mut image = with_brokers(&[1, 2, 3]);
+    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 3 }]);
+    add_mirror(&mut image, "m", Some("copy"));
+    set_config(&mut image, ConfigResourceType::Mirror, "m", INCLUDE, Some(".*"));
+    for (id, name) in [(1, "a"), (2, "b")] {
+        add_topic(&mut image, name, topic_id(id), vec![registration(&[1], &[1], Some(1))]);
+    }
+    image
+}
+
+fn step(image: &mut MetadataImage, proposal: StepProposal) {
+    let records = decide(image, |deciding| take_step(deciding, proposal)).unwrap();
+    replay(image, records);
+}
+
+#[test]
+fn an_unfence_of_one_topic_needs_the_rights_on_the_whole_switchover_that_it_cancels() {
+    let mut image = before_switchover();
+    let half = started(&mut image, 1, Kind::SwitchoverSource).unwrap();
+    let fence = Some(AlterFenceRequest {
+        action: FenceAction::Set,
+        mirror_name: "dr".into(),
+        peer_cluster_id: "copy".into(),
+        duration_ms: 1_000,
+        topics: named(&standings(&image, &half.topics)),
+        ..Default::default()
+    });
+    let progress = Progress { step: Step::Fenced, ..Progress::default() };
+    step(&mut image, StepProposal { fence, progress, ..half.proposal() });
+    let unfence = |validate_only, may: May<'_>| {
+        let (id, topics) = (Uuid::from_u128(2), half.topics[..1].to_vec());
+        let asked = MirrorOperation {
+            id,
+            mirror: "m".into(),
+            kind: Kind::Unfence,
+            topics,
+            validate_only,
+            ..Default::default()
+        };
+        decide(&image, |deciding| start(deciding, asked, may))
+    };
+    for is_dry in [true, false] {
+        let refusal = unfence(is_dry, &|_, resource| !matches!(resource, Resource::Topic("b"))).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::TopicAuthorizationFailed);
+    }
+    let records = unfence(false, &|_, _| true).unwrap().records;
+    replay(&mut image, records);
+    assert_eq!(find(&image, half.id).unwrap().progress.state, State::Cancelled);
+}
+
+#[test]
+fn a_switchover_that_keeps_the_sides_leaves_the_patterns_as_they_were() {
+    for (were_active, last, code, are_active) in [
+        (true, Step::Ready, ReasonCode::NeedsConsent, true),
+        (true, Step::Fenced, ReasonCode::PauseOver, true),
+        (true, Step::Cancelling, ReasonCode::PeerGaveUp, true),
+        (true, Step::Fenced, ReasonCode::TakenOver, false),
+        (true, Step::Cancelling, ReasonCode::FenceLost, false),
+        (false, Step::Fenced, ReasonCode::PauseOver, false),
+    ] {
+        let mut image = before_switchover();
+        let mode = MirrorMode { patterns_stopped: !were_active, ..Default::default() };
+        replay(&mut image, vec![MetadataRecord::MirrorMode { name: "m".into(), mode }]);
+        let half = started(&mut image, 1, Kind::SwitchoverSource).unwrap();
+        assert!(!has_active_patterns(&image, "m"));
+        let records = decide(&image, |deciding| cancel(deciding, half.clone())).unwrap().records;
+        let mut cancelled = image.clone();
+        replay(&mut cancelled, records);
+        assert_eq!(has_active_patterns(&cancelled, "m"), were_active);
+
+        let reason = Some(Reason::new(code, "").described());
+        let progress = Progress { state: State::Failed, step: last, reason, ..Progress::default() };
+        step(&mut image, StepProposal { progress, ..half.proposal() });
+        assert_eq!(has_active_patterns(&image, "m"), are_active, "{last:?} {code:?}");
+    }
 }
