@@ -119,12 +119,24 @@ pub fn mark_refused(topic: &mut PlannedTopic, force: Force) {
     (topic.error_code, topic.error_message) = (code.code(), Some(reason.to_string().into()));
 }
 
-/// An Add that is no failback can undo a failover, so its flags alone decide. The command of an earlier release marks
-/// its failback only in its note, and cannot tell of `--force`. So only what is surely wrong stops that command.
+/// The Add may cut, and does not tell what it is for. Only an undo and the command's `add` cut against the direction on
+/// purpose.
+pub fn is_unexplained_cut(request: &AddTopicsToMirrorRequest) -> bool {
+    request.delete_local_records && request.failback < 0 && request.command.verb.is_empty()
+}
+
+/// The command of an earlier release marks its failback only in its note, and cannot tell of `--force`. So only what is
+/// surely wrong stops that command. An unexplained cut also waits until the source has told its chain.
 pub fn mark_refused_addition(request: &AddTopicsToMirrorRequest, plan: &mut [PlannedTopic]) {
-    let is_noted = request.command.verb.as_str() == "failback";
+    let (is_noted, is_unexplained) =
+        (request.command.verb.as_str() == "failback", is_unexplained_cut(request));
     for topic in plan {
-        if request.failback >= 0 || (is_noted && Direction::of_plan(topic) == Direction::Wrong) {
+        let is_stopped = match Direction::of_plan(topic) {
+            Direction::Wrong => is_noted || is_unexplained,
+            Direction::NotTold => is_unexplained,
+            _ => false,
+        };
+        if request.failback >= 0 || is_stopped {
             mark_refused(topic, Force::from_code(request.failback));
         }
     }

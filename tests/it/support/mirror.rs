@@ -196,7 +196,10 @@ impl Side {
     ) -> Result<(ErrorCode, String)> {
         let topics =
             vec![TopicState { topic_id: id, topic_name: topic_name(topic), mirror_name: Some(text(mirror)) }];
-        let request = AddTopicsToMirrorRequest { topics, recopy, delete_local_records, ..Default::default() };
+        let mut request =
+            AddTopicsToMirrorRequest { topics, recopy, delete_local_records, ..Default::default() };
+        // As the command's `add`, which may cut against the direction.
+        request.command.verb = text("add");
         let code_of = |response: &Response| match response {
             Response::AddTopicsToMirror(response) => response.error_code,
             _ => 0,

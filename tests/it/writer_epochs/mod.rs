@@ -97,6 +97,20 @@ async fn standing_consent_lets_a_plain_add_fail_back_but_never_in_the_wrong_dire
 }
 
 #[tokio::test]
+async fn an_add_with_only_the_consent_to_cut_is_refused_in_the_wrong_direction() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    split(&mut stage).await?;
+    let Stage { paris, berlin, .. } = &mut stage;
+    let cutting = |mirror| AddTopicsToMirrorRequest { delete_local_records: true, ..addition(mirror) };
+    for request in [cutting(DR), AddTopicsToMirrorRequest { recopy: true, ..cutting(DR) }] {
+        ensure_refused(berlin, request, ReasonCode::WrongDirection.text()).await?;
+    }
+    berlin.write(ORDERS, 0, batch(&["goes on"])).await?;
+    copy(paris, BACK, cutting(BACK)).await?;
+    paris.await_end(ORDERS, 0, 3).await
+}
+
+#[tokio::test]
 async fn the_histories_decide_for_a_failover_from_before_the_upgrade() -> Result<()> {
     const UNSAFE_DOWNGRADE: i8 = 3;
     let mut stage = Stage::small().await?;

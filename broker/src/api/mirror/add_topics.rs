@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::metadata::MetadataImage;
-use common::mirror::direction::mark_refused_addition;
+use common::mirror::direction::{is_unexplained_cut, mark_refused_addition};
 use common::mirror::loss::{LossKind, LossKinds, Losses};
 use common::mirror::operation::addition::{lacking_consent, obstacles};
 use common::mirror::reason;
@@ -79,8 +79,9 @@ fn to_plan(
         let stands = topic.mirror.as_ref().is_some_and(|mirror| !mirror.removed);
         let is_same = asked.topic_id.is_nil() || asked.topic_id == topic.id.0;
         let is_writable = (0..).zip(&topic.partitions).all(|(index, _)| topic.is_writable(index));
-        // A failback also lets the partitions cut that wait in the mirror.
-        let is_compared = if stands { request.failback >= 0 } else { is_writable };
+        // The consent also lets the partitions cut that wait in the mirror.
+        let is_compared =
+            if stands { request.failback >= 0 || is_unexplained_cut(request) } else { is_writable };
         if !is_same || !is_compared {
             // Refused, or only marked, by the controller.
             continue;
