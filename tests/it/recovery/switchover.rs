@@ -121,8 +121,10 @@ async fn a_killed_command_changes_nothing_and_an_interrupted_command_cancels() -
     stage.paris.write(ORDERS, 0, batch(&["Ctrl-C"])).await?;
 
     killed_at(&stage, FENCED, TO_BERLIN).await?;
-    stage.sites.kagami(&format!("{TO_BERLIN} --cancel")).await?;
+    let cancel = format!("{TO_BERLIN} --cancel");
+    assert_ends(&stage.sites.run(&cancel).await?, 0, "stays the copy");
     stage.paris.write(ORDERS, 0, batch(&["cancelled"])).await?;
+    assert_ends(&stage.sites.run(&cancel).await?, 0, "nothing was cancelled");
     assert_ends(&stage.sites.run(&TO_BERLIN.replace("80s", "1s")).await?, 3, "Run the switchover again");
 
     killed_at(&stage, FENCED, TO_BERLIN).await?;

@@ -51,6 +51,15 @@ pub async fn cancel(pair: &mut Pair) -> Result<(), Failure> {
     if let Found::Running(id) = found {
         halves::cancel(&mut pair.source, id).await?;
     }
-    output::done(&format!("{source} takes writes to {count}, and {copy} stays the copy."), fields)?;
+    let has_cancelled = progress != Progress::NotBegun || !matches!(found, Found::Nothing | Found::NoLevel);
+    let outcome = match has_cancelled {
+        true => format!("{source} takes writes to {count}, and {copy} stays the copy."),
+        false => format!(
+            "No switchover has begun, so nothing was cancelled: {source} takes writes to {count}. A command that is \
+             still in its checks or at its question can go on. Stop it with Ctrl-C."
+        ),
+    };
+    output::fields(json!({ "cancelled": has_cancelled }));
+    output::done(&outcome, fields)?;
     stranded::require_none(pair, &stranded)
 }
