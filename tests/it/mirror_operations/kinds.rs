@@ -1,11 +1,13 @@
 use anyhow::Result;
 use kagami_tests::client::text;
+use protocol::ErrorCode;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::mirror_commands::action;
-use protocol::mirror::operations::{Kind, OperationTopic};
+use protocol::mirror::operations::{Kind, OperationTopic, State, StepProposal};
 use protocol::mirror::{ControlMirrorRequest, RemoveTopicsFromMirrorRequest, StartMirrorOperationRequest};
+use protocol::outcome::first_error;
 
-use super::{BACK, ask, cutting, done, fail_over, fails, history, request};
+use super::{BACK, ask, cutting, done, fail_over, fails, history, reaches, request, start};
 use crate::mirror::await_config;
 use crate::recovery::{DR, Stage};
 use crate::support::{MIRROR_RESOURCE, TOPIC_RESOURCE, Wanted, batch};
@@ -118,4 +120,25 @@ async fn an_alter_and_a_resume_take_a_stricter_config_only_with_consent() -> Res
         done(&stage.berlin, asked).await?;
     }
     await_config(&mut stage.berlin, TOPIC_RESOURCE, "orders", RETENTION, "86400000").await
+}
+
+#[tokio::test]
+async fn no_client_can_take_the_step_of_a_driver() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    fail_over(&mut stage).await?;
+    stage.berlin.kill(1)?;
+    let id = start(&stage.paris, cutting(BACK, Kind::Failback)).await?;
+    let waiting = reaches(&stage.paris, id, State::Running, Some("source_silent")).await?;
+    let proposal = StepProposal { id, follows: waiting.revision, apply: true, ..Default::default() };
+    let step = ControlMirrorRequest {
+        mirror_name: text(BACK),
+        action: action::TAKE_STEP,
+        proposal: Some(proposal),
+        ..Default::default()
+    };
+    let refused = ErrorCode::InvalidRequest.code();
+    assert_eq!(ask(&stage.paris, step.clone()).await?.error_code, refused);
+    let code_of = |answer: &protocol::Response| first_error(answer).map_or(0, |error| error.0);
+    assert_eq!(code_of(&stage.paris.call(step.into(), code_of).await?), refused);
+    stage.paris.write("orders", 0, batch(&["still writable"])).await.map(drop)
 }
