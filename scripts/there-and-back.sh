@@ -46,7 +46,6 @@ for step in "${@:?name a step}"; do
         failover)
             start BERLIN dr failover
             finish BERLIN
-            await BERLIN dr writable
             ;;
         failback)
             api PARIS PUT mirrors/back \
@@ -60,7 +59,6 @@ for step in "${@:?name a step}"; do
             start BERLIN dr switchover_source
             finish PARIS
             finish BERLIN
-            await PARIS back writable
             ;;
         *) echo "unknown step: $step" >&2 && exit 2 ;;
     esac

@@ -9,7 +9,7 @@ use protocol::outcome::first_error;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::MAX_BODY_BYTES;
+use super::{MAX_BODY_BYTES, advice};
 
 /// A message of axum can quote the request.
 const LONGEST_MESSAGE_BYTES: usize = 4 << 10;
@@ -50,7 +50,8 @@ impl ApiError {
     /// The request is well formed, and may pass in another state of the mirror.
     pub fn with_reason(self, code: &str) -> ApiError {
         let status = if self.status == StatusCode::BAD_REQUEST { StatusCode::CONFLICT } else { self.status };
-        ApiError { status, reason: Some(code.to_owned()), ..self }
+        let message = advice::text_for_name(code).unwrap_or(self.message);
+        ApiError { status, reason: Some(code.to_owned()), message, ..self }
     }
 
     pub fn is(&self, code: ErrorCode) -> bool {

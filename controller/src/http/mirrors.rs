@@ -217,7 +217,11 @@ pub(super) async fn delete_mirror(
 ) -> Result<StatusCode, ApiError> {
     match client.ask(DeleteMirrorRequest { mirror_name: name.into(), ..Default::default() }).await {
         // The request has only a name, so the state of the mirror is the cause.
-        Err(error) if error.is(ErrorCode::InvalidRequest) => Err(error.with_status(StatusCode::CONFLICT)),
+        Err(error) if error.is(ErrorCode::InvalidRequest) => {
+            let why = "the mirror still copies topics, is in a drill, or has a running switchover: GET shows which. \
+                       A `failover` ends the copying, and then both clusters take writes";
+            Err(ApiError::invalid(why).with_status(StatusCode::CONFLICT))
+        }
         other => other.map(|_| StatusCode::NO_CONTENT),
     }
 }

@@ -2,6 +2,7 @@
 //! and their responses into JSON. The handlers in `api` check the rights and decide.
 
 mod access;
+mod advice;
 mod error;
 mod loss;
 mod mirrors;

@@ -6,6 +6,8 @@ use axum::Json;
 use axum::extract::{Extension, Path, Query};
 use axum::http::StatusCode;
 use common::mirror::direction::Force;
+use protocol::ErrorCode;
+use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::operations as wire;
 use serde::{Deserialize, Serialize};
@@ -14,7 +16,8 @@ use uuid::Uuid;
 
 use super::error::ApiError;
 use super::loss::{Consent, PartitionLoss, not_null};
-use super::verdict::Reason;
+use super::status::ask_brokers;
+use super::verdict::{MirrorStatus, Reason, silent_leader};
 use super::{Client, incomplete, known};
 
 pub const LONGEST_WAIT_MS: i32 = 10_000;
@@ -91,8 +94,10 @@ pub struct Operation {
     pub reason: Option<Reason>,
     /// As far as the client may see them.
     topics: Vec<String>,
-    /// The partitions that lose records. Null: nobody has counted.
+    /// The partitions that lose records here. Null: nobody has counted. For a failover, see `copy`.
     loss: Option<Vec<PartitionLoss>>,
+    /// The dry run of a `failover` or a `drill`: how the whole mirror stands now, and what its copy lacks.
+    copy: Option<MirrorStatus>,
     principal: String,
     started_ms: i64,
     ended_ms: Option<i64>,
@@ -107,9 +112,10 @@ impl From<wire::DescribedOperation> for Operation {
             mirror: operation.mirror_name.to_string(),
             dry_run: operation.validate_only,
             step: operation.progress.step.name().to_owned(),
-            reason: operation.progress.reason.map(Into::into),
+            reason: operation.progress.reason.map(Reason::of_operation),
             topics: operation.topics.iter().map(|topic| topic.name.to_string()).collect(),
             loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
+            copy: None,
             principal: operation.principal.to_string(),
             started_ms: operation.started_ms,
             ended_ms: known(operation.ended_ms),
@@ -176,17 +182,47 @@ impl NewOperation {
     }
 }
 
+/// Adds what only the brokers know. A leader that has not heard of its release answers READ_ONLY_TOPIC, which producers
+/// do not retry. So no client sees `done` before the leaders do.
+async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> Result<Operation, ApiError> {
+    let told = told.ok_or_else(incomplete)?;
+    let has_released = told.progress.step == wire::Step::Releasing;
+    let mut operation = Operation::from(told);
+    let is_preview = operation.dry_run && matches!(operation.kind, Kind::Failover | Kind::Drill);
+    if operation.state != State::Done || !(has_released || is_preview) {
+        return Ok(operation);
+    }
+    let mirror_names = Some(vec![operation.mirror.clone().into()]);
+    let brokers =
+        match ask_brokers(client, DescribeMirrorsRequest { mirror_names, ..Default::default() }).await {
+            Err(error) if error.is(ErrorCode::UnknownMirror) => return Ok(operation),
+            report => report?.brokers,
+        };
+    if is_preview {
+        operation.copy = Some(MirrorStatus::of(&operation.mirror, &brokers));
+    } else if let Some(broker) = silent_leader(&brokers) {
+        let why = format!(
+            "broker {broker} has not confirmed that it takes the writes of operation {}",
+            operation.id
+        );
+        return Err(ApiError::new(ErrorCode::RequestTimedOut, why));
+    }
+    Ok(operation)
+}
+
 pub(super) async fn start(
     client: &Client,
     request: wire::StartMirrorOperationRequest,
 ) -> Result<Operation, ApiError> {
-    client.ask(request).await?.operation.map(Into::into).ok_or_else(incomplete)
+    let told = client.ask(request).await?.operation;
+    Box::pin(completed(client, told)).await
 }
 
 pub(super) async fn await_end(client: &Client, id: Uuid, max_wait_ms: i32) -> Result<Operation, ApiError> {
     let request =
         wire::DescribeMirrorOperationsRequest { id: not_nil(id)?, max_wait_ms, ..Default::default() };
-    client.ask(request).await?.operations.pop().map(Into::into).ok_or_else(incomplete)
+    let told = client.ask(request).await?.operations.pop();
+    Box::pin(completed(client, told)).await
 }
 
 /// Starts an operation, which the cluster finishes by itself.
@@ -249,6 +285,6 @@ pub(super) async fn cancel_operation(
 ) -> Result<(StatusCode, Json<Operation>), ApiError> {
     let response =
         client.ask(wire::CancelMirrorOperationRequest { id: not_nil(id)?, mirror_name: None }).await?;
-    let operation = Operation::from(response.operation.ok_or_else(incomplete)?);
+    let operation = Box::pin(completed(&client, response.operation)).await?;
     Ok((operation.status(), Json(operation)))
 }

@@ -1,7 +1,8 @@
 //! PURE: the brokers' verdict on readiness, joined and as JSON. A part that is missing fails (ADR 57).
 
-use common::mirror::readiness::shortened;
-use common::mirror::reason::{self, ReasonCode};
+use common::metadata::operations::STORED_OPERATIONS_LEVEL;
+use common::mirror::readiness::{of_partition, shortened};
+use common::mirror::reason::{self, ReasonCode, codes_of};
 use common::mirror_summary::{NAMED, Spoken};
 use protocol::mirror::cluster_report::BrokerReport;
 use protocol::mirror::describe_mirrors::PartitionGroup;
@@ -9,7 +10,7 @@ use protocol::mirror::reason::DescribedReason;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::known;
+use super::{advice, known};
 
 #[derive(Serialize, ToSchema)]
 pub struct Reason {
@@ -36,6 +37,13 @@ impl From<DescribedReason> for Reason {
             command: reason.command.map(|command| command.to_string()),
             more: reason.more,
         }
+    }
+}
+
+impl Reason {
+    pub fn of_operation(reason: DescribedReason) -> Reason {
+        let told = Reason::from(reason);
+        Reason { text: advice::text_for_name(&told.code).unwrap_or(told.text), ..told }
     }
 }
 
@@ -74,6 +82,9 @@ pub struct MirrorStatus {
     name: String,
     #[serde(flatten)]
     pub verdict: Verdict,
+    /// The records that the source has told of, and that a failover would leave there. Null: not known for some
+    /// partition, such as while the source is silent.
+    missing_records: Option<i64>,
     /// Null: no broker has answered.
     partitions: Option<Vec<Partitions>>,
 }
@@ -103,11 +114,37 @@ impl From<PartitionGroup> for Partitions {
             leader: known(group.like.leader_id.0),
             state: group.like.state.to_string(),
             writable: group.like.writable,
-            reason: group.like.reason.map(|reason| reason.to_string()),
+            reason: advice::text_for(&codes_of(&group.like))
+                .or_else(|| group.like.reason.as_deref().map(str::to_owned)),
             missing_records: known(group.missing_records),
             behind_ms: known(group.like.complete_ms_ago),
         }
     }
+}
+
+/// `None` also if the leader's number is old, because it does not copy now.
+fn missing_records(group: &PartitionGroup) -> Option<i64> {
+    let is_paused = codes_of(&group.like).contains(&ReasonCode::Paused);
+    let copies = matches!(
+        of_partition(&group.like, is_paused),
+        None | Some(ReasonCode::CatchingUp | ReasonCode::Behind)
+    );
+    known(group.missing_records).filter(|_| copies)
+}
+
+/// A leader of the mirror that may not know of the newest metadata. A broker answers only when it has applied that
+/// metadata, but a broker of an older release never answers.
+pub fn silent_leader(brokers: &[BrokerReport]) -> Option<i32> {
+    let groups = || brokers.iter().flat_map(|broker| &broker.mirrors).flat_map(|mirror| &mirror.summary);
+    let has_answers = brokers.iter().any(|broker| broker.trouble.is_none());
+    let mut silent = brokers.iter().filter(|broker| {
+        broker.trouble.is_some()
+            && !broker.is_fenced
+            && broker.highest_metadata_level >= STORED_OPERATIONS_LEVEL
+    });
+    silent
+        .find(|broker| !has_answers || groups().any(|group| group.like.leader_id.0 == broker.broker_id))
+        .map(|broker| broker.broker_id)
 }
 
 impl MirrorStatus {
@@ -118,7 +155,6 @@ impl MirrorStatus {
         }));
         let mut reasons =
             missing_parts(brokers, |broker| parts.iter().any(|(id, _)| *id == broker.broker_id));
-        reasons.extend(parts.iter().flat_map(|(_, mirror)| mirror.readiness.iter().flatten().cloned()));
         let spoken = Spoken::by(&parts);
         if spoken.by_nobody > 0 {
             reasons.push(not_known("a leader changes at this moment"));
@@ -126,11 +162,42 @@ impl MirrorStatus {
         if parts.iter().any(|(_, mirror)| mirror.hidden_topics > 0) {
             reasons.push(not_known("the client lacks DESCRIBE on topics of the mirror"));
         }
+        let copies = spoken.by_broker.iter().flatten().filter(|group| !group.like.writable);
+        let missing_records = copies.map(missing_records).sum::<Option<i64>>().filter(|_| reasons.is_empty());
+        reasons.extend(parts.iter().flat_map(|(_, mirror)| mirror.readiness.iter().flatten().cloned()));
         let partitions = spoken.by_broker.into_iter().flatten().map(Partitions::from);
         MirrorStatus {
             name: name.to_owned(),
             verdict: Verdict::of(reasons),
+            missing_records,
             partitions: (!parts.is_empty()).then(|| partitions.collect()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::describe_mirrors::DescribedMirror;
+
+    use super::*;
+
+    #[test]
+    fn only_a_live_leader_that_could_answer_holds_done_back() {
+        let mut led_by_two = PartitionGroup::default();
+        led_by_two.like.leader_id.0 = 2;
+        let mirrors = vec![DescribedMirror { summary: vec![led_by_two], ..Default::default() }];
+        let told = BrokerReport { broker_id: 1, mirrors, ..Default::default() };
+        let silent = |broker_id, is_fenced, highest_metadata_level| BrokerReport {
+            broker_id,
+            is_fenced,
+            highest_metadata_level,
+            trouble: Some("its metadata is behind".into()),
+            ..Default::default()
+        };
+        assert_eq!(silent_leader(&[told.clone(), silent(2, false, 3)]), Some(2));
+        assert_eq!(silent_leader(&[silent(3, false, 3)]), Some(3));
+        for other in [silent(3, false, 3), silent(2, true, 3), silent(2, false, 2)] {
+            assert_eq!(silent_leader(&[told.clone(), other]), None);
         }
     }
 }

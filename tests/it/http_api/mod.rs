@@ -94,8 +94,10 @@ impl Api {
         let path = format!("/v1/operations/{id}?wait_ms=5000");
         let ended = self.get_until(&path, |operation| operation["state"] != "running").await?;
         ensure!(ended["state"] == state, "{body}: {ended}");
-        // A broker answers only when it knows of that end.
-        self.get_until("/v1/status", |status| status["brokers"][0]["trouble"].is_null()).await?;
+        // A broker answers only when it knows of that end. For a release, the API itself waits.
+        if ended["step"] != "releasing" {
+            self.get_until("/v1/status", |status| status["brokers"][0]["trouble"].is_null()).await?;
+        }
         Ok(ended)
     }
 

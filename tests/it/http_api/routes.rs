@@ -28,6 +28,8 @@ async fn a_standby_serves_the_whole_life_of_a_mirror() -> Result<()> {
         .kagami(&["mirror", "pause", "--mirror", "dr", "--bootstrap-server", &pair.here.bootstrap()])
         .await?;
     assert_eq!(api.get("/v1/mirrors/dr").await?["ready"], false);
+    let refusal = api.expect(409, OPERATIONS, json!({"kind": "drill"})).await?;
+    assert_eq!(refusal["message"], "the mirror is paused: a `resume` ends the pause");
     api.operate(OPERATIONS, json!({"kind": "resume"}), "done").await?;
 
     api.operate(OPERATIONS, json!({"kind": "drill", "topics": [TOPIC]}), "done").await?;
@@ -37,6 +39,8 @@ async fn a_standby_serves_the_whole_life_of_a_mirror() -> Result<()> {
         (&shown["reason"]["code"], &shown["loss"][0]["cut"]["end"]),
         (&json!("needs_consent"), &json!(2))
     );
+    let text = shown["reason"]["text"].to_string();
+    ensure!(text.contains("`consent.delete_local_records`") && !text.contains("--"), "{text}");
     pair.here.write(TOPIC, 0, batch(&["unseen"])).await?;
     let undo = |loss| json!({"kind": "undo", "consent": {"delete_local_records": true, "up_to": loss}});
     let shown = api.operate(OPERATIONS, undo(shown["loss"].clone()), "failed").await?;
@@ -61,6 +65,34 @@ async fn a_standby_serves_the_whole_life_of_a_mirror() -> Result<()> {
     api.expect(204, "DELETE /v1/mirrors/dr", Null).await?;
     assert_eq!(api.expect(404, "GET /v1/mirrors/dr", Null).await?["error"], "UNKNOWN_MIRROR");
     Ok(())
+}
+
+#[tokio::test]
+async fn the_dry_run_of_a_failover_tells_what_the_copy_lacks_or_that_nobody_knows() -> Result<()> {
+    let mut pair = start(spec(1), spec(1)).await?;
+    let api = Api::of(&pair.here.cluster, 101);
+    api.mirror(&pair.source).await?;
+    let preview = api.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
+    assert_eq!(preview["copy"]["missing_records"], 0, "{preview}");
+    pair.source.kill(1)?;
+    let path = format!("/v1/operations/{}", preview["id"].as_str().unwrap_or_default());
+    let later = api.get_until(&path, |told| told["copy"]["missing_records"].is_null()).await?;
+    assert_eq!(later["copy"]["ready"], false, "{later}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_failover_is_not_told_as_done_while_its_leader_does_not_confirm_it() -> Result<()> {
+    let mut pair = start(spec(1), spec(1).with("broker.session.timeout.ms", "60000")).await?;
+    let api = Api::of(&pair.here.cluster, 101);
+    api.mirror(&pair.source).await?;
+    let failover = json!({"kind": "failover", "id": Uuid::new_v4()});
+    api.operate(OPERATIONS, failover.clone(), "done").await?;
+    pair.here.cluster.pause(1)?;
+    api.expect(503, OPERATIONS, failover.clone()).await?;
+    pair.here.cluster.resume(1)?;
+    api.operate(OPERATIONS, failover, "done").await?;
+    pair.here.write(TOPIC, 0, batch(&["production"])).await.map(drop)
 }
 
 #[tokio::test]

@@ -176,8 +176,8 @@ fn refusal_for_older(topic: &PlannedTopic) -> (ErrorCode, String) {
             code => (code, partition.error_message.as_deref().unwrap_or_default()),
         };
         let why = format!(
-            "whether only this cluster has older records is not known: partition {}: {cause}. Try again, or give \
-             --delete-older-records",
+            "whether only this cluster has older records is not known: partition {}: {cause}. Try again, or consent \
+             to the loss of older records",
             partition.partition_index,
         );
         return (code, why);

@@ -1,0 +1,46 @@
+//! PURE: the cluster's sentences for some codes advise flags of the command. The API advises its own fields.
+
+use common::mirror::reason::{ReasonCode, SEPARATOR};
+
+fn advice(code: ReasonCode) -> Option<&'static str> {
+    use ReasonCode::*;
+    Some(match code {
+        NeedsConsent => {
+            "see `loss`. A `cut` needs `consent.delete_local_records`. `older_records` and `stricter_configs` need \
+             `consent.delete_older_records`. To allow no more than you have seen, give that `loss` as `consent.up_to`"
+        }
+        NeedsRecopy | SourceDiffers => {
+            "the records here stay. To replace them, fail the topic over, and start an `add` that names it, with \
+             `consent.recopy` and `consent.delete_local_records`"
+        }
+        SourceShorter => {
+            "the source may have lost records, and those here stay. To cut them, start an `add` that names the topic, \
+             with `consent.delete_local_records`. If a partition never had a record at the source, write one there"
+        }
+        SourceDeleted | SourceReplaced => "the records here stay read-only until a `failover` of the topic",
+        ReadOnlySource => {
+            "if the source is itself a copy, leave the topic out of `topics`. Otherwise try again"
+        }
+        CopiedFromHere => {
+            "the source copies it from here, or is only in a drill. Check at which cluster you have asked. To change \
+             sides without loss, use a switchover"
+        }
+        Paused => "a `resume` ends the pause",
+        Drill => "an `undo` ends the drill, and a `failover` makes it final",
+        _ => return None,
+    })
+}
+
+/// The text for `codes`. `None`: the cluster's own sentence fits.
+pub fn text_for(codes: &[ReasonCode]) -> Option<String> {
+    codes.iter().find_map(|code| advice(*code))?;
+    let text = |code: &ReasonCode| match advice(*code) {
+        Some(advice) => format!("{}: {advice}", code.text()),
+        None => code.text().to_owned(),
+    };
+    Some(Vec::from_iter(codes.iter().map(text)).join(SEPARATOR))
+}
+
+pub fn text_for_name(name: &str) -> Option<String> {
+    text_for(&[ReasonCode::from_name(name)?])
+}
