@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use protocol::mirror::create_mirror::MirrorConfig;
 
 use super::{text, was_found};
 use crate::failure::Failure;
@@ -18,6 +19,10 @@ const DELETE: i8 = 1;
 
 /// The keys that a mirror has set. A secret has no value, because no node shows a secret.
 pub type Stored = BTreeMap<String, Option<String>>;
+
+pub fn wire_configs(configs: &BTreeMap<String, String>) -> Vec<MirrorConfig> {
+    configs.iter().map(|(name, value)| MirrorConfig { name: text(name), value: Some(text(value)) }).collect()
+}
 
 /// `None`: there is no such mirror.
 pub async fn configs_of(session: &mut Session, mirror: &str) -> Result<Option<Stored>, Failure> {

@@ -84,7 +84,14 @@ pub async fn describe_all(
     gather_answers(session, request(mirror)).await?.all_partitions()
 }
 
+/// The topics of the mirror that take no writes.
+pub async fn copied_by(session: &mut Session, mirror: &str) -> Result<BTreeSet<String>, Failure> {
+    let partitions = describe_all(session, Some(mirror)).await?;
+    Ok(partitions.into_iter().filter(|told| !told.writable).map(|told| told.topic).collect())
+}
+
 /// One mirror at one moment.
+#[derive(Default)]
 pub struct MirrorLook {
     /// Without its topics.
     pub head: DescribedMirror,

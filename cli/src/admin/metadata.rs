@@ -1,8 +1,11 @@
-//! Metadata.
+//! Metadata and ListMirrors.
 
+use common::config::HostPort;
+use protocol::StrBytes;
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListMirrorsResponse};
 
 use super::text;
 use crate::failure::Failure;
@@ -26,4 +29,30 @@ async fn metadata_of(
 ) -> Result<MetadataResponse, Failure> {
     let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
     session.call(request).await
+}
+
+pub async fn cluster_id(session: &mut Session) -> Result<StrBytes, Failure> {
+    let response = session.call(MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
+    response.cluster_id.ok_or_else(|| Failure::not_told("the cluster id"))
+}
+
+pub async fn all_topics(session: &mut Session) -> Result<MetadataResponse, Failure> {
+    session.call(MetadataRequest::default().with_topics(None)).await
+}
+
+pub fn address_of(broker: &MetadataResponseBroker) -> String {
+    HostPort::new(broker.host.to_string(), u16::try_from(broker.port).unwrap_or_default()).to_string()
+}
+
+/// Without the internal topics.
+pub async fn topic_names_at(session: &mut Session) -> Result<Vec<String>, Failure> {
+    let listed = all_topics(session).await?.topics.into_iter().filter(|topic| !topic.is_internal);
+    Ok(listed.filter_map(|topic| Some(topic.name?.to_string())).collect())
+}
+
+/// The mirrors and the fences. `what` begins a refusal.
+pub async fn listing(session: &mut Session, what: &str) -> Result<ListMirrorsResponse, Failure> {
+    let response = session.call(ListMirrorsRequest::default()).await?;
+    Failure::check(what, response.error_code, response.error_message.as_deref())?;
+    Ok(response)
 }

@@ -4,10 +4,11 @@ pub mod configs;
 pub mod control;
 pub mod gather;
 pub mod history;
-pub mod leaders;
 pub mod metadata;
+pub mod offsets;
 mod older_requests;
 pub mod operation;
+pub mod plans;
 pub mod settling;
 pub mod wait;
 

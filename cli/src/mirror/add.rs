@@ -22,7 +22,7 @@ use super::older::OlderConsent;
 use super::plan::{self, Counted};
 use super::selection::Selection;
 use super::wait::wait_until;
-use crate::admin::gather::describe_all;
+use crate::admin::gather::copied_by;
 use crate::admin::history::{Command, Ended};
 use crate::admin::operation::Operation;
 use crate::admin::text;
@@ -101,7 +101,7 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
         true => Box::pin(agree(&mut session, mirror, &arguments, &chosen)).await?,
         false => None,
     };
-    let copied = copied_already(&mut session, mirror).await?;
+    let copied = copied_by(&mut session, mirror).await?;
     let command = Command::begin(&mut session, "add").await;
     let mut operation = Operation::new(Kind::Add, mirror, command.note());
     operation.request.consent =
@@ -232,13 +232,6 @@ fn told(mirror: &str, new: usize, old: usize) -> String {
         (_, 0) => format!("Added {new} topic{} to mirror {mirror}.", plural(new)),
         _ => format!("Added {new} topic{} to mirror {mirror}; {there}.", plural(new)),
     }
-}
-
-/// Topics that are being mirrored: only for the last line, which must not call them new.
-async fn copied_already(session: &mut Session, mirror: &str) -> Result<BTreeSet<String>, Failure> {
-    let partitions = describe_all(session, Some(mirror)).await?;
-    let read_only = partitions.into_iter().filter(|partition| !partition.writable);
-    Ok(read_only.map(|partition| partition.topic).collect())
 }
 
 async fn choose(session: &mut Session, mirror: &str, patterns: &[String]) -> Result<Vec<Chosen>, Failure> {

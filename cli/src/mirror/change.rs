@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use protocol::mirror::DeleteMirrorRequest;
-use protocol::mirror::create_mirror::MirrorConfig;
 use serde_json::json;
 
 use super::check::require_same_source;
@@ -60,10 +59,6 @@ pub struct DeleteArguments {
     mirror: MirrorChoice,
     #[arg(long, help = dry_run::HELP)]
     dry_run: bool,
-}
-
-pub(super) fn wire_configs(configs: &BTreeMap<String, String>) -> Vec<MirrorConfig> {
-    configs.iter().map(|(name, value)| MirrorConfig { name: text(name), value: Some(text(value)) }).collect()
 }
 
 pub(super) fn read_mirror_config(path: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {

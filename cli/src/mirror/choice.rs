@@ -1,11 +1,13 @@
 //! `--mirror`, which may be left out where the cluster has only one mirror.
 
 use clap::Args;
-use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
+use protocol::mirror::list_mirrors::ListedMirror;
 use serde_json::json;
 
+use crate::admin::metadata::listing;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::site::Site;
 use crate::{output, words};
 
 #[derive(Args, Clone, Debug)]
@@ -39,7 +41,13 @@ fn the_only(mirrors: &[ListedMirror], cluster: &str) -> Result<String, Failure> 
 }
 
 pub async fn list_mirrors(session: &mut Session) -> Result<Vec<ListedMirror>, Failure> {
-    let response = session.call(ListMirrorsRequest::default()).await?;
-    Failure::check("mirrors", response.error_code, response.error_message.as_deref())?;
-    Ok(response.mirrors)
+    Ok(listing(session, "mirrors").await?.mirrors)
+}
+
+/// Before its first contact, a mirror knows only the addresses of its source.
+pub fn copies_from(mirror: &ListedMirror, cluster_id: &str, site: &Site) -> bool {
+    match mirror.source_cluster_id.as_deref() {
+        Some(id) => id == cluster_id,
+        None => *mirror.source_bootstrap == *site.bootstrap(),
+    }
 }

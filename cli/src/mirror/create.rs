@@ -11,11 +11,10 @@ use protocol::mirror::{CreateMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use super::add::add_new_topics;
-use super::change::{read_mirror_config, wire_configs};
+use super::change::read_mirror_config;
 use super::check::{Checks, check_source};
 use super::wish::Wish;
-use crate::admin::configs::Stored;
-use crate::admin::configs::visible_configs;
+use crate::admin::configs::{Stored, visible_configs, wire_configs};
 use crate::admin::gather::settled_verdict;
 use crate::admin::{NOTHING_CHANGED, text, was_found};
 use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use common::process::clock::utc;
 use protocol::StrBytes;
-use protocol::mirror::list_mirrors::ListMirrorsRequest;
 use serde_json::{Value, json};
 
+use super::choice::list_mirrors;
 use super::selection::Selection;
 use super::{acls, group_offsets};
 use crate::admin::gather::{DescribedPartition, Reports, describe_with_reports};
@@ -128,12 +128,10 @@ fn print_partitions(partitions: &[DescribedPartition]) {
 }
 
 pub async fn list(target: AnyTarget) -> Result<(), Failure> {
-    let mut session = target.session()?;
-    let response = session.call(ListMirrorsRequest {}).await?;
-    Failure::check("mirrors", response.error_code, response.error_message.as_deref())?;
+    let mirrors = list_mirrors(&mut target.session()?).await?;
     let source_id = |id: &Option<StrBytes>| id.as_ref().map(|id| id.to_string());
     if output::is_json() {
-        let rows = response.mirrors.iter().map(|mirror| {
+        let rows = mirrors.iter().map(|mirror| {
             json!({
                 "mirror": mirror.mirror_name.to_string(), "topics": mirror.topic_count,
                 "source_bootstrap": mirror.source_bootstrap.to_string(),
@@ -142,7 +140,7 @@ pub async fn list(target: AnyTarget) -> Result<(), Failure> {
         });
         return output::print_json(&rows.collect());
     }
-    let rows = response.mirrors.iter().map(|mirror| {
+    let rows = mirrors.iter().map(|mirror| {
         vec![
             mirror.mirror_name.to_string(),
             mirror.topic_count.to_string(),

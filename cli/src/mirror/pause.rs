@@ -282,10 +282,9 @@ mod tests {
             let partition = |&writable: &bool| DescribedPartition { writable, ..Default::default() };
             let head = DescribedMirror { patterns_active, ..Default::default() };
             is_failed_over(&MirrorLook {
-                verdict: Default::default(),
                 head,
                 partitions: writable.iter().map(partition).collect(),
-                at_ms: 0,
+                ..Default::default()
             })
         };
         assert!(judged(&[true, true], false));
@@ -298,12 +297,7 @@ mod tests {
     fn a_writable_or_pending_topic_is_no_copy() {
         for (partition, writable, is_copy) in [(0, false, true), (0, true, false), (-1, false, false)] {
             let partitions = vec![DescribedPartition { partition, writable, ..Default::default() }];
-            let look = MirrorLook {
-                verdict: Default::default(),
-                head: DescribedMirror::default(),
-                partitions,
-                at_ms: 0,
-            };
+            let look = MirrorLook { partitions, ..Default::default() };
             assert_eq!(has_copy(&look), is_copy);
         }
     }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::ErrorCode;
-use protocol::messages::TopicName;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic};
 use serde_json::{Value, json};
 
 use super::add::{AddArguments, Chosen};
@@ -13,8 +12,8 @@ use super::change::plural;
 use super::cuts::{lines, reopened_row};
 use super::older::Older;
 use super::planned_loss;
+use crate::admin::plans;
 use crate::admin::settling::Settling;
-use crate::admin::text;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -163,19 +162,10 @@ async fn ask(
     recopy: bool,
     chosen: &[Chosen],
 ) -> Result<Counted, Failure> {
-    let topics = chosen
-        .iter()
-        .map(|topic| TopicToPlan { topic_id: topic.topic_id, name: TopicName(text(&topic.name)) });
-    let request = PlanMirrorRequest {
-        mirror_name: text(mirror),
-        topics: topics.collect(),
-        recopy,
-        ..Default::default()
-    };
-    let mut response = session.call(request.clone()).await?;
-    Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
-    count_cuts(session, request, &mut response.topics).await;
-    let planned = response.topics;
+    let topics = chosen.iter().map(|topic| (topic.name.as_str(), topic.topic_id));
+    let request = PlanMirrorRequest { recopy, ..plans::request_with_ids(mirror, topics) };
+    let mut planned = plans::ask(session, &request).await?;
+    count_cuts(session, request, &mut planned).await;
     Ok(Counted { older: Older::of(&planned), rows: rows(planned.clone()), planned })
 }
 
@@ -324,6 +314,8 @@ fn print(rows: &[Row]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::text;
+    use protocol::messages::TopicName;
     use protocol::mirror::plan_mirror::PlannedPartition;
 
     fn planned(name: &str, counts: &[i64]) -> PlannedTopic {

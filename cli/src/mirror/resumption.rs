@@ -4,15 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::messages::TopicName;
 use protocol::mirror::cut_detail::NO_CUTS;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic};
 use serde_json::Value;
 
 use super::older::{Older, OlderConsent};
 use crate::admin::gather::look_at;
 use crate::admin::settling::Settling;
-use crate::admin::text;
+use crate::admin::{plans, text};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
@@ -129,21 +128,15 @@ async fn plan(session: &mut Session, mirror: &str, keys: &[&str]) -> Result<Vec<
     let look = look_at(session, mirror, NO_CUTS).await?;
     let copies = look.partitions.iter().filter(|one| one.partition >= 0 && !one.writable);
     let names: BTreeSet<&str> = copies.map(|one| one.topic.as_str()).collect();
-    let topic = |name: &str| TopicToPlan { name: TopicName(text(name)), ..Default::default() };
-    let request = PlanMirrorRequest {
-        mirror_name: text(mirror),
-        topics: names.into_iter().map(topic).collect(),
-        resume: true,
-        only_configs: keys.iter().copied().map(text).collect(),
-        ..Default::default()
-    };
-    let response = session.call(request).await?;
-    Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
-    Ok(response.topics)
+    let only_configs = keys.iter().copied().map(text).collect();
+    let request =
+        PlanMirrorRequest { resume: true, only_configs, ..plans::request(mirror, names.into_iter()) };
+    plans::ask(session, &request).await
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::messages::TopicName;
     use protocol::mirror::plan_mirror::{PlannedPartition, StricterConfig};
 
     use super::*;

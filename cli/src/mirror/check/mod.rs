@@ -19,10 +19,8 @@ use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
 use serde_json::{Value, json};
 
 use self::judge::{Facts, Grade, Row};
-use super::change::wire_configs;
 use super::selection::Selection;
-use crate::admin::configs::Stored;
-use crate::admin::configs::visible_configs;
+use crate::admin::configs::{Stored, visible_configs, wire_configs};
 use crate::admin::metadata::brokers;
 use crate::admin::text;
 use crate::failure::Failure;

@@ -14,9 +14,8 @@ use clap::Args;
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
 use protocol::ErrorCode;
-use protocol::messages::TopicName;
 use protocol::mirror::mirror_commands::Drill;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
+use protocol::mirror::plan_mirror::PlanMirrorRequest;
 use serde_json::json;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -28,8 +27,8 @@ use super::{Selection, cuts, failover, rejoin};
 use crate::admin::control::check_drill;
 use crate::admin::gather::{DescribedPartition, describe_all, settled_verdict};
 use crate::admin::history::{self, Command, Ended, milliseconds};
+use crate::admin::plans;
 use crate::admin::settling::Settling;
-use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
@@ -255,18 +254,11 @@ async fn require_way_back(
     partitions: &[(String, i32)],
 ) -> Result<(), Failure> {
     let names: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-    let topic = |name: &str| TopicToPlan { topic_id: Uuid::nil(), name: TopicName(text(name)) };
-    let request = PlanMirrorRequest {
-        mirror_name: text(mirror),
-        topics: names.into_iter().map(topic).collect(),
-        drill: true,
-        ..Default::default()
-    };
+    let request = PlanMirrorRequest { drill: true, ..plans::request(mirror, names.into_iter()) };
     let settling = Settling::begin(session, SETTLES_WITHIN);
     loop {
-        let response = session.call(request.clone()).await?;
-        Failure::check(&format!("mirror {mirror}"), response.error_code, response.error_message.as_deref())?;
-        let refused: Vec<_> = response.topics.iter().filter(|topic| topic.error_code != 0).collect();
+        let plan = plans::ask(session, &request).await?;
+        let refused: Vec<_> = plan.iter().filter(|topic| topic.error_code != 0).collect();
         let Some(first) = refused.first() else { return Ok(()) };
         if first.error_code != ErrorCode::NetworkException.code() || !settling.wait().await {
             let alike = refused.iter().filter(|topic| topic.error_code == first.error_code);

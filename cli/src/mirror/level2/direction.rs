@@ -329,12 +329,7 @@ mod tests {
     /// The mirror of the lines exists, and its topic `t` is writable.
     fn with_mirror(lines: &[&str]) -> Past {
         let partition = DescribedPartition { topic: "t".to_owned(), writable: true, ..Default::default() };
-        let mut look = MirrorLook {
-            verdict: Default::default(),
-            partitions: vec![partition],
-            head: Default::default(),
-            at_ms: 0,
-        };
+        let mut look = MirrorLook { partitions: vec![partition], ..Default::default() };
         look.head.mirror_name = text("dr");
         let mut past = Past { mirrors: vec![look], ..Past::default() };
         past.take_history(entries(lines, true));
@@ -475,12 +470,7 @@ mod tests {
         ] {
             let partition =
                 DescribedPartition { topic: "t".to_owned(), writable: true, ..Default::default() };
-            let mut look = MirrorLook {
-                verdict: Default::default(),
-                partitions: vec![partition],
-                head: Default::default(),
-                at_ms: 0,
-            };
+            let mut look = MirrorLook { partitions: vec![partition], ..Default::default() };
             look.head.mirror_name = text(mirror);
             let release = HistoryEntry { at_ms: 5, released: Some(vec![text("t")]), ..Default::default() };
             let berlin = Past { mirrors: vec![look], releases: vec![release], ..Past::default() };

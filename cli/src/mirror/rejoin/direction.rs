@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::mirror::direction::{Direction, FORKS, Force};
-use protocol::messages::TopicName;
-use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::cut_detail::NO_CUTS;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
+use protocol::mirror::plan_mirror::PlanMirrorRequest;
 
+use crate::admin::configs::wire_configs;
 use crate::admin::gather::look_at;
 use crate::admin::history::{self, Entry};
-use crate::admin::text;
+use crate::admin::plans;
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
 use crate::mirror::level2::direction::{
@@ -41,20 +40,9 @@ pub async fn ask(
     configs: &BTreeMap<String, String>,
     topics: &BTreeSet<String>,
 ) -> Result<Directions, Failure> {
-    let topic = |name: &String| TopicToPlan { name: TopicName(text(name)), ..Default::default() };
-    let config =
-        |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
-    let request = PlanMirrorRequest {
-        mirror_name: text(mirror),
-        topics: topics.iter().map(topic).collect(),
-        config: configs.iter().map(config).collect(),
-        ..Default::default()
-    };
-    let plan = session.call(request).await?;
-    Failure::check(&format!("mirror {mirror}"), plan.error_code, plan.error_message.as_deref())?;
-    Ok(Directions(
-        plan.topics.iter().map(|topic| (topic.name.to_string(), Direction::of_plan(topic))).collect(),
-    ))
+    let request = plans::request(mirror, topics.iter().map(String::as_str));
+    let plan = plans::ask(session, &PlanMirrorRequest { config: wire_configs(configs), ..request }).await?;
+    Ok(Directions(plan.iter().map(|topic| (topic.name.to_string(), Direction::of_plan(topic))).collect()))
 }
 
 /// The clusters of a failback without `--force`.

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use common::mirror::direction::Force;
 use protocol::ApiKey;
-use protocol::messages::MetadataRequest;
 use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
 use super::direction::Sides;
 use super::{MayCut, Rejoin};
+use crate::admin::metadata::all_topics;
 use crate::failure::Failure;
-use crate::mirror::choice::list_mirrors;
+use crate::mirror::choice::{copies_from, list_mirrors};
 use crate::mirror::level2::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
@@ -63,7 +63,7 @@ struct Contents {
 }
 
 async fn contents(session: &mut Session) -> Result<Contents, Failure> {
-    let response = session.call(MetadataRequest::default().with_topics(None)).await?;
+    let response = all_topics(session).await?;
     let cluster_id =
         response.cluster_id.as_deref().ok_or_else(|| Failure::not_told("the cluster id"))?.to_owned();
     let topics = response.topics.iter().filter(|topic| !topic.is_internal);
@@ -216,10 +216,7 @@ fn mirror_name(
     from: &Site,
     source_id: &str,
 ) -> Result<String, Failure> {
-    let leads_there = |mirror: &&ListedMirror| match mirror.source_cluster_id.as_deref() {
-        Some(id) => id == source_id,
-        None => *mirror.source_bootstrap == *from.bootstrap(),
-    };
+    let leads_there = |mirror: &&ListedMirror| copies_from(mirror, source_id, from);
     let fitting: Vec<&str> = mirrors.iter().filter(leads_there).map(|mirror| &*mirror.mirror_name).collect();
     let name = match (given, &fitting[..]) {
         (Some(name), _) => name,

@@ -222,8 +222,6 @@ pub async fn fail_back(
 
 #[cfg(test)]
 mod tests {
-    use protocol::mirror::describe_mirrors::DescribedMirror;
-
     use super::*;
 
     #[test]
@@ -242,12 +240,7 @@ mod tests {
             writable,
             ..Default::default()
         });
-        let look = MirrorLook {
-            verdict: Default::default(),
-            head: DescribedMirror::default(),
-            partitions: partitions.into(),
-            at_ms: 0,
-        };
+        let look = MirrorLook { partitions: partitions.into(), ..Default::default() };
         let selection = Selection::new(&["copied", "half", "over"].map(str::to_owned)).unwrap();
         let rejoin = Rejoin::undo_of(&look, "m", &selection).unwrap();
         assert_eq!(Vec::from_iter(rejoin.unfinished), ["half"]);

@@ -4,16 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::mirror::direction::mark_refused;
-use protocol::messages::TopicName;
-use protocol::mirror::create_mirror::MirrorConfig;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic, TopicToPlan};
-use uuid::Uuid;
+use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic};
 
 use super::obstacles::Obstacles;
 use super::{MayCut, Rejoin};
-use crate::admin::leaders;
+use crate::admin::configs::wire_configs;
+use crate::admin::plans;
 use crate::admin::settling::Settling;
-use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::cuts::{Cut, Cuts};
 use crate::mirror::older::Older;
@@ -49,31 +46,24 @@ impl Rejoin {
     }
 
     pub(super) async fn survey(&self, session: &mut Session) -> Result<(Plan, Obstacles), Failure> {
-        let topic = |name: &String| TopicToPlan { topic_id: Uuid::nil(), name: TopicName(text(name)) };
-        let config =
-            |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
         let request = PlanMirrorRequest {
-            mirror_name: text(&self.mirror),
-            topics: self.topics.iter().map(topic).collect(),
-            config: self.filters.for_plan(self.configs.clone()).iter().map(config).collect(),
+            config: wire_configs(&self.filters.for_plan(self.configs.clone())),
             undo: self.may_cut == MayCut::SinceTheFailover,
             include_cuts: true,
-            ..Default::default()
+            ..plans::request(&self.mirror, self.topics.iter().map(String::as_str))
         };
         let settling = Settling::begin(session, SETTLES_WITHIN);
         loop {
-            let mut response = leaders::plan(session, &request).await?;
-            let what = format!("mirror {}", self.mirror);
-            Failure::check(&what, response.error_code, response.error_message.as_deref())?;
-            for topic in response.topics.iter_mut().filter(|_| self.may_cut == MayCut::WhatTheSourceLacks) {
+            let mut topics = plans::topics_of(&request, plans::of_all_leaders(session, &request).await?)?;
+            for topic in topics.iter_mut().filter(|_| self.may_cut == MayCut::WhatTheSourceLacks) {
                 // The error of a partition tells more.
                 if topic.partitions.iter().all(|one| one.error_code == 0) {
                     mark_refused(topic, self.force);
                 }
             }
-            let obstacles = Obstacles::of(&response.topics, self.may_cut);
+            let obstacles = Obstacles::of(&topics, self.may_cut);
             if !obstacles.may_pass() || !settling.wait().await {
-                return Ok((Plan(response.topics), obstacles));
+                return Ok((Plan(topics), obstacles));
             }
         }
     }

@@ -11,17 +11,16 @@ use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote, DescribeMirrorsReq
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::pair::{Pair, all_topics, and, partition_count, pause_since, topic_names};
+use super::pair::{Pair, and, partition_count, pause_since, topic_names};
 use super::survey::{Progress, survey};
 use super::{DONE_BEFORE, show_step, starts, step_done};
 use crate::admin::configs::configs_of;
-use crate::admin::gather::describe_all;
-use crate::admin::gather::{DescribedPartition, describe_with_reports};
-use crate::admin::printable;
-use crate::admin::text;
+use crate::admin::gather::{DescribedPartition, describe_all, describe_with_reports};
+use crate::admin::metadata::topic_names_at;
+use crate::admin::{printable, text};
 use crate::failure::Failure;
 use crate::mirror::check::check_source;
-use crate::mirror::choice::list_mirrors;
+use crate::mirror::choice::{copies_from, list_mirrors};
 use crate::mirror::reverse::Filters;
 use crate::session::Session;
 use crate::{output, words};
@@ -124,15 +123,10 @@ pub async fn require_normal_mode(session: &mut Session, mirror: &str) -> Result<
 }
 
 async fn way_back(pair: &mut Pair) -> Result<WayBack, Failure> {
-    let bootstrap = pair.copy.site().bootstrap();
     let filters = Filters::of(&mut pair.copy, &pair.mirror).await?;
+    let mirrors = list_mirrors(&mut pair.source).await?.into_iter();
     let (fitting, others): (Vec<_>, Vec<_>) =
-        list_mirrors(&mut pair.source).await?.into_iter().partition(|listed| {
-            match &listed.source_cluster_id {
-                Some(id) => *id == pair.copy_id,
-                None => *listed.source_bootstrap == *bootstrap,
-            }
-        });
+        mirrors.partition(|listed| copies_from(listed, &pair.copy_id, pair.copy.site()));
     if let Some(found) = fitting.iter().find(|listed| *listed.mirror_name == *pair.mirror).or(fitting.first())
     {
         filters.compare(&mut pair.source, &found.mirror_name).await?;
@@ -260,9 +254,8 @@ fn warnings_of_staying(
 
 async fn warn_of_what_stays(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Failure> {
     let (source, copy) = pair.names();
-    let listed = all_topics(&mut pair.source).await?.topics.into_iter().filter(|topic| !topic.is_internal);
-    let names = listed.filter_map(|topic| Some(topic.name?.to_string()));
-    let staying: Vec<String> = names.filter(|name| !moved.contains(name)).collect();
+    let mut staying = topic_names_at(&mut pair.source).await?;
+    staying.retain(|name| !moved.contains(name));
     let (partitions, reports) = describe_with_reports(&mut pair.copy, Some(&pair.mirror)).await?;
     for warning in warnings_of_staying(&staying, &partitions, &source, &copy) {
         eprintln!("warning: {warning}");

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use protocol::mirror::alter_fence::TopicStanding;
 use serde_json::json;
 
-use super::pair::{PEER_PATIENCE, Pair, all_topics, topic_names};
-use crate::admin::gather::describe_all;
+use super::pair::{PEER_PATIENCE, Pair, topic_names};
+use crate::admin::gather::copied_by;
+use crate::admin::metadata::topic_names_at;
 use crate::failure::Failure;
-use crate::session::Session;
 use crate::{output, words};
 
 /// Cannot fail, because the switchover is done. `way_back` is the mirror with which the old source copies.
@@ -25,8 +25,7 @@ pub async fn warn(pair: &mut Pair, moved: &[TopicStanding], way_back: Option<&st
 async fn look(pair: &mut Pair, moved: &[TopicStanding], way_back: Option<&str>) -> Result<(), Failure> {
     let (source, copy) = pair.names();
     let mut at_copy = BTreeSet::from_iter(topic_names(moved));
-    let listed = all_topics(&mut pair.source).await?.topics.into_iter().filter(|topic| !topic.is_internal);
-    let names: Vec<String> = listed.filter_map(|topic| Some(topic.name?.to_string())).collect();
+    let names = topic_names_at(&mut pair.source).await?;
     if let Some(mirror) = way_back {
         at_copy.extend(copied_by(&mut pair.source, mirror).await?);
     }
@@ -53,9 +52,4 @@ async fn look(pair: &mut Pair, moved: &[TopicStanding], way_back: Option<&str>) 
         );
     }
     Ok(())
-}
-
-async fn copied_by(session: &mut Session, mirror: &str) -> Result<BTreeSet<String>, Failure> {
-    let partitions = describe_all(session, Some(mirror)).await?;
-    Ok(partitions.into_iter().filter(|told| !told.writable).map(|told| told.topic).collect())
 }

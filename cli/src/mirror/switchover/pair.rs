@@ -3,14 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::config::HostPort;
 use common::mirror::operation::switchover::checks::has_round_of_offsets;
 use common::mirror::operation::switchover::{Ends, MOVE_CLIENTS_MS, Side, named, peer_name};
 use futures::future::join_all;
-use protocol::messages::metadata_response::MetadataResponseBroker;
-use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding, TopicToFence};
-use protocol::mirror::list_mirrors::{ListMirrorsRequest, ListedMirror};
+use protocol::mirror::list_mirrors::ListedMirror;
 use protocol::mirror::operations::PartitionLoss;
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, DescribeDrainRequest, DescribeDrainResponse};
 use protocol::{ApiKey, ErrorCode, StrBytes};
@@ -18,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::SwitchoverArguments;
 use crate::admin::history::Command;
-use crate::admin::metadata::brokers;
+use crate::admin::metadata::{address_of, brokers, cluster_id, listing};
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
@@ -285,7 +282,7 @@ async fn chosen_mirror(arguments: &SwitchoverArguments, copy: &mut Session) -> R
 async fn way_without_mirror(source: &mut Session, copy: &mut Session, copy_id: &StrBytes) -> Option<String> {
     let mirrors = list_mirrors(copy).await.ok()?;
     source.go_on_until(Instant::now() + PEER_PATIENCE);
-    let mut fences = source.call(ListMirrorsRequest::default()).await.ok()?.fences;
+    let mut fences = listing(source, "fences").await.ok()?.fences;
     fences.retain(|ListedFence { fence, .. }| {
         let has_mirror = mirrors.iter().any(|listed| listed.mirror_name == fence.mirror_name);
         fence.stage == FenceStage::Permanent && fence.peer_cluster_id == *copy_id && !has_mirror
@@ -301,19 +298,6 @@ async fn way_without_mirror(source: &mut Session, copy: &mut Session, copy_id: &
         copy.name(),
         output::next(failback)
     ))
-}
-
-async fn cluster_id(session: &mut Session) -> Result<StrBytes, Failure> {
-    let response = session.call(MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
-    response.cluster_id.ok_or_else(|| Failure::not_told("the cluster id"))
-}
-
-pub async fn all_topics(session: &mut Session) -> Result<MetadataResponse, Failure> {
-    session.call(MetadataRequest::default().with_topics(None)).await
-}
-
-pub fn address_of(broker: &MetadataResponseBroker) -> String {
-    HostPort::new(broker.host.to_string(), u16::try_from(broker.port).unwrap_or_default()).to_string()
 }
 
 /// Adds a sentence, and keeps the exit code.

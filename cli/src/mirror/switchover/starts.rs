@@ -2,26 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::client::QUICK;
 use common::mirror::loss::Losses;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::TopicStanding;
-use protocol::mirror::create_mirror::MirrorConfig;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, TopicToPlan};
+use protocol::mirror::plan_mirror::PlanMirrorRequest;
 use serde_json::json;
 
 use super::check::WayBack;
-use super::pair::{Pair, address_of, all_topics};
-use crate::admin::leaders;
-use crate::admin::text;
+use super::pair::Pair;
+use crate::admin::configs::wire_configs;
+use crate::admin::metadata::all_topics;
+use crate::admin::offsets::{EARLIEST, offsets};
+use crate::admin::plans;
 use crate::failure::Failure;
 use crate::mirror::older::Older;
 use crate::session::Session;
 use crate::terminal::Consent;
 use crate::{output, words};
-
-const EARLIEST: i64 = -2;
 
 /// Refuses if step 5 would delete records that retention keeps. An unknown number needs only a warning, because the
 /// brokers count again in step 5.
@@ -79,19 +76,15 @@ fn plan_request(
     } else {
         way_back.filters.for_plan(pair.copy.site().mirror_configs_for(pair.source.site())?)
     };
-    let config =
-        |(name, value): (&String, &String)| MirrorConfig { name: text(name), value: Some(text(value)) };
-    let topic = |topic: &TopicStanding| TopicToPlan { topic_id: topic.topic_id, name: topic.name.clone() };
+    let topics = topics.iter().map(|topic| (topic.name.as_str(), topic.topic_id));
     Ok(PlanMirrorRequest {
-        mirror_name: text(&way_back.mirror),
-        topics: topics.iter().map(topic).collect(),
-        config: configs.iter().map(config).collect(),
-        ..Default::default()
+        config: wire_configs(&configs),
+        ..plans::request_with_ids(&way_back.mirror, topics)
     })
 }
 
 async fn count_older(source: &mut Session, request: &PlanMirrorRequest) -> Result<Older, Failure> {
-    let plan = leaders::plan(source, request).await?;
+    let plan = plans::of_all_leaders(source, request).await?;
     let mut older = Older::of(&plan.topics);
     older.unknown_partitions += usize::from(plan.error_code != 0);
     Ok(older)
@@ -125,25 +118,5 @@ async fn log_starts(
 ) -> Result<BTreeMap<(TopicName, i32), i64>, Failure> {
     let metadata = all_topics(session).await?;
     let names: BTreeSet<&TopicName> = topics.iter().map(|topic| &topic.name).collect();
-    let mut starts = BTreeMap::new();
-    for broker in &metadata.brokers {
-        let asked = metadata.topics.iter().filter_map(|topic| {
-            let name = topic.name.clone().filter(|name| names.contains(name))?;
-            let led = topic.partitions.iter().filter(|partition| partition.leader_id == broker.node_id);
-            let earliest = ListOffsetsPartition::default().with_timestamp(EARLIEST);
-            let partitions =
-                led.map(|partition| earliest.clone().with_partition_index(partition.partition_index));
-            Some(ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect()))
-        });
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(asked.collect());
-        for topic in session.call_at(&address_of(broker), request, QUICK).await?.topics {
-            for told in topic.partitions {
-                let what = format!("{}-{}", topic.name.as_str(), told.partition_index);
-                Failure::check(&what, told.error_code, None)?;
-                starts.insert((topic.name.clone(), told.partition_index), told.offset);
-            }
-        }
-    }
-    Ok(starts)
+    offsets(session, &metadata, &names, EARLIEST).await
 }

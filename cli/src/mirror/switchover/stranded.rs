@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::mirror::operation::switchover::{Side, fence_for};
 use protocol::StrBytes;
-use protocol::mirror::ListMirrorsRequest;
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding};
 use protocol::mirror::list_mirrors::ListedMirror;
 use uuid::Uuid;
 
 use super::pair::Pair;
 use crate::admin::gather::describe_all;
+use crate::admin::metadata::listing;
 use crate::failure::Failure;
 use crate::mirror::choice::list_mirrors;
 use crate::site::Site;
@@ -29,9 +29,7 @@ pub enum Fate {
 pub type Stranded = BTreeMap<Fate, Vec<String>>;
 
 pub async fn find(pair: &mut Pair) -> Result<Stranded, Failure> {
-    let response = pair.source.call(ListMirrorsRequest::default()).await?;
-    Failure::check("fences", response.error_code, response.error_message.as_deref())?;
-    let mut fences = response.fences;
+    let mut fences = listing(&mut pair.source, "fences").await?.fences;
     fences.retain(|ListedFence { fence, .. }| {
         fence.peer_cluster_id == pair.copy_id && *fence.mirror_name == *pair.mirror
     });

@@ -9,11 +9,12 @@ use futures::future::join_all;
 use protocol::StrBytes;
 use protocol::messages::MetadataRequest;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence, TopicStanding};
-use protocol::mirror::{AlterFenceRequest, AlterFenceResponse, ListMirrorsRequest};
+use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use serde_json::json;
 
 use super::pair::{PEER_PATIENCE, and};
 use crate::admin::history::Command;
+use crate::admin::metadata::listing;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -299,9 +300,7 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         .map_err(|_| Failure::usage("unfence can leave two writable clusters. Confirm with --yes"))?;
     let mut session = target.session()?;
     let here = session.site().name().to_owned();
-    let response = session.call(ListMirrorsRequest::default()).await?;
-    Failure::check(&here, response.error_code, response.error_message.as_deref())?;
-    let fences = chosen(response.fences, mirror.as_deref(), &here)?;
+    let fences = chosen(listing(&mut session, &here).await?.fences, mirror.as_deref(), &here)?;
     let names: Vec<String> =
         fences.iter().flat_map(|it| &it.topics).map(|topic| topic.name.to_string()).collect();
     output::fields(json!({ "topics": names }));

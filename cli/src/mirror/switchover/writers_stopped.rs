@@ -1,12 +1,9 @@
 //! `--writers-stopped`: a switchover from a source that has no fence. The command can only watch the log ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::client::QUICK;
 use common::mirror::operation::switchover::{Ends, Hindrance, Side, named};
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use protocol::messages::{BrokerId, ListOffsetsRequest};
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::PartitionEnd;
@@ -16,15 +13,16 @@ use tokio::time::{Instant, sleep};
 use super::check::{copies_groups, copy_is_healthy, require_normal_mode};
 use super::fenced::{copy_offsets, despite, drained_text};
 use super::finish::await_release;
-use super::pair::{Pair, address_of, all_topics, and, partition_count, pause_since, topic_names};
+use super::pair::{Pair, and, partition_count, pause_since, topic_names};
 use super::survey::{mirrored_topics, require_open_source};
 use super::{DONE_BEFORE, show_step, step_done};
 use crate::admin::history::Ended;
+use crate::admin::metadata::all_topics;
+use crate::admin::offsets::{LATEST, offsets};
 use crate::failure::Failure;
 use crate::{interrupt, output, words};
 
 const STILL_FOR: Duration = Duration::from_secs(5);
-const LATEST: i64 = -1;
 
 pub async fn switch(pair: &mut Pair) -> Result<(), Failure> {
     let (source, copy) = pair.names();
@@ -182,35 +180,16 @@ async fn require_still(pair: &mut Pair, topics: &[TopicStanding], first: &Ends) 
 async fn source_ends(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, Failure> {
     let metadata = all_topics(&mut pair.source).await?;
     let ids: BTreeMap<_, _> = topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect();
-    let mut listed = metadata.topics;
-    listed.retain(|topic| topic.name.as_ref().is_some_and(|name| ids.contains_key(name)));
+    let names = BTreeSet::from_iter(ids.keys());
     let mut ends = Ends::default();
-    for broker in &metadata.brokers {
-        let asked = listed.iter().map(|topic| {
-            let led = topic.partitions.iter().filter(|partition| partition.leader_id == broker.node_id);
-            let latest = ListOffsetsPartition::default().with_timestamp(LATEST);
-            let partitions =
-                led.map(|partition| latest.clone().with_partition_index(partition.partition_index));
-            let name = topic.name.clone().unwrap_or_default();
-            ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect())
-        });
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(asked.collect());
-        for topic in pair.source.call_at(&address_of(broker), request, QUICK).await?.topics {
-            let Some(id) = ids.get(&topic.name) else { continue };
-            for told in topic.partitions {
-                Failure::check(
-                    &format!("{}-{}", topic.name.as_str(), told.partition_index),
-                    told.error_code,
-                    None,
-                )?;
-                let end = PartitionEnd { log_end_offset: told.offset, ..Default::default() };
-                ends.partitions.insert((*id, told.partition_index), end);
-            }
-        }
+    for ((name, index), log_end_offset) in offsets(&pair.source, &metadata, &names, LATEST).await? {
+        let end = PartitionEnd { log_end_offset, ..Default::default() };
+        ends.partitions.extend(ids.get(&name).map(|id| ((*id, index), end)));
     }
+    let listed =
+        metadata.topics.iter().filter(|topic| topic.name.as_ref().is_some_and(|name| names.contains(name)));
     let (told, here) = (ends.partitions.len(), partition_count(topics));
-    let there: usize = listed.iter().map(|topic| topic.partitions.len()).sum();
+    let there: usize = listed.map(|topic| topic.partitions.len()).sum();
     if told == there && there as i64 == here {
         return Ok(ends);
     }

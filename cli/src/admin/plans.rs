@@ -1,12 +1,15 @@
-//! A plan for a mirror that does not exist yet carries the source's password. No broker passes that request on, so the
-//! command asks each leader itself (ADR 34).
+//! PlanMirror: what a change would delete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
 use protocol::ErrorCode;
-use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlanMirrorResponse, PlannedPartition, PlannedTopic};
+use protocol::messages::TopicName;
+use protocol::mirror::plan_mirror::{
+    PlanMirrorRequest, PlanMirrorResponse, PlannedPartition, PlannedTopic, TopicToPlan,
+};
+use uuid::Uuid;
 
 use super::metadata::metadata;
 use super::text;
@@ -16,8 +19,39 @@ use crate::session::Session;
 /// Longer than a leader works on its plan.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The plan for all partitions, with or without configs.
-pub async fn plan(session: &mut Session, request: &PlanMirrorRequest) -> Result<PlanMirrorResponse, Failure> {
+/// An id of zero is not known.
+pub fn request_with_ids<'a>(
+    mirror: &str,
+    topics: impl Iterator<Item = (&'a str, Uuid)>,
+) -> PlanMirrorRequest {
+    let topics = topics.map(|(name, topic_id)| TopicToPlan { topic_id, name: TopicName(text(name)) });
+    PlanMirrorRequest { mirror_name: text(mirror), topics: topics.collect(), ..Default::default() }
+}
+
+pub fn request<'a>(mirror: &str, topics: impl Iterator<Item = &'a str>) -> PlanMirrorRequest {
+    request_with_ids(mirror, topics.map(|name| (name, Uuid::nil())))
+}
+
+/// The answer of one broker. With configs, it has only the partitions that this broker leads.
+pub async fn ask(session: &mut Session, request: &PlanMirrorRequest) -> Result<Vec<PlannedTopic>, Failure> {
+    topics_of(request, session.call(request.clone()).await?)
+}
+
+pub fn topics_of(
+    request: &PlanMirrorRequest,
+    response: PlanMirrorResponse,
+) -> Result<Vec<PlannedTopic>, Failure> {
+    let what = format!("mirror {}", request.mirror_name.as_str());
+    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+    Ok(response.topics)
+}
+
+/// A plan for a mirror that does not exist yet carries the source's password. No broker passes that request on, so the
+/// command asks each leader itself (ADR 34).
+pub async fn of_all_leaders(
+    session: &mut Session,
+    request: &PlanMirrorRequest,
+) -> Result<PlanMirrorResponse, Failure> {
     let mut response = session.call(request.clone()).await?;
     if !request.config.is_empty() {
         Box::pin(complete(session, request, &mut response.topics)).await?;
@@ -55,7 +89,7 @@ async fn complete(
         let Some(keys) = led.remove(&broker.node_id.0) else { continue };
         let address = format!("{}:{}", broker.host, broker.port);
         let request = PlanMirrorRequest { only_led_here: true, ..request.clone() };
-        questions.push(async move { (keys, ask(session, &address, request).await) });
+        questions.push(async move { (keys, ask_leader(session, &address, request).await) });
     }
     for (keys, answer) in join_all(questions).await {
         let mut told = BTreeMap::new();
@@ -74,7 +108,7 @@ async fn complete(
     Ok(())
 }
 
-async fn ask(
+async fn ask_leader(
     session: &Session,
     address: &str,
     request: PlanMirrorRequest,
