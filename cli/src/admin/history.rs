@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::metadata::commands::{self, DURING_FAILBACK, UNFENCE};
+use common::metadata::commands::{self, CommandResult, DURING_FAILBACK, UNFENCE};
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
 use protocol::mirror::{
     CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
@@ -109,9 +109,9 @@ impl Command {
         missing: &str,
     ) {
         let result = match how {
-            Ended::Done => "done",
-            Ended::Failed => "failed",
-            Ended::TimedOut => "timed out",
+            Ended::Done => CommandResult::Done,
+            Ended::Failed => CommandResult::Failed,
+            Ended::TimedOut => CommandResult::TimedOut,
         };
         let request = ControlMirrorRequest {
             consent: None,
@@ -121,7 +121,7 @@ impl Command {
             validate_only: false,
             command: self.note(),
             duration_ms: took.into().map_or(-1, milliseconds),
-            result: text(result),
+            result: text(result.word()),
             missing: text(missing),
             report: text(&self.report),
         };

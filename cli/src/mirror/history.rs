@@ -1,6 +1,7 @@
 //! `kagami mirror history`.
 
 use clap::Args;
+use common::metadata::commands::CommandResult;
 
 use crate::admin::history::{COLUMNS, Entry, read};
 use crate::failure::Failure;
@@ -30,7 +31,7 @@ pub async fn run(arguments: HistoryArguments) -> Result<(), Failure> {
         return output::print_json(&entries.iter().map(Entry::as_value).collect());
     }
     output::print_table(&COLUMNS, entries.iter().map(|entry| entry.cells().into()).collect());
-    if entries.iter().any(|entry| &*entry.told.result == "accepted") {
+    if entries.iter().any(|entry| &*entry.told.result == CommandResult::Accepted.word()) {
         println!("accepted: the cluster has taken the command, and has not seen its end.");
     }
     for report in entries.iter().filter_map(|entry| entry.report.as_ref()).filter(|_| arguments.reports) {

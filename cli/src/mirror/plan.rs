@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::mirror::reason::Refusal;
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic};
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use super::change::plural;
 use super::cuts::{lines, reopened_row};
 use super::older::Older;
 use super::planned_loss;
+use crate::admin::gather::not_negative;
 use crate::admin::plans;
 use crate::admin::settling::Settling;
 use crate::failure::Failure;
@@ -47,17 +49,14 @@ struct Row {
 }
 
 fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
-    let known = |value: i64| (value >= 0).then_some(value);
     let message = |code: i16, message: Option<&str>| match (ErrorCode::from_code(code), message) {
         (_, Some(message)) if !message.is_empty() => Some(message.to_owned()),
         (Some(ErrorCode::None), _) => None,
         (Some(code), _) => Some(code.name().to_owned()),
         (None, _) => Some(format!("error {code}")),
     };
-    let may_pass = |code: i16| {
-        ErrorCode::from_code(code)
-            .is_some_and(|code| code.retriable() && code != ErrorCode::InconsistentTopicId)
-    };
+    let may_pass =
+        |code: i16| ErrorCode::from_code(code).is_some_and(|code| Refusal::new(code, "").may_pass());
     let mut rows = Vec::new();
     for topic in topics {
         let name = topic.name.to_string();
@@ -81,13 +80,13 @@ fn rows(topics: Vec<PlannedTopic>) -> Vec<Row> {
         rows.extend(topic.partitions.into_iter().map(|partition| Row {
             topic: name.clone(),
             partition: Some(partition.partition_index),
-            log_end: known(partition.log_end_offset),
-            keeps_up_to: known(partition.keeps_up_to),
-            to_delete: known(partition.records_to_delete),
-            older: known(partition.older_records),
+            log_end: not_negative(partition.log_end_offset),
+            keeps_up_to: not_negative(partition.keeps_up_to),
+            to_delete: not_negative(partition.records_to_delete),
+            older: not_negative(partition.older_records),
             has_stricter_config: !partition.stricter_configs.is_empty(),
             reopened: match &partition.cut {
-                Some(cut) => known(cut.reopened_records),
+                Some(cut) => not_negative(cut.reopened_records),
                 None => (partition.records_to_delete == 0).then_some(0),
             },
             note: message(partition.error_code, partition.error_message.as_deref()),

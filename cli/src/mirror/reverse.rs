@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use common::config::mirror::{acls, topics};
+use common::mirror::operation::following::EXCLUDE as EXCLUDED_CONFIGS;
 
 use super::create::{Purpose, create_mirror};
 use super::wish::in_force;
@@ -12,7 +13,6 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::words;
 
-const EXCLUDED_CONFIGS: &str = "mirror.topic.properties.exclude";
 const KEYS: [&str; 6] = [
     topics::INCLUDE,
     topics::EXCLUDE,

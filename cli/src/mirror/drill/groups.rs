@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use common::mirror::operation::switchover::checks::has_round_of_offsets;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::describe_mirrors::GroupOffsets;
 use tokio::time::{Instant, sleep};
@@ -30,7 +31,7 @@ pub async fn after_undo(session: &mut Session, mirror: &str, undone: Instant) ->
         if let Ok(look) = look_at(session, mirror, NO_CUTS).await
             && let Some(round) = &look.head.group_offsets
             && round.obstacle.is_none()
-            && (0..passed_ms).contains(&round.full_round_began_ms_ago)
+            && has_round_of_offsets(round, passed_ms)
         {
             let own = look.groups_in_use();
             if own.is_empty() {

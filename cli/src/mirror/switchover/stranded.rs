@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::mirror::operation::switchover::{Side, fence_for};
+use common::mirror::operation::switchover::{AtCopy, Side, fence_for};
 use protocol::StrBytes;
 use protocol::mirror::alter_fence::{FenceStage, ListedFence, TopicStanding};
 use protocol::mirror::list_mirrors::ListedMirror;
@@ -84,10 +84,10 @@ fn judge(
     }
     let other = other?;
     let mirror = other.mirror_name.to_string();
-    Some(match &here.copied_from {
-        None => Fate::Released { mirror },
-        Some(id) if id == source_id => Fate::CopiedFromSource { mirror },
-        Some(_) => Fate::CopiedFromThird { mirror, bootstrap: other.source_bootstrap.to_string() },
+    Some(match AtCopy::of(here, source_id) {
+        AtCopy::TakenOver => Fate::Released { mirror },
+        AtCopy::Copied => Fate::CopiedFromSource { mirror },
+        AtCopy::Lost => Fate::CopiedFromThird { mirror, bootstrap: other.source_bootstrap.to_string() },
     })
 }
 

@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use common::mirror::operation::switchover::AtCopy;
+use common::metadata::operations::{Kind, MirrorOperation, State};
+use common::mirror::direction::Force;
+use common::mirror::operation::switchover::{Answers, AtCopy, Half, Memory, Next};
 use futures::future::join_all;
 use protocol::StrBytes;
 use protocol::messages::MetadataRequest;
-use protocol::mirror::alter_fence::{FenceAction, FenceStage, ListedFence, TopicStanding};
+use protocol::mirror::alter_fence::{DescribedFence, FenceAction, FenceStage, ListedFence, TopicStanding};
+use protocol::mirror::describe_drain::SwitchoverView;
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use serde_json::json;
 
@@ -64,23 +67,42 @@ impl Peer {
         if names.is_empty() { Peer::Copy(site) } else { Peer::Lacks(site, names) }
     }
 
-    /// Why the fence must stay. Behind a permanent fence the copy alone decides on the take-over, so no record here
-    /// can stop a switchover that still runs. Nobody can seal any other fence after it is lifted.
-    /// `force` accepts that two sides may take writes, but not that they surely do.
+    /// The clusters' own unfence decides, as a dry run whose patience is over. One topic stands for the worst answer.
+    fn allows_lifting(&self, stage: FenceStage, force: bool) -> bool {
+        let cluster_id = text("here");
+        let copy = |partitions, copied_from| {
+            let topics = vec![TopicStanding { partitions, copied_from, ..Default::default() }];
+            Ok(SwitchoverView { topics, metadata_offset: i64::MAX, ..Default::default() })
+        };
+        let peer = Some(match self {
+            Peer::Copy(_) => copy(1, Some(cluster_id.clone())),
+            Peer::TakenOver => copy(1, None),
+            Peer::Lacks(..) => copy(0, None),
+            Peer::NotKnown(why) => Err(why.clone()),
+        });
+        let mut operation =
+            MirrorOperation { kind: Kind::Unfence, validate_only: true, ..Default::default() };
+        operation.options.force = if force { Force::Always } else { Force::No }.code();
+        let fence = Some(DescribedFence { stage, ..Default::default() });
+        let topics = vec![TopicStanding { released: true, fence, ..Default::default() }];
+        let half = Half { operation: &operation, topics, cluster_id, peer_id: StrBytes::default() };
+        let (answers, mut memory) = (Answers { peer, ..Default::default() }, Memory::default());
+        let [_, last] = [0, i64::MAX].map(|now_ms| half.next(&answers, &mut memory, now_ms));
+        matches!(last, Next::Propose(end) if end.progress.state == State::Done)
+    }
+
+    /// Why the fence must stay.
     fn risk(&self, name: &str, stage: FenceStage, force: bool) -> Option<String> {
-        match self {
-            Peer::TakenOver => {
-                Some(format!("{name} answers and has taken over, so both clusters would take writes"))
-            }
-            _ if force => None,
-            Peer::Lacks(_, topics) => Some(lack(name, topics)),
-            Peer::NotKnown(why) if stage == FenceStage::Permanent => Some(format!(
+        (!self.allows_lifting(stage, force)).then(|| match self {
+            Peer::TakenOver => format!("{name} answers and has taken over, so both clusters would take writes"),
+            Peer::Lacks(_, topics) => lack(name, topics),
+            Peer::NotKnown(why) => format!(
                 "{name} has not confirmed that it is still the copy. {why}. {name} may have taken over, and a \
                  switchover command that still runs can make {name} writable later. Then both clusters would take \
                  writes. First stop that command, and keep the clients away from {name}"
-            )),
-            Peer::NotKnown(_) | Peer::Copy(_) => None,
-        }
+            ),
+            Peer::Copy(_) => format!("{name} is still the copy, but may take over"),
+        })
     }
 
     /// Where the command cancels the switchover, and for how long it tries.
@@ -468,6 +490,7 @@ mod tests {
         for (peer, stage, words) in [
             (silent(), FenceStage::Permanent, Some("can make berlin writable later")),
             (silent(), FenceStage::Closed, None),
+            (lacking(), FenceStage::Closed, Some("no longer copies")),
             (Peer::TakenOver, FenceStage::Closed, Some("has taken over")),
             (Peer::Copy(Site::parse("berlin:9092", "a test").unwrap()), FenceStage::Permanent, None),
         ] {
