@@ -337,6 +337,17 @@ fn no_layer_of_the_command_or_of_mirroring_uses_a_higher_one() {
 }
 
 #[test]
+fn only_the_frozen_part_of_the_command_compares_the_words_of_a_history() {
+    let comparisons = ["told.verb ==", "told.verb !=", "told.detail.", "told.detail ==", "DURING_FAILBACK"];
+    let mut wrong = sources("cli");
+    wrong.retain(|source| {
+        !source.path.starts_with("cli/src/mirror/level2/")
+            && comparisons.iter().any(|comparison| source.code.contains(comparison))
+    });
+    assert!(wrong.is_empty(), "{:?}", Vec::from_iter(wrong.iter().map(|source| &source.path)));
+}
+
+#[test]
 fn crates_use_only_those_below_them() {
     let ours = ["protocol", "common", "raft_log", "controller", "broker"];
     let mut wrong = Vec::new();

@@ -1,10 +1,10 @@
 //! Reads the history. A verb also tells the history its name and its end.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::metadata::commands::{self, CommandResult, DURING_FAILBACK, UNFENCE};
+use common::metadata::commands::{self, CommandResult};
 use protocol::mirror::mirror_commands::{HistoryEntry, action};
+use protocol::mirror::operations::Kind;
 use protocol::mirror::{
     CommandNote, ControlMirrorRequest, DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse,
 };
@@ -298,14 +298,13 @@ pub fn has_released(told: &HistoryEntry, topic: &str) -> Option<bool> {
     (is_named || told.topics.len() < NAMED_TOPICS).then_some(is_named)
 }
 
-/// Such a release gives up a failback, or is a real failover in the middle of a failback. No cluster knows which.
-pub fn was_during_failback(told: &HistoryEntry) -> bool {
-    told.detail.as_str().ends_with(DURING_FAILBACK)
-}
-
-/// Whether `unfence` has taken the writes back from a copy that may have taken over. No mirror here has a part in that.
-pub fn is_reopening(entry: &Entry) -> bool {
-    &*entry.told.verb == UNFENCE && !surely_released(&entry.told).is_empty()
+/// The operation behind a release. An entry has no other field that tells this.
+pub fn kind_of_release(told: &HistoryEntry) -> Option<Kind> {
+    match told.verb.as_str() {
+        "drill" => Some(Kind::Drill),
+        "switchover" => Some(Kind::SwitchoverCopy),
+        verb => commands::is_failover(verb).then_some(Kind::Failover),
+    }
 }
 
 /// Whether the command has made topics of its mirror writable.
@@ -320,22 +319,6 @@ pub fn last_release<'a>(entries: &'a [Entry], topic: &str) -> Option<&'a History
     last.map(|entry| &entry.told).filter(|told| has_released(told, topic).is_some())
 }
 
-/// When a command last made topics of the mirror writable. `None` also if that may have been no change of sides.
-pub async fn last_release_ms(session: &mut Session, mirror: &str) -> Result<Option<i64>, Failure> {
-    Ok(last_change_of_sides_ms(read(session, Some(mirror)).await?))
-}
-
-fn last_change_of_sides_ms(entries: Vec<Entry>) -> Option<i64> {
-    let last = entries.into_iter().rfind(is_release)?.told;
-    (!was_during_failback(&last)).then_some(last.at_ms)
-}
-
-/// When `unfence` last took the writes back by force, for each name of a mirror at another cluster.
-pub async fn last_reopenings_ms(session: &mut Session) -> Result<BTreeMap<String, i64>, Failure> {
-    let reopenings = read_if_kept(session, None).await?.into_iter().filter(is_reopening);
-    Ok(reopenings.map(|entry| (entry.told.mirror_name.to_string(), entry.told.at_ms)).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -346,20 +329,5 @@ mod tests {
             let entry = Entry::from(HistoryEntry { peer_cluster_id: text(peer), ..Default::default() });
             assert_eq!(entry.as_value().get("peer_cluster_id"), Some(&shown));
         }
-    }
-
-    #[test]
-    fn a_failback_that_was_given_up_dates_no_change_of_sides() {
-        let failover = |at_ms, detail: &str| {
-            Entry::from(HistoryEntry {
-                at_ms,
-                verb: text("failover"),
-                detail: text(detail),
-                ..Default::default()
-            })
-        };
-        let (real, given_up) = (failover(5, "1 topic"), failover(7, "1 topic, during a failback"));
-        assert_eq!(last_change_of_sides_ms(vec![real.clone()]), Some(5));
-        assert_eq!(last_change_of_sides_ms(vec![real, given_up]), None);
     }
 }

@@ -16,7 +16,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use crate::failure::Failure;
 
-pub const NOTHING_CHANGED: &str = "nothing was changed: ";
+const NOTHING_CHANGED: &str = "nothing was changed: ";
 
 pub fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())

@@ -20,7 +20,8 @@ const NAMED: usize = 10;
 
 pub(super) async fn send(session: &mut Session, operation: Operation) -> Result<(), Failure> {
     let what = operation.subject();
-    let Operation { request, is_all, shown } = operation;
+    let Operation { request, is_all, shown, follows_change } = operation;
+    let preface = if follows_change { "" } else { NOTHING_CHANGED };
     let StartMirrorOperationRequest { mirror_name, kind, topics, consent, options, configs, command, .. } =
         request;
     let topics = topics.unwrap_or_default().into_iter();
@@ -31,7 +32,13 @@ pub(super) async fn send(session: &mut Session, operation: Operation) -> Result<
                 .collect();
             let request = remove::RemoveTopicsFromMirrorRequest { mirror_name, topics, all: is_all, command };
             let response = session.change(&what, request).await?.response;
-            check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+            check_topics(
+                &what,
+                preface,
+                response.error_code,
+                response.error_message.as_deref(),
+                &response.topics,
+            )
         }
         Kind::Add | Kind::Undo | Kind::Failback => {
             let topics = topics
@@ -55,7 +62,13 @@ pub(super) async fn send(session: &mut Session, operation: Operation) -> Result<
                 ..Default::default()
             };
             let response = session.change(&what, request).await?.response;
-            check_topics(&what, response.error_code, response.error_message.as_deref(), &response.topics)
+            check_topics(
+                &what,
+                preface,
+                response.error_code,
+                response.error_message.as_deref(),
+                &response.topics,
+            )
         }
         Kind::Resume => {
             let consent = Some(ResumeConsent { delete_older_records: consent.delete_older_records, shown });
@@ -86,6 +99,7 @@ pub(super) async fn send(session: &mut Session, operation: Operation) -> Result<
 /// expression they may be thousands.
 pub fn check_topics(
     what: &str,
+    preface: &str,
     code: i16,
     message: Option<&str>,
     topics: &[TopicResult],
@@ -108,7 +122,7 @@ pub fn check_topics(
     let more = refused.len().saturating_sub(NAMED);
     let more = if more > 0 { format!("; and {more} more") } else { String::new() };
     let shown = refused[..refused.len().min(NAMED)].join("; ");
-    Err(Failure::refused(format!("{what}: {NOTHING_CHANGED}{shown}{more}")))
+    Err(Failure::refused(format!("{what}: {preface}{shown}{more}")))
 }
 
 #[cfg(test)]
@@ -127,13 +141,15 @@ mod tests {
             (0..2_000).map(|n| result(&format!("innocent-{n}"), ErrorCode::OperationNotAttempted)).collect();
         topics.push(result("guilty", ErrorCode::InconsistentTopicId));
         let code = ErrorCode::InconsistentTopicId.code();
-        let failure = check_topics("mirror m", code, None, &topics).unwrap_err();
+        let failure = check_topics("mirror m", NOTHING_CHANGED, code, None, &topics).unwrap_err();
         assert_eq!(failure.to_string(), "mirror m: nothing was changed: guilty: INCONSISTENT_TOPIC_ID");
+        let after_change = check_topics("mirror m", "", code, None, &topics).unwrap_err();
+        assert_eq!(after_change.to_string(), "mirror m: guilty: INCONSISTENT_TOPIC_ID");
         let all: Vec<TopicResult> =
             (0..2_000).map(|n| result(&format!("t-{n}"), ErrorCode::InvalidRequest)).collect();
-        let failure = check_topics("mirror m", code, None, &all).unwrap_err().to_string();
+        let failure = check_topics("mirror m", NOTHING_CHANGED, code, None, &all).unwrap_err().to_string();
         assert!(failure.ends_with("and 1990 more") && failure.len() < 1_000, "{failure}");
-        assert!(check_topics("mirror m", 0, None, &[result("t", ErrorCode::None)]).is_ok());
-        assert!(check_topics("mirror m", code, Some("why"), &[]).is_err());
+        assert!(check_topics("mirror m", NOTHING_CHANGED, 0, None, &[result("t", ErrorCode::None)]).is_ok());
+        assert!(check_topics("mirror m", NOTHING_CHANGED, code, Some("why"), &[]).is_err());
     }
 }

@@ -29,6 +29,8 @@ pub struct Operation {
     pub is_all: bool,
     /// The plan to which a person has agreed.
     pub shown: Option<Vec<PlannedTopic>>,
+    /// The command has changed something before, so the refusal of an older request must not deny that.
+    pub follows_change: bool,
 }
 
 impl Operation {
@@ -43,7 +45,7 @@ impl Operation {
         // The preview has waited for the leaders already.
         request.options.fail_fast = true;
         request.options.duration_ms = request.command.drill_ms;
-        Operation { request, is_all: false, shown: None }
+        Operation { request, is_all: false, shown: None, follows_change: false }
     }
 
     /// An id of zero is not known.
@@ -63,7 +65,7 @@ impl Operation {
             return self.send_as_older_request(session).await;
         }
         let what = self.subject();
-        let Operation { mut request, is_all, shown } = self;
+        let Operation { mut request, is_all, shown, .. } = self;
         request.topics.take_if(|_| is_all);
         request.consent.up_to = shown.map(|plan| Losses::of_addition(&plan, LossKind::Local).listed());
         let response = Box::pin(session.change(&what, request)).await.map_err(session.open_end())?.response;

@@ -10,8 +10,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Console;
 use super::chart::Series;
-use crate::admin::history;
 use crate::failure::Failure;
+use crate::mirror::level2::history;
 use crate::session::Session;
 use crate::site::Site;
 use crate::status::cluster::Role;

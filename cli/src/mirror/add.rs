@@ -211,7 +211,12 @@ async fn add_topics(session: &mut Session, operation: Operation, chosen: &[Chose
 }
 
 /// Adds the topics that the checks have found at the source and not here.
-pub async fn add_new_topics(session: &mut Session, mirror: &str, checks: &Checks) -> Result<(), Failure> {
+pub async fn add_new_topics(
+    session: &mut Session,
+    mirror: &str,
+    checks: &Checks,
+    follows_change: bool,
+) -> Result<(), Failure> {
     let chosen = checks.new_topics().into_iter().map(|topic| Chosen {
         name: topic.name.to_string(),
         topic_id: Uuid::nil(),
@@ -221,7 +226,8 @@ pub async fn add_new_topics(session: &mut Session, mirror: &str, checks: &Checks
         [] => Ok(()),
         chosen => {
             let command = Command::begin(session, "add").await.note();
-            add_topics(session, Operation::new(Kind::Add, mirror, command), chosen).await
+            let operation = Operation { follows_change, ..Operation::new(Kind::Add, mirror, command) };
+            add_topics(session, operation, chosen).await
         }
     }
 }

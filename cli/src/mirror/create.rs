@@ -16,7 +16,7 @@ use super::check::{Checks, check_source};
 use super::wish::Wish;
 use crate::admin::configs::{Stored, visible_configs, wire_configs};
 use crate::admin::gather::settled_verdict;
-use crate::admin::{NOTHING_CHANGED, text, was_found};
+use crate::admin::{text, was_found};
 use crate::command_config::{BOOTSTRAP_SERVERS, require_protocol};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -129,7 +129,7 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     if wish.patterns.is_empty() {
         return Ok(());
     }
-    let added = add_new_topics(&mut session, mirror, &checks).await;
+    let added = add_new_topics(&mut session, mirror, &checks, created).await;
     added.map_err(|failure| if created { after_creation(failure) } else { failure })?;
     if !names.is_empty() && checks.verdict().is_ok() {
         Box::pin(print_verdict(&mut session, mirror)).await;
@@ -178,10 +178,8 @@ fn print_stop(flags: &str, mirror: &str, patterns: &str) {
     }
 }
 
-/// The refusal of the topics does not know that the same command has created the mirror.
 fn after_creation(failure: Failure) -> Failure {
     let Failure::Refused(why) = failure else { return failure };
-    let why = why.replacen(NOTHING_CHANGED, "", 1);
     Failure::refused(format!(
         "the mirror was created, but no topic was added: {why}. When the cause is gone, the brokers add the topics"
     ))
@@ -262,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_refusal_of_the_topics_does_not_deny_the_new_mirror() {
-        let said = after_creation(Failure::refused(format!("mirror m: {NOTHING_CHANGED}t: why"))).to_string();
+        let said = after_creation(Failure::refused("mirror m: t: why")).to_string();
         assert!(
             said.starts_with("the mirror was created, but no topic was added: mirror m: t: why"),
             "{said}"

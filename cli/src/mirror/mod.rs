@@ -14,7 +14,7 @@ mod exclusion;
 pub mod failover;
 mod group_offsets;
 mod history;
-mod level2;
+pub mod level2;
 pub mod missing;
 mod older;
 pub mod pause;

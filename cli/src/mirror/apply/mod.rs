@@ -137,7 +137,7 @@ impl Plan {
                 .await?
             }
         }
-        add_new_topics(session, mirror, &self.checks).await
+        add_new_topics(session, mirror, &self.checks, false).await
     }
 }
 

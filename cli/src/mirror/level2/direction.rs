@@ -8,6 +8,7 @@ use protocol::ApiKey;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::mirror_commands::HistoryEntry;
 
+use super::history::{is_reopening, was_during_failback};
 use crate::admin::gather::{MirrorLook, look_at};
 use crate::admin::history::{self, Entry};
 use crate::failure::Failure;
@@ -91,7 +92,7 @@ impl Past {
                 deleted.insert(mirror);
             } else if &*entry.told.verb == "fence" && self.is_for_other(&entry.told) {
                 self.fences.push(entry.told);
-            } else if history::is_reopening(&entry) {
+            } else if is_reopening(&entry) {
                 self.reopenings.push(entry.told);
             } else if history::is_release(&entry) {
                 if deleted.contains(&mirror) {
@@ -192,7 +193,7 @@ fn released<'a>(releases: impl IntoIterator<Item = &'a HistoryEntry>, topic: &st
         let has = history::has_released(told, topic);
         last.surely_ms = last.surely_ms.max((has == Some(true)).then_some(told.at_ms));
         last.perhaps_ms = last.perhaps_ms.max((has != Some(false)).then_some(told.at_ms));
-        if has == Some(true) && history::was_during_failback(told) {
+        if has == Some(true) && was_during_failback(told) {
             last.during_failback_ms = last.during_failback_ms.max(Some(told.at_ms));
         }
     }

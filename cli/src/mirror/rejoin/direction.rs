@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::mirror::direction::{Direction, FORKS, Force};
 use protocol::mirror::cut_detail::NO_CUTS;
+use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlanMirrorRequest;
 
 use crate::admin::configs::wire_configs;
@@ -159,7 +160,8 @@ pub async fn check_undo(
         return Ok(());
     }
     // The same command line has ended the drill, and has left these topics alone. A repetition must not do more.
-    if is_all && releases(session, mirror).await?.last().is_some_and(|entry| &*entry.told.verb == "drill") {
+    let is_drill = |entry: &Entry| history::kind_of_release(&entry.told) == Some(Kind::Drill);
+    if is_all && releases(session, mirror).await?.last().is_some_and(is_drill) {
         return Err(Failure::refused(format!(
             "the drill is over. These topics had a real failover before the drill: {real}. Nothing was changed. To \
              undo that failover too, name the topics with --topic"

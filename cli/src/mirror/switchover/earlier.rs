@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use common::mirror::direction::{Direction, FORKS};
 use common::mirror::operation::switchover::named;
 use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::operations::Kind;
 
 use super::pair::{Pair, topic_names};
 use crate::admin::history::{self, Entry};
@@ -116,7 +117,7 @@ pub async fn keep_switched(pair: &mut Pair, topics: &mut Vec<TopicStanding>) -> 
 }
 
 fn was_switched(entries: &[Entry], topic: &str) -> bool {
-    history::last_release(entries, topic).is_some_and(|told| &*told.verb == "switchover")
+    history::last_release(entries, topic).and_then(history::kind_of_release) == Some(Kind::SwitchoverCopy)
 }
 
 #[cfg(test)]

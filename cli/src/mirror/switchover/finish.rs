@@ -1,27 +1,21 @@
-//! The end of step 4, and step 5.
+//! What the command waits for and tells in steps 4 and 5.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use common::mirror::operation::switchover::{Side, fence_for, named};
-use protocol::mirror::AlterFenceRequest;
-use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
+use common::mirror::operation::switchover::{Side, named};
+use protocol::mirror::alter_fence::TopicStanding;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::check::WayBack;
-use super::pair::{PEER_PATIENCE, Pair, Stop, and, pause_since, topic_names};
+use super::pair::{PEER_PATIENCE, Pair, and, pause_since, topic_names};
 use super::{left_behind, step_done};
 use crate::admin::gather::describe_all;
-use crate::admin::history::Ended;
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::cuts::Cuts;
-use crate::mirror::rejoin::fail_back;
 use crate::{output, words};
-
-/// For so long a broker of either cluster may not have heard of the release or of the new mirror.
-const NEWS_TAKE: Duration = Duration::from_secs(5);
 
 /// Gives the time that the pause has lasted, or else the time of the wait.
 pub async fn await_release(
@@ -60,30 +54,6 @@ pub async fn await_release(
     }
     step_done(4, &detail).await;
     Ok(took)
-}
-
-/// The source may cut nothing. So this step also proves that the copy has kept every record.
-pub async fn reverse(
-    pair: &mut Pair,
-    topics: &[TopicStanding],
-    way_back: &WayBack,
-    pause: Duration,
-) -> Result<(), Failure> {
-    pair.renew();
-    let began = Instant::now();
-    let result = loop {
-        match Box::pin(copy_back(pair, topics, way_back)).await {
-            Err(Failure::Refused(_)) if began.elapsed() < NEWS_TAKE => sleep(NEWS_TAKE / 50).await,
-            result => break result,
-        }
-    };
-    let ended = || Ended::of(&result);
-    pair.renew();
-    pair.command
-        .ended(&mut pair.copy, &pair.mirror, ended(), pause, if result.is_ok() { "nothing" } else { "" })
-        .await;
-    pair.command.ended(&mut pair.source, &way_back.mirror, ended(), began.elapsed(), "").await;
-    tell_end(pair, topics, way_back, result).await
 }
 
 /// `result` counts the partitions that the old source copies.
@@ -135,25 +105,6 @@ async fn outlook(pair: &mut Pair, topics: &[TopicStanding]) -> String {
     )
 }
 
-async fn copy_back(pair: &mut Pair, topics: &[TopicStanding], way_back: &WayBack) -> Result<usize, Failure> {
-    if pair.arguments.move_clients {
-        begin_move(pair, topics).await?;
-    }
-    create_way_back(pair, way_back).await?;
-    let names = topic_names(topics);
-    let joined = fail_back(
-        &mut pair.source,
-        &way_back.mirror,
-        &names,
-        pair.arguments.older,
-        pair.arguments.no_salvage,
-        &pair.command.having_seen(pair.source_history_seen),
-        &mut |_| {},
-    )
-    .await?;
-    copied_back(pair, &joined.cuts, &joined.standing)
-}
-
 pub async fn create_way_back(pair: &mut Pair, way_back: &WayBack) -> Result<(), Failure> {
     if way_back.exists {
         return Ok(());
@@ -168,20 +119,4 @@ pub fn copied_back(pair: &Pair, cuts: &Cuts, standing: &Standing) -> Result<usiz
         println!("{label} at {}: {text}", pair.source.site().name());
     }
     standing.check().map(|()| standing.partitions)
-}
-
-/// The time for the clients begins anew, because an earlier command may have sealed the fence long ago.
-async fn begin_move(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Stop> {
-    let there = pair.look(Side::Source, named(topics)).await?;
-    let fence = there.first().and_then(|topic| fence_for(topic, &pair.copy_id));
-    let Some(fence) = fence.filter(|fence| fence.ticket >= 0) else { return Ok(()) };
-    let request = AlterFenceRequest {
-        action: FenceAction::Seal,
-        topics: named(topics),
-        version: fence.version,
-        ticket: fence.ticket,
-        duration_ms: pair.move_clients_ms(),
-        ..Default::default()
-    };
-    pair.alter(Side::Source, request).await.map(drop)
 }

@@ -13,9 +13,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::check::{WayBack, copies_groups};
-use super::fenced::{despite, drained_text, fenced_text};
 use super::pair::{PEER_PATIENCE, Pair, and, pause_since, topic_names};
-use super::{finish, step_done};
+use super::{despite, drained_text, fenced_text, finish, step_done};
 use crate::admin::history::Ended;
 use crate::admin::operation::stores_operations;
 use crate::admin::text;

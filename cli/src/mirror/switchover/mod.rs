@@ -1,19 +1,18 @@
 //! switchover: source and copy change roles, and no acknowledged record is lost (docs/run/switchover.md).
 
-mod acls;
+pub(super) mod acls;
 mod cancel;
-mod check;
-mod configs;
+pub(super) mod check;
+pub(super) mod configs;
 mod earlier;
-mod fenced;
-mod finish;
+pub(super) mod finish;
 mod halves;
 mod left_behind;
-mod pair;
+pub(super) mod pair;
 mod readiness;
 mod starts;
 mod stranded;
-mod survey;
+pub(super) mod survey;
 mod unfence;
 mod writers_stopped;
 
@@ -21,19 +20,22 @@ use std::time::Duration;
 
 use clap::Args;
 use common::process::fault;
+use protocol::mirror::alter_fence::TopicStanding;
 use serde_json::json;
 
 pub use self::check::copies_groups;
 use self::halves::Found;
-use self::pair::Pair;
+use self::pair::{Pair, partition_count};
 use self::survey::Progress;
 pub use self::unfence::{UnfenceArguments, unfence};
 use super::choice::MirrorChoice;
+use super::level2;
 use super::older::OlderConsent;
 use crate::admin::history::newest_number;
 use crate::failure::Failure;
+use crate::interrupt::Interrupts;
 use crate::target::{FromTarget, ServerTarget};
-use crate::{interrupt, output};
+use crate::{interrupt, output, words};
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -49,10 +51,10 @@ pub struct SwitchoverArguments {
     choice: MirrorChoice,
     /// If the copy has not caught up after this time, the source takes writes again.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = max_pause)]
-    max_pause: Duration,
+    pub(super) max_pause: Duration,
     /// For 10 minutes the old source tells its clients to look up their bootstrap address again.
     #[arg(long)]
-    move_clients: bool,
+    pub(super) move_clients: bool,
     /// You have stopped all writers. For a source without a fence, such as Apache Kafka.
     #[arg(long, conflicts_with = "move_clients")]
     writers_stopped: bool,
@@ -60,10 +62,10 @@ pub struct SwitchoverArguments {
     #[arg(long, conflicts_with_all = ["move_clients", "writers_stopped"])]
     cancel: bool,
     #[command(flatten)]
-    older: OlderConsent,
+    pub(super) older: OlderConsent,
     /// If a broker of the old source cannot save the older records, it deletes them all the same.
     #[arg(long, requires = "delete_older_records")]
-    no_salvage: bool,
+    pub(super) no_salvage: bool,
     /// Change sides although the copy is not ready.
     #[arg(long)]
     accept_differences: bool,
@@ -115,32 +117,45 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     }
     if is_stored && progress != Progress::Reversed {
         Box::pin(halves::run(&mut pair, found, &topics, &way_back, &mut interrupts)).await?;
-        return stranded::require_none(&pair, &stranded);
-    }
-    let mut paused_at = None;
-    if progress < Progress::TakenOver {
-        paused_at = Box::pin(fenced::hand_over(&mut pair, progress, &topics, &mut interrupts)).await?;
     } else {
-        step_done(2, DONE_BEFORE).await;
-        step_done(3, DONE_BEFORE).await;
+        Box::pin(level2::switchover::run(&mut pair, progress, &topics, &way_back, &mut interrupts)).await?;
     }
-    let finished = Box::pin(async {
-        let pause = finish::await_release(&mut pair, &topics, paused_at).await?;
-        Box::pin(finish::reverse(&mut pair, &topics, &way_back, pause)).await
-    });
-    fenced::despite(&mut interrupts, finished).await?;
     stranded::require_none(&pair, &stranded)
 }
 
-const DONE_BEFORE: &str = "an earlier command has done this";
+pub(super) const DONE_BEFORE: &str = "an earlier command has done this";
 
 fn show_step(number: usize, result: &str, detail: &str) {
     let name = ["check", "fence", "drain", "hand over", "reverse"][number - 1];
     println!("{number} {name:<10} {result:<3} {detail}");
 }
 
-async fn step_done(number: usize, detail: &str) {
+pub(super) async fn step_done(number: usize, detail: &str) {
     show_step(number, "ok", detail);
     output::fields(json!({ "steps_done": number }));
     fault::point("switchover.step", number).await;
+}
+
+/// From step 4 on, an end in the middle would leave both clusters read-only.
+pub(super) async fn despite<T>(interrupts: &mut Interrupts, mut work: impl Future<Output = T> + Unpin) -> T {
+    loop {
+        tokio::select! {
+            result = &mut work => return result,
+            () = interrupts.pressed() => eprintln!("kagami: the hand-over has begun, so the switchover goes on"),
+        }
+    }
+}
+
+pub(super) fn fenced_text(source: &str, topics: &[TopicStanding], since_ms: Option<i64>) -> String {
+    let since = since_ms.map(|ms| format!(" since {}", words::rfc3339(ms))).unwrap_or_default();
+    format!(
+        "{source} refuses writes to {}{since}; producers wait and try again",
+        words::count(topics.len(), "topic")
+    )
+}
+
+pub(super) fn drained_text(topics: &[TopicStanding], with_groups: bool) -> String {
+    let count = words::number(partition_count(topics));
+    let groups = if with_groups { "group offsets copied" } else { "this mirror copies no group offsets" };
+    format!("{count} of {count} log ends are equal and stand still; {groups}")
 }

@@ -11,11 +11,10 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::check::{copies_groups, copy_is_healthy, require_normal_mode};
-use super::fenced::{copy_offsets, despite, drained_text};
 use super::finish::await_release;
-use super::pair::{Pair, and, partition_count, pause_since, topic_names};
+use super::pair::{Pair, Stop, and, partition_count, pause_since, topic_names};
 use super::survey::{mirrored_topics, require_open_source};
-use super::{DONE_BEFORE, show_step, step_done};
+use super::{DONE_BEFORE, despite, drained_text, show_step, step_done};
 use crate::admin::history::Ended;
 use crate::admin::metadata::all_topics;
 use crate::admin::offsets::{LATEST, offsets};
@@ -101,6 +100,16 @@ async fn drain(pair: &mut Pair, topics: &[TopicStanding]) -> Result<Ends, Failur
     require_still(pair, topics, &first).await?;
     step_done(3, &drained_text(topics, with_groups)).await;
     Ok(compared)
+}
+
+/// Waits for a full round that begins after this call.
+async fn copy_offsets(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Stop> {
+    let since = Instant::now();
+    while !pair.has_copied_offsets(since).await? {
+        pause_since(since).await;
+        pair.require_copying(topics).await?;
+    }
+    Ok(())
 }
 
 async fn take_over(pair: &mut Pair, topics: &[TopicStanding], compared: &Ends) -> Result<(), Failure> {

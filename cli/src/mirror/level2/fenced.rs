@@ -12,13 +12,13 @@ use protocol::mirror::alter_fence::{FenceAction, TopicStanding};
 use protocol::mirror::describe_drain::SwitchoverView;
 use tokio::time::{Instant, sleep};
 
-use super::check::{copies_groups, require_normal_mode};
-use super::configs::Comparison;
-use super::pair::{Pair, Stop, and, partition_count, pause_since};
-use super::survey::{Progress, survey};
-use super::{acls, step_done};
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
+use crate::mirror::switchover::check::{copies_groups, require_normal_mode};
+use crate::mirror::switchover::configs::Comparison;
+use crate::mirror::switchover::pair::{Pair, Stop, and, pause_since};
+use crate::mirror::switchover::survey::{Progress, survey};
+use crate::mirror::switchover::{acls, despite, drained_text, fenced_text, step_done};
 use crate::{terminal, words};
 
 const LIFT_PATIENCE: Duration = Duration::from_secs(3);
@@ -97,40 +97,6 @@ pub async fn hand_over(
 /// A request without an answer may have set the fence all the same.
 fn was_refused_a_fence(progress: Progress, has_fenced: bool, failure: &Failure) -> bool {
     progress == Progress::NotBegun && !has_fenced && matches!(failure, Failure::Refused(_))
-}
-
-/// From step 4 on, an end in the middle would leave both clusters read-only.
-pub async fn despite<T>(interrupts: &mut Interrupts, mut work: impl Future<Output = T> + Unpin) -> T {
-    loop {
-        tokio::select! {
-            result = &mut work => return result,
-            () = interrupts.pressed() => eprintln!("kagami: the hand-over has begun, so the switchover goes on"),
-        }
-    }
-}
-
-pub fn fenced_text(source: &str, topics: &[TopicStanding], since_ms: Option<i64>) -> String {
-    let since = since_ms.map(|ms| format!(" since {}", words::rfc3339(ms))).unwrap_or_default();
-    format!(
-        "{source} refuses writes to {}{since}; producers wait and try again",
-        words::count(topics.len(), "topic")
-    )
-}
-
-pub fn drained_text(topics: &[TopicStanding], with_groups: bool) -> String {
-    let count = words::number(partition_count(topics));
-    let groups = if with_groups { "group offsets copied" } else { "this mirror copies no group offsets" };
-    format!("{count} of {count} log ends are equal and stand still; {groups}")
-}
-
-/// Waits for a full round that begins after this call.
-pub async fn copy_offsets(pair: &mut Pair, topics: &[TopicStanding]) -> Result<(), Stop> {
-    let since = Instant::now();
-    while !pair.has_copied_offsets(since).await? {
-        pause_since(since).await;
-        pair.require_copying(topics).await?;
-    }
-    Ok(())
 }
 
 impl Run<'_> {
