@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::mirror::loss::{LossKind, LossKinds, Losses};
 use common::mirror::reason::Refusal;
 use protocol::ErrorCode;
 use protocol::mirror::plan_mirror::{PlanMirrorRequest, PlannedTopic};
@@ -259,9 +260,11 @@ pub async fn show(
     arguments: &AddArguments,
     chosen: &[Chosen],
 ) -> Result<(), Failure> {
-    let Counted { older, rows, .. } = ask(session, mirror, arguments.recopy, chosen).await?;
+    let Counted { older, rows, planned } = ask(session, mirror, arguments.recopy, chosen).await?;
     let known = if arguments.allows_cut() { require_known(&rows) } else { Ok(()) };
-    let verdict = known.and_then(|()| verdict(&rows, arguments.delete_local_records));
+    let kinds = LossKinds::NONE.with(LossKind::Local, arguments.delete_local_records);
+    let uncovered = Losses::of_addition(&planned, LossKind::Local).beyond(kinds, None);
+    let verdict = known.and_then(|()| verdict(&rows, !uncovered.any(|loss| loss.cut.is_some())));
     if output::is_json() {
         output::print_json(&rows.iter().map(as_value).collect())?;
     } else {

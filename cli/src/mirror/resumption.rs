@@ -92,12 +92,11 @@ impl Resumption {
 
     /// `flags` name the cluster. The refusal has all the facts, because the console shows nothing else.
     pub fn check(&self, flags: &str, mirror: &str) -> Result<(), Failure> {
-        let loses = self.older.exceeds(OlderConsent::default());
-        if !loses && self.unknown.is_none() {
+        if !self.older.may_lose() {
             return Ok(());
         }
         let of_mirror = format!("{flags} --mirror {}", words::quoted(mirror));
-        let other_way = if loses {
+        let other_way = if self.older.exceeds(OlderConsent::default()) {
             let topics = words::topic_flag(self.older.topics());
             format!(
                 "To keep the records, first fail their topics over. Both clusters then take writes for these topics. \
