@@ -200,6 +200,26 @@ async fn a_topic_whose_only_acl_names_a_super_user_is_closed_at_the_copy_too() -
 }
 
 #[tokio::test]
+async fn an_acl_that_the_rules_leave_out_closes_the_copied_topic_and_no_other() -> Result<()> {
+    let stage = Stage::start(small_cluster().with("allow.everyone.if.no.acl.found", "true"), &[]).await?;
+    let Stage { here, script, .. } = &stage;
+    here.client(SASL, "admin")?.create_topic("local", 1, 1, &[]).await?;
+    stage.mirror("admin").await?;
+    kagami(here, "mirror alter --mirror dr --config mirror.acl.include=GROUP").await?;
+    let refuses = async |topic: &str| -> Result<bool> {
+        let told = here.client(SASL, "alice")?.metadata(Some(topic)).await?;
+        Ok(told.topics[0].error_code == protocol::ErrorCode::TopicAuthorizationFailed.code())
+    };
+    // The first listing lets a round under the old rules end.
+    let for_all = listing(&[Acl::allow("User:bob", Read, Resource::Topic("*"))]);
+    script.play(vec![Reply::Whole(listing(&[])), Reply::Whole(for_all)]).await?;
+    eventually("a closed topic", LIMIT, || async { Ok(refuses("orders").await?.then_some(())) }).await?;
+    assert!(!refuses("local").await?);
+    script.play(vec![Reply::Whole(listing(&[]))]).await?;
+    await_exactly(here, &[]).await
+}
+
+#[tokio::test]
 async fn threat_the_creator_of_a_mirror_gets_no_rights_from_an_own_source() -> Result<()> {
     let all = [
         Acl::allow("User:alice", All, Resource::Mirror("*")),

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::{Acl, BadAcl, Host, Operation, Permission, Policy, ResourceType, WILDCARD};
+use super::{Acl, BadAcl, Host, Operation, Pattern, Permission, Policy, ResourceType, WILDCARD};
 use crate::expression::{Alternative, Expression};
 
 const MOST_RULES: usize = 64;
@@ -20,6 +20,16 @@ impl Acl {
             operation: Operation::All,
             permission: Permission::Deny,
             ..self.clone()
+        }
+    }
+
+    /// The placeholder on this one topic, for an ACL that fits the topic.
+    pub fn placeholder_on(&self, topic: &str) -> Acl {
+        Acl {
+            resource_type: ResourceType::Topic,
+            pattern: Pattern::Literal,
+            name: topic.into(),
+            ..self.placeholder()
         }
     }
 
@@ -120,6 +130,14 @@ impl Include {
 
     pub fn matches(&self, acl: &Acl) -> bool {
         self.0.iter().any(|rule| rule.matches(acl))
+    }
+
+    /// As `admits`. Whatever the rules are, the mirror may also close a topic that it copies: the records are the
+    /// source's, and the placeholder takes no right away that an ACL here gives.
+    pub fn admits_or_closes(&self, acl: &Acl, policy: &Policy, is_copied: impl Fn(&str) -> bool) -> bool {
+        let closes_a_copy =
+            || acl.is_placeholder() && *acl == acl.placeholder_on(&acl.name) && is_copied(&acl.name);
+        self.admits(acl, policy) || (!self.is_off() && closes_a_copy())
     }
 
     /// Whether the mirror may create and delete this ACL. The administrator of a source must not become an

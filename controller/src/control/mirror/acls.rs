@@ -58,6 +58,10 @@ pub fn sync(
     let mut room = (settings.acl.max_acls - settings.acl.max_acls / 10).saturating_sub(image.acls.count());
     let (mut records, mut remark) = (Vec::new(), None);
     let (mut allowance, mut seen) = (Allowance::default(), BTreeSet::new());
+    let is_copied = |name: &str| {
+        let copy = image.topic(name).and_then(|topic| topic.mirror.as_ref());
+        copy.is_some_and(|copy| &*copy.mirror == mirror && !copy.removed)
+    };
     let mut lacks_a_denial = false;
     let all =
         changes.copy.iter().map(|acl| (acl, true)).chain(changes.withdraw.iter().map(|acl| (acl, false)));
@@ -66,7 +70,7 @@ pub fn sync(
         if origin.has_mirror(mirror) == is_wanted || !seen.insert(acl) {
             continue;
         }
-        if !config.include.admits(acl, policy) {
+        if !config.include.admits_or_closes(acl, policy, is_copied) {
             remark = Some("the controller protects some ACLs: give all nodes the same super.users");
             continue;
         }

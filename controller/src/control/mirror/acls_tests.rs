@@ -1,5 +1,5 @@
 use common::metadata::snapshot;
-use common::security::acl::{Operation, Policy, Resource};
+use common::security::acl::{Operation, Pattern, Policy, Resource};
 
 use super::*;
 use crate::control::testing::*;
@@ -60,4 +60,23 @@ fn the_controller_checks_again_and_leaves_room_for_the_operator() {
     assert!(remark.is_some() && image.acls.count() == 0);
     let remark = round(&mut image, "a", &(0..20).map(reader).collect::<Vec<_>>(), &[]).unwrap();
     assert!(remark.unwrap().contains("max.acls") && image.acls.count() == 9);
+}
+
+#[test]
+fn outside_its_rules_a_mirror_closes_only_the_topics_that_it_copies() {
+    let mut image = two_mirrors();
+    set_config(&mut image, ConfigResourceType::Mirror, "a", INCLUDE, Some("GROUP;shop"));
+    let closing = |topic| reader(1).placeholder_on(topic);
+    let refused = [
+        closing("b"),
+        closing("*"),
+        Acl { pattern: Pattern::Prefixed, ..closing("a") },
+        Acl { principal: "User:*".into(), ..closing("a") },
+        Acl::allow("User:1", Operation::Read, Resource::Group("a")).placeholder(),
+        Acl::allow("User:1", Operation::Alter, Resource::Cluster).placeholder(),
+    ];
+    assert!(round(&mut image, "a", &refused, &[]).unwrap().is_some() && image.acls.count() == 0);
+    assert!(round(&mut image, "a", &[closing("a")], &[]).unwrap().is_none() && image.acls.count() == 1);
+    set_config(&mut image, ConfigResourceType::Mirror, "b", INCLUDE, Some(Include::NONE));
+    assert!(round(&mut image, "b", &[closing("b")], &[]).unwrap().is_some() && image.acls.count() == 1);
 }

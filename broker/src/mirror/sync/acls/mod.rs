@@ -195,7 +195,8 @@ impl AclSync {
         let mut lent = std::mem::take(missing);
         // A long listing must not hold up the fetchers, which share these threads.
         let planning = tokio::task::spawn_blocking(move || {
-            (planner.plan(&listing, &image.acls, &mut lent, now_ms), lent)
+            let topics = mirrored(&image, &planner.mirror).map(|topic| &*topic.name).collect();
+            (planner.plan(&listing, &image.acls, &topics, &mut lent, now_ms), lent)
         });
         let plan;
         (plan, *missing) = planning.await.map_err(|error| error.to_string())?;

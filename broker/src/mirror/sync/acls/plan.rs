@@ -49,16 +49,18 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// After an error nothing may change: the listing does not tell what the source has.
+    /// After an error nothing may change: the listing does not tell what the source has. `topics` are those that
+    /// the mirror copies.
     pub fn plan(
         &self,
         listing: &DescribeAclsResponse,
         here: &Acls,
+        topics: &BTreeSet<&str>,
         missing: &mut Missing,
         now_ms: i64,
     ) -> Result<Plan, String> {
         let mut plan = Plan::default();
-        let (mut wanted, from_here) = self.wanted(listing, &mut plan)?;
+        let (mut wanted, from_here) = self.wanted(listing, topics, &mut plan)?;
         missing.seen_here.retain(|acl| from_here.contains(acl));
         for acl in from_here.iter().filter(|acl| self.config.include.admits(acl, &self.policy)) {
             if here.origin(acl).is_some() {
@@ -69,7 +71,7 @@ impl Planner {
         }
         let missed_before = std::mem::take(&mut missing.since_ms);
         let mut due = Vec::new();
-        for (acl, origin) in here.iter().filter(|(acl, _)| self.config.include.admits(acl, &self.policy)) {
+        for (acl, origin) in here.iter().filter(|(acl, _)| self.manages(acl, topics)) {
             if !origin.has_mirror(&self.mirror) {
                 plan.round.only_here += i32::from(!wanted.contains(acl));
                 if origin.mirrors.is_empty() && !wanted.contains(acl) && !from_here.contains(acl) {
@@ -126,11 +128,7 @@ impl Planner {
                 // Many ACLs can have one wildcard, and each would try all topics.
                 _ if !denies && !tried.insert(acl.placeholder()) => false,
                 ResourceType::Cluster => self.policy.is_open(here, Resource::Cluster),
-                ResourceType::Topic => {
-                    let first = if acl.fits_name("") { "" } else { &*acl.name };
-                    let mut fitting = topics.range(first..).take_while(|name| acl.fits_name(name));
-                    fitting.any(|name| differs_on(Resource::Topic(name)))
-                }
+                ResourceType::Topic => fitting(acl, topics).any(|name| differs_on(Resource::Topic(name))),
                 ResourceType::Group => differs_on(Resource::Group(name)),
                 ResourceType::TransactionalId => differs_on(Resource::TransactionalId(name)),
                 _ => false,
@@ -141,10 +139,15 @@ impl Planner {
         bounded(skipped.chain(lost).chain(plan.only_here.iter().map(differences::only_here)))
     }
 
+    fn manages(&self, acl: &Acl, topics: &BTreeSet<&str>) -> bool {
+        self.config.include.admits_or_closes(acl, &self.policy, |name| topics.contains(name))
+    }
+
     /// The ACLs to copy, and the ACLs that the source has from this cluster.
     fn wanted(
         &self,
         listing: &DescribeAclsResponse,
+        topics: &BTreeSet<&str>,
         plan: &mut Plan,
     ) -> Result<(BTreeSet<Acl>, BTreeSet<Acl>), String> {
         // The source chooses the text of its error, so only the code is shown.
@@ -168,19 +171,30 @@ impl Planner {
             if listed.came_from_asker {
                 plan.round.came_from_here += 1;
                 from_here.insert(listed.acl);
-            } else if self.config.include.admits(&listed.acl, &self.policy) {
+            } else if self.manages(&listed.acl, topics) {
                 wanted.insert(listed.acl);
             } else {
                 let acl = listed.acl;
                 plan.round.skipped += i32::from(acl.check().is_err() || self.config.include.matches(&acl));
-                // Any ACL closes its resource at the source. Without an ACL, the resource would be open here.
-                let placeholder = self.policy.allow_if_no_acl.then(|| acl.placeholder());
-                wanted.extend(placeholder.filter(|acl| self.config.include.admits(acl, &self.policy)));
                 plan.skipped.push(acl);
+            }
+        }
+        // Any ACL closes its resource at the source. Without an ACL, the resource would be open here.
+        let closed = plan.skipped.iter().filter(|_| self.policy.allow_if_no_acl).map(Acl::placeholder);
+        for placeholder in BTreeSet::from_iter(closed) {
+            if self.config.include.admits(&placeholder, &self.policy) {
+                wanted.insert(placeholder);
+            } else if placeholder.resource_type == ResourceType::Topic {
+                wanted.extend(fitting(&placeholder, topics).map(|topic| placeholder.placeholder_on(topic)));
             }
         }
         Ok((wanted, from_here))
     }
+}
+
+fn fitting<'a>(acl: &'a Acl, topics: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+    let first = if acl.fits_name("") { "" } else { &*acl.name };
+    topics.range(first..).copied().take_while(|name| acl.fits_name(name))
 }
 
 fn announce(round: &mut AclRound, acl: &Acl, wait_ms: i64) {
@@ -211,7 +225,7 @@ mod tests {
         let listing = DescribeAclsResponse::default().with_resources(vec![topic.with_acls(entries)]);
         let config = MirrorAcls::of(&BTreeMap::new()).unwrap();
         Planner { mirror: "m".to_owned(), config, policy: Policy::default() }
-            .plan(&listing, here, missing, now_ms)
+            .plan(&listing, here, &BTreeSet::new(), missing, now_ms)
             .unwrap()
     }
 
@@ -230,13 +244,14 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_acl_closes_its_resource_or_is_named() {
-        for (rules, principal, permission, is_open, named) in [
-            ("*", "User:admin", Permission::Allow, false, 0),
-            ("*", "no type", Permission::Allow, false, 0),
-            ("TOPIC;t;WRITE", "User:a", Permission::Allow, false, 0),
-            ("TOPIC;t;*;ALLOW", "User:a", Permission::Deny, false, 1),
-            ("TOPIC;other", "User:a", Permission::Allow, true, 1),
+    fn a_skipped_acl_closes_a_copied_topic_and_a_skipped_denial_is_named() {
+        for (rules, principal, permission, named) in [
+            ("*", "User:admin", Permission::Allow, 0),
+            ("*", "no type", Permission::Allow, 0),
+            ("TOPIC;t;WRITE", "User:a", Permission::Allow, 0),
+            ("TOPIC;t;*;ALLOW", "User:a", Permission::Deny, 1),
+            ("TOPIC;other", "User:a", Permission::Allow, 0),
+            ("GROUP", "User:a", Permission::Deny, 1),
         ] {
             let entry = AclDescription::default().with_principal(principal.into()).with_host("*".into());
             let entry = entry.with_operation(Operation::Read.code()).with_permission_type(permission.code());
@@ -249,9 +264,9 @@ mod tests {
                 policy: Policy { super_users: vec!["User:admin".into()], allow_if_no_acl: true },
             };
             let mut here = Acls::default();
-            let plan = planner.plan(&listing, &here, &mut Missing::default(), 0).unwrap();
+            let plan = planner.plan(&listing, &here, &["t"].into(), &mut Missing::default(), 0).unwrap();
             plan.copy.iter().for_each(|acl| here.set(acl.clone(), Origin::operator()));
-            assert_eq!(planner.policy.is_open(&here, Resource::Topic("t")), is_open, "{rules} {principal}");
+            assert!(!planner.policy.is_open(&here, Resource::Topic("t")), "{rules} {principal}");
             assert_eq!(planner.differences(&plan, &here, &["t"].into()).len(), named, "{rules} {principal}");
         }
     }

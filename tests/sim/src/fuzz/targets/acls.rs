@@ -79,7 +79,7 @@ impl Target for PeerAcls {
         {
             let config = MirrorAcls::of(&BTreeMap::new()).expect("the defaults are valid");
             let planner = Planner { mirror: "m".to_owned(), config, policy: Policy::default() };
-            if let Ok(plan) = planner.plan(&listing, &acls, &mut Missing::default(), 0) {
+            if let Ok(plan) = planner.plan(&listing, &acls, &Default::default(), &mut Missing::default(), 0) {
                 trail.accept();
                 trail.size(plan.copy.len());
                 let is_protected =
