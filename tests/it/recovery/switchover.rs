@@ -429,6 +429,28 @@ async fn a_switchover_waits_for_transactions_and_goes_back() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_group_that_falls_behind_after_the_check_stops_the_switchover() -> Result<()> {
+    let mut stage = stage(1).await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    stage.paris.write(ORDERS, 0, batch(&["a", "b"])).await?;
+    stage.caught_up(ORDERS, 0).await?;
+    let group = GroupOffset { group: "shop", topic: ORDERS };
+    for side in [&stage.berlin, &stage.paris] {
+        group.commit(&side.bootstrap(), 1, -1).await?;
+    }
+    let copy = stage.berlin.faults(1);
+    copy.hold(COPY_IS_READY)?;
+    let running = stage.sites.spawn(&TO_BERLIN.replace("80s", "8s"))?;
+    copy.reached(COPY_IS_READY).await?;
+    group.commit(&stage.paris.bootstrap(), 2, -1).await?;
+    copy.release(COPY_IS_READY)?;
+    assert_ends(&running.finish().await?, 3, "group offsets");
+    assert_eq!(refusal(&mut stage.berlin).await?, ErrorCode::ReadOnlyTopic);
+    stage.paris.write(ORDERS, 0, batch(&["c"])).await?;
+    stage.sites.kagami(&format!("{TO_BERLIN} --accept-differences")).await.map(drop)
+}
+
+#[tokio::test]
 async fn a_new_leader_at_the_source_keeps_the_fence() -> Result<()> {
     let mut stage = stage(3).await?;
     stage.mirror(&[(ORDERS, 1)]).await?;

@@ -12,13 +12,14 @@ mod renewals;
 mod report;
 mod source;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::mirror::{MirrorGroups, WAITS_FOR_RECORDS};
 use common::ids::{BrokerId, Offset};
 use common::metadata::MetadataImage;
+use common::metadata::operations::{Kind, Step};
 use common::process::clock::Clock;
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
@@ -153,7 +154,20 @@ impl OffsetSync {
             round.not_waited_for = memory.barrier.given_up().map(|id| awaited.shown(id)).collect();
             self.publish(self.here(&image, &topics), differences, memory, &mut round).await;
         }
+        round.moving = self.moving_topics();
         Ok(Some(round))
+    }
+
+    /// A switchover has checked the verdict only once, and a group can fall behind after that.
+    fn moving_topics(&self) -> BTreeSet<Arc<str>> {
+        let image = self.metadata.image();
+        let strict = image.operations.running().filter(|operation| {
+            operation.kind == Kind::SwitchoverCopy
+                && operation.mirror == self.client.mirror
+                && operation.progress.step != Step::Checking
+                && !operation.options.accept_differences
+        });
+        strict.flat_map(|operation| &operation.topics).map(|topic| topic.name.as_str().into()).collect()
     }
 
     async fn name_leftovers(

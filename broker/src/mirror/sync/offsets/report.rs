@@ -63,6 +63,19 @@ pub struct Round {
     pub behind: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// Why the source may have more groups than it has listed.
     pub listing_failure: Option<String>,
+    /// The topics that a switchover moves after this round, which is their last.
+    pub moving: BTreeSet<Arc<str>>,
+}
+
+impl Round {
+    /// Each group that stays behind the source, with the cause and the topic.
+    fn held_back(&self) -> impl Iterator<Item = (&Cause, &Arc<str>, &Arc<str>)> {
+        let kept =
+            self.left_alone.iter().filter(|(cause, _)| matches!(cause, Cause::InUse | Cause::OtherType));
+        kept.flat_map(|(cause, group)| {
+            self.behind.get(group).into_iter().flatten().map(move |topic| (cause, group, topic))
+        })
+    }
 }
 
 /// Times are those of the steady clock.
@@ -83,6 +96,9 @@ pub struct Report {
 impl Report {
     pub fn round_ended(&mut self, round: Round, began_ms: i64, now_ms: i64) {
         let failed = round.left_alone.first().filter(|(cause, _)| cause.is_failure());
+        let goes_back = round.held_back().find(|(.., topic)| round.moving.contains(*topic));
+        let failed =
+            failed.map(|(cause, group)| (cause, group)).or(goes_back.map(|(cause, group, _)| (cause, group)));
         let failed = failed.map(|(cause, group)| format!("group {group}: {cause}"));
         self.obstacle = round.listing_failure.clone().or(failed);
         if self.obstacle.is_none() {
@@ -96,19 +112,14 @@ impl Report {
     pub fn held_back(&self) -> Vec<(Arc<str>, Reason)> {
         let Some(round) = &self.newest else { return Vec::new() };
         let mut reasons = Vec::new();
-        for (cause, group) in &round.left_alone {
-            if !matches!(cause, Cause::InUse | Cause::OtherType) {
-                continue;
+        for (cause, group, topic) in round.held_back() {
+            let reason = Reason::new(ReasonCode::GroupHeldBack, printable(&format!("{group}: {cause}")));
+            if reasons.len() == findings::MOST_NAMED {
+                // Without a topic, this reason stands for all that are not named.
+                reasons.push((group.clone(), reason));
+                break;
             }
-            for topic in round.behind.get(group).into_iter().flatten() {
-                let reason = Reason::new(ReasonCode::GroupHeldBack, printable(&format!("{group}: {cause}")));
-                if reasons.len() == findings::MOST_NAMED {
-                    // Without a topic, this reason stands for all that are not named.
-                    reasons.push((group.clone(), reason));
-                    return reasons;
-                }
-                reasons.push((group.clone(), reason.of_topic(topic.clone())));
-            }
+            reasons.push((group.clone(), reason.of_topic(topic.clone())));
         }
         reasons
     }
