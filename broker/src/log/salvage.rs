@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use common::ids::Association;
+use common::ids::{Association, Offset};
 use common::process::fault;
 use crc_fast::{CrcAlgorithm, Digest};
 use protocol::mirror::cut_detail::CutDetail;
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::disk;
-use super::error::LogError;
+use super::error::{LogError, ReadError};
 use super::read::LogSlice;
 use super::reopened::Reopened;
 use super::room::{Promise, Reserve};
@@ -40,8 +40,65 @@ impl Tail {
     }
 
     /// The same before a follower truncates. Nobody has asked for this file, so it leaves the logs more room.
+    /// If a header is unreadable, nothing tells where the later batches lie. Then each segment is saved whole.
     pub fn save_unasked(&self, root: &Path, stop: &CancellationToken) -> Result<CutDetail, TailError> {
-        self.save_leaving(Reserve::Large, root, NO_ASSOCIATION, stop)
+        let hides_bytes = {
+            let log = self.log.read();
+            log.segments[log.segment_for(self.from.0)..].iter().any(|one| one.readable_end().is_some())
+        };
+        if hides_bytes {
+            return self.save_segments(root, stop);
+        }
+        match self.save_leaving(Reserve::Large, root, NO_ASSOCIATION, stop) {
+            Err(
+                TailError::Storage(LogError::Corrupt { .. })
+                | TailError::Read(ReadError::Storage(LogError::Corrupt { .. })),
+            ) => self.save_segments(root, stop),
+            other => other,
+        }
+    }
+
+    /// The answer names the first file.
+    fn save_segments(&self, root: &Path, stop: &CancellationToken) -> Result<CutDetail, TailError> {
+        let directory = self.folder_in(root)?;
+        let segments = {
+            let log = self.log.read();
+            let filled =
+                log.segments[log.segment_for(self.from.0)..].iter().filter(|one| one.size_bytes() > 0);
+            Vec::from_iter(filled.map(|one| (one.base_offset(), one.size_bytes())))
+        };
+        let bytes = segments.iter().map(|(_, size)| size).sum();
+        let mut promise = Promise::ask(&directory, bytes, Reserve::Large)?;
+        let mut first = None;
+        for (base_offset, size) in segments {
+            let source = {
+                let log = self.log.read();
+                let segment = &log.segments[log.segment_for(base_offset)];
+                if (segment.base_offset(), segment.size_bytes()) != (base_offset, size) {
+                    return Err(TailError::Changed);
+                }
+                segment.file()?
+            };
+            let (path, ()) = write_named(&directory, Offset(base_offset), NO_ASSOCIATION, |path| {
+                let (file, mut digest, mut buffer) =
+                    (disk::open(path)?, Digest::new(CrcAlgorithm::Crc64Nvme), Vec::new());
+                for position in (0..size).step_by(COPY_BYTES) {
+                    if stop.is_cancelled() {
+                        return Err(TailError::GivenUp);
+                    }
+                    buffer.resize((size - position).min(COPY_BYTES as u64) as usize, 0);
+                    disk::read_at(&source, path, &mut buffer, position)?;
+                    digest.update(&buffer);
+                    disk::write_at(&file, || path, &buffer, position)?;
+                    promise.release(buffer.len() as u64);
+                }
+                disk::sync(&file, path)?;
+                Ok(((), digest.finalize()))
+            })?;
+            first.get_or_insert(path);
+        }
+        self.finish(&directory, root)?;
+        Ok(CutDetail { file: first.map(|path| path.display().to_string().into()), ..self.uncounted() })
     }
 
     fn save_leaving(
@@ -51,32 +108,33 @@ impl Tail {
         association: Association,
         stop: &CancellationToken,
     ) -> Result<CutDetail, TailError> {
+        let directory = self.folder_in(root)?;
+        let reopened = self.reopened(&|| stop.is_cancelled())?;
+        let promise = Promise::ask(&directory, reopened.bytes + self.bytes()?, reserve)?;
+        let first = reopened.first_offset.unwrap_or(self.from);
+        let (path, detail) =
+            write_named(&directory, first, association, |path| self.copy_to(path, &reopened, promise, stop))?;
+        self.finish(&directory, root)?;
+        Ok(CutDetail { file: Some(path.display().to_string().into()), ..detail })
+    }
+
+    fn folder_in(&self, root: &Path) -> Result<PathBuf, LogError> {
         let directory = root.join(format!("{}-{}", self.log.topic(), self.log.id().partition));
         // `root` may lie outside the log directories, where nothing else keeps other users from the records.
         let made = fs::DirBuilder::new().recursive(true).mode(0o750).create(&directory);
         made.map_err(|error| LogError::io("create", &directory, error))?;
         remove_partial_files(&directory)?;
-        let reopened = self.reopened(&|| stop.is_cancelled())?;
-        let promise = Promise::ask(&directory, reopened.bytes + self.bytes()?, reserve)?;
-        let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
-        let named = self.copy_to(&partial, &reopened, promise, stop).and_then(|(detail, digest)| {
-            let first = reopened.first_offset.unwrap_or(self.from);
-            let path = directory.join(format!("{:020}.{}.{digest:016x}.log", first.0, association.0));
-            if !path.exists() {
-                disk::rename(&partial, &path)?;
-            }
-            Ok(CutDetail { file: Some(path.display().to_string().into()), ..detail })
-        });
-        let removed = disk::remove(&partial);
-        let detail = named?;
-        removed?;
-        disk::sync_directory(&directory)?;
+        Ok(directory)
+    }
+
+    fn finish(&self, directory: &Path, root: &Path) -> Result<(), TailError> {
+        disk::sync_directory(directory)?;
         disk::sync_directory(root)?;
         // If the broker may not read the parent, then the broker has not made `root` either.
         if let Some(parent) = root.parent().filter(|parent| fs::File::open(parent).is_ok()) {
             disk::sync_directory(parent)?;
         }
-        if self.is_current() { Ok(detail) } else { Err(TailError::Changed) }
+        if self.is_current() { Ok(()) } else { Err(TailError::Changed) }
     }
 
     fn copy_to(
@@ -119,6 +177,27 @@ impl Tail {
         disk::sync(&file, path)?;
         Ok((tally.finish(reopened.records), digest.finalize()))
     }
+}
+
+/// `write` fills and syncs a file, and gives the digest of its bytes.
+fn write_named<T>(
+    directory: &Path,
+    first: Offset,
+    association: Association,
+    write: impl FnOnce(&Path) -> Result<(T, u64), TailError>,
+) -> Result<(PathBuf, T), TailError> {
+    let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
+    let named = write(&partial).and_then(|(written, digest)| {
+        let path = directory.join(format!("{:020}.{}.{digest:016x}.log", first.0, association.0));
+        if !path.exists() {
+            disk::rename(&partial, &path)?;
+        }
+        Ok((path, written))
+    });
+    let removed = disk::remove(&partial);
+    let named = named?;
+    removed?;
+    Ok(named)
 }
 
 /// A crash leaves such a file. No cut has relied on the file.

@@ -232,6 +232,40 @@ async fn counterexample_30_a_replica_cuts_where_its_records_differ_and_not_at_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_saves_whole_segments_before_it_truncates_across_an_unreadable_header() {
+    const MAGIC_POSITION: u64 = 16;
+    let cluster = Cluster::start(2, 1).await;
+    cluster.create_topic(1);
+    // The log remembers where its newest batches lie.
+    for _ in 0..300 {
+        cluster.produce_all(1, 1).await;
+    }
+    let follower = cluster.partition(2, 0);
+    until(&follower, "all", |status| status.high_watermark == Offset(300)).await;
+    cluster.broker(2).replicas.fetchers.remove([id(0)]);
+    let mut damaged = bytes_of(&follower);
+    let position = (damaged.len() / 300 * 2) as u64 + MAGIC_POSITION;
+    damaged[position as usize] = 9;
+    let path = follower.shared_log().read().directory().join(format!("{:020}.log", 0));
+    let file = std::fs::OpenOptions::new().write(true).open(path).expect("segment");
+    std::os::unix::fs::FileExt::write_all_at(&file, &[9], position).expect("write");
+    let answer = LeaderAnswer {
+        error: ErrorCode::None,
+        high_watermark: Offset(0),
+        log_start_offset: Offset(0),
+        diverging: Some(DivergingEpoch { epoch: LeaderEpoch(0), end_offset: Offset(1) }),
+        has_records: false,
+    };
+    let started = Instant::now();
+    while truncations(&follower) == 0 {
+        assert!(started.elapsed().as_secs() < 30, "the follower does not truncate");
+        follower.apply_fetched(LeaderEpoch(0), Offset(300), &answer, &[]);
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+    assert_eq!(cluster.broker(2).saved(), damaged);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_saves_committed_records_before_it_truncates_and_goes_on_if_it_cannot() {
     let cluster = Cluster::start(3, 1).await;
     cluster.create_topic(1);
