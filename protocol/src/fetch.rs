@@ -23,8 +23,9 @@ const FIRST_VERSION_WITH_ENDPOINTS: i16 = 16;
 
 /// Kafka's replica id of a consumer that may read from any replica.
 pub const ANY_REPLICA_READER: i32 = -2;
-/// Our own tagged field of a partition, far above Kafka's tags. It travels in `unknown_tagged_fields`.
+/// Our own tagged fields of a partition, far above Kafka's tags. They travel in `unknown_tagged_fields`.
 pub const MISSED_CLEANING_TAG: u16 = 10_000;
+pub const DIFFERENCE_TAG: u16 = 10_001;
 
 /// The records of one partition, which the caller sends itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,8 +155,10 @@ fn write_partition_tags(writer: &mut Writer<'_>, partition: &PartitionData) -> R
     let diverging = partition.diverging_epoch != EpochEndOffset::default();
     let leader = partition.current_leader != LeaderIdAndEpoch::default();
     let snapshot = partition.snapshot_id != SnapshotId::default();
-    let missed = partition.unknown_tagged_fields.get(&MISSED_CLEANING_TAG.into());
-    writer.unsigned_varint([diverging, leader, snapshot, missed.is_some()].into_iter().map(u32::from).sum());
+    let own = [MISSED_CLEANING_TAG, DIFFERENCE_TAG]
+        .map(|tag| Some((tag, partition.unknown_tagged_fields.get(&tag.into())?)));
+    let present = [diverging, leader, snapshot].into_iter().chain(own.map(|field| field.is_some()));
+    writer.unsigned_varint(present.map(u32::from).sum());
     if diverging {
         writer.tag(0, |content| {
             content.out.put_i32(partition.diverging_epoch.epoch);
@@ -180,9 +183,9 @@ fn write_partition_tags(writer: &mut Writer<'_>, partition: &PartitionData) -> R
             Ok(())
         })?;
     }
-    if let Some(missed) = missed {
-        writer.tag(MISSED_CLEANING_TAG.into(), |content| {
-            content.out.put_slice(missed);
+    for (tag, field) in own.into_iter().flatten() {
+        writer.tag(tag.into(), |content| {
+            content.out.put_slice(field);
             Ok(())
         })?;
     }
@@ -296,6 +299,11 @@ fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionData, DecodeError>
             2 => {
                 partition.snapshot_id.end_offset = content.i64()?;
                 partition.snapshot_id.epoch = content.i32()?;
+            }
+            _ if tag == u32::from(DIFFERENCE_TAG) => {
+                let field = [content.i64()?, content.i64()?].into_iter().flat_map(i64::to_be_bytes).collect();
+                partition.unknown_tagged_fields.insert(DIFFERENCE_TAG.into(), field);
+                return Ok(true);
             }
             _ if tag == u32::from(MISSED_CLEANING_TAG) => {
                 let (below, flags) = (content.i64()?.to_be_bytes(), content.i16()?.to_be_bytes());

@@ -287,6 +287,9 @@ fn found(partition: i32, read: ReadResult) -> (PartitionData, Option<LogSlice>) 
     if let Some(missed) = read.missed {
         missed.tell_in(&mut data);
     }
+    if let Some(difference) = read.difference {
+        difference.tell_in(&mut data);
+    }
     if let Some(diverging) = read.diverging {
         data.diverging_epoch =
             EpochEndOffset::default().with_epoch(diverging.epoch.0).with_end_offset(diverging.end_offset.0);

@@ -9,12 +9,14 @@ use common::ids::{CutId, LeaderEpoch, MetadataOffset, Offset, ProducerId, TopicI
 use parking_lot::Mutex;
 
 use super::config::LogConfig;
+use super::difference::Difference;
 use super::epoch_cache::EpochCache;
 use super::error::{AppendError, LogError};
 use super::manifest_writer::WrittenManifest;
 use super::producer_state::{ActiveProducer, ProducerEntry, ProducerState};
 use super::recent_batches::RecentBatches;
 use super::recovery::RecoveryReport;
+use super::refill::StoredNote;
 use super::segment::Segment;
 
 /// What the log manager's checkpoints say of a log before it is opened.
@@ -79,6 +81,8 @@ pub struct Log {
     /// Offsets before a missing range, with transactions whose markers may have been in that range.
     pub(super) undecided: Vec<Range<i64>>,
     pub(super) lost_end: Option<Range<i64>>,
+    pub(super) difference: Option<Difference>,
+    pub(super) cleaning_note: Mutex<StoredNote>,
     pub(super) applied_cut: Option<CutId>,
     pub(super) doubts_cuts: bool,
     /// As the partition last told; for pruning only.

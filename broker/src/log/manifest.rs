@@ -10,6 +10,7 @@ use std::path::Path;
 use common::ids::{CutId, MetadataOffset, Offset, TopicId};
 
 use super::checkpoint::{checked_entries, read_text, with_crc};
+use super::difference::Difference;
 use super::error::LogError;
 use super::partition_metadata::PartitionMetadata;
 use super::refill::MissedCleaning;
@@ -25,6 +26,7 @@ pub(super) struct Manifest {
     pub doubts_cuts: bool,
     /// What `missed-cleaning` says, if the log is stale.
     pub stale: Option<MissedCleaning>,
+    pub difference: Option<Difference>,
     pub compacted_end: i64,
     /// `epochs_crc` covers the leader epochs from the log start to this offset.
     pub epochs_end: i64,
@@ -81,6 +83,9 @@ impl Manifest {
                 let (below, is_verified) = (Offset(below.parse().ok()?), is_verified.parse().ok()?);
                 self.stale = Some(MissedCleaning { below, is_stale: true, is_verified });
             }
+            ["differs", from, end] => {
+                self.difference = Difference::of(Offset(offset(from)?), Offset(offset(end)?))
+            }
             ["compacted", end] => self.compacted_end = offset(end)?,
             ["epochs", end, crc] => (self.epochs_end, self.epochs_crc) = (offset(end)?, crc.parse().ok()?),
             ["segment", base, end, size, newest, aborted] => self.segments.push(ListedSegment {
@@ -109,6 +114,9 @@ impl Manifest {
         }
         if let Some(MissedCleaning { below, is_verified, .. }) = self.stale {
             let _ = writeln!(text, "stale {below} {is_verified}");
+        }
+        if let Some(Difference { from, end }) = self.difference {
+            let _ = writeln!(text, "differs {from} {end}");
         }
         for start in &self.undone_starts {
             let _ = writeln!(text, "undone {start}");

@@ -157,6 +157,7 @@ impl Log {
             undone_starts: self.undone_starts.clone(),
             doubts_cuts: self.doubts_cuts,
             stale: self.missed_cleaning().filter(|missed| missed.is_stale),
+            difference: self.difference,
             compacted_end: if self.compacted_end == DROPPING { 0 } else { self.compacted_end },
             epochs_end,
             epochs_crc: epochs_crc(&self.epochs, self.log_start..epochs_end),

@@ -26,6 +26,7 @@ use super::producer_snapshot;
 use super::producer_state::ProducerState;
 use super::recent_batches::RecentBatches;
 use super::recovery::{CorruptSegment, RecoveryReport};
+use super::refill::StoredNote;
 use super::segment::{LOG, MAX_RELATIVE, OFFSET_INDEX, Segment, TIME_INDEX, TRANSACTION_INDEX, segment_path};
 use super::truncate::{RESTARTING, complete_restart};
 
@@ -112,6 +113,7 @@ impl Log {
             (epochs, epochs_damaged) = (EpochCache::default(), true);
         }
         let lost_end = lost_end::read(&directory)?;
+        let cleaning_note = Mutex::new(StoredNote::read(&directory));
         let mut log = Log {
             directory,
             topic_id,
@@ -144,6 +146,8 @@ impl Log {
             missing: Mutex::default(),
             undecided: Vec::new(),
             lost_end,
+            difference: manifest.and_then(|manifest| manifest.difference),
+            cleaning_note,
             applied_cut: manifest.and_then(|manifest| manifest.applied_cut),
             doubts_cuts: manifest.map_or(has_files, |manifest| manifest.doubts_cuts),
             high_watermark: AtomicI64::new(0),

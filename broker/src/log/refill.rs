@@ -27,6 +27,7 @@ use super::startup::aside_name;
 use super::tail::TailError;
 use super::take_over::OldFolder;
 
+pub(super) use stale::StoredNote;
 pub use stale::{MissedCleaning, shows_cleaning};
 
 /// Read and written in one step.

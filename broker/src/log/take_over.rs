@@ -71,6 +71,7 @@ impl Log {
     fn succeed(&mut self, old: &Log) -> Result<(), LogError> {
         self.log_end = old.log_end;
         self.gap_start = old.gap_start;
+        self.difference = old.difference;
         self.config = old.config.clone();
         self.note_mirror_cut(Offset(old.mirror_cut.load(Ordering::Relaxed)));
         self.note_compacted(old.compacted_end)?;

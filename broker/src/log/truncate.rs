@@ -84,6 +84,7 @@ impl Log {
         }
         self.note_cut(end);
         self.forget_missing_from(end);
+        self.forget_difference_from(Offset(end));
         self.log_end = end;
         self.gap_start = Some(batches_end).filter(|batches_end| *batches_end < end);
         self.recovery_point = self.recovery_point.min(end);
@@ -143,6 +144,7 @@ impl Log {
         self.segments.push(segment);
         self.note_emptied();
         self.forget_missing_from(0);
+        self.difference = None;
         self.log_start = start;
         self.log_end = start;
         self.gap_start = None;

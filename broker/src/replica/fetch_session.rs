@@ -18,6 +18,7 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::purgatory::{FetchWatch, Interest};
 use super::read::{Isolation, ReadFrom, ReadRequest, ReadResult, Reader};
+use crate::log::Difference;
 
 /// A partition as the client names it: by topic id from Fetch 13 on, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -113,8 +114,8 @@ pub(super) struct SessionState {
 struct Slot {
     wanted: FetchPartition,
     partition: Option<Arc<Partition>>,
-    /// High watermark and log start as last told; `None`: to be told in any case.
-    told: Option<(Offset, Offset)>,
+    /// High watermark, log start and difference as last told; `None`: to be told in any case.
+    told: Option<(Offset, Offset, Option<Difference>)>,
     /// At the last read.
     version: u64,
 }
@@ -250,7 +251,7 @@ impl FetchSet {
     pub(super) fn has_news(&self, slot: u32, fetched: &FetchedPartition) -> bool {
         let Some(Some(known)) = self.slots.get(slot as usize) else { return false };
         match &fetched.result {
-            Ok(read) => known.told != Some((read.high_watermark, read.log_start_offset)),
+            Ok(read) => known.told != Some((read.high_watermark, read.log_start_offset, read.difference)),
             Err(_) => true,
         }
     }
@@ -258,7 +259,7 @@ impl FetchSet {
     pub(super) fn tell(&mut self, slot: u32, fetched: &FetchedPartition) {
         let Some(Some(known)) = self.slots.get_mut(slot as usize) else { return };
         known.told = match &fetched.result {
-            Ok(read) => Some((read.high_watermark, read.log_start_offset)),
+            Ok(read) => Some((read.high_watermark, read.log_start_offset, read.difference)),
             Err(_) => None,
         };
     }

@@ -8,6 +8,7 @@ use super::partition::{Inner, Partition};
 use super::position::{FollowerPosition, PositionQuestion, follower_position};
 use super::read_replica::nearest;
 use super::state::{FollowerFetch, ReplicaEvent};
+use crate::log::Difference;
 use crate::log::refill::MissedCleaning;
 use crate::log::{AbortedTransaction, ActiveProducer, LogSlice, SharedLog};
 use crate::replica::fetcher::fetch_state::DivergingEpoch;
@@ -64,6 +65,7 @@ pub struct ReadResult {
     pub preferred_read_replica: Option<BrokerId>,
     /// Told with records from below its offset. A verified difference is told at any offset.
     pub missed: Option<MissedCleaning>,
+    pub difference: Option<Difference>,
     /// Nothing was read because of a throttle: worth another look after so many milliseconds.
     pub throttled_ms: Option<u64>,
     /// Records wait, but the answer has no room for their first batch.
@@ -302,6 +304,7 @@ fn position(inner: &Inner) -> ReadResult {
         aborted: None,
         preferred_read_replica: None,
         missed: None,
+        difference: log.difference(),
         throttled_ms: None,
         lacks_room: false,
         version: inner.version,

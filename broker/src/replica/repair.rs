@@ -17,7 +17,7 @@ use tracing::warn;
 use super::partition::{Inner, Partition};
 use super::state::Role;
 use crate::log::refill::{Mending, MissedCleaning, shows_cleaning};
-use crate::log::{Log, LogError, Retention};
+use crate::log::{Difference, Log, LogError, Retention};
 use donor::Donor;
 
 /// The source of a mirror partition that this broker leads.
@@ -198,6 +198,34 @@ impl Partition {
         self.take_note(&mut inner, found)
     }
 
+    /// VerifyMirror has compared `from..to`. A difference that it names here starts no new copy.
+    pub fn note_comparison(&self, from: Offset, to: Offset, first_difference: Option<Offset>) {
+        let mut inner = self.lock();
+        if inner.mirroring && inner.state.is_leader() {
+            let known = inner.log.read().difference();
+            self.set_difference(&mut inner, Difference::after_comparison(known, from, to, first_difference));
+        }
+    }
+
+    /// Only the leader compares, so a follower takes its word.
+    pub(super) fn follow_difference(&self, told: Option<Difference>) {
+        let mut inner = self.lock();
+        if !inner.state.is_leader() {
+            self.set_difference(&mut inner, told);
+        }
+    }
+
+    fn set_difference(&self, inner: &mut Inner, difference: Option<Difference>) {
+        if inner.log.read().difference() == difference {
+            return;
+        }
+        let stored = inner.log.write().store_difference(difference);
+        if let Err(error) = inner.log.reporting(stored) {
+            warn!(partition = %self, %error, "cannot store what a comparison with the source has found");
+        }
+        self.visible_change(inner);
+    }
+
     /// How the records of this led mirror partition differ from the source's, apart from lag and damage.
     pub fn difference_from_source(&self) -> Option<Reason> {
         let inner = self.lock();
@@ -215,6 +243,14 @@ impl Partition {
             let detail =
                 format!("the logs were cleaned differently below offset {}, {}", missed.below, progress());
             return Some(Reason::new(ReasonCode::StaleCompaction, detail));
+        }
+        if let Some(Difference { from, end }) = inner.log.read().difference() {
+            let detail = format!(
+                "`kagami mirror verify` has found that in offsets {from} to {}. No new copy starts, because the source \
+                 has lost records or only the copy compacts. Remove the cause, and verify again",
+                end.plus(-1)
+            );
+            return Some(Reason::new(ReasonCode::SourceDiffers, detail));
         }
         let lags = |member: &&BrokerId| {
             let theirs = inner.state.leader().and_then(|leader| leader.follower_log_start_offset(**member));

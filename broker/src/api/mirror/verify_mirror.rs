@@ -151,11 +151,12 @@ impl Run<'_> {
                 let source_has_lost = state == Some(MirrorState::Failed)
                     || (verified.has_more_here && !source.compacts && !here.compacts);
                 let cleans_only_here = config.compact && source.keeps_all();
-                if verified.tally.first_difference.is_some()
-                    && !source_has_lost
-                    && !cleans_only_here
-                    && let Err(error) = replica.note_difference()
-                {
+                let found = verified.tally.first_difference.map(Offset);
+                if found.is_none() || source_has_lost || cleans_only_here {
+                    // Not `verified.from`: no comparison could reach the offsets that one side has deleted.
+                    let from = range.map_or(Offset::ZERO, |range| Offset(range.from));
+                    replica.note_comparison(from, verified.to, found);
+                } else if let Err(error) = replica.note_difference() {
                     warn!(partition = %id, %error, "cannot note that the log differs from its source");
                 }
                 answer(index, &verified)

@@ -1,6 +1,8 @@
 //! The note that a compacted copy may have missed tombstones or markers. It is a file in the log's folder. Fetch
 //! answers carry it to the followers and to the next cluster of a chain, which have missed the same records.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use common::ids::Offset;
 use protocol::fetch::MISSED_CLEANING_TAG;
@@ -66,6 +68,25 @@ impl MissedCleaning {
     }
 }
 
+/// What the file holds.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) enum StoredNote {
+    Absent,
+    Unreadable,
+    Whole(MissedCleaning),
+}
+
+impl StoredNote {
+    pub(in crate::log) fn read(log_directory: &Path) -> StoredNote {
+        let path = log_directory.join(FILE);
+        if !path.exists() {
+            return StoredNote::Absent;
+        }
+        let stored = disk::read_file(&path).ok().flatten().and_then(|bytes| MissedCleaning::decode(&bytes));
+        stored.map_or(StoredNote::Unreadable, StoredNote::Whole)
+    }
+}
+
 /// Whether a cleaner has removed something from `records`, which follow `log_end`.
 pub fn shows_cleaning(mut log_end: Offset, records: &[u8]) -> bool {
     batches(records).map_while(Result::ok).any(|batch| {
@@ -80,16 +101,19 @@ impl Log {
         self.segments.iter().rfind(|segment| segment.size_bytes() > 0).map(|segment| segment.created_ms())
     }
 
-    /// Asks the disk. If the note is there and cannot be read, the log counts as stale.
+    /// If the note is there and cannot be read, the log counts as stale.
     pub fn missed_cleaning(&self) -> Option<MissedCleaning> {
-        let path = Some(self.directory.join(FILE)).filter(|path| path.exists())?;
-        let stored = disk::read_file(&path).ok().flatten().and_then(|bytes| MissedCleaning::decode(&bytes));
-        stored.or(Some(MissedCleaning::stale_below(self.log_end_offset())))
+        match *self.cleaning_note.lock() {
+            StoredNote::Absent => None,
+            StoredNote::Unreadable => Some(MissedCleaning::stale_below(self.log_end_offset())),
+            StoredNote::Whole(missed) => Some(missed),
+        }
     }
 
     pub fn store_missed_cleaning(&self, missed: MissedCleaning) -> Result<(), LogError> {
         self.check_online()?;
         replace_file(&self.directory.join(FILE), &missed.encode(), Durability::Power)?;
+        *self.cleaning_note.lock() = StoredNote::Whole(missed);
         self.write_manifest()
     }
 }

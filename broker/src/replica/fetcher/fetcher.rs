@@ -312,6 +312,9 @@ impl Fetcher {
                 self.pause(answered.id);
                 continue;
             }
+            if answered.answer.error == protocol::ErrorCode::None {
+                followed.partition.follow_difference(answered.difference);
+            }
             let outcome =
                 followed.partition.apply_fetched(epoch, offset, &answered.answer, &answered.records);
             match outcome {

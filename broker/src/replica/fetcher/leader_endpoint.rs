@@ -16,6 +16,7 @@ use protocol::{ApiKey, ErrorCode, Request, Response};
 
 use super::fetch_state::{DivergingEpoch, LeaderAnswer};
 use super::session::SessionRequest;
+use crate::log::Difference;
 use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange};
 use crate::replica::comparison::LeaderBatches;
@@ -46,6 +47,7 @@ pub struct PartitionAnswer {
     pub answer: LeaderAnswer,
     pub records: Bytes,
     pub missed: Option<MissedCleaning>,
+    pub difference: Option<Difference>,
 }
 
 /// What a replica asks that compares its log with the leader's.
@@ -287,6 +289,7 @@ pub fn decode_response(response: FetchResponse) -> LeaderResponse {
             // The field's default is an end offset of -1 with an epoch of -1.
             let diverges = diverging.end_offset >= 0 || diverging.epoch >= 0;
             let missed = MissedCleaning::told_in(&partition);
+            let difference = Difference::told_in(&partition);
             let records = partition.records.unwrap_or_default();
             partitions.push(PartitionAnswer {
                 id: TopicIdPartition::new(TopicId(topic.topic_id), partition.partition_index),
@@ -302,6 +305,7 @@ pub fn decode_response(response: FetchResponse) -> LeaderResponse {
                 },
                 records,
                 missed,
+                difference,
             });
         }
     }

@@ -172,6 +172,9 @@ impl Attempt<'_> {
         };
         let log_start = inner.log.read().log_start_offset();
         (inner.repair.missed, inner.repair.older) = (missed, Older::Unseen);
+        if is_mended && inner.state.is_leader() {
+            partition.set_difference(&mut inner, None);
+        }
         if log_start < own_start && inner.state.is_leader() {
             inner.repair.lowered_from = Some(own_start);
         }
