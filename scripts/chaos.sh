@@ -8,7 +8,7 @@
 # are all replicas' logs, the copy's bytes, and all nodes' metadata images. Ends with one line: faults by kind,
 # acknowledged, lost, duplicate, inconsistent. The seed in the first line gives the same plan again.
 #
-# A part of the load moves money in transactions, and the books have to balance (docs/use/transactions.md). With --money,
+# A part of the load moves money in transactions, and the books have to balance (docs/development/testing.md). With --money,
 # every fault is kill -9 of one broker.
 #
 # With --dance, the command moves production between two such clusters under faults, for 200 rounds unless --rounds says

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# upgrade.sh [OLD_PROGRAMS]     a rolling upgrade of two clusters under load, from the last release to this tree
+# upgrade.sh [OLD_PROGRAMS]     a rolling upgrade of two clusters under load, from the last release to this tree;
+#                               then each verb of that release against this tree's daemons
 # upgrade.sh --previous         only prints the commit of the last release
 #
 # OLD_PROGRAMS is a folder with kagami, kagami-broker and kagami-controller. Without that folder, the script builds the
@@ -30,4 +31,4 @@ for program in kagami kagami-broker kagami-controller; do
   [ -x "$old/$program" ] || die "$old has no program $program"
 done
 [ -n "${KAGAMI_BIN:-}" ] || (cd "$root" && cargo build --release --locked --workspace)
-KAGAMI_OLD_BIN=$(cd -- "$old" && pwd -P) exec "${KAGAMI_BIN:-$target/release}/interop" --slow '^rolling-upgrade$'
+KAGAMI_OLD_BIN=$(cd -- "$old" && pwd -P) exec "${KAGAMI_BIN:-$target/release}/interop" --slow '^(rolling-upgrade|released-verbs)$'

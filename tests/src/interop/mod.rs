@@ -13,6 +13,7 @@ mod mirror_kagami;
 pub(crate) mod mirroring;
 mod monitoring;
 mod nearest_replica;
+mod released_verbs;
 mod security;
 mod streams;
 mod switchover;
@@ -118,6 +119,7 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "security-lenient", 400, Whole, security::beside_kafka::lenient, "Java at both without an authorizer; a new subject; a mirror's changed password";
         "security-quorum", 300, Whole, security::measured::quorum, "six secured nodes: the times until a leader, and until an unregistered broker is cut off";
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
+        "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons; scripts/upgrade.sh runs this";
         "switchover-pause", 400, Whole, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
         "status-times", 400, Whole, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
         "console-times", 420, Whole, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";

@@ -39,9 +39,13 @@ struct Site {
     longest_lag_ms: u64,
 }
 
-pub async fn case_39_two_clusters_are_upgraded_under_load() -> Result<()> {
+pub fn old_programs() -> Result<PathBuf> {
     let folder = std::env::var_os(OLD_PROGRAMS).map(PathBuf::from);
-    let folder = folder.with_context(|| format!("{OLD_PROGRAMS} is not set: run scripts/upgrade.sh"))?;
+    folder.with_context(|| format!("{OLD_PROGRAMS} is not set: run scripts/upgrade.sh"))
+}
+
+pub async fn case_39_two_clusters_are_upgraded_under_load() -> Result<()> {
+    let folder = old_programs()?;
     let (old, new, lag_ms) = (Some(folder.as_path()), None, Arc::default());
     let mut paris = Box::pin(Site::start("paris", &folder, &lag_ms)).await?;
     let mut berlin = Box::pin(Site::start("berlin", &folder, &lag_ms)).await?;

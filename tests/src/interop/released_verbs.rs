@@ -1,0 +1,112 @@
+//! Each verb of the last release, against this version's daemons: by the released command, and by this version's
+//! command while the metadata level is still the release's. `scripts/upgrade.sh` runs this scenario.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use common::metadata::features::METADATA_FEATURE;
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::record_batch::BatchBuilder;
+use tokio::process::Command;
+
+use super::mirroring::{self, caught_up};
+use super::note;
+use super::upgrade::old_programs;
+use crate::client::{Client, text};
+use crate::cluster::{Cluster, ClusterSpec, binary};
+use crate::process::run;
+use crate::transactional::batch_of;
+
+const RELEASED_LEVEL: i16 = 2;
+const UNSAFE_DOWNGRADE: i8 = 3;
+const TOPIC: &str = "orders";
+const LIMIT: Duration = Duration::from_secs(60);
+
+struct Site {
+    cluster: Cluster,
+    command: PathBuf,
+}
+
+pub async fn each_verb_of_the_last_release_works() -> Result<()> {
+    let (released, new) = (old_programs()?.join("kagami"), binary("kagami")?);
+    for (name, command, level) in [
+        ("the released command, the newest level", &released, None),
+        ("the released command, the released level", &released, Some(RELEASED_LEVEL)),
+        ("the new command, the released level", &new, Some(RELEASED_LEVEL)),
+    ] {
+        let (paris, berlin) = (Site::start(command, level).await?, Site::start(command, level).await?);
+        Box::pin(there_and_back(&paris, &berlin)).await.context(name)?;
+        note(&format!("{name}: each verb works"));
+    }
+    Ok(())
+}
+
+async fn there_and_back(paris: &Site, berlin: &Site) -> Result<()> {
+    let (at_paris, at_berlin) = (paris.cluster.bootstrap(), berlin.cluster.bootstrap());
+    paris.kagami(&[&format!("topic create --topic {TOPIC} --partitions 1")]).await?;
+    paris.write().await?;
+    let create = format!("mirror create --mirror dr --source {at_paris} --topic {TOPIC}");
+    berlin.kagami(&[&create, "status --wait", "mirror list", "mirror describe", "quorum describe"]).await?;
+    berlin.kagami(&["mirror alter --mirror dr --config mirror.groups.exclude=test-.*"]).await?;
+    berlin.kagami(&["mirror pause --for 1h", "mirror resume", "mirror drill --for 1s --yes"]).await?;
+
+    berlin.kagami(&["mirror failover --all --dry-run", "mirror failover --all"]).await?;
+    berlin.write().await?;
+    berlin.kagami(&["mirror failover --all --undo --yes"]).await?;
+    berlin.holds_copy_of(paris, 1).await?;
+
+    berlin.kagami(&["mirror failover --all"]).await?;
+    berlin.write().await?;
+    paris.kagami(&[&format!("mirror failback --from {at_berlin} --yes")]).await?;
+    paris.holds_copy_of(berlin, 2).await?;
+
+    paris.kagami(&[&format!("mirror switchover --from {at_berlin} --max-pause 30s")]).await?;
+    paris.write().await?;
+    berlin.holds_copy_of(paris, 3).await?;
+    berlin.kagami(&["mirror history", "mirror failover --all", "mirror delete --mirror dr"]).await
+}
+
+impl Site {
+    async fn start(command: &Path, level: Option<i16>) -> Result<Site> {
+        let spec = ClusterSpec::new(1, 1).with("broker.session.timeout.ms", "9000");
+        let (cluster, mut client) = mirroring::start(spec).await?;
+        if let Some(level) = level {
+            let update = FeatureUpdateKey::default().with_feature(text(METADATA_FEATURE));
+            let update = update.with_max_version_level(level).with_upgrade_type(UNSAFE_DOWNGRADE);
+            let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+            let leader = client.bootstrap();
+            let answer = client.connection(&leader).await?.ask(request).await?;
+            ensure!(
+                answer.error_code == 0 && answer.results.iter().all(|it| it.error_code == 0),
+                "{answer:?}"
+            );
+        }
+        Ok(Site { cluster, command: command.to_owned() })
+    }
+
+    async fn kagami(&self, lines: &[&str]) -> Result<()> {
+        for line in lines {
+            let mut command = Command::new(&self.command);
+            command.args(line.split(' ')).args(["--bootstrap-server", &self.cluster.bootstrap()]);
+            Box::pin(run(line, command, LIMIT)).await?.success(line)?;
+        }
+        Ok(())
+    }
+
+    async fn write(&self) -> Result<()> {
+        let mut client = Client::new(&self.cluster.bootstrap());
+        client.await_leaders(TOPIC, 1).await?;
+        let produced = client.produce(TOPIC, 0, batch_of(BatchBuilder::new(), &["order".to_owned()])).await?;
+        ensure!(produced.error_code == 0, "{produced:?}");
+        Ok(())
+    }
+
+    async fn holds_copy_of(&self, source: &Site, records: i64) -> Result<()> {
+        let [mut there, mut here] = [source, self].map(|site| Client::new(&site.cluster.bootstrap()));
+        let ends = caught_up(&mut there, &mut here, TOPIC, 1, LIMIT).await?;
+        ensure!(ends == [records], "the log ends at {ends:?}, and not at {records}");
+        self.kagami(&["status --wait", "mirror verify"]).await
+    }
+}
