@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::mirror_state::MirrorState;
+use protocol::mirror::DescribeMirrorOperationsRequest;
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
 use super::control::is_paused;
 use super::gather::{DescribedPartition, look_at_visible};
@@ -16,6 +18,7 @@ use crate::words;
 
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+const USUAL_FOR_A_PARTITION: Duration = Duration::from_micros(150);
 
 /// How far a command has come.
 #[derive(Clone, Debug, Default)]
@@ -127,6 +130,22 @@ impl Wanted {
             }
         }
     }
+}
+
+/// A look at many partitions takes time from their leaders, while the controller tells the end of an operation for
+/// nothing. So `watch` begins after this wait. It also finds whatever this wait could not tell.
+pub async fn await_end_of_large_operation(session: &mut Session, id: Uuid, partitions: usize) {
+    let usual = USUAL_FOR_A_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
+    let wait = usual.min(session.time_left() / 4);
+    if wait <= LONGEST_PAUSE {
+        return;
+    }
+    let deadline = session.deadline();
+    session.go_on_until(Instant::now() + wait + LONGEST_PAUSE);
+    let max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+    let request = DescribeMirrorOperationsRequest { id, max_wait_ms, ..Default::default() };
+    let _ = Box::pin(session.call(request)).await;
+    session.go_on_until(deadline);
 }
 
 /// Ends when nothing is left, or at the session's deadline. Also returns the partitions as they were last seen.

@@ -20,7 +20,7 @@ use super::missing::Missing;
 use super::selection::Selection;
 use crate::admin::gather::{MirrorLook, look_with_verdict};
 use crate::admin::history::Command;
-use crate::admin::wait::{OnProgress, Standing, Wanted, topics_of, watch};
+use crate::admin::wait::{OnProgress, Standing, Wanted, await_end_of_large_operation, topics_of, watch};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
@@ -315,9 +315,11 @@ async fn finish(
     session: &mut Session,
     mirror: &str,
     mut before: Preview,
+    command: &Command,
     began: Instant,
     progress: OnProgress<'_>,
 ) -> Result<FailedOver, Failure> {
+    await_end_of_large_operation(session, command.note().id, before.partitions).await;
     let (standing, partitions) =
         watch(session, mirror, &before.topics, before.wanted(), FAILOVER_CUTS, progress).await?;
     if !partitions.is_empty() {
@@ -342,7 +344,7 @@ pub async fn fail_over(
 ) -> Result<FailedOver, Failure> {
     let began = Instant::now();
     let before = begin(session, mirror, selection, command).await?;
-    finish(session, mirror, before, began, progress).await
+    finish(session, mirror, before, command, began, progress).await
 }
 
 #[cfg(test)]

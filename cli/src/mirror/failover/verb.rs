@@ -102,7 +102,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     }
     let mut progress = Progress::begin();
     let mut on_progress = |standing: &Standing| progress.show(&standing.line("writable"));
-    let over = finish(&mut session, &mirror, before, began, &mut on_progress).await?;
+    let over = finish(&mut session, &mirror, before, &command, began, &mut on_progress).await?;
     drop(progress);
     report(&mut session, &mirror, &over).await;
     let missing = over.before.missing.sentence(&over.before.source());
