@@ -276,8 +276,11 @@ impl ReplicaManager {
                             continue;
                         }
                     };
-                    info!(%partition, %offset, cut = %plan.note,
-                        log_end_offset = %inner.state.log_end_offset(), "applies a cut");
+                    // Most cuts of a failover remove nothing, and thousands of them come at once.
+                    let log_end_offset = inner.log.read().log_end_offset();
+                    if offset < log_end_offset {
+                        info!(%partition, %offset, cut = %plan.note, %log_end_offset, "applies a cut");
+                    }
                     let cut = compares_for.is_none().then_some(plan.note);
                     truncate.push(((partition, saved), PendingCut { log: inner.log.clone(), offset, cut }));
                 }
