@@ -16,7 +16,7 @@ kafka_up() { "$KAFKA_HARNESS/kafka-up.sh" "$W/$1" "$2" >/dev/null; }
 kafka_down() { [ ! -d "$W/$1" ] || "$KAFKA_HARNESS/kafka-down.sh" "$W/$1" --wipe >/dev/null; rm -rf "${W:?}/$1"; }
 kagami_up() { "$here/../cluster.sh" up "$W/$1" "$2" >/dev/null; }
 kagami_down() { [ ! -d "$W/$1" ] || "$here/../cluster.sh" down "$W/$1" --wipe; }
-trap 'kafka_down k; kafka_down A; kafka_down B; kagami_down g; kagami_down G; [ ! -d "$W/mm2" ] || "$KAFKA_HARNESS/kafka-down.sh" "$W/mm2" >/dev/null' EXIT
+trap 'kafka_down k; kafka_down A; kafka_down B; kagami_down g; kagami_down G; [ ! -d "$W/mm2" ] || { kill -CONT "$(cat "$W/mm2/pid" 2>/dev/null)" 2>/dev/null || true; "$KAFKA_HARNESS/kafka-down.sh" "$W/mm2" >/dev/null; }' EXIT
 
 # both LABELS' clusters run; the one that is not measured idles
 pair() { kafka_up k "$P"; kagami_up g $((P + 100)); bench --bootstrap 127.0.0.1:$P --label warm --out /dev/null throughput --gen rk --records 300000 || true; }
