@@ -2,14 +2,21 @@
 
 use axum::Json;
 use axum::extract::Extension;
-use protocol::mirror::DescribeMirrorsRequest;
+use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::messages::{DescribeQuorumRequest, TopicName};
+use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cluster_report::{BrokerReport, ClusterReport};
+use protocol::mirror::{DescribeMirrorsRequest, ListMirrorsRequest};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::error::ApiError;
-use super::verdict::{MirrorStatus, Verdict, missing_parts, not_known};
+use super::verdict::{MirrorStatus, Verdict, missing_parts, not_known, of_fence};
 use super::{Client, incomplete, known};
+use crate::api::admin::describe_quorum::CLUSTER_METADATA_TOPIC;
+
+/// Many heartbeats of the quorum.
+const SILENT_AFTER_MS: i64 = 3_000;
 
 /// `ready` also needs each mirror to be ready. `reasons` has only what belongs to no mirror.
 #[derive(Serialize, ToSchema)]
@@ -18,6 +25,8 @@ pub struct Status {
     verdict: Verdict,
     cluster_id: String,
     active_controller: i32,
+    /// The voters that the active controller has not heard for 3 seconds. Null: not known.
+    silent_controllers: Option<Vec<i32>>,
     metadata_level: Option<i16>,
     brokers: Vec<Broker>,
     /// This count and the next two are of the topics that the client may see.
@@ -49,9 +58,10 @@ impl From<BrokerReport> for Broker {
     }
 }
 
-impl From<ClusterReport> for Status {
-    fn from(report: ClusterReport) -> Status {
+impl Status {
+    fn of(report: ClusterReport, fences: &[ListedFence], silent_controllers: Option<Vec<i32>>) -> Status {
         let mut reasons = missing_parts(&report.brokers, |broker| broker.trouble.is_none());
+        reasons.extend(fences.iter().filter_map(of_fence));
         for broker in &report.brokers {
             reasons.extend(broker.log_damage.iter().cloned());
             let failing = broker.failing_coordinator_partitions.iter().flatten();
@@ -69,6 +79,7 @@ impl From<ClusterReport> for Status {
             verdict,
             cluster_id: report.cluster_id.to_string(),
             active_controller: report.controller_id,
+            silent_controllers,
             metadata_level: known(report.metadata_level),
             brokers: report.brokers.into_iter().map(Into::into).collect(),
             partitions: report.partitions,
@@ -86,6 +97,18 @@ pub(super) async fn ask_brokers(
     client.ask(DescribeMirrorsRequest { ask_brokers: true, ..request }).await?.cluster.ok_or_else(incomplete)
 }
 
+async fn silent_controllers(client: &Client) -> Option<Vec<i32>> {
+    let topic = TopicData::default()
+        .with_topic_name(TopicName(CLUSTER_METADATA_TOPIC.into()))
+        .with_partitions(vec![PartitionData::default()]);
+    let response = client.ask(DescribeQuorumRequest::default().with_topics(vec![topic])).await.ok()?;
+    let voters = &response.topics.first()?.partitions.first()?.current_voters;
+    // All times are of the leader's clock, and the leader's own time is the present.
+    let now_ms = voters.iter().map(|voter| voter.last_fetch_timestamp).max()?;
+    let silent = voters.iter().filter(|voter| now_ms - voter.last_fetch_timestamp > SILENT_AFTER_MS);
+    Some(silent.map(|voter| voter.replica_id.0).collect())
+}
+
 /// Asks all brokers whether production could move here now.
 #[utoipa::path(
     get, path = "/v1/status",
@@ -95,5 +118,7 @@ pub(super) async fn ask_brokers(
     )
 )]
 pub(super) async fn get_status(Extension(client): Extension<Client>) -> Result<Json<Status>, ApiError> {
-    Ok(Json(ask_brokers(&client, DescribeMirrorsRequest::default()).await?.into()))
+    let report = ask_brokers(&client, DescribeMirrorsRequest::default()).await?;
+    let fences = client.ask(ListMirrorsRequest::default()).await?.fences;
+    Ok(Json(Status::of(report, &fences, Box::pin(silent_controllers(&client)).await)))
 }

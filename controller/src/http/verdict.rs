@@ -4,6 +4,7 @@ use common::metadata::operations::STORED_OPERATIONS_LEVEL;
 use common::mirror::readiness::{of_partition, shortened};
 use common::mirror::reason::{self, ReasonCode, codes_of};
 use common::mirror_summary::{NAMED, Spoken};
+use protocol::mirror::alter_fence::{FenceStage, ListedFence};
 use protocol::mirror::cluster_report::BrokerReport;
 use protocol::mirror::describe_mirrors::PartitionGroup;
 use protocol::mirror::reason::DescribedReason;
@@ -65,6 +66,14 @@ pub fn not_known(what: impl Into<String>) -> DescribedReason {
     reason::Reason::new(ReasonCode::NotKnown, what).described()
 }
 
+/// Until a switchover has ended, no cluster takes the writes of its topics.
+pub fn of_fence(listed: &ListedFence) -> Option<DescribedReason> {
+    let (peer, topics) = (listed.fence.peer_name.as_str(), listed.topics.len());
+    let detail = format!("a switchover with {peer} has not ended. Topics that may refuse writes: {topics}");
+    (listed.fence.stage != FenceStage::Moved)
+        .then(|| reason::Reason::new(ReasonCode::WaitsForPeer, detail).described())
+}
+
 /// A fenced broker leads nothing, so the verdict needs no part of it.
 pub fn missing_parts(
     brokers: &[BrokerReport],
@@ -97,6 +106,7 @@ struct Partitions {
     names: Vec<String>,
     leader: Option<i32>,
     state: String,
+    /// The mirror has released the partitions. If a switchover fences them, `/v1/status` has that reason.
     writable: bool,
     /// For people.
     reason: Option<String>,

@@ -1,10 +1,14 @@
 //! The verdict on readiness through a controller: by HTTP, and by `kagami status --bootstrap-controller`.
 
 use anyhow::{Result, ensure};
+use kagami_tests::client::{text, topic_name};
 use kagami_tests::json_schema;
-use serde_json::Value;
+use protocol::mirror::AlterFenceRequest;
+use protocol::mirror::alter_fence::{FenceAction, TopicToFence};
+use protocol::outcome::first_error;
+use serde_json::{Value, json};
 
-use super::{Api, spec, standby, start};
+use super::{Api, TOPIC, spec, standby, start};
 use crate::support::Side;
 
 async fn kagami_status(side: &Side, flags: &[&str], exit_code: i32) -> Result<Value> {
@@ -59,4 +63,29 @@ async fn a_controller_gives_the_verdict_of_the_brokers_and_silence_is_not_ready(
         kagami_status(&pair.here, &at_controller, 1)
     )?;
     Ok(())
+}
+
+#[tokio::test]
+async fn the_status_names_a_fence_and_a_dead_standby() -> Result<()> {
+    let mut pair = start(spec(3), spec(1)).await?;
+    let paris = &mut pair.source;
+    let (standby, active) = (standby(paris).await?, paris.active_controller().await?);
+    let is_whole = |status: &Value| status["ready"] == true && status["silent_controllers"] == json!([]);
+    Api::of(&paris.cluster, standby).get_until("/v1/status", is_whole).await?;
+
+    let (api, topic_id) = (Api::of(&paris.cluster, active), paris.client.topic_id(TOPIC).await?);
+    let fence = AlterFenceRequest {
+        action: FenceAction::Set,
+        mirror_name: text("dr"),
+        peer_name: text("berlin"),
+        duration_ms: 60_000,
+        topics: vec![TopicToFence { name: topic_name(TOPIC), topic_id, leader_epoch: -1 }],
+        ..Default::default()
+    };
+    let answer = paris.client.call_any(fence.into(), 0).await?;
+    ensure!(first_error(&answer).is_none(), "{answer:?}");
+    api.get_until("/v1/status", |status| has_reason(status, "waits_for_peer")).await?;
+
+    paris.kill(standby)?;
+    api.get_until("/v1/status", |status| status["silent_controllers"] == json!([standby])).await.map(drop)
 }

@@ -20,7 +20,7 @@ use crate::api::{ApiContext, master_keys};
 
 /// The writer answers at once unless it is overwhelmed; the voters are shown all the same.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
-const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
+pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub async fn handle(
     call: &Call,

@@ -17,7 +17,7 @@ mod delete_topics;
 mod describe_cluster;
 mod describe_configs;
 mod describe_mirrors;
-mod describe_quorum;
+pub mod describe_quorum;
 mod elect_leaders;
 pub mod last_mirrored_offsets;
 mod list_mirrors;
