@@ -21,7 +21,8 @@ pub fn groups(topics: &[TopicPartitions]) -> Vec<PartitionGroup> {
                 [detail.lag, detail.complete_ms_ago, detail.source_answered_ms_ago, missing(detail)];
             let flags =
                 [detail.writable, detail.source_silent, detail.partition_index < 0, detail.failover_accepted];
-            let key = (detail.leader_id.0, &*detail.state, flags, numbers.map(|number| number >= 0));
+            let push = detail.push.as_ref().map(|push| (push.lag >= 0, push.is_confirmed));
+            let key = (detail.leader_id.0, &*detail.state, flags, numbers.map(|number| number >= 0), push);
             let by_reason = alike.entry(key).or_default();
             let found = by_reason.iter().position(|group| group.like.reason == detail.reason);
             let index = found.unwrap_or(by_reason.len().min(MOST_REASONS));
@@ -109,4 +110,8 @@ fn add(group: &mut PartitionGroup, topic: &str, detail: &PartitionDetail) {
     like.since_ms = like.since_ms.min(detail.since_ms);
     like.attempt = like.attempt.max(detail.attempt);
     like.next_retry_ms = like.next_retry_ms.min(detail.next_retry_ms);
+    if let Some((like, push)) = like.push.as_mut().zip(detail.push.as_ref()) {
+        like.lag = like.lag.max(push.lag);
+        like.is_drained &= push.is_drained;
+    }
 }

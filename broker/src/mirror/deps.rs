@@ -148,6 +148,20 @@ pub trait SourceConnection: Send + Sync {
         version: i16,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Response, SourceCallError>>;
+    /// The node acts on the requests in their order. A real connection does not wait for an answer in between.
+    fn call_all(
+        &mut self,
+        requests: Vec<(Request, i16)>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Response>, SourceCallError>> {
+        Box::pin(async move {
+            let mut answers = Vec::new();
+            for (request, version) in requests {
+                answers.push(self.call(request, version, timeout).await?);
+            }
+            Ok(answers)
+        })
+    }
 }
 
 /// The connection is of no use any more after any of these.

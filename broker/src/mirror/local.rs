@@ -235,6 +235,17 @@ impl SourceConnection for Connection {
         Connection::round_trip(self)
     }
 
+    fn call_all(
+        &mut self,
+        requests: Vec<(Request, i16)>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Response>, SourceCallError>> {
+        Box::pin(async move {
+            let answers = Connection::call_all(self, requests, timeout).await;
+            answers.map_err(|error| SourceCallError(error.to_string()))
+        })
+    }
+
     fn call<'a>(
         &'a mut self,
         mut request: Request,

@@ -43,6 +43,7 @@ use super::lag::Lag;
 use super::leaders::watch_leaders;
 use super::local::random;
 use super::metrics::MirrorMetrics;
+use super::push::Pushers;
 use super::salvage::SalvageConfig;
 use super::source::SourceClient;
 use super::stalled::watch_stalled;
@@ -120,6 +121,7 @@ pub struct MirrorManager {
     metrics: Arc<MirrorMetrics>,
     fetchers: Arc<FetcherManager>,
     mirrors: Arc<Mirrors>,
+    pushers: Arc<Pushers>,
     done: Mutex<Option<tokio::task::JoinHandle<()>>>,
 }
 
@@ -156,6 +158,7 @@ impl MirrorManager {
             metrics.clone(),
             stop.clone(),
         ));
+        let pushers = Arc::new(Pushers::new(config.broker, deps.clone(), runtime.clone(), fetchers.clone()));
         let clock = deps.clock.clone();
         let task = ManagerTask {
             config: config.clone(),
@@ -173,6 +176,7 @@ impl MirrorManager {
             reports: reports::Reports::default(),
             fetchers: fetchers.clone(),
             mirrors: mirrors.clone(),
+            pushers: pushers.clone(),
             view: view.clone(),
         };
         let done = Mutex::new(Some(spawn_on(runtime, "mirror-manager", task.run())));
@@ -180,7 +184,19 @@ impl MirrorManager {
         spawn_on(runtime, "mirror-source-leaders", watching);
         let watching = watch_stalled(mirrors.clone(), view.clone(), clock.clone());
         spawn_on(runtime, "mirror-stalled", stop.clone().run_until_cancelled_owned(watching).map(drop));
-        Arc::new(MirrorManager { config, clock, noted, wake, stop, view, metrics, fetchers, mirrors, done })
+        Arc::new(MirrorManager {
+            config,
+            clock,
+            noted,
+            wake,
+            stop,
+            view,
+            metrics,
+            fetchers,
+            mirrors,
+            pushers,
+            done,
+        })
     }
 
     /// In order, by the metadata publisher. Never blocks.
@@ -262,6 +278,10 @@ impl MirrorManager {
         &self.mirrors
     }
 
+    pub fn pushers(&self) -> &Pushers {
+        &self.pushers
+    }
+
     /// Fetchers are gone and nothing is appended any more when this returns.
     pub async fn shutdown(&self) {
         self.stop.cancel();
@@ -298,6 +318,7 @@ struct ManagerTask {
     reports: reports::Reports,
     fetchers: Arc<FetcherManager>,
     mirrors: Arc<Mirrors>,
+    pushers: Arc<Pushers>,
     view: Arc<MirrorView>,
 }
 
@@ -345,6 +366,7 @@ impl ManagerTask {
                 watcher.abort();
             }
         }
+        self.pushers.stop_all();
         self.mirrors.shutdown();
         self.fetchers.shutdown();
     }
@@ -385,6 +407,7 @@ impl ManagerTask {
         self.image = image.clone();
         if !self.may_act(&image) {
             // What was noted comes again with the registration, which touches everything.
+            self.pushers.stop_all();
             let ids: Vec<_> = self.machines.keys().copied().collect();
             return ids.into_iter().for_each(|id| self.drop_machine(id));
         }
@@ -398,6 +421,7 @@ impl ManagerTask {
                 self.event(id, MirrorEvent::SettingsChanged);
             }
         }
+        self.pushers.reconcile(&image, |mirror| self.mirrors.start_client(mirror, &image));
         for id in &noted.lost {
             self.drop_machine(*id);
         }

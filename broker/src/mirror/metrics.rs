@@ -15,6 +15,8 @@ pub struct MirrorCounters {
     pub topic_metadata_refresh_errors: AtomicU64,
     pub topic_config_sync_errors: AtomicU64,
     pub acl_sync_errors: AtomicU64,
+    pub pushed_bytes: AtomicU64,
+    pub pushed_pads: AtomicU64,
 }
 
 #[derive(Debug, Default)]

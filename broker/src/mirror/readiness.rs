@@ -29,6 +29,8 @@ impl Mirroring {
         // Before the findings. In the other order, a check that ends in between would count without its findings.
         let mut found = self.manager.mirrors().awaited_checks(name, image).unwrap_or_default();
         found.extend(self.manager.mirrors().source_role(name, image));
+        found.extend(self.manager.pushers().reasons(name));
+        found.extend(self.push_findings.reasons(name, sees));
         for topic in image.topics.by_id.values() {
             if topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name) {
                 found.extend(self.log_damage(topic).chain(self.differing_records(topic)));

@@ -36,6 +36,8 @@ pub struct Mirroring {
     /// For work that talks to sources.
     pub runtime: Handle,
     pub clock: Arc<dyn Clock>,
+    pub tail_jobs: super::tail::Jobs,
+    pub push_findings: super::push_sync::Findings,
 }
 
 impl Mirroring {
@@ -86,6 +88,8 @@ impl Mirroring {
             salvage,
             runtime,
             clock,
+            tail_jobs: Default::default(),
+            push_findings: Default::default(),
         })
     }
 

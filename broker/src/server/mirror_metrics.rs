@@ -12,6 +12,7 @@ use common::process::telemetry::Page;
 use crate::api::mirror::describe_mirrors::is_ready;
 use crate::mirror::Mirroring;
 use crate::mirror::metrics::MirrorMetrics;
+use crate::mirror::push::Pushers;
 use crate::mirror::view::{MirrorLag, MirrorView, Now, Seen};
 
 type LagGauge = (&'static str, &'static str, fn(&MirrorLag) -> Option<f64>);
@@ -52,6 +53,7 @@ pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &Metadata
         samples.add(&[("mirror", &**mirror)], f64::from(is_ready(mirroring, image, mirror)));
     }
     gauges(page, manager.view(), manager.now());
+    push_gauges(page, manager.pushers());
     counters(page, manager.metrics(), image);
     page.counter(
         "mirror_state_records_left_out",
@@ -103,6 +105,26 @@ fn gauges(page: &mut Page<'_>, view: &MirrorView, now: Now) {
         .for_each(|(mirror, since)| samples.add(&[("mirror", &**mirror)], *since));
 }
 
+fn push_gauges(page: &mut Page<'_>, pushers: &Pushers) {
+    let (mut counts, mut lags) = (BTreeMap::<_, usize>::new(), BTreeMap::new());
+    for (mirror, state, lag) in pushers.running() {
+        *counts.entry((mirror.clone(), state)).or_default() += 1;
+        let largest = lags.entry(mirror).or_insert(lag);
+        *largest = largest.zip(lag).map(|(one, other)| one.max(other));
+    }
+    let mut samples =
+        page.gauge("mirror_push_partitions", "Partitions that this broker pushes to Apache Kafka, by state");
+    for ((mirror, state), count) in counts {
+        samples.add(&[("mirror", &*mirror), ("state", state)], count as f64);
+    }
+    let help =
+        "The largest lag of the partitions that this broker pushes, in offsets. NaN while one is not known";
+    let mut samples = page.gauge("mirror_push_lag_records", help);
+    for (mirror, lag) in lags {
+        samples.add(&[("mirror", &*mirror)], lag.map_or(f64::NAN, |lag| lag as f64));
+    }
+}
+
 fn counters(page: &mut Page<'_>, metrics: &MirrorMetrics, image: &MetadataImage) {
     metrics.retain(|mirror| image.mirrors.contains_key(mirror));
     let mirrors: Vec<_> =
@@ -112,6 +134,11 @@ fn counters(page: &mut Page<'_>, metrics: &MirrorMetrics, image: &MetadataImage)
     mirrors.iter().for_each(|(mirror, counted)| samples.add(&[*mirror], read(&counted.requests)));
     let mut samples = page.counter("mirror_fetched_bytes", "Bytes that this broker has copied from a source");
     mirrors.iter().for_each(|(mirror, counted)| samples.add(&[*mirror], read(&counted.bytes)));
+    let mut samples =
+        page.counter("mirror_pushed_bytes", "Bytes of batches that Apache Kafka has taken from this broker");
+    mirrors.iter().for_each(|(mirror, counted)| samples.add(&[*mirror], read(&counted.pushed_bytes)));
+    let mut samples = page.counter("mirror_pushed_pads", "Pads that Apache Kafka has taken from this broker");
+    mirrors.iter().for_each(|(mirror, counted)| samples.add(&[*mirror], read(&counted.pushed_pads)));
     let help = "Steps of a mirror that failed on this broker: fetch, metadata, configs or acls";
     let mut samples = page.counter("mirror_errors", help);
     for (mirror, counted) in &mirrors {

@@ -1,8 +1,10 @@
-//! One connection to a Kafka node, one request at a time.
+//! One connection to a Kafka node, one call at a time.
 //!
 //! A call that fails or is dropped half way leaves an answer in the pipe that nobody waits for, so the
 //! connection is unusable afterwards; the owner connects again. What the other side sends is untrusted:
 //! a claimed length is bounded before anything is allocated, and memory grows only as bytes arrive.
+
+mod pipeline;
 
 use std::io;
 use std::mem::MaybeUninit;

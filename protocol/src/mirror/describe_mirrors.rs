@@ -30,6 +30,8 @@ structure! {
         37 => horizons: Vec<super::transactions::Horizon>,
         /// At a controller: the answer has `cluster`, and `mirrors` has only refusals.
         50 => ask_brokers: bool,
+        /// Each `push` has its map of offsets.
+        60 => include_push_maps: bool,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -89,6 +91,8 @@ structure! {
         15 => newest_number: i64 = -1,
         /// This broker's part of the verdict. Null: not asked for, or the node is older or a controller.
         16 => readiness: Option<Vec<DescribedReason>>,
+        /// The topic configs that the mirror has changed at Apache Kafka.
+        60 => borrowed: Vec<super::borrowed::DescribedBorrowed>,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.
@@ -225,5 +229,7 @@ structure! {
         37 => horizon_stable_offset: i64 = -1,
         /// The copied commits at or above the horizon of the request. Null: not asked for, or not known.
         38 => possibly_torn: Option<Vec<super::transactions::CopiedCommit>>,
+        /// Null: the partition has no push to Apache Kafka.
+        60 => push: Option<super::push_state::DescribedPush>,
     }
 }

@@ -324,6 +324,7 @@ fn write_mirror_states() {
                 }],
             }],
             removed_topics: vec!["gone".into()],
+            ..Default::default()
         },
         0,
         "026d0202740200000001000000000000006404040010000102030405060708090a0b0c0d0e0f \
@@ -512,4 +513,42 @@ fn check_mirror_source() {
         "00000000 0000 00 ffffffff ffffffffffffffff 0000000000000005 0000 00 02 00000002 0261 00 ffffffff 00 00
          01 0263 01 00 01 00 80000000 00 02 0274 ffffffff 80000000 0000000000000009 ffffffffffffffff 01 00 00 00 00 00",
     );
+}
+
+#[test]
+fn the_questions_about_a_push() {
+    let push = Some(push_plan::PushQuestion { ask: push_plan::PushAsk::ServedExactly, force: true });
+    let plan = PlanMirrorRequest { mirror_name: "m".into(), push, ..Default::default() };
+    request(plan, 0, "026d 01 01 3c04 01 02 01 00");
+    request(DescribeMirrorsRequest { include_push_maps: true, ..Default::default() }, 0, "00 00 01 3c01 01");
+}
+
+/// `__mirror_state` keeps these bytes.
+#[test]
+fn a_stored_push() {
+    use push_state::*;
+    let runs = vec![Run { from: 12, to: 13 }];
+    let record = PushRecord {
+        push_id: 3,
+        producer_id: 4,
+        repair_epoch: 5,
+        shared_offset: 6,
+        shift: -1,
+        window: Window { producer_epoch: 7, first_sequence: 8, kafka_end: 9, from: 10, to: 11, runs },
+        map: vec![Stretch { from: 14, to: 15, shift: 16 }],
+        level_ms: 17,
+        repaired_below: 18,
+        failure: Some(PushFailure { reason_code: "c".into(), offset: 19, detail: "d".into() }),
+    };
+    let stored = StoredPush { leader_epoch: 1, version: 2, record, held_offsets: vec![20] };
+    let golden = unhex(
+        "00000001 0000000000000002 0000000000000003 0000000000000004 0005 0000000000000006 ffffffffffffffff
+         0007 00000008 0000000000000009 000000000000000a 000000000000000b 02 000000000000000c 000000000000000d 00 00
+         02 000000000000000e 000000000000000f 0000000000000010 00 0000000000000011 0000000000000012
+         01 0263 0000000000000013 0264 00 00 02 0000000000000014 00",
+    );
+    let mut bytes = bytes::BytesMut::new();
+    stored.encode(&mut bytes).unwrap();
+    assert_eq!(bytes, golden);
+    assert_eq!(StoredPush::decode(&golden), Ok(stored));
 }

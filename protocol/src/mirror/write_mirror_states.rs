@@ -14,6 +14,9 @@ structure! {
         topics_updated: Vec<TopicState>,
         removed_topics: Vec<StrBytes>,
     }
+    tagged {
+        60 => pushes: Vec<super::push_state::PushAccess>,
+    }
 
     pub struct TopicState {
         name: TopicName,
@@ -51,6 +54,9 @@ structure! {
         throttle_time_ms: i32,
         error_code: i16,
         topics: Vec<WrittenTopic>,
+    }
+    tagged {
+        60 => pushes: Vec<super::push_state::PushAnswer>,
     }
 
     pub struct WrittenTopic {

@@ -186,7 +186,7 @@ impl BatchBuilder {
 }
 
 /// Zigzag; of a varint and a varlong the bytes are the same.
-fn put_varint(out: &mut BytesMut, value: i64) {
+pub fn put_varint(out: &mut BytesMut, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
     while rest >= 0x80 {
         out.put_u8((rest as u8) | 0x80);

@@ -9,10 +9,10 @@ mod control;
 mod records;
 mod rewrite;
 
-pub use builder::{BatchBuilder, RecordHeader};
+pub use builder::{BatchBuilder, RecordHeader, put_varint};
 pub use control::{ControlRecordType, EndTxnMarker, read_control_record, read_end_txn_marker};
 pub use records::{Headers, Record, Records};
-pub use rewrite::{CleanedHeader, set_cleaned_header, set_compression, set_empty_header};
+pub use rewrite::{CleanedHeader, set_cleaned_header, set_compression, set_empty_header, set_producer};
 
 /// Base offset and length: what stands in front of the bytes that the length counts.
 pub const LOG_OVERHEAD_BYTES: usize = 12;

@@ -1,9 +1,9 @@
-//! A batch from which a cleaner took records: which header fields change, and which never do.
+//! Batches that a cleaner or a push changes: which header fields change, and which never do.
 
 use super::{
-    ATTRIBUTES, BASE_TIMESTAMP, COMPRESSION_MASK, Compression, DELETE_HORIZON, HEADER_BYTES,
-    LAST_OFFSET_DELTA, LENGTH, LOG_OVERHEAD_BYTES, MAX_TIMESTAMP, NO_TIMESTAMP, PRODUCER_ID, RECORDS_COUNT,
-    field, set_crc,
+    ATTRIBUTES, BASE_SEQUENCE, BASE_TIMESTAMP, COMPRESSION_MASK, Compression, DELETE_HORIZON, HEADER_BYTES,
+    LAST_OFFSET_DELTA, LENGTH, LOG_OVERHEAD_BYTES, MAX_TIMESTAMP, NO_TIMESTAMP, PRODUCER_EPOCH, PRODUCER_ID,
+    RECORDS_COUNT, field, set_base_offset, set_crc, set_leader_epoch,
 };
 
 /// What a cleaner changes of a batch's header. Offsets, epoch, sequence and producer stay, so that a
@@ -50,6 +50,21 @@ pub fn set_empty_header(header: &mut [u8; HEADER_BYTES]) {
         delete_horizon: false,
     };
     finish(header, attributes, empty);
+}
+
+/// Makes `batch`, whose records have no gaps, into what this idempotent producer would send. Of the attributes only
+/// the codec stays.
+pub fn set_producer(batch: &mut [u8], id: i64, epoch: i16, base_sequence: i32) {
+    let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & COMPRESSION_MASK;
+    let last_offset_delta = i32::from_be_bytes(field(batch, RECORDS_COUNT)).wrapping_sub(1);
+    set_base_offset(batch, 0);
+    set_leader_epoch(batch, -1);
+    batch[ATTRIBUTES..LAST_OFFSET_DELTA].copy_from_slice(&attributes.to_be_bytes());
+    batch[LAST_OFFSET_DELTA..BASE_TIMESTAMP].copy_from_slice(&last_offset_delta.to_be_bytes());
+    batch[PRODUCER_ID..PRODUCER_EPOCH].copy_from_slice(&id.to_be_bytes());
+    batch[PRODUCER_EPOCH..BASE_SEQUENCE].copy_from_slice(&epoch.to_be_bytes());
+    batch[BASE_SEQUENCE..RECORDS_COUNT].copy_from_slice(&base_sequence.to_be_bytes());
+    set_crc(batch);
 }
 
 fn finish(batch: &mut [u8], attributes: i16, cleaned: CleanedHeader) {

@@ -106,7 +106,8 @@ fn describe(
     let now = mirroring.manager.now();
     for topic_id in image.topics.by_name.values() {
         let Some(topic) = image.topic_by_id(*topic_id) else { continue };
-        if topic.mirror.as_ref().is_none_or(|mirror| &*mirror.mirror != name) {
+        let is_pushed = image.pushes.get(topic_id).is_some_and(|push| *push.mirror == *name);
+        if !is_pushed && topic.mirror.as_ref().is_none_or(|mirror| &*mirror.mirror != name) {
             continue;
         }
         let mut partitions = Vec::new();
@@ -120,6 +121,9 @@ fn describe(
                         detail.reason = mirroring.manager.source_trouble(name).map(text);
                     }
                     add_bounds(mirroring, id, &mut detail);
+                    if is_pushed {
+                        mirroring.manager.pushers().describe(id, request.include_push_maps, &mut detail);
+                    }
                     partitions.push(detail);
                 }
                 leader => match recorded.get(&id).filter(|_| leader.is_none()) {

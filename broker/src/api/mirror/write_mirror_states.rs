@@ -36,6 +36,7 @@ pub async fn handle(
         response.error_code = ErrorCode::UnknownMirror.code();
         return response;
     }
+    response.pushes = mirroring.states.access_pushes_here(&mirror, request.pushes).await;
     // What comes together is committed together: one by one, each would wait for its own replication.
     let mut writes = Vec::new();
     let mut places = Vec::new();

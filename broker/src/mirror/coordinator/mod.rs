@@ -2,6 +2,7 @@
 //! runtime.
 
 pub mod codec;
+pub mod pushes;
 pub mod record;
 pub mod service;
 pub mod shard;

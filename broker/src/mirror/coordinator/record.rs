@@ -86,6 +86,7 @@ pub struct Heard {
 pub const REASON_BYTES: usize = 512;
 
 const KEY_TYPE: i16 = 2;
+const PUSH_KEY_TYPE: i16 = 3;
 const VALUE_VERSION: i16 = 0;
 const NO_STATE: i8 = 16;
 const HEARD_TAG: u8 = 0;
@@ -103,8 +104,16 @@ pub enum RecordError {
 }
 
 pub fn encode_key(key: &StateKey) -> Bytes {
+    encode_key_of(KEY_TYPE, key)
+}
+
+pub fn encode_push_key(key: &StateKey) -> Bytes {
+    encode_key_of(PUSH_KEY_TYPE, key)
+}
+
+fn encode_key_of(key_type: i16, key: &StateKey) -> Bytes {
     let mut out = BytesMut::with_capacity(2 + 2 + key.mirror.len() + 16 + 4);
-    out.put_i16(KEY_TYPE);
+    out.put_i16(key_type);
     out.put_i16(key.mirror.len().min(i16::MAX as usize) as i16);
     out.put_slice(key.mirror.as_bytes());
     out.put_slice(key.topic_id.0.as_bytes());
@@ -113,9 +122,17 @@ pub fn encode_key(key: &StateKey) -> Bytes {
 }
 
 pub fn decode_key(bytes: &[u8]) -> Result<StateKey, RecordError> {
+    decode_key_of(KEY_TYPE, bytes)
+}
+
+pub fn decode_push_key(bytes: &[u8]) -> Result<StateKey, RecordError> {
+    decode_key_of(PUSH_KEY_TYPE, bytes)
+}
+
+fn decode_key_of(expected_type: i16, bytes: &[u8]) -> Result<StateKey, RecordError> {
     let mut input = Input(bytes);
     let key_type = input.i16()?;
-    if key_type != KEY_TYPE {
+    if key_type != expected_type {
         return Err(RecordError::UnknownType(key_type));
     }
     let length = usize::try_from(input.i16()?).map_err(|_| RecordError::Damaged("negative name length"))?;

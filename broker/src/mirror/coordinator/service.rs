@@ -1,5 +1,7 @@
 //! Finds the coordinator of each key, on this broker or on another one.
 
+mod pushes;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;

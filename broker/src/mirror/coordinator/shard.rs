@@ -11,8 +11,10 @@ use thiserror::Error;
 use crate::coordinator::{At, CoordinatorRecord, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 use crate::mirror::deps::StateWrite;
 
+use super::pushes::StoredPushes;
 use super::record::{
-    RecordError, StateEpoch, StateKey, StateRecord, decode_key, decode_value, encode_key, encode_value,
+    RecordError, StateEpoch, StateKey, StateRecord, decode_key, decode_push_key, decode_value, encode_key,
+    encode_value,
 };
 
 /// Why a state was not recorded.
@@ -40,6 +42,7 @@ enum Entry {
 #[derive(Clone, Default)]
 pub struct MirrorShard {
     states: imbl::HashMap<StateKey, Entry>,
+    pub(super) pushes: StoredPushes,
 }
 
 impl Shard for MirrorShard {
@@ -47,6 +50,9 @@ impl Shard for MirrorShard {
     type Timer = Infallible;
 
     fn replay(&mut self, record: &StoredRecord<'_>) -> Result<Replayed, ReplayError> {
+        if let Ok(key) = decode_push_key(record.key) {
+            return Ok(self.pushes.replay(key, record.value));
+        }
         let key = match decode_key(record.key) {
             Ok(key) => key,
             // A later version wrote the key, or it is damaged. It says nothing about any partition that could be
@@ -83,6 +89,7 @@ impl Shard for MirrorShard {
     fn event(&self, (): &mut (), event: Event<Infallible>, at: &mut At<'_, Infallible>) -> Outcome {
         let mut outcome = Outcome::default();
         if let Event::Metadata(delta) = event {
+            outcome.records.extend(self.pushes.ended(&delta, at.image));
             for gone in delta.mirrors.iter().filter(|name| !at.image.mirrors.contains_key(*name)) {
                 // A leader with a newer image may have written for a new mirror of the same name.
                 let over =

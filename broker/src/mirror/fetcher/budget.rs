@@ -2,7 +2,7 @@
 //!
 //! The fetchers share half of the budget in equal parts, and each fetcher waits for its part. The other half goes to
 //! fetchers that could use more, and no fetcher waits for that half. So if a source hangs while its fetchers hold much
-//! memory, other sources go on.
+//! memory, other sources go on. A push to Kafka takes only from that second half, so it holds up no fetcher.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -56,6 +56,12 @@ impl FetchBudget {
     pub fn share_bytes(&self, wanted_bytes: usize) -> usize {
         let fetchers = self.fetchers.load(Ordering::Relaxed).max(1);
         wanted_bytes.min(self.total_bytes / (4 * fetchers)).max(LEAST_ANSWER_BYTES)
+    }
+
+    /// For a push. A batch that is larger than half of the budget takes that half. `None` only at shutdown.
+    pub async fn reserve_spare(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let most_bytes = self.total_bytes / 2 / UNIT_BYTES * UNIT_BYTES;
+        self.spare.clone().acquire_many_owned(units(bytes.min(most_bytes))).await.ok()
     }
 
     /// Waits for a fair share, and takes what is left over besides. `None` only at shutdown.

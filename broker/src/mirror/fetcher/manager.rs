@@ -104,6 +104,15 @@ impl FetcherManager {
         &self.metrics
     }
 
+    pub fn budget(&self) -> &FetchBudget {
+        &self.budget
+    }
+
+    /// `None`: the partition is not throttled.
+    pub fn rate_of(&self, topic: &str, partition: i32) -> Option<&Mutex<SharedRate>> {
+        self.state.lock().throttled.contains(topic, partition, self.broker).then_some(&*self.rate)
+    }
+
     pub fn fetchers(&self) -> usize {
         self.state.lock().fetchers.len()
     }
@@ -199,7 +208,8 @@ impl FetcherManager {
         moved.map(|(id, _)| *id).collect()
     }
 
-    fn slot_of(&self, topic: &str, partition: i32) -> i32 {
+    /// Which of the connections to a broker of the source the partition uses.
+    pub fn slot_of(&self, topic: &str, partition: i32) -> i32 {
         let hash = java_hash(topic).wrapping_mul(31).wrapping_add(partition);
         (hash & i32::MAX) % self.fetchers_per_source
     }

@@ -3,10 +3,12 @@
 //! An input is the length of the key, the key, and the value.
 
 use broker::mirror::coordinator::record::{decode_key, decode_value, encode_key, encode_value};
-use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord};
+use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord, pushes};
+use broker::mirror::push::{Event, LocalRead, Piece, Push, Terms};
 use common::ids::{Association, CutId, LeaderEpoch, Offset, TopicId};
 use common::mirror::reason::ReasonCode;
 use common::mirror_state::MirrorState;
+use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
 use uuid::Uuid;
 
 use crate::fuzz::{Target, Trail, bound};
@@ -47,6 +49,7 @@ impl Target for MirrorStates {
                 };
                 [&[key.len() as u8], &key[..], &encode_value(&record)].concat()
             })
+            .chain([[&[key.len() as u8], &key[..], &push_value()].concat()])
             .collect()
     }
 
@@ -74,6 +77,39 @@ impl Target for MirrorStates {
             decode_value(&encode_value(&record))
                 .unwrap_or_else(|error| panic!("a value that was read, written: {error}"));
         }
+        if let Some(stored) = pushes::decode(value) {
+            trail.accept();
+            trail.size(stored.record.map.len() + stored.record.window.runs.len());
+            resume(stored);
+        }
         trail
+    }
+}
+
+fn push_value() -> Vec<u8> {
+    let runs = vec![Run { from: 10, to: 14 }, Run { from: 15, to: 17 }];
+    let window = Window { producer_epoch: 1, first_sequence: 3, kafka_end: 12, from: 10, to: 18, runs };
+    let map = vec![Stretch { from: 7, to: 10, shift: 2 }];
+    let record = PushRecord { shift: 2, window, map, ..Default::default() };
+    pushes::encode(&StoredPush { record, held_offsets: vec![8], ..Default::default() })
+        .unwrap_or_default()
+        .to_vec()
+}
+
+/// A leader reckons with whatever the coordinator can read.
+fn resume(stored: StoredPush) {
+    let PushRecord { push_id, producer_id, ref map, ref window, .. } = stored.record;
+    let (end, to) = (window.kafka_end, window.to);
+    translate(map, to);
+    let pieces = vec![Piece { offset: window.from, count: 4 }];
+    let leader_epoch = LeaderEpoch(stored.leader_epoch);
+    let mut push = Push::new(Terms { push_id, producer_id, leader_epoch, padding: true });
+    for event in [
+        Event::Loaded(Some(stored)),
+        Event::Ends { log_start: 0, log_end: end, high_watermark: end },
+        Event::Stored { held_offsets: Vec::new() },
+        Event::Read(LocalRead { pieces, end: to, stable_end: to, log_end: to, ..Default::default() }),
+    ] {
+        push.step(event, 0);
     }
 }

@@ -1,0 +1,159 @@
+//! The ways from this broker to one Kafka: who leads there, and the connections that the partitions share.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Weak};
+
+use common::ids::{BrokerId, TopicIdPartition};
+use common::mirror::reason::{Reason, ReasonCode};
+use common::process::task::spawn_on;
+use parking_lot::Mutex;
+use protocol::{ApiKey, Response};
+use tokio::runtime::Handle;
+
+use super::event::Event;
+use super::gather::{self, Asking, Gathering, Reply};
+use super::requests::{Job, Row};
+use crate::mirror::deps::SourceConnection;
+use crate::mirror::source::{SourceClient, SourceSettings};
+use crate::mirror::state::{SourceFailure, SourceLeader};
+
+/// A Fetch gives its first batch whole, however large it is.
+const MOST_ANSWER_BYTES: usize = 128 << 20;
+/// The requests of a row are in memory together.
+const PADS_IN_A_ROW: i64 = 65_536;
+
+pub type Line = Asking<Job, Event>;
+/// The name of a topic, and a partition with the topic's id at Kafka.
+type Partition = (Arc<str>, TopicIdPartition);
+
+pub struct Kafka {
+    pub client: Arc<SourceClient>,
+    broker: BrokerId,
+    runtime: Handle,
+    leaders: Asking<Partition, SourceLeader>,
+    /// By address and slot. A line closes with its last partition.
+    lines: Mutex<HashMap<(String, i32), Weak<Line>>>,
+}
+
+fn reason_of(failure: SourceFailure) -> Reason {
+    match failure {
+        SourceFailure::CouldNotAsk(why) => Reason::new(ReasonCode::SourceSilent, why),
+        SourceFailure::Failed(reason) => Reason::new(reason.kind, reason.detail),
+    }
+}
+
+impl Kafka {
+    pub fn new(client: Arc<SourceClient>, broker: BrokerId, runtime: Handle) -> Kafka {
+        let (leaders, questions) = gather::channel();
+        spawn_on(&runtime, "mirror-push-leaders", tell_leaders(client.clone(), questions));
+        Kafka { client, broker, runtime, leaders, lines: Mutex::default() }
+    }
+
+    pub async fn leader_of(&self, topic: Arc<str>, id: TopicIdPartition) -> Result<SourceLeader, Reason> {
+        self.leaders.ask((topic, id)).await
+    }
+
+    pub fn line(&self, address: String, slot: i32) -> Arc<Line> {
+        let (mut lines, key) = (self.lines.lock(), (address, slot));
+        if let Some(line) = lines.get(&key).and_then(Weak::upgrade) {
+            return line;
+        }
+        lines.retain(|_, line| line.strong_count() > 0);
+        let (line, jobs) = gather::channel();
+        let sender = Sender {
+            client: self.client.clone(),
+            address: key.0.clone(),
+            client_id: format!("broker-{}-pusher-{slot}-mirror-{}", self.broker, self.client.mirror),
+            open: None,
+        };
+        spawn_on(&self.runtime, "mirror-push-line", sender.run(jobs));
+        let line = Arc::new(line);
+        lines.insert(key, Arc::downgrade(&line));
+        line
+    }
+}
+
+async fn tell_leaders(client: Arc<SourceClient>, mut questions: Gathering<Partition, SourceLeader>) {
+    while let Some(gathered) = questions.next().await {
+        let (partitions, replies): (Vec<Partition>, Vec<_>) = gathered.into_iter().unzip();
+        let topics = Vec::from_iter(BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic.clone())));
+        let told = client.metadata(Some(&topics)).await;
+        let leaders = partitions.iter().map(|(topic, id)| {
+            let told = told.as_ref().map_err(Clone::clone)?;
+            // Without a recorded id, the name has to do.
+            let any = told.topics.get(topic).and_then(|found| found.id).filter(|_| id.topic_id.is_zero());
+            told.leader_of(topic, TopicIdPartition::new(any.unwrap_or(id.topic_id), id.partition))
+        });
+        gather::reply(replies, leaders.map(|leader| leader.map_err(reason_of)));
+    }
+}
+
+struct Sender {
+    client: Arc<SourceClient>,
+    address: String,
+    client_id: String,
+    /// With the settings under which it was opened.
+    open: Option<(Box<dyn SourceConnection>, Arc<SourceSettings>)>,
+}
+
+/// The jobs of the next row. A partition has two jobs only for a moment, after its task was replaced.
+fn next_row(waiting: &mut Vec<(Job, Reply<Event>)>) -> (Vec<Job>, Vec<Reply<Event>>) {
+    waiting.retain(|(_, reply)| !reply.is_closed());
+    let (mut partitions, mut pads) = (HashSet::new(), 0);
+    let fitting = waiting.iter().take_while(|(job, _)| {
+        let fits = pads < PADS_IN_A_ROW && partitions.insert((&job.target.topic, job.target.partition));
+        pads += job.pads();
+        fits
+    });
+    let count = fitting.count();
+    waiting.drain(..count).unzip()
+}
+
+impl Sender {
+    async fn run(mut self, mut jobs: Gathering<Job, Event>) {
+        while let Some(mut waiting) = jobs.next().await {
+            while !waiting.is_empty() {
+                let (row, replies) = next_row(&mut waiting);
+                match self.send(row).await {
+                    Ok(events) => gather::reply(replies, events),
+                    Err(reason) => gather::reply(replies, std::iter::repeat(Err(reason))),
+                }
+            }
+        }
+    }
+
+    async fn send(&mut self, jobs: Vec<Job>) -> Result<Vec<Result<Event, Reason>>, Reason> {
+        let settings = self.client.settings();
+        let mut connection = match self.open.take().filter(|(_, of)| Arc::ptr_eq(of, &settings)) {
+            Some((connection, _)) => connection,
+            None => {
+                let opened = self.client.open(&self.address, &self.client_id, MOST_ANSWER_BYTES).await;
+                opened.map_err(reason_of)?.connection
+            }
+        };
+        let timeout = settings.request_timeout;
+        // Kafka gives up on its replicas before this side gives up on Kafka.
+        let (row, requests) = Row::of(jobs, i32::try_from(timeout.as_millis() / 2).unwrap_or(i32::MAX));
+        let mut versioned = Vec::with_capacity(requests.len());
+        for request in requests {
+            let key = request.key();
+            let lacks = || Reason::new(ReasonCode::SourceLacksRequest, key.name());
+            versioned
+                .push((request, connection.version_of(key).ok_or_else(lacks)?.min(highest_version(key))));
+        }
+        let responses: Result<Vec<Response>, _> = connection.call_all(versioned, timeout).await;
+        let responses = responses.map_err(|error| Reason::new(ReasonCode::SourceSilent, error.0))?;
+        self.open = Some((connection, settings));
+        Ok(row.events(responses))
+    }
+}
+
+fn highest_version(key: ApiKey) -> i16 {
+    match key {
+        // Later versions name topics by id.
+        ApiKey::Produce | ApiKey::Fetch => 12,
+        // A later version wants a higher epoch for each marker.
+        ApiKey::WriteTxnMarkers => 1,
+        _ => 7,
+    }
+}

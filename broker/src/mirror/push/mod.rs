@@ -1,0 +1,23 @@
+//! The leaders here push their records to an unmodified Apache Kafka (ADR 71).
+//!
+//! `machine` decides for one partition, with `window`, `scan` and `map`. `task` carries its actions out: `held` has the
+//! batches, and a `line` sends the `requests` of many partitions together. `pushers` runs the tasks that the image wants.
+
+mod event;
+mod gather;
+pub mod held;
+mod line;
+mod machine;
+mod map;
+mod pushers;
+mod requests;
+mod scan;
+mod task;
+#[cfg(test)]
+mod tests;
+mod window;
+
+pub use super::coordinator::pushes::admit;
+pub use event::{Action, Event, Header, LocalRead, Piece, Prepared, Step, Terms, Wait};
+pub use machine::Push;
+pub use pushers::Pushers;

@@ -1,0 +1,383 @@
+//! Carries out the actions of one partition's push.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use common::ids::*;
+use common::metadata::pushes::{Repair, TopicPush};
+use common::mirror::reason::{Reason, ReasonCode};
+use common::process::fault;
+use parking_lot::Mutex;
+use protocol::mirror::push_state::{PushAccess, PushRecord, StoredPush};
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::event::{Action, Event, LocalRead, Prepared, Step, Terms, Wait};
+use super::held::Held;
+use super::line::{Kafka, Line};
+use super::machine::Push;
+use super::pushers::{Shared, Standing};
+use super::requests::{HEADERS_BYTES, Job, Load, Target, Want};
+use crate::mirror::coordinator::StateKey;
+use crate::mirror::fetcher::throttle::Turn;
+use crate::mirror::metrics::MirrorCounters;
+use crate::mirror::tail::{self, NotPrepared, Preparing};
+use crate::replica::read::{Isolation, ReadFrom, ReadRequest, Reader};
+use crate::replica::{Partition, PartitionStatus, ReadFailure};
+
+const MOST_WINDOW_BYTES: usize = 8 << 20;
+const LEAST_WINDOW_BYTES: usize = 64 << 10;
+/// Besides the bytes of a read, for its requests and for rebuilt batches.
+const MOST_ROOM_BYTES: usize = 2 << 20;
+/// All partitions store their small windows at the same ticks, and so share their requests.
+const PACE_MS: u64 = 250;
+/// An idle partition asks so often whether somebody else has written at Kafka.
+const WATCH_MS: u64 = 1_000;
+
+pub(super) struct Task {
+    pub shared: Arc<Shared>,
+    pub kafka: Arc<Kafka>,
+    pub key: StateKey,
+    pub topic: Arc<str>,
+    pub push: Arc<TopicPush>,
+    pub terms: Terms,
+    pub draining: watch::Receiver<bool>,
+    pub standing: Arc<Mutex<Standing>>,
+    pub counters: Arc<MirrorCounters>,
+}
+
+/// What lasts from one action to the next.
+#[derive(Default)]
+struct Kept {
+    route: Option<(Arc<Line>, Target)>,
+    held: Option<(Held, OwnedSemaphorePermit)>,
+    /// `None`: as many as a window may have.
+    read_bytes: Option<usize>,
+    /// The newest question for Kafka's high watermark was asked while the push drains.
+    checked_in_drain: bool,
+}
+
+fn not_led() -> Reason {
+    Reason::new(ReasonCode::NotKnown, "this broker does not serve the partition yet")
+}
+
+impl Task {
+    pub async fn run(mut self) {
+        let (mut machine, mut kept) = (Push::new(self.terms), Kept::default());
+        let mut action = Action::Load;
+        while action != Action::Stop {
+            if !matches!(action, Action::Store(_) | Action::Send(_)) {
+                kept.held = None;
+            }
+            let event = self.act(action, &mut kept).await.unwrap_or_else(Event::Trouble);
+            action = machine.step(event, self.shared.deps.clock.now_ms());
+            self.show(&machine, &kept);
+        }
+        if let Some(reason) = self.standing.lock().failure() {
+            warn!(event = "mirror.push", mirror = %self.key.mirror, partition = self.name(), %reason, "push failed");
+        }
+    }
+
+    /// For a push that is stopped or paused.
+    pub async fn only_show(self) {
+        loop {
+            if let Ok(stored) = self.access(PushAccess::default()).await {
+                let record =
+                    stored.map(|stored| stored.record).filter(|one| one.push_id == self.terms.push_id);
+                self.standing.lock().record = record.map(Arc::new);
+                return;
+            }
+            sleep(Duration::from_millis(WATCH_MS)).await;
+        }
+    }
+
+    fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.key.partition)
+    }
+
+    fn show(&self, machine: &Push, kept: &Kept) {
+        let mut standing = self.standing.lock();
+        let code = |trouble: Option<&Reason>| trouble.map(|reason| reason.code);
+        if let Some(reason) =
+            machine.trouble().filter(|now| Some(now.code) != code(standing.trouble.as_ref()))
+        {
+            info!(event = "mirror.push", mirror = %self.key.mirror, partition = self.name(), %reason, "push waits");
+        }
+        *standing = Standing {
+            record: machine.stored().cloned(),
+            trouble: machine.trouble().cloned(),
+            is_confirmed: machine.is_confirmed(),
+            checked_in_drain: kept.checked_in_drain,
+            level_ms: machine.level_ms(),
+        };
+    }
+
+    async fn act(&mut self, action: Action, kept: &mut Kept) -> Result<Event, Reason> {
+        match action {
+            Action::Load => {
+                let stored = self.access(PushAccess::default()).await?;
+                // The trouble may have come from a new leader at Kafka.
+                if kept.route.is_some() {
+                    kept.route = Some(self.route().await?);
+                }
+                match stored {
+                    Some(stored) if self.was_cut_below(&stored)? => Ok(Event::LoadedAboveCut(stored)),
+                    stored => Ok(Event::Loaded(stored)),
+                }
+            }
+            Action::Prepare { earlier } => self.prepare(earlier).await.map(Event::Prepared),
+            Action::Store(write) => {
+                fault::point("mirror.push.store", self.name()).await;
+                let stored = self.access(PushAccess { write: Some(write), ..PushAccess::default() }).await?;
+                Ok(Event::Stored {
+                    held_offsets: stored.map(|stored| stored.held_offsets).unwrap_or_default(),
+                })
+            }
+            Action::Ends => self.ask(Want::Ends, kept).await,
+            Action::Headers { from } => {
+                let _room = self.reserve(HEADERS_BYTES).await?;
+                self.ask(Want::Headers { from }, kept).await
+            }
+            Action::Read { from } => self.read(from, kept).await.map(Event::Read),
+            Action::Send(steps) => self.send(steps, kept).await,
+            Action::Wait(wait) => {
+                self.wait(wait, kept).await;
+                Ok(Event::Woken)
+            }
+            Action::Stop => Ok(Event::Woken),
+        }
+    }
+
+    async fn access(&self, access: PushAccess) -> Result<Option<StoredPush>, Reason> {
+        self.shared.records.ask((self.key.clone(), access)).await
+    }
+
+    fn partition(&self) -> Result<Arc<Partition>, Reason> {
+        self.shared.deps.replicas.partition(self.key.id()).ok_or_else(not_led)
+    }
+
+    fn status_as_leader(&self, partition: &Partition) -> Result<PartitionStatus, Reason> {
+        let status = partition.status();
+        let leads =
+            status.is_leader() && !status.recovering && status.leader_epoch == self.terms.leader_epoch;
+        leads.then_some(status).ok_or_else(not_led)
+    }
+
+    /// No record of a window is newer than the leader that has stored it.
+    fn was_cut_below(&self, stored: &StoredPush) -> Result<bool, Reason> {
+        let (partition, to) = (self.partition()?, stored.record.window.to);
+        let status = self.status_as_leader(&partition)?;
+        let last = Some(Offset(to - 1)).filter(|last| *last >= status.log_start_offset);
+        let epoch = last.and_then(|last| partition.shared_log().read().epoch_at(last));
+        Ok(status.log_end_offset.0 < to || epoch.is_some_and(|epoch| epoch.0 > stored.leader_epoch))
+    }
+
+    async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Reason> {
+        self.shared.fetchers.budget().reserve_spare(bytes).await.ok_or_else(not_led)
+    }
+
+    async fn prepare(&self, earlier: Option<PushRecord>) -> Result<Prepared, Reason> {
+        let (deps, partition) = (&self.shared.deps, self.partition()?);
+        let (began_ms, log_end) = (deps.clock.now_ms(), partition.status().last_stable_offset);
+        let (client, id, push) = (&*self.kafka.client, self.key.id(), &*self.push);
+        let preparing = Preparing { deps, client, id, push, earlier: earlier.as_ref() };
+        let prepared = Box::pin(tail::prepare(preparing)).await.map_err(|why| match why {
+            NotPrepared::Later(why) => Reason::new(ReasonCode::NotKnown, why),
+            NotPrepared::Failed(reason) => reason,
+        })?;
+        let has_all_keys = push.start_of(id.partition).repair == Repair::AllKeys || prepared.kafka_end.0 == 0;
+        let level_ms = match &earlier {
+            _ if has_all_keys || !partition.cleaning().0.compact => began_ms,
+            Some(earlier) => earlier.level_ms,
+            None => self.failover_ms().await.unwrap_or(began_ms),
+        };
+        Ok(Prepared {
+            shared_offset: prepared.shared.0,
+            first_offset: prepared.first.0,
+            kafka_end: prepared.kafka_end.0,
+            shift: prepared.shift,
+            producer_epoch: prepared.epoch,
+            map: prepared.kept,
+            level_ms,
+            repaired_below: if has_all_keys { log_end.0 } else { prepared.first.0 },
+        })
+    }
+
+    /// No record that waits for its push is older.
+    async fn failover_ms(&self) -> Option<i64> {
+        let recorded = self.shared.deps.states.read(vec![self.key.clone()]).await.pop()?;
+        Some(recorded.ok()??.since_ms)
+    }
+
+    async fn route(&self) -> Result<(Arc<Line>, Target), Reason> {
+        let (topic, partition) = (self.topic.clone(), self.key.partition);
+        let there = TopicIdPartition::new(TopicId(self.push.kafka_topic_id), partition);
+        let leader = self.kafka.leader_of(topic.clone(), there).await?;
+        let line = self.kafka.line(leader.address(), self.shared.fetchers.slot_of(&topic, partition));
+        Ok((line, Target { topic, partition, leader_epoch: leader.epoch }))
+    }
+
+    async fn ask(&self, want: Want, kept: &mut Kept) -> Result<Event, Reason> {
+        let (line, target) = match kept.route.clone() {
+            Some(route) => route,
+            None => kept.route.insert(self.route().await?).clone(),
+        };
+        line.ask(Job { target, want }).await
+    }
+
+    async fn send(&self, steps: Vec<Step>, kept: &mut Kept) -> Result<Event, Reason> {
+        let producer_id = self.terms.producer_id;
+        let (mut loads, mut amounts) =
+            (VecDeque::with_capacity(steps.len()), Vec::with_capacity(steps.len()));
+        for step in steps {
+            match step {
+                Step::Pads { producer_epoch, count } => {
+                    amounts.push((&self.counters.pushed_pads, count as u64));
+                    loads.push_back(Load::Pads { producer_id, producer_epoch, count });
+                }
+                Step::Batch { piece, producer_epoch, sequence, acks_all } => {
+                    let held = kept.held.as_mut();
+                    let bytes =
+                        held.and_then(|(held, _)| held.take(piece, producer_id, producer_epoch, sequence));
+                    let lacks = || format!("the batch at offset {} cannot be rebuilt", piece.offset);
+                    let bytes = bytes.ok_or_else(|| Reason::new(ReasonCode::LocalStorage, lacks()))?;
+                    amounts.push((&self.counters.pushed_bytes, bytes.len() as u64));
+                    loads.push_back(Load::Batch { bytes, acks_all });
+                }
+            }
+        }
+        if !loads.is_empty() {
+            fault::point("mirror.push.send", self.name()).await;
+        }
+        let is_draining = *self.draining.borrow();
+        let event = self.ask(Want::Send(loads), kept).await?;
+        kept.checked_in_drain = is_draining;
+        if let Event::Sent { answers, .. } = &event {
+            for ((counter, amount), _) in
+                amounts.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok())
+            {
+                counter.fetch_add(amount, Ordering::Relaxed);
+            }
+        }
+        Ok(event)
+    }
+
+    /// How many bytes the throttle allows now.
+    async fn turn(&self) -> usize {
+        while let Some(rate) = self.shared.fetchers.rate_of(&self.topic, self.key.partition) {
+            let turn = {
+                let mut rate = rate.lock();
+                let ticket = rate.ticket();
+                rate.turn(ticket, self.shared.deps.clock.monotonic_ms())
+            };
+            match turn {
+                Turn::Ask { most_bytes } => return most_bytes,
+                Turn::Wait { ms } => sleep(Duration::from_millis(ms.min(WATCH_MS))).await,
+            }
+        }
+        usize::MAX
+    }
+
+    async fn read(&self, from: i64, kept: &mut Kept) -> Result<LocalRead, Reason> {
+        let (partition, fetchers) = (self.partition()?, &self.shared.fetchers);
+        let (status, config) = (self.status_as_leader(&partition)?, partition.cleaning().0);
+        // Without retention only a client deletes records, as Kafka Streams does once it has read them. They are holes.
+        let expires = config.retention_ms >= 0 || config.retention_bytes >= 0 || config.compact;
+        let log_start = if expires { status.log_start_offset.0 } else { 0 };
+        let from =
+            if expires { from } else { from.max(status.log_start_offset.min(status.last_stable_offset).0) };
+        let mut read = LocalRead {
+            end: from,
+            log_start,
+            stable_end: status.last_stable_offset.0,
+            log_end: status.log_end_offset.0,
+            delete_retention_ms: config.compact.then_some(config.delete_retention_ms),
+            ..LocalRead::default()
+        };
+        if from < status.log_start_offset.0 || from >= read.stable_end {
+            return Ok(read);
+        }
+        let most_bytes = MOST_WINDOW_BYTES.min(fetchers.budget().total_bytes() / 16);
+        let request = ReadRequest {
+            reader: Reader::Consumer(Isolation::ReadCommitted),
+            from: ReadFrom::Leader,
+            fetch_offset: Offset(from),
+            leader_epoch: Some(self.terms.leader_epoch),
+            last_fetched_epoch: None,
+            max_bytes: kept.read_bytes.unwrap_or(usize::MAX).min(most_bytes).min(self.turn().await),
+            min_one_batch: true,
+        };
+        let unreadable = |why: String| Reason::new(ReasonCode::LocalStorage, why);
+        let found = partition.read(&request).map_err(|failure| match failure {
+            ReadFailure::Storage(error) => unreadable(error.to_string()),
+            _ => not_led(),
+        })?;
+        read.stable_end = found.last_stable_offset.0;
+        read.log_end = read.log_end.max(read.stable_end);
+        let Some(slice) = found.records else {
+            // A copy tells nothing while it doubts its transactions. Else the cleaner has left nothing.
+            if status.writable && read.stable_end > from {
+                (read.end, read.cleaned) = (read.stable_end, Some(read.stable_end - 1));
+            }
+            return Ok(read);
+        };
+        if let Some(rate) = fetchers.rate_of(&self.topic, self.key.partition) {
+            rate.lock().fetched(slice.length, self.shared.deps.clock.monotonic_ms());
+        }
+        let room_bytes = (8 * slice.length).min(MOST_ROOM_BYTES).min(most_bytes);
+        let reserved = self.reserve(slice.length + room_bytes).await?;
+        let bytes = BytesMut::from(slice.read().map_err(|error| unreadable(error.to_string()))?);
+        // A cut may have changed the file while this task waited for memory.
+        self.status_as_leader(&partition)?;
+        let held =
+            Held::of(bytes, from, &found.aborted.unwrap_or_default(), room_bytes).map_err(unreadable)?;
+        kept.read_bytes = match held.cut_after_bytes {
+            Some(bytes) => Some(bytes.max(LEAST_WINDOW_BYTES)),
+            None => kept.read_bytes.map(|bytes| bytes.saturating_mul(2)),
+        };
+        (read.pieces, read.end, read.cleaned) = (held.pieces(), held.end, held.cleaned);
+        kept.held = Some((held, reserved));
+        Ok(read)
+    }
+
+    fn until_tick(&self, period_ms: u64) -> Duration {
+        Duration::from_millis(period_ms - self.shared.deps.clock.monotonic_ms() % period_ms)
+    }
+
+    async fn wait(&mut self, wait: Wait, kept: &mut Kept) {
+        if let Wait::Retry { ms } = wait {
+            return sleep(Duration::from_millis(ms)).await;
+        }
+        let is_draining = *self.draining.borrow_and_update();
+        kept.checked_in_drain &= is_draining;
+        if let Wait::Records { above } = wait
+            && is_draining == kept.checked_in_drain
+        {
+            let (longest, partition) = (self.until_tick(WATCH_MS), self.partition().ok());
+            tokio::select! {
+                _ = self.draining.changed() => return,
+                came = timeout(longest, records_above(partition, above)) => if came.is_err() {
+                    return;
+                },
+            }
+        }
+        if !is_draining {
+            let _ = timeout(self.until_tick(PACE_MS), self.draining.changed()).await;
+        }
+    }
+}
+
+async fn records_above(partition: Option<Arc<Partition>>, offset: i64) {
+    let Some(partition) = partition else { return std::future::pending().await };
+    loop {
+        let changed = partition.changed();
+        if partition.status().last_stable_offset.0 > offset {
+            return;
+        }
+        changed.await;
+    }
+}

@@ -1,0 +1,239 @@
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use common::ids::*;
+use common::mirror::reason::ReasonCode;
+use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
+use protocol::record_batch::{
+    BatchBuilder, EndTxnMarker, HEADER_BYTES, RecordHeader, TimestampType, batches, check_crc,
+};
+use protocol::{ErrorCode, Request};
+
+use super::held::Held;
+use super::requests::{Job, Load, Row, Target, Want};
+use super::scan::Scan;
+use super::*;
+use crate::log::AbortedTransaction;
+
+const PRODUCER: i64 = 77;
+const TERMS: Terms = Terms { push_id: 5, producer_id: PRODUCER, leader_epoch: LeaderEpoch(2), padding: true };
+
+fn piece(offset: i64, count: i32) -> Piece {
+    Piece { offset, count }
+}
+
+fn at(offset: i64) -> BatchBuilder {
+    BatchBuilder::new().base_offset(offset)
+}
+
+fn held(batches: &[Bytes], aborted: &[AbortedTransaction], room_bytes: usize) -> Held {
+    Held::of(BytesMut::from(&batches.concat()[..]), 0, aborted, room_bytes).unwrap()
+}
+
+/// The timestamp and the value of each record.
+fn records(bytes: &[u8]) -> Vec<(i64, Vec<u8>)> {
+    check_crc(bytes).unwrap();
+    let batch = batches(bytes).next().unwrap().unwrap();
+    let header = batch.header;
+    assert_eq!((header.base_offset, header.attributes, header.producer_id), (0, 0, PRODUCER));
+    assert_eq!(header.last_offset_delta + 1, header.records_count);
+    let records = (0..).zip(batch.records().map(Result::unwrap)).map(|(index, record)| {
+        assert_eq!(record.offset_delta, index);
+        (header.base_timestamp + record.timestamp_delta, record.value.unwrap().to_vec())
+    });
+    records.collect()
+}
+
+#[test]
+fn only_committed_records_travel_and_keep_their_bytes() {
+    let data = |offset, id| at(offset).producer(id, 0, 0).transactional().record(9, None, Some(b"v")).build();
+    let marker = |offset, id, committed| {
+        at(offset)
+            .producer(id, 0, -1)
+            .end_txn_marker(9, EndTxnMarker { committed, coordinator_epoch: 0 })
+            .build()
+    };
+    let log =
+        [data(0, 1), data(1, 2), marker(2, 1, false), marker(3, 2, true), data(4, 1), marker(5, 1, true)];
+    let aborted = AbortedTransaction {
+        producer_id: ProducerId(1),
+        first_offset: Offset(0),
+        last_offset: Offset(2),
+        last_stable_offset: Offset(1),
+    };
+    let mut held = held(&log, &[aborted], usize::MAX);
+    assert_eq!((held.pieces(), held.end, held.cleaned), (vec![piece(1, 1), piece(4, 1)], 6, None));
+    let sent = held.take(piece(4, 1), PRODUCER, 1, 0).unwrap();
+    assert_eq!((records(&sent).len(), &sent[HEADER_BYTES..]), (1, &log[4][HEADER_BYTES..]));
+}
+
+#[test]
+fn a_batch_is_split_at_its_gaps_and_each_record_keeps_its_time() {
+    let headers = [RecordHeader { name: "h", value: None }];
+    let gaps = at(0).record(500, None, Some(b"a")).skip_offsets(2).record(100, None, Some(b"b"));
+    let gaps = gaps.record_with_headers(900, Some(b"k"), Some(b"c"), &headers).build();
+    let appended = at(5).timestamp_type(TimestampType::LogAppendTime).record(1, None, Some(b"d"));
+    let log = [gaps, appended.record(7, None, Some(b"e")).build()];
+    let mut all = held(&log, &[], usize::MAX);
+    assert_eq!((all.pieces(), all.cleaned), (vec![piece(0, 1), piece(3, 2), piece(5, 2)], Some(2)));
+    let mut take = |piece| records(&all.take(piece, PRODUCER, 1, 0).unwrap());
+    assert_eq!(take(piece(4, 1)), [(900, b"c".to_vec())], "another replica was cleaned more");
+    assert_eq!(take(piece(3, 2)), [(100, b"b".to_vec()), (900, b"c".to_vec())]);
+    assert_eq!(take(piece(5, 2)), [(7, b"d".to_vec()), (7, b"e".to_vec())]);
+    let tight = held(&log, &[], 1);
+    assert_eq!((tight.pieces(), tight.end), (vec![piece(0, 1)], 1));
+}
+
+#[test]
+fn a_damaged_batch_gets_no_new_checksum() {
+    let mut batch = at(0).record(1, None, Some(b"value")).build_mut();
+    let last = batch.len() - 2;
+    batch[last] ^= 1;
+    assert!(Held::of(batch, 0, &[], usize::MAX).is_err());
+}
+
+#[test]
+fn a_thinned_map_keeps_the_stretches_of_groups_and_never_skips() {
+    let whole = Vec::from_iter((0..3_000).map(|n| Stretch { from: 3 * n + 9, to: 3 * n + 11, shift: -n }));
+    let mut thinned = whole.clone();
+    map::thin(&mut thinned, &[4, 610]);
+    assert_eq!(thinned.len(), 1_002);
+    assert!([4, 10, 610, 8_000].iter().all(|at| translate(&thinned, *at) == translate(&whole, *at)));
+    assert!((0..9_100).all(|at| translate(&thinned, at) <= translate(&whole, at)));
+}
+
+#[test]
+fn a_huge_gap_is_padded_by_many_windows() {
+    let read =
+        LocalRead { pieces: vec![piece(0, 2), piece(1 << 40, 1)], end: (1 << 40) + 1, ..Default::default() };
+    let (mut padded, mut bare) = (Window::default(), Window::default());
+    window::plan(&mut padded, &read, true);
+    window::plan(&mut bare, &read, false);
+    assert_eq!((padded.runs.len(), padded.to), (1, 8_194));
+    assert_eq!((bare.runs.len(), bare.to), (2, read.end));
+}
+
+fn stored(first_sequence: i32) -> PushRecord {
+    let runs = vec![Run { from: 10, to: 14 }, Run { from: 15, to: 17 }];
+    let window = Window { producer_epoch: 1, first_sequence, kafka_end: 10, from: 10, to: 17, runs };
+    PushRecord { push_id: 5, producer_id: PRODUCER, window, ..Default::default() }
+}
+
+fn ours(base_offset: i64, base_sequence: i32) -> Header {
+    Header {
+        base_offset,
+        count: 2,
+        producer_id: PRODUCER,
+        producer_epoch: 1,
+        base_sequence,
+        is_marker: false,
+    }
+}
+
+#[test]
+fn headers_tell_where_to_go_on_or_why_not() {
+    let scanned = |first_sequence, headers: &[Header]| {
+        let (mut record, mut scan) = (stored(first_sequence), Scan::default());
+        let scanned = headers.iter().try_for_each(|header| scan.take(&mut record, header));
+        scanned
+            .map(|()| record.window.from)
+            .map_err(|why| (ReasonCode::from_name(&why.reason_code), why.offset))
+    };
+    let out_of_sequence = Some(ReasonCode::PushOutOfSequence);
+    assert_eq!(scanned(i32::MAX - 1, &[ours(10, i32::MAX - 1), ours(12, 0)]), Ok(14), "sequences wrap");
+    assert_eq!(scanned(0, &[ours(12, 2)]), Ok(14), "Kafka's cleaner explains it");
+    assert_eq!(scanned(0, &[ours(10, 2)]), Err((out_of_sequence, 10)));
+    assert_eq!(scanned(0, &[ours(10, 0), ours(12, 0)]), Err((out_of_sequence, 12)));
+    assert_eq!(
+        scanned(0, &[Header { producer_id: -1, ..ours(10, -1) }]),
+        Err((Some(ReasonCode::PushStray), 10))
+    );
+}
+
+/// A new leader that has found none of the stored window at Kafka.
+fn recovered(record: PushRecord) -> Push {
+    let (mut push, end) = (Push::new(TERMS), record.window.kafka_end);
+    push.step(Event::Loaded(Some(StoredPush { record, version: 3, ..Default::default() })), 0);
+    let action = push.step(Event::Ends { log_start: 0, log_end: end, high_watermark: end }, 0);
+    assert!(matches!(action, Action::Store(StoredPush { leader_epoch: 2, version: 3, .. })), "{action:?}");
+    assert!(matches!(push.step(Event::Stored { held_offsets: Vec::new() }, 0), Action::Read { .. }));
+    push
+}
+
+fn read(pieces: &[Piece], end: i64) -> LocalRead {
+    LocalRead { pieces: pieces.to_vec(), end, stable_end: end, log_end: end, ..Default::default() }
+}
+
+#[test]
+fn after_a_recovery_the_first_batch_goes_alone() {
+    let batch = |piece, sequence, acks_all| Step::Batch { piece, producer_epoch: 1, sequence, acks_all };
+    let mut push = recovered(stored(0));
+    let action = push.step(Event::Read(read(&[piece(10, 2), piece(12, 2), piece(15, 2)], 17)), 0);
+    assert_eq!(action, Action::Send(vec![batch(piece(10, 2), 0, true)]));
+    let action = push.step(Event::Sent { answers: vec![Ok(10)], high_watermark: 12 }, 0);
+    let pad = Step::Pads { producer_epoch: 1, count: 1 };
+    assert_eq!(action, Action::Send(vec![batch(piece(12, 2), 2, false), pad, batch(piece(15, 2), 4, true)]));
+}
+
+#[test]
+fn a_window_whose_record_was_cleaned_needs_a_new_epoch_and_the_right_to_pad() {
+    let mut push = recovered(stored(0));
+    let action = push.step(Event::Read(read(&[piece(11, 3)], 17)), 0);
+    assert_eq!(action, Action::Send(vec![Step::Pads { producer_epoch: 2, count: 1 }]));
+    let answers = vec![Err(ErrorCode::ClusterAuthorizationFailed)];
+    let action = push.step(Event::Sent { answers, high_watermark: -1 }, 0);
+    assert!(matches!(action, Action::Store(write) if write.record.failure.is_some()));
+}
+
+#[test]
+fn a_push_fails_if_a_tombstone_can_have_expired_or_retention_has_overtaken_it() {
+    let failure = |read: LocalRead, now_ms| {
+        let window = Window { kafka_end: 10, from: 10, to: 10, ..Default::default() };
+        let Action::Store(write) =
+            recovered(PushRecord { window, ..stored(0) }).step(Event::Read(read), now_ms)
+        else {
+            panic!("it stores a window or a failure");
+        };
+        write.record.failure.and_then(|failure| ReasonCode::from_name(&failure.reason_code))
+    };
+    let whole = LocalRead { delete_retention_ms: Some(1_000), ..read(&[piece(11, 1)], 12) };
+    let cleaned = LocalRead { cleaned: Some(10), ..whole.clone() };
+    assert_eq!(failure(whole.clone(), 1_000), None);
+    assert_eq!(failure(cleaned.clone(), 999), None);
+    assert_eq!(failure(cleaned, 1_000), Some(ReasonCode::PushTooLate));
+    assert_eq!(failure(LocalRead { log_start: 11, ..whole }, 0), Some(ReasonCode::PushRecordsGone));
+}
+
+#[test]
+fn the_coordinator_takes_only_the_next_record_of_the_newest_leader() {
+    let write =
+        |leader_epoch, version| StoredPush { leader_epoch, version, record: stored(0), ..Default::default() };
+    let first = admit(None, &write(2, 0)).unwrap();
+    assert_eq!(admit(Some(&first), &write(1, 1)), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(admit(Some(&first), &write(3, 0)), Err(ErrorCode::FencedStateEpoch));
+    assert_eq!(admit(Some(&first), &write(3, 1)).map(|stored| stored.version), Ok(2));
+}
+
+#[test]
+fn partitions_share_their_requests() {
+    let batch = |acks_all| Load::Batch { bytes: Bytes::from_static(b"batch"), acks_all };
+    let job = |partition, count| {
+        let pads = Load::Pads { producer_id: PRODUCER, producer_epoch: 1, count };
+        let target = Target { topic: "t".into(), partition, leader_epoch: LeaderEpoch(0) };
+        Job { target, want: Want::Send(VecDeque::from([batch(false), pads, batch(true)])) }
+    };
+    let (row, requests) = Row::of(vec![job(0, 1), job(1, 3)], 1_000);
+    let [
+        Request::Produce(first),
+        Request::WriteTxnMarkers(pads),
+        Request::Produce(last),
+        Request::ListOffsets(_),
+    ] = &requests[..]
+    else {
+        panic!("{requests:?}");
+    };
+    assert_eq!((first.acks, last.acks, last.topic_data[0].partition_data.len()), (1, -1, 2));
+    let padded = Vec::from_iter(pads.markers.iter().map(|marker| marker.topics[0].partition_indexes.clone()));
+    assert_eq!(padded, [vec![0, 1], vec![1], vec![1]]);
+    assert!(row.events(Vec::new()).iter().all(Result::is_err), "no answer confirms nothing");
+}
