@@ -83,6 +83,7 @@ pub(crate) use tests::bombs;
 pub use agreement::{Agreement, AgreementSearch, LogRange, MARKS_AT_ONCE, SearchStep};
 pub use append::{AppendInfo, AppendOrigin, LeaderAppend};
 pub use cleaner::{CleanerMetrics, CleanerSettings, LogCleaner};
+pub(crate) use compression::compress;
 pub use compression::{UNPACKED_CEILING_BYTES, unpacked};
 pub use config::{LogConfig, TimestampType};
 pub use cut_point::stopping_cut;
@@ -101,6 +102,7 @@ pub use producer_state::{
 pub use read::LogSlice;
 pub use recovery::{CorruptSegment, RecoveryReport};
 pub use retention::Retention;
+pub use salvage::save_fetched;
 pub use scrub::Scrub;
 pub use shared_log::SharedLog;
 pub use tail::{Tail, TailError};

@@ -3,10 +3,12 @@
 //! A file gets its name only when its bytes are durable. The name holds a digest of the bytes, so a repetition finds
 //! its own file, and other batches never replace a file.
 
+use std::fmt::Display;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use common::ids::{Association, Offset};
 use common::process::fault;
 use crc_fast::{CrcAlgorithm, Digest};
@@ -119,21 +121,11 @@ impl Tail {
     }
 
     fn folder_in(&self, root: &Path) -> Result<PathBuf, LogError> {
-        let directory = root.join(format!("{}-{}", self.log.topic(), self.log.id().partition));
-        // `root` may lie outside the log directories, where nothing else keeps other users from the records.
-        let made = fs::DirBuilder::new().recursive(true).mode(0o750).create(&directory);
-        made.map_err(|error| LogError::io("create", &directory, error))?;
-        remove_partial_files(&directory)?;
-        Ok(directory)
+        make_folder(root, self.log.topic(), self.log.id().partition)
     }
 
     fn finish(&self, directory: &Path, root: &Path) -> Result<(), TailError> {
-        disk::sync_directory(directory)?;
-        disk::sync_directory(root)?;
-        // If the broker may not read the parent, then the broker has not made `root` either.
-        if let Some(parent) = root.parent().filter(|parent| fs::File::open(parent).is_ok()) {
-            disk::sync_directory(parent)?;
-        }
+        sync_folders(directory, root)?;
         if self.is_current() { Ok(()) } else { Err(TailError::Changed) }
     }
 
@@ -179,16 +171,63 @@ impl Tail {
     }
 }
 
+/// Saves batches of another cluster, and blocks until they are durable. `next` gives the next batches, `Some(None)` at
+/// their end, and `None` if the caller has given up. `label` stands in the file's name.
+pub fn save_fetched(
+    root: &Path,
+    topic: &str,
+    partition: i32,
+    first: Offset,
+    label: &str,
+    mut next: impl FnMut() -> Option<Option<Bytes>>,
+) -> Result<PathBuf, TailError> {
+    let directory = make_folder(root, topic, partition)?;
+    let (path, ()) = write_named(&directory, first, label, |path| {
+        let (file, mut digest, mut position) =
+            (disk::open(path)?, Digest::new(CrcAlgorithm::Crc64Nvme), 0_u64);
+        while let Some(bytes) = next().ok_or(TailError::GivenUp)? {
+            // The size is not known beforehand, so the room that is left grows with the file.
+            let _room = Promise::ask(&directory, position.min(1 << 29) + bytes.len() as u64, Reserve::Usual)?;
+            digest.update(&bytes);
+            disk::write_at(&file, || path, &bytes, position)?;
+            position += bytes.len() as u64;
+        }
+        disk::sync(&file, path)?;
+        Ok(((), digest.finalize()))
+    })?;
+    sync_folders(&directory, root)?;
+    Ok(path)
+}
+
+fn make_folder(root: &Path, topic: &str, partition: i32) -> Result<PathBuf, LogError> {
+    let directory = root.join(format!("{topic}-{partition}"));
+    // `root` may lie outside the log directories, where nothing else keeps other users from the records.
+    let made = fs::DirBuilder::new().recursive(true).mode(0o750).create(&directory);
+    made.map_err(|error| LogError::io("create", &directory, error))?;
+    remove_partial_files(&directory)?;
+    Ok(directory)
+}
+
+fn sync_folders(directory: &Path, root: &Path) -> Result<(), LogError> {
+    disk::sync_directory(directory)?;
+    disk::sync_directory(root)?;
+    // If the broker may not read the parent, then the broker has not made `root` either.
+    match root.parent().filter(|parent| fs::File::open(parent).is_ok()) {
+        Some(parent) => disk::sync_directory(parent),
+        None => Ok(()),
+    }
+}
+
 /// `write` fills and syncs a file, and gives the digest of its bytes.
 fn write_named<T>(
     directory: &Path,
     first: Offset,
-    association: Association,
+    label: impl Display,
     write: impl FnOnce(&Path) -> Result<(T, u64), TailError>,
 ) -> Result<(PathBuf, T), TailError> {
     let partial = directory.join(format!("{}.{PARTIAL}", Uuid::new_v4()));
     let named = write(&partial).and_then(|(written, digest)| {
-        let path = directory.join(format!("{:020}.{}.{digest:016x}.log", first.0, association.0));
+        let path = directory.join(format!("{:020}.{label}.{digest:016x}.log", first.0));
         if !path.exists() {
             disk::rename(&partial, &path)?;
         }

@@ -2,7 +2,7 @@
 //! (rules.md#saved-before-the-cut).
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use parking_lot::Mutex;
 use protocol::mirror::cut_detail::{CutDetail, SavedOlder};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -55,6 +55,43 @@ impl Salvage {
         config.directory = std::path::absolute(&config.directory).unwrap_or(config.directory);
         let turns = || Arc::new(Semaphore::new(AT_ONCE));
         Salvage { config, optional_turns: turns(), needed_turns: turns(), attempts: Mutex::default() }
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.config.directory
+    }
+
+    /// Before a topic is deleted here. If the future is dropped, the copying ends.
+    pub async fn save_whole(
+        &self,
+        log: &Arc<SharedLog>,
+        association: Association,
+    ) -> Result<CutDetail, String> {
+        let tail = Tail::behind(log, Offset::ZERO);
+        if tail.is_empty() {
+            return Ok(tail.uncounted());
+        }
+        let turn = self.optional_turns.clone().acquire_owned().await;
+        let saved = self.write_file(&tail, association, turn.ok()).await?;
+        let (topic, partition, file) = (log.topic(), log.id().partition, saved.file.as_deref());
+        info!(%topic, partition, records = saved.records, file, "saved a whole log");
+        Ok(self.with_directory(&tail, saved))
+    }
+
+    async fn write_file(
+        &self,
+        tail: &Tail,
+        association: Association,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<CutDetail, String> {
+        let (tail, directory, stop) = (tail.clone(), self.config.directory.clone(), CancellationToken::new());
+        let _stops = stop.clone().drop_guard();
+        let saving = spawn_blocking(move || {
+            // A thread that hangs keeps its turn, so the number of such threads is bounded.
+            let _turn = turn;
+            tail.save(&directory, association, &stop).map_err(|error| error.to_string())
+        });
+        saving.await.map_err(|error| error.to_string())?
     }
 
     /// Counts a tail for a preview. Blocks.
@@ -175,15 +212,7 @@ impl Salvage {
             if !tail.goes() {
                 return Ok(counted.clone());
             }
-            let (tail, directory, stop) =
-                (tail.clone(), self.config.directory.clone(), CancellationToken::new());
-            let _stops = stop.clone().drop_guard();
-            let saving = spawn_blocking(move || {
-                // A thread that hangs keeps its turn, so the number of such threads is bounded.
-                let _turn = turn;
-                tail.save(&directory, wanted.token.association, &stop).map_err(|error| error.to_string())
-            });
-            saving.await.map_err(|error| error.to_string())?
+            self.write_file(tail, wanted.token.association, turn.ok()).await
         };
         let too_slow =
             |_| Err(format!("saving took more than {} ms (mirror.salvage.timeout.ms)", limit.as_millis()));

@@ -31,7 +31,7 @@ use common::ids::*;
 use common::metadata::start_points::{ChosenStarts, StartPoint};
 use common::mirror_state::MirrorState;
 
-use crate::mirror::coordinator::record::{StateEpoch, StateRecord};
+use crate::mirror::coordinator::record::{Heard, StateEpoch, StateRecord};
 
 use cutting::PlannedCut;
 pub use effect::{MirrorEffect, MirrorReport};
@@ -78,6 +78,8 @@ pub struct MirrorPartition {
     has_met_old_format: bool,
     /// A write beside a fetch has had no good answer, so the durable record may have another `heard` than `record`.
     heard_is_doubtful: bool,
+    /// What the source told last, if a failover stops the first copy before its end.
+    unfinished: Option<Heard>,
     shown: MirrorReport,
 }
 
@@ -200,6 +202,7 @@ impl MirrorPartition {
             source_starts: ChosenStarts::default(),
             has_met_old_format: false,
             heard_is_doubtful: false,
+            unfinished: None,
             shown,
         };
         let mut out = Effects::new();

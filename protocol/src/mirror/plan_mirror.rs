@@ -31,6 +31,8 @@ structure! {
         /// Not for an Add: a topic gets an error if the source would not allow the undo of a drill. The answer has no
         /// partitions.
         7 => drill: bool,
+        /// Not for an Add: what a push to Apache Kafka would write there.
+        60 => push: Option<super::push_plan::PushQuestion>,
     }
 
     pub struct TopicToPlan {
@@ -61,6 +63,7 @@ structure! {
         /// Which cluster took over last. 0: not recorded, 1: the source, 2: this cluster, 3: the chains of writers
         /// fork, 4: the source has not told.
         40 => direction: i8,
+        60 => push: Option<super::push_plan::PlannedPushTopic>,
     }
 
     pub struct PlannedPartition {
@@ -97,6 +100,7 @@ structure! {
         8 => last_epoch: i32 = -1,
         /// As in the topic.
         9 => reason_code: StrBytes,
+        60 => push: Option<super::push_plan::PlannedPush>,
     }
 
     /// A topic config that deletes more records here once the mirror has copied the source's configs. Both values are

@@ -29,13 +29,16 @@ pub(super) fn step(
         lag.mark_unrecorded();
     }
     let was_paused = machine.facts().paused;
-    let (machine, mut effects) = state::step(machine, event, at);
+    let (mut machine, mut effects) = state::step(machine, event, at);
     if was_paused && !machine.facts().paused {
         lag.begins(at.steady_ms);
     }
     let now = Now { wall_ms: at.now_ms, steady_ms: at.steady_ms };
     if let Some(heard) = machine.heard() {
         lag.restore(heard, now);
+    }
+    if machine.shown().state == MirrorState::Stopping {
+        machine.note_last_heard(lag.heard(now));
     }
     // A partition without a timer may get no further event.
     let is_last_chance = machine.shown().state == MirrorState::Failed || machine.facts().paused;

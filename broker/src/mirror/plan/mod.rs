@@ -5,6 +5,7 @@
 mod cleaners;
 mod configs;
 mod older;
+mod pushing;
 mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -131,6 +132,9 @@ impl Plan {
     }
 
     pub async fn run(self) -> PlanMirrorResponse {
+        if let Some(question) = &self.request.push {
+            return Box::pin(self.of_push(question)).await;
+        }
         let mut told = SourceConfigs::default();
         let mut found = match self.kind {
             Kind::Drill => {

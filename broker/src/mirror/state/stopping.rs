@@ -4,7 +4,7 @@
 use common::ids::*;
 use common::mirror_state::MirrorState;
 
-use crate::mirror::coordinator::record::StateRecord;
+use crate::mirror::coordinator::record::{Heard, StateRecord};
 
 use super::failure::Moment;
 use super::{Action, Effects, MirrorPartition, Then};
@@ -19,6 +19,11 @@ impl MirrorPartition {
             return self.begin(Action::Read, out);
         }
         self.take_over(at, out);
+    }
+
+    /// STOPPED will tell whether the first copy had ended. An incomplete copy must not repair its source.
+    pub fn note_last_heard(&mut self, heard: Option<Heard>) {
+        self.unfinished = heard.filter(|heard| heard.complete_ms.is_none());
     }
 
     pub(super) fn resume_stopping(&mut self, out: &mut Effects) {
@@ -51,8 +56,11 @@ impl MirrorPartition {
         if self.recorded_state() == MirrorState::Preparing {
             return self.save(MirrorState::Mirroring, at, out);
         }
-        let record =
-            StateRecord { last_mirrored_offset: Some(log_end), ..self.record_of(MirrorState::Stopped, at) };
+        let record = StateRecord {
+            last_mirrored_offset: Some(log_end),
+            heard: self.heard().or(self.unfinished.filter(|heard| heard.source_end > log_end)),
+            ..self.record_of(MirrorState::Stopped, at)
+        };
         let standing = self.own_record().is_some_and(|own| {
             own.state == MirrorState::Stopped
                 && own.last_mirrored_offset == Some(log_end)

@@ -1,0 +1,54 @@
+//! What a leader finds out about Apache Kafka, and does there, before it pushes (ADR 72).
+//!
+//! `position` finds where the push begins, and what only Kafka has: its tail. `survey` tells that for a preview, and
+//! `prepare` saves the tail and appends the repairs of a compacted topic. `served` checks the pushed records before a
+//! cut here.
+
+mod backlog;
+pub mod chunk;
+mod complete;
+mod jobs;
+pub mod keys;
+mod position;
+mod prepare;
+mod read;
+mod repair;
+mod served;
+pub mod sighting;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use protocol::ErrorCode;
+
+use super::state::SourceFailure;
+
+pub use jobs::Jobs;
+pub use prepare::{NotPrepared, Prepared, Preparing, prepare};
+pub use survey::{Answers, Survey};
+
+fn refusal(code: ReasonCode, detail: impl Into<String>) -> Refusal {
+    Reason::new(code, detail).into()
+}
+
+/// An obstacle that may pass by itself.
+fn later(code: ReasonCode, detail: impl Into<String>) -> Refusal {
+    Refusal { code: ErrorCode::RequestTimedOut, reason: Reason::new(code, detail) }
+}
+
+fn not_known(detail: impl ToString) -> Refusal {
+    later(ReasonCode::NotKnown, detail.to_string())
+}
+
+fn not_answered(failure: SourceFailure) -> Refusal {
+    match failure {
+        SourceFailure::CouldNotAsk(why) => refusal(ReasonCode::SourceSilent, why),
+        SourceFailure::Failed(reason) => refusal(reason.kind, reason.detail),
+    }
+}
+
+fn error_name(code: i16) -> String {
+    ErrorCode::from_code(code).map_or_else(|| format!("error {code}"), |code| code.name().to_owned())
+}

@@ -1,0 +1,191 @@
+//! Reads a partition's log, at Kafka or here, one chunk after the other.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use common::ids::*;
+use common::mirror::reason::{ReasonCode, Refusal};
+use protocol::messages::BrokerId as WireBroker;
+use protocol::{Request, Response};
+use tokio::task::spawn_blocking;
+
+use super::chunk::{Aborted, Chunk, HIGHEST_OFFSET};
+use super::{error_name, not_answered, not_known, refusal};
+use crate::log::SharedLog;
+use crate::mirror::source::client::unexpected;
+use crate::mirror::source::comparing::fetch_request;
+use crate::mirror::source::lineage::At;
+use crate::mirror::source::{SourceClient, SourceMetadata, ends};
+use protocol::ErrorCode;
+
+const CHUNK_BYTES: i32 = 1 << 20;
+
+/// A partition at its leader at Kafka.
+#[derive(Clone, Debug)]
+pub struct Place {
+    pub address: String,
+    pub node_id: i32,
+    pub at: At,
+    /// Zero: not told.
+    pub topic_id: TopicId,
+}
+
+/// Kafka's id and its number of partitions. `None`: Kafka lacks the topic.
+pub fn topic_at_kafka(metadata: &SourceMetadata, name: &str) -> Result<Option<(TopicId, usize)>, Refusal> {
+    let topic =
+        metadata.topics.get(name).ok_or_else(|| not_known("Kafka's metadata leaves the topic out"))?;
+    match topic.error {
+        None => Ok(Some((topic.id.unwrap_or(TopicId::ZERO), topic.partitions.len()))),
+        Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        Some(ErrorCode::TopicAuthorizationFailed) => {
+            Err(refusal(ReasonCode::KafkaRightMissing, format!("DESCRIBE on the topic {name}")))
+        }
+        Some(error) => Err(not_known(format!("Kafka's metadata: {}", error.name()))),
+    }
+}
+
+impl Place {
+    /// `None`: Kafka lacks the topic or the partition.
+    pub fn of(metadata: &SourceMetadata, topic: &Arc<str>, partition: i32) -> Result<Option<Place>, Refusal> {
+        let found = topic_at_kafka(metadata, topic)?;
+        let Some((topic_id, _)) = found.filter(|(_, partitions)| (partition as usize) < *partitions) else {
+            return Ok(None);
+        };
+        let leader =
+            metadata.leader_of(topic, TopicIdPartition::new(topic_id, partition)).map_err(not_answered)?;
+        let at = At { topic: topic.clone(), partition, epoch: leader.epoch };
+        Ok(Some(Place { address: leader.address(), node_id: leader.node_id, at, topic_id }))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Bound {
+    LogStart,
+    HighWatermark,
+    LastStable,
+    LogEnd,
+}
+
+/// For partitions of one leader, in their order.
+pub async fn bounds(client: &SourceClient, places: &[&Place], bound: Bound) -> Vec<Result<i64, Refusal>> {
+    /// Kafka tells this replica its log end, also above the high watermark.
+    const DEBUGGING_REPLICA: i32 = -2;
+    const EARLIEST: i64 = -2;
+    let Some(leader) = places.first() else { return Vec::new() };
+    let mut wanted = Vec::new();
+    for Place { at, .. } in places {
+        let latest = ends::of(at.partition, at.epoch);
+        let asked = if bound == Bound::LogStart { latest.with_timestamp(EARLIEST) } else { latest };
+        wanted.push((at.topic.clone(), asked));
+    }
+    let mut request = ends::request(wanted).with_isolation_level(i8::from(bound == Bound::LastStable));
+    if bound == Bound::LogEnd {
+        request.replica_id = WireBroker(DEBUGGING_REPLICA);
+    }
+    let answer = match client.call_at(&leader.address, Request::ListOffsets(request)).await {
+        Ok((Response::ListOffsets(answer), _)) => answer,
+        Ok(_) => return vec![Err(not_answered(unexpected("ListOffsets"))); places.len()],
+        Err(failure) => return vec![Err(not_answered(failure)); places.len()],
+    };
+    let mut told = HashMap::new();
+    for topic in &answer.topics {
+        for one in &topic.partitions {
+            told.insert((topic.name.as_str(), one.partition_index), (one.error_code, one.offset));
+        }
+    }
+    let found = places.iter().map(|place| match told.get(&(&*place.at.topic, place.at.partition)) {
+        Some(&(0, offset)) if (0..=HIGHEST_OFFSET).contains(&offset) => Ok(offset),
+        Some(&(code, _)) => Err(not_known(format!("ListOffsets at Kafka: {}", error_name(code)))),
+        None => Err(not_known("ListOffsets at Kafka leaves the partition out")),
+    });
+    found.collect()
+}
+
+#[derive(Clone, Copy)]
+pub struct Kafka<'a> {
+    pub client: &'a SourceClient,
+    pub place: &'a Place,
+}
+
+impl Kafka<'_> {
+    pub async fn bound(self, bound: Bound) -> Result<i64, Refusal> {
+        let found = bounds(self.client, &[self.place], bound).await.pop();
+        found.unwrap_or_else(|| Err(not_known("Kafka was not asked")))
+    }
+
+    async fn chunk(self, wanted: Range<i64>, only_decided: bool) -> Result<Chunk, Refusal> {
+        let Place { address, at, topic_id, .. } = self.place;
+        let mut request = fetch_request(at, *topic_id, Offset(wanted.start), CHUNK_BYTES);
+        request.isolation_level = i8::from(only_decided);
+        let answer =
+            match self.client.call_at(address, Request::Fetch(request)).await.map_err(not_answered)? {
+                (Response::Fetch(answer), _) => answer,
+                _ => return Err(not_answered(unexpected("Fetch"))),
+            };
+        let whole_error = answer.error_code;
+        let partition = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let error = partition.as_ref().map_or(whole_error, |partition| partition.error_code);
+        if error == ErrorCode::TopicAuthorizationFailed.code() {
+            return Err(refusal(ReasonCode::KafkaRightMissing, format!("READ on the topic {}", at.topic)));
+        }
+        let Some(partition) = partition.filter(|_| error == 0) else {
+            return Err(not_known(format!("Fetch at Kafka: {}", error_name(error))));
+        };
+        let aborted = partition.aborted_transactions.unwrap_or_default().into_iter();
+        let aborted =
+            aborted.map(|one| Aborted { first_offset: one.first_offset, producer_id: one.producer_id.0 });
+        Chunk::new(partition.records.unwrap_or_default(), wanted, aborted.collect())
+            .map_err(|why| not_known(format!("Kafka's log: {why}")))
+    }
+}
+
+/// Offsets below the log start count as a gap. Blocks.
+fn chunk_here(log: &SharedLog, wanted: Range<i64>) -> Result<Chunk, String> {
+    let (slice, aborted) = {
+        let log = log.read();
+        let from = Offset(wanted.start).max(log.log_start_offset());
+        let slice = log.read(from, CHUNK_BYTES as usize, Offset(wanted.end), true);
+        let Some(slice) = slice.map_err(|error| error.to_string())? else { return Ok(Chunk::empty(wanted)) };
+        let aborted = log.aborted_transactions(from, slice.end_offset).map_err(|error| error.to_string())?;
+        (slice, aborted)
+    };
+    let aborted = aborted
+        .iter()
+        .map(|one| Aborted { first_offset: one.first_offset.0, producer_id: one.producer_id.0 });
+    Chunk::new(slice.read().map_err(|error| error.to_string())?, wanted, aborted.collect())
+}
+
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, Refusal> {
+    spawn_blocking(work).await.map_err(not_known)?.map_err(not_known)
+}
+
+#[derive(Clone, Copy)]
+pub enum Log<'a> {
+    Here(&'a Arc<SharedLog>),
+    /// Its chunks do not tell what is aborted.
+    AllAt(Kafka<'a>),
+    /// Up to the last stable offset.
+    DecidedAt(Kafka<'a>),
+}
+
+impl Log<'_> {
+    /// Takes the next chunk off `rest`.
+    pub async fn next(self, rest: &mut Range<i64>) -> Result<Option<Chunk>, Refusal> {
+        let wanted = rest.clone();
+        let chunk = match self {
+            _ if wanted.is_empty() => return Ok(None),
+            Log::Here(log) => {
+                let log = log.clone();
+                blocking(move || chunk_here(&log, wanted).map_err(|why| format!("the log here: {why}")))
+                    .await?
+            }
+            Log::AllAt(kafka) => kafka.chunk(wanted, false).await?,
+            Log::DecidedAt(kafka) => kafka.chunk(wanted, true).await?,
+        };
+        rest.start = chunk.offsets.end;
+        Ok(Some(chunk))
+    }
+}
