@@ -256,6 +256,10 @@ pub struct SecuredKafka {
 
 impl SecuredKafka {
     pub async fn start(spec: SecuredSpec) -> Result<SecuredKafka> {
+        SecuredKafka::start_version(KAFKA_VERSION, spec).await
+    }
+
+    pub async fn start_version(version: &str, spec: SecuredSpec) -> Result<SecuredKafka> {
         let host = spec.cluster.host.clone().unwrap_or_else(ports::cluster_host);
         let access = Access::new(host, spec.cluster.brokers, kafka::PORT)?;
         let listeners =
@@ -268,7 +272,7 @@ impl SecuredKafka {
         ]));
         let properties = spec.all_lines(own, &access);
         let cluster = ClusterSpec { properties, ..spec.cluster }.at(access.host());
-        Ok(SecuredKafka { kafka: RealKafka::start_as(KAFKA_VERSION, &cluster).await?, access })
+        Ok(SecuredKafka { kafka: RealKafka::start_as(version, &cluster).await?, access })
     }
 }
 

@@ -235,6 +235,8 @@ fn samples() -> Vec<MetadataRecord> {
         R::CutLimit { topic_id, partition, limit: Some(OffsetRange { from: Offset(100), end: Offset(120) }) },
         R::StartPoint { topic_id, partition, start: start_point() },
         R::FirstListing { name: mirror.clone(), topics: [(topic_id, 3)].into() },
+        R::BorrowedConfigs { mirror: mirror.clone(), topic: "t".into(), borrowed: Some(borrowed()) },
+        R::TopicPush { topic_id, push: Some(Arc::new(push())) },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {
@@ -296,6 +298,49 @@ fn start_point() -> super::start_points::StartPoint {
     StartPoint { association: Association(400), choice, offset: Offset(100), replaced: Offset(120) }
 }
 
+fn borrowed() -> super::borrowed::BorrowedConfigs {
+    use super::borrowed::*;
+    BorrowedConfigs {
+        purpose: Purpose::PermanentFence,
+        stage: BorrowStage::Lost,
+        keys: vec![BorrowedKey {
+            name: "key".into(),
+            value: "78".into(),
+            old: Some("100".into()),
+            inherited: Some("200".into()),
+            is_being_given_back: true,
+            replaced: vec!["300".into()],
+        }],
+        version: MetadataOffset(5),
+        since_ms: 6,
+        trouble: "why".into(),
+        sum_of_ends: 7,
+    }
+}
+
+fn push() -> super::pushes::TopicPush {
+    use super::pushes::*;
+    TopicPush {
+        mirror: "m1".into(),
+        id: 5,
+        producer_id: 6,
+        kafka_topic_id: Uuid::from_bytes([0x22; 16]),
+        padding: true,
+        force: true,
+        takes_new_topics: true,
+        stage: PushStage::Draining,
+        starts: vec![PushStart {
+            id: 7,
+            shared_offset: 20,
+            first_offset: 21,
+            tail_from: 22,
+            kafka_end: 25,
+            producer_epoch: 2,
+            repair: Repair::AllKeys,
+        }],
+    }
+}
+
 fn operation() -> super::operations::MirrorOperation {
     use protocol::mirror::operations::*;
     use protocol::mirror::{CommandNote, plan_mirror::StricterConfig, reason::DescribedReason};
@@ -318,6 +363,21 @@ fn operation() -> super::operations::MirrorOperation {
         command: Some("how".into()),
         more: 1,
     });
+    let preview = Some(KafkaPreview {
+        topics: vec![PreviewedTopic {
+            name: "t".into(),
+            partitions: 1,
+            to_push: 2,
+            kept_there: 3,
+            repairs: 4,
+            pads: 5,
+            shifts: vec![-6],
+            is_copied_whole: true,
+        }],
+        changes: vec![KafkaChange { kind: ChangeKind::Pads, name: "t".into(), text: "what".into() }],
+        notes: vec![PreviewNote { reason: reason.clone().unwrap(), group: Some("g".into()) }],
+        pause_ms: 14,
+    });
     super::operations::MirrorOperation {
         id,
         mirror: "m1".into(),
@@ -339,6 +399,7 @@ fn operation() -> super::operations::MirrorOperation {
             move_clients: true,
             accept_differences: true,
             peer_name: "paris".into(),
+            no_padding: true,
         },
         configs: [("key".into(), Some("value".into()))].into(),
         principal: "User:anna".into(),
@@ -362,6 +423,7 @@ fn operation() -> super::operations::MirrorOperation {
             loss,
             fence_version: 12,
             ticket: 13,
+            preview,
         },
         has_stopped_patterns: true,
     }

@@ -325,7 +325,7 @@ impl MetadataImage {
         self.remove_configs(ConfigResourceType::Mirror, name, delta);
         self.adopt_acls_of(name);
         delta.mirrors.insert(name.clone());
-        Ok(())
+        self.end_pushes_of(name, delta)
     }
 
     pub(super) fn set_mirror_source(
@@ -364,6 +364,7 @@ impl MetadataImage {
         let id = *self.topics.by_name.get(topic).ok_or_else(|| format!("no topic {topic}"))?;
         if value.is_some_and(|name| !name.ends_with(REMOVED_SUFFIX)) {
             self.keep_writer_chain(id, offset);
+            self.pushes.remove(&id);
         }
         self.change_topic(id, |topic| {
             topic.set_mirror_name(offset, value)?;

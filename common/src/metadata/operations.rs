@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use protocol::StrBytes;
 use protocol::mirror::CommandNote;
+use protocol::mirror::operations::{
+    ChangeKind, KafkaChange, KafkaPreview, LostRange, PartitionLoss, PreviewNote, PreviewedTopic,
+    StepProposal,
+};
 pub use protocol::mirror::operations::{
     Kind, OperationConsent, OperationOptions, OperationTopic, Progress, State, Step,
 };
-use protocol::mirror::operations::{LostRange, PartitionLoss, StepProposal};
 use protocol::mirror::plan_mirror::StricterConfig;
 use protocol::mirror::reason::DescribedReason;
 use uuid::Uuid;
@@ -70,18 +73,36 @@ fields!(MirrorOperation {
 });
 fields!(OperationTopic { name, topic_id });
 fields!(OperationConsent { delete_local_records, recopy, delete_older_records, no_salvage, up_to });
-fields!(OperationOptions { force, fail_fast, duration_ms, move_clients, accept_differences, peer_name });
+fields!(OperationOptions {
+    force,
+    fail_fast,
+    duration_ms,
+    move_clients,
+    accept_differences,
+    peer_name,
+    no_padding
+});
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
-fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket });
+fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview });
+fields!(KafkaPreview { topics, changes, notes, pause_ms });
+fields!(PreviewedTopic { name, partitions, to_push, kept_there, repairs, pads, shifts, is_copied_whole });
+fields!(KafkaChange { kind, name, text });
+fields!(PreviewNote { reason, group });
 fields!(DescribedReason { code, fails, topic, text, command, more });
 fields!(PartitionLoss { topic, topic_id, partition, cut, older_records, stricter_configs });
 fields!(LostRange { from, end, last_epoch });
 fields!(StricterConfig { name, old_value, new_value });
 codes!(Kind {
-    0 Add, 1 Failover, 2 Drill, 3 Undo, 4 Failback, 5 Resume, 6 Alter, 7 SwitchoverSource, 8 SwitchoverCopy, 9 Unfence
+    0 Add, 1 Failover, 2 Drill, 3 Undo, 4 Failback, 5 Resume, 6 Alter, 7 SwitchoverSource, 8 SwitchoverCopy, 9 Unfence,
+    10 SwitchoverFromKafka, 11 FailbackToKafka, 12 SwitchoverToKafka, 13 CancelPush
 });
 codes!(Step {
-    0 Checking, 1 Releasing, 2 Preparing, 3 Ready, 4 Fenced, 5 Confirmed, 6 Sealed, 8 Cancelling
+    0 Checking, 1 Releasing, 2 Preparing, 3 Ready, 4 Fenced, 5 Confirmed, 6 Sealed, 8 Cancelling, 9 Opening,
+    10 Starting
+});
+codes!(ChangeKind {
+    0 CreateTopic, 1 AddPartitions, 2 SetConfig, 3 RestoreConfig, 4 Records, 5 Pads, 6 Repairs, 7 Tombstones,
+    8 GroupOffsets
 });
 codes!(State { 0 Running, 1 Done, 2 Failed, 3 Cancelled });
 
@@ -122,7 +143,10 @@ impl MirrorOperation {
 
     fn items(&self) -> usize {
         let losses = self.progress.loss.iter().chain(&self.consent.up_to);
-        self.topics.len() + losses.map(Vec::len).sum::<usize>()
+        let previewed = |all: &KafkaPreview| all.topics.len() + all.changes.len() + all.notes.len();
+        self.topics.len()
+            + losses.map(Vec::len).sum::<usize>()
+            + self.progress.preview.as_ref().map_or(0, previewed)
     }
 }
 

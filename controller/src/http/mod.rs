@@ -4,6 +4,7 @@
 mod access;
 mod advice;
 mod error;
+mod kafka;
 mod loss;
 mod mirrors;
 mod operations;

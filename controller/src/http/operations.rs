@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::error::ApiError;
+use super::kafka::KafkaPreview;
 use super::loss::{Consent, PartitionLoss, not_null};
 use super::status::ask_brokers;
 use super::verdict::{MirrorStatus, Reason, silent_leader};
@@ -43,7 +44,9 @@ macro_rules! json_enum {
     };
 }
 
-json_enum!(Kind: Add Failover Drill Undo Failback Resume Alter SwitchoverSource SwitchoverCopy Unfence);
+json_enum!(Kind: Add Failover Drill Undo Failback Resume Alter SwitchoverSource SwitchoverCopy Unfence
+    SwitchoverFromKafka FailbackToKafka SwitchoverToKafka CancelPush);
+json_enum!(ChangeKind: CreateTopic AddPartitions SetConfig RestoreConfig Records Pads Repairs Tombstones GroupOffsets);
 json_enum!(State: Running Done Failed Cancelled);
 
 #[derive(Deserialize, ToSchema)]
@@ -62,9 +65,13 @@ pub struct NewOperation {
     /// The operation ends after its checks, and changes no mirror and no topic.
     #[serde(default)]
     dry_run: bool,
-    /// `failback` and `unfence`: go on although the direction is in doubt.
+    /// `failback` and `unfence`: go on although the direction is in doubt. `switchover_from_kafka`: fence running
+    /// writers. `failback_to_kafka`: push records that are so old that Kafka can append them twice.
     #[serde(default)]
     force: bool,
+    /// `failback_to_kafka`: no pad fills a hole, so offsets fall at Kafka.
+    #[serde(default)]
+    no_padding: bool,
     /// `drill`: its planned length. A switchover: its longest pause.
     duration_ms: Option<u32>,
     /// A switchover: the old source sends its clients back to their bootstrap address.
@@ -98,6 +105,8 @@ pub struct Operation {
     loss: Option<Vec<PartitionLoss>>,
     /// The dry run of a `failover` or a `drill`: how the whole mirror stands now, and what its copy lacks.
     copy: Option<MirrorStatus>,
+    /// An operation with Apache Kafka: what it writes or changes there.
+    at_kafka: Option<KafkaPreview>,
     principal: String,
     started_ms: i64,
     ended_ms: Option<i64>,
@@ -116,6 +125,7 @@ impl From<wire::DescribedOperation> for Operation {
             topics: operation.topics.iter().map(|topic| topic.name.to_string()).collect(),
             loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
             copy: None,
+            at_kafka: operation.progress.preview.map(Into::into),
             principal: operation.principal.to_string(),
             started_ms: operation.started_ms,
             ended_ms: known(operation.ended_ms),
@@ -144,11 +154,18 @@ fn not_nil(id: Uuid) -> Result<Uuid, ApiError> {
 impl NewOperation {
     /// A failover with a `duration_ms` was meant as a drill.
     fn field_of_another_kind(&self) -> Option<&'static str> {
-        let is_switchover = matches!(self.kind, Kind::SwitchoverSource | Kind::SwitchoverCopy);
+        use Kind::*;
+        let is_half = matches!(self.kind, SwitchoverSource | SwitchoverCopy);
+        let is_switchover = is_half || matches!(self.kind, SwitchoverFromKafka | SwitchoverToKafka);
         let fields = [
-            ("force", self.force, matches!(self.kind, Kind::Failback | Kind::Unfence)),
+            (
+                "force",
+                self.force,
+                matches!(self.kind, Failback | Unfence | SwitchoverFromKafka | FailbackToKafka),
+            ),
+            ("no_padding", self.no_padding, self.kind == FailbackToKafka),
             ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),
-            ("move_clients", self.move_clients, is_switchover),
+            ("move_clients", self.move_clients, is_half),
             ("accept_differences", self.accept_differences, is_switchover),
             ("peer_name", self.peer_name.is_some(), is_switchover),
         ];
@@ -175,6 +192,7 @@ impl NewOperation {
                 move_clients: self.move_clients,
                 accept_differences: self.accept_differences,
                 peer_name: self.peer_name.unwrap_or_default().into(),
+                no_padding: self.no_padding,
             },
             configs: wire_configs(self.configs),
             ..Default::default()

@@ -5,6 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::alter_fence::coded;
+use super::borrowed::BorrowChange;
 use super::create_mirror::MirrorConfig;
 use super::plan_mirror::StricterConfig;
 use super::reason::DescribedReason;
@@ -43,6 +44,12 @@ named! {
         SwitchoverSource = 7 "switchover_source",
         SwitchoverCopy = 8 "switchover_copy",
         Unfence = 9 "unfence",
+        // In the other kinds the source of the mirror is Apache Kafka.
+        SwitchoverFromKafka = 10 "switchover_from_kafka",
+        /// Is done when all partitions push. The push goes on.
+        FailbackToKafka = 11 "failback_to_kafka",
+        SwitchoverToKafka = 12 "switchover_to_kafka",
+        CancelPush = 13 "cancel_push",
     }
     Step {
         /// Nothing has changed yet.
@@ -58,6 +65,10 @@ named! {
         Confirmed = 5 "confirmed",
         Sealed = 6 "sealed",
         Cancelling = 8 "cancelling",
+        /// A failback makes Kafka fit for the push: topics, partitions and configs.
+        Opening = 9 "opening",
+        /// The leaders begin to push.
+        Starting = 10 "starting",
     }
     State {
         #[default]
@@ -65,6 +76,34 @@ named! {
         Done = 1 "done",
         Failed = 2 "failed",
         Cancelled = 3 "cancelled",
+    }
+    PushStage {
+        #[default]
+        Pushing = 0 "pushing",
+        /// A switchover waits, so the leaders store each window at once.
+        Draining = 1 "draining",
+        /// The leaders send nothing. They keep their windows and maps, from which a failback goes on.
+        Stopped = 2 "stopped",
+    }
+    Repair {
+        #[default]
+        Nothing = 0 "nothing",
+        /// The keys of Kafka's tail, and of transactions that reach into it.
+        TailKeys = 1 "tail_keys",
+        /// Each key whose newest record differs between both logs.
+        AllKeys = 2 "all_keys",
+    }
+    ChangeKind {
+        #[default]
+        CreateTopic = 0 "create_topic",
+        AddPartitions = 1 "add_partitions",
+        SetConfig = 2 "set_config",
+        RestoreConfig = 3 "restore_config",
+        Records = 4 "records",
+        Pads = 5 "pads",
+        Repairs = 6 "repairs",
+        Tombstones = 7 "tombstones",
+        GroupOffsets = 8 "group_offsets",
     }
 }
 
@@ -114,6 +153,8 @@ structure! {
         move_clients: bool,
         accept_differences: bool,
         peer_name: StrBytes,
+        /// `FailbackToKafka`: no pad fills a hole, so offsets fall at Kafka.
+        no_padding: bool,
     }
 
     pub struct PartitionLoss {
@@ -147,6 +188,75 @@ structure! {
         /// This field and the next belong to a switchover.
         fence_version: i64 = -1,
         ticket: i64 = -1,
+        /// Of an operation with Apache Kafka. Null: the check has not come so far.
+        preview: Option<KafkaPreview>,
+    }
+
+    pub struct KafkaPreview {
+        topics: Vec<PreviewedTopic>,
+        /// Each thing that the operation writes or changes at Kafka.
+        changes: Vec<KafkaChange>,
+        /// What an operator must know besides. Those that fail are the obstacles: all of them, not only the first.
+        notes: Vec<PreviewNote>,
+        /// Of a switchover, once the other side takes the writes. -1: not known.
+        pause_ms: i64 = -1,
+    }
+
+    /// The counts are sums over the partitions. -1: not known.
+    pub struct PreviewedTopic {
+        name: StrBytes,
+        partitions: i32,
+        /// Offsets here that Kafka lacks.
+        to_push: i64,
+        /// Offsets of Kafka's tail.
+        kept_there: i64,
+        /// With the tombstones.
+        repairs: i64,
+        pads: i64,
+        /// By partition: Kafka's offset minus the offset here.
+        shifts: Vec<i64>,
+        /// `SwitchoverToKafka`: the topic here is saved, deleted and copied whole.
+        is_copied_whole: bool,
+    }
+
+    pub struct KafkaChange {
+        kind: ChangeKind,
+        /// The group for `GroupOffsets`, else the topic.
+        name: StrBytes,
+        /// Words that follow the name.
+        text: StrBytes,
+    }
+
+    pub struct PreviewNote {
+        reason: DescribedReason,
+        /// Only a client that may describe this group is told the note.
+        group: Option<StrBytes>,
+    }
+
+    /// Where the push of one partition begins, as a failback has checked it.
+    pub struct PushStart {
+        /// The metadata offset at which the controller has recorded this start. A higher id begins the push anew.
+        id: i64,
+        /// Both logs are equal below it. A repeated failback keeps it, unless Kafka has lost records below it.
+        shared_offset: i64,
+        /// The first offset here to push.
+        first_offset: i64,
+        /// Kafka's records from here to `kafka_end` are its tail.
+        tail_from: i64,
+        /// Kafka's log end before the repairs.
+        kafka_end: i64,
+        /// The producer epoch of the repairs. Windows begin with the next.
+        producer_epoch: i16,
+        repair: Repair,
+    }
+
+    pub struct PushChange {
+        topic_id: Uuid,
+        stage: PushStage,
+        /// By partition. Null: the starts stay. The controller gives each start with the id -1 a new id.
+        starts: Option<Vec<PushStart>>,
+        /// With `starts`: the id of the topic at Kafka.
+        kafka_topic_id: Uuid,
     }
 
     pub struct DescribedOperation {
@@ -208,6 +318,7 @@ structure! {
 
     /// From the driver, in ControlMirror. The controller commits all of it, or nothing.
     pub struct StepProposal {
+        /// Zero: a running push takes new topics. Then only `borrow` and `pushes` count.
         id: Uuid,
         /// The revision of the step that this proposal follows.
         follows: i64,
@@ -217,5 +328,9 @@ structure! {
         /// The checks have passed, so the controller makes the change for which the operation stands.
         apply: bool,
         fence: Option<AlterFenceRequest>,
+        borrow: Vec<BorrowChange>,
+        pushes: Vec<PushChange>,
+        /// With `apply`, in a `SwitchoverToKafka`: these topics are deleted, and are copied whole.
+        replaced: Vec<Uuid>,
     }
 }

@@ -1,15 +1,18 @@
 //! Runs the operations of the mirrors that this broker coordinates (ADR 58). `common::mirror::operation` decides. The
 //! driver keeps nothing that the next coordinator would need.
 
+mod from_kafka;
 mod switchover;
+mod to_kafka;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::MetadataOffset;
-use common::metadata::operations::{MirrorOperation, OperationTopic, Step};
+use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
 use common::mirror::operation::switchover::runs as is_switchover;
+use common::mirror::operation::to_kafka::runs as leads_to_kafka;
 use common::mirror::operation::{Next, Observed, Question, next};
 use common::mirror::reason::Refusal;
 use common::process::fault;
@@ -49,6 +52,7 @@ impl Driver {
         let driver = Arc::new(self);
         let mut images = driver.mirroring.cache.watch();
         let mut tasks: HashMap<Uuid, AbortOnDropHandle<()>> = HashMap::new();
+        let mut pushes = to_kafka::Pushes::default();
         loop {
             if !tasks.is_empty() {
                 fault::point("mirror.operation.hear", driver.mirroring.broker).await;
@@ -66,6 +70,7 @@ impl Driver {
                 });
                 tasks.insert(id, task);
             }
+            pushes.follow(&driver, &image);
             drop((before, image));
             if !matches!(shutdown.run_until_cancelled(images.changed()).await, Some(Ok(()))) {
                 return;
@@ -79,8 +84,11 @@ impl Driver {
     }
 
     async fn drive(&self, id: Uuid) {
-        if self.operation(id).is_some_and(|operation| is_switchover(operation.kind)) {
-            Box::pin(switchover::drive(self, id)).await;
+        match self.operation(id).map(|operation| operation.kind) {
+            Some(kind) if is_switchover(kind) => Box::pin(switchover::drive(self, id)).await,
+            Some(kind) if leads_to_kafka(kind) => Box::pin(to_kafka::drive(self, id)).await,
+            Some(Kind::SwitchoverFromKafka) => Box::pin(from_kafka::drive(self, id)).await,
+            _ => {}
         }
         let began = Instant::now();
         while let Some(operation) = self.operation(id) {

@@ -70,6 +70,11 @@ impl StandingPatterns {
         if !has_active_patterns(image, mirror) {
             return None;
         }
+        StandingPatterns::configured(image, mirror)
+    }
+
+    /// Also after a failover has stopped the patterns.
+    pub fn configured(image: &MetadataImage, mirror: &str) -> Option<StandingPatterns> {
         StandingPatterns::parse(value(image, mirror, INCLUDE), value(image, mirror, EXCLUDE))
     }
 

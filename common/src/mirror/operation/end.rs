@@ -32,12 +32,13 @@ pub(super) fn first_uncut(topic: &TopicImage) -> Option<usize> {
 
 /// The first partition that lacks its PREPARING cut.
 pub fn unprepared(operation: &MirrorOperation, image: &MetadataImage) -> Option<Reason> {
-    operation.topics.iter().find_map(|asked| match image.topic(asked.name.as_str()) {
+    let uncut = operation.topics.iter().find_map(|asked| match image.topic(asked.name.as_str()) {
         Some(topic) => Some(waits_for_leader(ReasonCode::Preparing, topic, first_uncut(topic)?)),
         None => Some(
             Reason::new(ReasonCode::Preparing, "the topic is not here yet").of_topic(asked.name.as_str()),
         ),
-    })
+    });
+    uncut.or_else(|| crate::mirror::borrowing::unreturned(operation, image))
 }
 
 /// Why the topics will never all be copies.
@@ -68,8 +69,10 @@ fn sealed(operation: &MirrorOperation, image: &MetadataImage) -> Option<(State, 
 
 /// The end of a running operation, if the image shows that end.
 pub fn settled(operation: &MirrorOperation, image: &MetadataImage) -> Option<Progress> {
-    let is_switchover =
-        matches!(operation.kind, Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence);
+    let is_switchover = matches!(
+        operation.kind,
+        Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence | Kind::SwitchoverFromKafka
+    );
     let failure = match operation.progress.step {
         Step::Releasing if unreleased(operation, image).is_none() => sealed(operation, image),
         Step::Preparing => match lost_copy(operation, image) {

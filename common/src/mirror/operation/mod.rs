@@ -4,10 +4,12 @@
 pub mod addition;
 mod end;
 pub mod following;
+pub mod from_kafka;
 mod release;
 pub mod switchover;
 #[cfg(test)]
 mod tests;
+pub mod to_kafka;
 
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::operations::{PartitionLoss, StepProposal};
@@ -131,7 +133,8 @@ fn cut_kind(operation: &MirrorOperation) -> LossKind {
 pub fn kinds(operation: &MirrorOperation) -> LossKinds {
     let consent = &operation.consent;
     LossKinds::NONE
-        .with(cut_kind(operation), consent.delete_local_records)
+        // Kafka has confirmed each record that a switchover to it cuts.
+        .with(cut_kind(operation), consent.delete_local_records || operation.kind == Kind::SwitchoverToKafka)
         .with(LossKind::Unshared, consent.recopy)
         .with(LossKind::Older, consent.delete_older_records)
         .with(LossKind::Unsaved, consent.no_salvage)

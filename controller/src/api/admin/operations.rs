@@ -7,12 +7,12 @@ use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::mirror::operation::{settled, unprepared, unreleased};
 use common::mirror::reason::{ReasonCode, Refusal};
-use common::security::acl::Resource;
+use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
 use common::service::gate::mirrors::{hide_topics, require_owner_of_id};
 use protocol::ErrorCode;
-use protocol::mirror::operations::DescribedOperation;
+use protocol::mirror::operations::{ChangeKind, DescribedOperation, KafkaPreview};
 use protocol::mirror::{
     CancelMirrorOperationRequest, CancelMirrorOperationResponse, ControlMirrorRequest, ControlMirrorResponse,
     DescribeMirrorOperationsRequest, DescribeMirrorOperationsResponse, StartMirrorOperationRequest,
@@ -213,6 +213,9 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
     if let Some(loss) = &mut progress.loss {
         loss.retain(|partition| call.sees(Resource::Topic(&partition.topic)));
     }
+    if let Some(preview) = &mut progress.preview {
+        hide_in_preview(call, preview);
+    }
     DescribedOperation {
         id: operation.id,
         mirror_name: text(&*operation.mirror),
@@ -232,11 +235,31 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
     }
 }
 
+fn hide_in_preview(call: &Call, preview: &mut KafkaPreview) {
+    preview.topics.retain(|topic| call.sees(Resource::Topic(&topic.name)));
+    preview.changes.retain(|change| match change.kind {
+        ChangeKind::GroupOffsets => call.sees(Resource::Group(&change.name)),
+        // Keys are data.
+        ChangeKind::Tombstones => call.may_quietly(Operation::Read, Resource::Topic(&change.name)),
+        _ => call.sees(Resource::Topic(&change.name)),
+    });
+    preview.notes.retain(|note| {
+        let names_acls = note.reason.code.as_str() == ReasonCode::AclsDiffer.name();
+        note.group.as_deref().is_none_or(|group| call.sees(Resource::Group(group)))
+            && note.reason.topic.as_deref().is_none_or(|topic| call.sees(Resource::Topic(topic)))
+            && (!names_acls || call.may_quietly(Operation::Describe, Resource::Cluster))
+    });
+}
+
 /// Only from a broker itself.
 pub async fn take_step(context: &ApiContext, request: ControlMirrorRequest) -> ControlMirrorResponse {
     let written = context.controller.write("TakeStep", move |op| {
         Ok(ControllerResult::new(
-            operation::take_step(&mut deciding(op), request.proposal.unwrap_or_default())?,
+            operation::take_step(
+                &mut deciding(op),
+                &request.mirror_name,
+                request.proposal.unwrap_or_default(),
+            )?,
             (),
         ))
     });

@@ -28,7 +28,10 @@ fn conflict(new: Kind, running: Kind) -> Conflict {
         (Resume | Alter, _) | (_, Resume | Alter) => Conflict::Join,
         // The fence of a source outlasts a failover, and its operation must still lift that fence.
         (Failover, Failover | SwitchoverSource | Unfence) => Conflict::Join,
-        (Failover, _) => Conflict::Replace,
+        // Their topics take writes already, or become copies, which the failover then releases.
+        (Failover, FailbackToKafka | SwitchoverToKafka | CancelPush) => Conflict::Join,
+        (Failover, _) | (CancelPush, FailbackToKafka) => Conflict::Replace,
+        (CancelPush, CancelPush) | (Unfence, SwitchoverToKafka) => Conflict::Join,
         (Add | Undo | Failback, Add | Undo | Failback | SwitchoverSource) => Conflict::Join,
         (Unfence, SwitchoverSource | Unfence) => Conflict::Join,
         _ => Conflict::Refuse,
@@ -95,7 +98,12 @@ pub fn require_fitting_mode(
                        name its topics";
             return Err(Reason::new(ReasonCode::Refused, why).into());
         }
-        Kind::Drill | Kind::SwitchoverSource | Kind::SwitchoverCopy => {
+        Kind::Drill
+        | Kind::SwitchoverSource
+        | Kind::SwitchoverCopy
+        | Kind::SwitchoverFromKafka
+        | Kind::FailbackToKafka
+        | Kind::SwitchoverToKafka => {
             require_no_drill(mirror).map_err(coded(ReasonCode::Drill))?;
         }
         Kind::Add | Kind::Undo | Kind::Failback if !new.topics.iter().all(|topic| is_there(&topic.name)) => {}

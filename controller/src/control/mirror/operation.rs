@@ -1,20 +1,26 @@
 //! The life of a stored operation: its start, the steps that its driver proposes, and its end (ADR 58).
 
 pub mod changes;
+pub mod from_kafka;
 mod request;
 mod switchover;
 #[cfg(test)]
 mod tests;
+mod to_kafka;
+#[cfg(test)]
+mod to_kafka_tests;
 
 use std::sync::Arc;
 
 use common::config::mirror::mirror_config_def;
+use common::ids::TopicId;
 use common::metadata::commands::CommandResult;
 use common::metadata::operations::{
     Kind, MirrorOperation, OperationTopic, Progress, STORED_OPERATIONS_LEVEL, State, Step,
 };
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::operation::switchover::runs as is_switchover;
+use common::mirror::operation::to_kafka::runs as leads_to_kafka;
 use common::mirror::operation::{Next, Observed, next, settled};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use protocol::ErrorCode;
@@ -55,7 +61,10 @@ pub fn asker_of(operation: &MirrorOperation) -> Asker {
     let mut note = operation.note.clone();
     if note.verb.is_empty() {
         note.verb = match operation.kind {
-            Kind::SwitchoverSource | Kind::SwitchoverCopy => "switchover".into(),
+            Kind::SwitchoverSource
+            | Kind::SwitchoverCopy
+            | Kind::SwitchoverFromKafka
+            | Kind::SwitchoverToKafka => "switchover".into(),
             kind => kind.name().into(),
         };
     }
@@ -115,6 +124,9 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
             // Otherwise the topics that stay copies would keep their ticket, and the source could not open them.
             records.extend(switchover::cancel(image, &mut old, deciding.wall_ms).unwrap_or_default());
         }
+        if old.kind == Kind::SwitchoverFromKafka {
+            records.extend(from_kafka::cancel(image, &mut old, deciding.wall_ms).unwrap_or_default());
+        }
         (old.progress.state, old.progress.reason) = (State::Cancelled, Some(why.described()));
         records.extend(store(image, &mut old, deciding.wall_ms));
     }
@@ -155,6 +167,12 @@ fn begin(
     if is_switchover(operation.kind) {
         return switchover::begin(deciding, operation, may);
     }
+    if operation.kind == Kind::SwitchoverFromKafka {
+        return from_kafka::begin(deciding, operation);
+    }
+    if leads_to_kafka(operation.kind) {
+        return to_kafka::begin(deciding, operation);
+    }
     // What the controller would refuse after the check, it refuses now.
     let knows_topics = !(operation.is_all && matches!(operation.kind, Kind::Add | Kind::Failback));
     let changes = if knows_topics { changes::of(deciding, operation, may)? } else { Vec::new() };
@@ -174,8 +192,12 @@ fn begin(
 /// A driver that has missed a step, or the end, changes nothing.
 pub fn take_step(
     deciding: &mut Deciding<'_>,
+    mirror: &str,
     proposal: StepProposal,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
+    if proposal.id.is_nil() {
+        return to_kafka::take_new_topics(deciding, &proposal, mirror);
+    }
     let (image, wall_ms) = (deciding.image, deciding.wall_ms);
     let current =
         image.operations.get(proposal.id).filter(|old| old.is_running() && old.revision == proposal.follows);
@@ -185,6 +207,7 @@ pub fn take_step(
             "the operation has left the step that this proposal follows",
         );
     };
+    let at_kafka = to_kafka::of_step(deciding, current, &proposal)?;
     let mut operation = MirrorOperation { progress: proposal.progress, ..MirrorOperation::clone(current) };
     if let Some(topics) = proposal.topics {
         operation.topics = topics;
@@ -193,7 +216,13 @@ pub fn take_step(
     if let Some(fence) = &proposal.fence {
         records = switchover::change_fence(image, &operation, fence, wall_ms)?;
     }
-    if proposal.apply {
+    records.extend(at_kafka);
+    if operation.kind == Kind::SwitchoverToKafka {
+        note_pause(image, current, &mut operation, wall_ms);
+    }
+    if proposal.apply && operation.kind == Kind::SwitchoverToKafka {
+        records.extend(to_kafka::copy_again(deciding, &operation, &proposal.replaced)?);
+    } else if proposal.apply {
         // The start has checked the rights.
         match changes::of(deciding, &operation, &|_, _| true) {
             Ok(changes) => records.extend(changes),
@@ -214,13 +243,36 @@ pub fn take_step(
     Ok(records)
 }
 
+/// The seal ends the pause that the fence has begun. Both times are of the controller's clock.
+fn note_pause(
+    image: &MetadataImage,
+    before: &MirrorOperation,
+    operation: &mut MirrorOperation,
+    wall_ms: i64,
+) {
+    let seals = before.progress.step != Step::Sealed && operation.progress.step == Step::Sealed;
+    let fence = operation.topics.iter().find_map(|topic| image.fences.get(&TopicId(topic.topic_id)));
+    if let Some((fence, preview)) = fence.filter(|_| seals).zip(operation.progress.preview.as_mut()) {
+        preview.pause_ms = wall_ms.saturating_sub(fence.since_ms).max(-1);
+    }
+}
+
 /// An operation that has ended stays as it is.
 pub fn cancel(deciding: &mut Deciding<'_>, mut operation: MirrorOperation) -> Decided {
     if !operation.is_running() || settled(&operation, deciding.image).is_some() {
         return Ok(ControllerResult::unchanged(operation));
     }
-    if is_switchover(operation.kind) {
-        let mut records = switchover::cancel(deciding.image, &mut operation, deciding.wall_ms)?;
+    let undone = match operation.kind {
+        kind if is_switchover(kind) => {
+            Some(switchover::cancel(deciding.image, &mut operation, deciding.wall_ms)?)
+        }
+        kind if leads_to_kafka(kind) => Some(to_kafka::cancel(deciding, &mut operation)?),
+        Kind::SwitchoverFromKafka => {
+            Some(from_kafka::cancel(deciding.image, &mut operation, deciding.wall_ms)?)
+        }
+        _ => None,
+    };
+    if let Some(mut records) = undone {
         records.extend(store(deciding.image, &mut operation, deciding.wall_ms));
         return Ok(ControllerResult::new(records, operation));
     }

@@ -66,6 +66,20 @@ pub(super) fn may_add_any(image: &MetadataImage, may: May<'_>) -> bool {
     may_add_all(&names_in_acls(image), "", may)
 }
 
+/// New topics that fit the patterns join a push.
+pub(super) fn may_read_fitting(image: &MetadataImage, mirror: &str, may: May<'_>) -> bool {
+    let values = image.config(ConfigResourceType::Mirror, mirror);
+    values.and_then(|values| values.get(INCLUDE)).is_none_or(|include| may_read(image, include, may))
+}
+
+fn may_read(image: &MetadataImage, include: &str, may: May<'_>) -> bool {
+    let acl_names = names_in_acls(image);
+    expressions(include).map(literal_start).all(|(start, is_whole)| match is_whole {
+        true => may(Operation::Read, Resource::Topic(&start)),
+        false => may_add_all(&acl_names, &start, &|_, topic| may(Operation::Read, topic)),
+    })
+}
+
 /// Checks what the records do to the patterns of a mirror, and to where it connects. True: the patterns change.
 pub fn check(
     image: &MetadataImage,
@@ -107,6 +121,11 @@ pub fn check(
         return refuse(ErrorCode::TopicAuthorizationFailed, why);
     }
     let include = after.get(INCLUDE);
+    let exports = || image.pushes_of(mirror).any(|(_, push)| push.is_running() && push.takes_new_topics);
+    if changes && exports() && include.is_some_and(|include| !may_read(image, include, may)) {
+        let why = "the mirror pushes the topics that fit its patterns, so this needs READ on all of them";
+        return refuse(ErrorCode::TopicAuthorizationFailed, why);
+    }
     let acl_names = names_in_acls(image);
     let starts: BTreeSet<_> =
         include.into_iter().flat_map(|value| expressions(value)).map(literal_start).collect();

@@ -170,6 +170,13 @@ fn add_topic(image: &MetadataImage, asked: &TopicState, allowed: AddPermissions)
             ),
         );
     }
+    if let Some(push) = image.running_push(topic.id) {
+        let why = format!(
+            "mirror '{}' pushes topic '{}' to Kafka. Switch over, or first run the failback with --cancel",
+            push.mirror, topic.name
+        );
+        return refuse(ErrorCode::InvalidRequest, why);
+    }
     let mut records = vec![topic_config(&topic.name, MIRROR_NAME_CONFIG, Some(&mirror))];
     let association = Association(image.offset.next().0);
     // Nobody has been told yet how many records a copy made anew deletes here. A partition that waits tells it,

@@ -1,7 +1,7 @@
 //! Runs one half of a switchover, or an unfence. `common::mirror::operation::switchover` decides.
 
-mod questions;
-mod rounds;
+pub(super) mod questions;
+pub(super) mod rounds;
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use super::Driver;
 use crate::mirror::sync::findings::printable;
 
 /// Each new reason costs a commit, so a short wait tells none, and a long wait tells few.
-const TELLS_AFTER: Duration = Duration::from_millis(500);
+pub(super) const TELLS_AFTER: Duration = Duration::from_millis(500);
 
 /// Ends when only the leaders have work left, as in a failover or a failback.
 pub(super) async fn drive(driver: &Driver, id: Uuid) {
@@ -55,7 +55,7 @@ pub(super) async fn drive(driver: &Driver, id: Uuid) {
     }
 }
 
-async fn propose(driver: &Driver, proposal: StepProposal) -> Result<(), Reason> {
+pub(super) async fn propose(driver: &Driver, proposal: StepProposal) -> Result<(), Reason> {
     let place = match (&proposal.fence, proposal.progress.state) {
         (Some(request), _) if !proposal.apply => format!("{:?}", request.action),
         (_, State::Running) => format!("{:?}", proposal.progress.step),
@@ -67,7 +67,7 @@ async fn propose(driver: &Driver, proposal: StepProposal) -> Result<(), Reason> 
     driver.propose(proposal).await.map_err(refused)
 }
 
-async fn tell(driver: &Driver, operation: &MirrorOperation, reason: Reason) {
+pub(super) async fn tell(driver: &Driver, operation: &MirrorOperation, reason: Reason) {
     let mut proposal = operation.proposal();
     proposal.progress.reason = Some(Reason { detail: printable(&reason.detail), ..reason }.described());
     if proposal.progress != operation.progress {

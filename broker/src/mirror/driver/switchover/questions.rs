@@ -110,7 +110,7 @@ impl<'a> Questions<'a> {
         if answers.is_empty() { Err(trouble) } else { Ok(answers) }
     }
 
-    async fn ask_here(&self, request: Request) -> Vec<Result<Response, String>> {
+    pub async fn ask_here(&self, request: Request) -> Vec<Result<Response, String>> {
         let (mirroring, image) = (&self.driver.mirroring, self.driver.mirroring.cache.image());
         let mut calls = Vec::new();
         for (id, _) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
@@ -120,7 +120,7 @@ impl<'a> Questions<'a> {
     }
 
     /// The partitions of a broker that does not answer are missing.
-    async fn ends_here(&self, operation: &MirrorOperation) -> Ends {
+    pub async fn ends_here(&self, operation: &MirrorOperation) -> Ends {
         let answers = self.ask_here(ends_of(operation).into()).await;
         Ends::from_iter(answers.into_iter().filter_map(|answer| match answer {
             Ok(Response::DescribeDrain(answer)) => Some(answer),

@@ -79,17 +79,13 @@ impl Ends {
         }
     }
 
-    pub(super) fn transactions_have_ended(
-        &self,
-        topics: &[TopicStanding],
-        version: i64,
-    ) -> Result<(), Hindrance> {
+    pub fn transactions_have_ended(&self, topics: &[TopicStanding], version: i64) -> Result<(), Hindrance> {
         self.stand_still(topics, version)?;
         if self.has_transactions { Err(Hindrance::Coordinated) } else { Ok(()) }
     }
 
     /// The log end counts, because records with acks=1 may lie above the high watermark.
-    pub(super) fn stand_still(&self, topics: &[TopicStanding], version: i64) -> Result<(), Hindrance> {
+    pub fn stand_still(&self, topics: &[TopicStanding], version: i64) -> Result<(), Hindrance> {
         each(topics, |key, name| match self.partitions.get(&key).filter(|end| end.fence_version == version) {
             None => Err(Hindrance::Unconfirmed(name())),
             Some(end) if end.high_watermark < end.log_end_offset => Err(Hindrance::NotReplicated(name())),

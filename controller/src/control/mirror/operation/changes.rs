@@ -105,7 +105,9 @@ pub(super) fn of(
         Kind::Resume => return Ok(resume(image, &asker, deciding.wall_ms, mirror)?),
         Kind::Alter => return Ok(alter(deciding, operation, may)?),
         // Their changes are those of a fence.
-        Kind::SwitchoverCopy | Kind::Unfence => return Ok(Vec::new()),
+        Kind::SwitchoverCopy | Kind::Unfence | Kind::SwitchoverFromKafka => return Ok(Vec::new()),
+        // Their proposals name the changes.
+        Kind::FailbackToKafka | Kind::SwitchoverToKafka | Kind::CancelPush => return Ok(Vec::new()),
     };
     for (topic, result) in topics.iter().zip(decided.response) {
         if let Some(error) = result.err().filter(|error| error.code != ErrorCode::OperationNotAttempted) {

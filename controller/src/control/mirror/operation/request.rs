@@ -6,6 +6,7 @@ use common::config::mirror::mirror_config_def;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationConsent, OperationTopic};
+use common::mirror::operation::to_kafka::{Choice, runs as leads_to_kafka};
 use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Operation, Resource};
@@ -16,7 +17,7 @@ use protocol::mirror::{CommandNote, StartMirrorOperationRequest};
 use super::find;
 use crate::control::limits::at_most;
 use crate::control::mirror::history::Asker;
-use crate::control::mirror::patterns::{May, may_add_any};
+use crate::control::mirror::patterns::{May, may_add_any, may_read_fitting};
 use crate::control::mirror::topics::INTERNAL_TOPICS;
 use crate::control::mirror::{every_partition_writable, validate_mirror_name};
 use crate::control::result::{ControlError, refuse};
@@ -63,6 +64,7 @@ pub fn requested(
         ),
         (!configs.is_empty() && kind != Kind::Alter, "only an alter takes configs"),
         (consent.recopy && kind != Kind::Add, "only an add copies anew"),
+        (options.no_padding && kind != Kind::FailbackToKafka, "only a failback to Kafka pads"),
         (options.duration_ms < 0, "a duration is not negative"),
     ];
     if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
@@ -117,7 +119,7 @@ pub(super) fn repeated(
 ) -> Result<Option<MirrorOperation>, Refusal> {
     let Some(old) = find(image, new.id).filter(|old| old.is_running() || !old.validate_only) else {
         // The history remembers longer. A late repetition must not cut what clients wrote after a later failover.
-        let may_cut = matches!(new.kind, Kind::Add | Kind::Undo | Kind::Failback);
+        let may_cut = matches!(new.kind, Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverToKafka);
         if may_cut && image.commands.iter().any(|entry| entry.id == new.id) {
             return Err(
                 Reason::new(ReasonCode::IdInUse, "only the history still tells of that request").into()
@@ -153,6 +155,7 @@ pub(super) fn resolve(image: &MetadataImage, operation: &mut MirrorOperation) {
     if operation.is_all {
         let drill = image.mirrors.get(&mirror).and_then(|known| known.mode.drill.as_ref());
         let drill = drill.filter(|_| kind == Kind::Undo);
+        let choice = leads_to_kafka(kind).then(|| Choice::of(image, &mirror));
         let is_meant = |topic: &TopicImage| match kind {
             Kind::Failover | Kind::Undo => topic.mirror.as_ref().is_some_and(|of| of.mirror == mirror),
             Kind::Drill | Kind::Resume => topic.is_copy_in(&mirror),
@@ -160,7 +163,10 @@ pub(super) fn resolve(image: &MetadataImage, operation: &mut MirrorOperation) {
                 topic.is_copy_in(&mirror)
                     || (every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name))
             }
-            _ => super::switchover::may_take(image, kind, &mirror, topic),
+            _ => match &choice {
+                Some(choice) => super::to_kafka::is_meant(choice, kind, topic),
+                None => super::switchover::may_take(image, kind, &mirror, topic),
+            },
         };
         // Other topics than those of the drill may have had a real failover.
         let ids = drill
@@ -194,7 +200,10 @@ pub fn require_rights(
     may: May<'_>,
 ) -> Result<(), ControlError> {
     let (consent, kind) = (&operation.consent, operation.kind);
-    let deletes = kind == Kind::Undo || consent.delete_local_records || consent.recopy || consent.no_salvage;
+    let deletes = matches!(kind, Kind::Undo | Kind::SwitchoverToKafka)
+        || consent.delete_local_records
+        || consent.recopy
+        || consent.no_salvage;
     // A topic that failed over long ago must not hold up the failover of the rest.
     let is_over = |name: &str| {
         let topic = image.topic(name).filter(|_| operation.is_all && kind == Kind::Failover);
@@ -210,6 +219,12 @@ pub fn require_rights(
         "ALTER_CONFIGS"
     } else if deletes && !on_all(Operation::Delete) {
         "DELETE"
+    } else if kind == Kind::FailbackToKafka
+        && !(on_all(Operation::Read)
+            && (!operation.is_all || may_read_fitting(image, &operation.mirror, may)))
+    {
+        // A push exports records.
+        "READ"
     } else {
         return Ok(());
     };

@@ -31,8 +31,12 @@ pub(super) fn may_take(image: &MetadataImage, kind: Kind, mirror: &str, topic: &
     let fence = image.fences.get(&topic.id);
     let peer_id = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
     match kind {
-        Kind::SwitchoverCopy => topic.is_copy_in(mirror),
-        Kind::SwitchoverSource => every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name),
+        Kind::SwitchoverCopy | Kind::SwitchoverFromKafka => topic.is_copy_in(mirror),
+        Kind::SwitchoverSource => {
+            every_partition_writable(topic)
+                && !INTERNAL_TOPICS.contains(&&*topic.name)
+                && image.running_push(topic.id).is_none()
+        }
         Kind::Unfence => fence.is_some_and(|fence| {
             Some(&*fence.peer_cluster_id) == peer_id
                 && !matches!(fence.stage, FenceStage::Moved | FenceStage::Expected)
@@ -41,8 +45,12 @@ pub(super) fn may_take(image: &MetadataImage, kind: Kind, mirror: &str, topic: &
     }
 }
 
-fn validate(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), Refusal> {
-    let (options, invalid) = (&operation.options, |why: String| Refusal::new(ErrorCode::InvalidRequest, why));
+fn invalid(why: String) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, why)
+}
+
+pub(super) fn validate_options(operation: &MirrorOperation) -> Result<(), Refusal> {
+    let options = &operation.options;
     let mistakes = [
         (operation.consent.delete_local_records, "a switchover cuts no record, so it takes no such consent"),
         (options.duration_ms > LONGEST_MS, "a fence lasts at most one hour"),
@@ -51,9 +59,11 @@ fn validate(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), Re
             "the name of the other cluster is too long, or is not printable",
         ),
     ];
-    if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
-        return Err(invalid(why.to_owned()));
-    }
+    mistakes.into_iter().find(|(is_made, _)| *is_made).map_or(Ok(()), |(_, why)| Err(invalid(why.to_owned())))
+}
+
+fn validate(image: &MetadataImage, operation: &MirrorOperation) -> Result<(), Refusal> {
+    validate_options(operation)?;
     let wanted = match operation.kind {
         Kind::SwitchoverCopy => "a copy in this mirror",
         Kind::SwitchoverSource => "writable here",

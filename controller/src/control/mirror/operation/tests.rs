@@ -61,10 +61,10 @@ fn a_driver_that_has_missed_a_step_changes_nothing() {
     let mut image = mirrored(3);
     let failback = started(&mut image, 1, Kind::Failback).unwrap();
     let late = || StepProposal { apply: true, ..failback.proposal() };
-    assert!(decide(&image, |deciding| take_step(deciding, late())).is_ok());
-    let records = decide(&image, |deciding| take_step(deciding, failback.proposal())).unwrap();
+    assert!(decide(&image, |deciding| take_step(deciding, "m", late())).is_ok());
+    let records = decide(&image, |deciding| take_step(deciding, "m", failback.proposal())).unwrap();
     replay(&mut image, records);
-    assert!(decide(&image, |deciding| take_step(deciding, late())).is_err());
+    assert!(decide(&image, |deciding| take_step(deciding, "m", late())).is_err());
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn before_switchover() -> MetadataImage {
 }
 
 fn step(image: &mut MetadataImage, proposal: StepProposal) {
-    let records = decide(image, |deciding| take_step(deciding, proposal)).unwrap();
+    let records = decide(image, |deciding| take_step(deciding, "m", proposal)).unwrap();
     replay(image, records);
 }
 

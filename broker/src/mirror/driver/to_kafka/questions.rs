@@ -1,0 +1,139 @@
+//! Asks Kafka and the brokers here what the way home has to know.
+
+use std::sync::Arc;
+
+use common::ids::TopicId;
+use common::metadata::MetadataImage;
+use common::metadata::image::ConfigMap;
+use common::metadata::operations::MirrorOperation;
+use common::mirror::operation::to_kafka::{Answers, Creation, Groups, KafkaTopics, Question, passing};
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use protocol::ApiKey;
+use protocol::mirror::PlanMirrorRequest;
+use protocol::mirror::plan_mirror::PlannedTopic;
+
+use crate::mirror::driver::Driver;
+use crate::mirror::driver::switchover::questions::Questions as OfSwitchover;
+use crate::mirror::plan::source_of;
+use crate::mirror::push_sync::groups::{Ledger, Round};
+use crate::mirror::push_sync::{refusal, standings, topics};
+use crate::mirror::source::SourceClient;
+
+#[derive(Clone, Copy)]
+pub struct Questions<'a> {
+    pub driver: &'a Driver,
+    pub operation: &'a MirrorOperation,
+    pub image: &'a MetadataImage,
+}
+
+impl Questions<'_> {
+    pub async fn ask(self, question: Question, answers: &mut Answers) {
+        let (mirroring, mirror) = (&self.driver.mirroring, &*self.operation.mirror);
+        match question {
+            Question::Kafka => answers.kafka = Some(self.kafka().await),
+            Question::Create { wanted, validate_only } => {
+                answers.created = Some(self.create(&wanted, validate_only).await);
+            }
+            Question::MayPad => answers.may_pad = Some(self.may_pad().await),
+            Question::Standings => {
+                answers.standings =
+                    Some(Ok(standings::of_leaders(&mirroring.peers, self.image, mirror, false).await));
+            }
+            Question::Groups => answers.groups = Some(Box::pin(self.groups()).await),
+            Question::Round => answers.round = Some(Box::pin(self.last_round()).await),
+            Question::Acls => {
+                answers.acls = Some(match self.client() {
+                    Ok(client) => topics::acls(&client).await,
+                    Err(refusal) => Err(refusal),
+                });
+            }
+            Question::Ends => {
+                answers.ends = Some(Ok(OfSwitchover::new(self.driver).ends_here(self.operation).await))
+            }
+            Question::Survey(request) => answers.survey = Some(self.plan(*request).await),
+            Question::Served(request) => answers.served = Some(self.plan(*request).await),
+            Question::WayBack(request) => answers.way_back = Some(self.plan(*request).await),
+            Question::Save(request) => answers.saved = Some(self.plan(*request).await),
+        }
+    }
+
+    fn client(self) -> Result<Arc<SourceClient>, Refusal> {
+        source_of(&self.driver.mirroring, &self.operation.mirror)
+            .map_err(|(code, why)| Refusal::new(code, why))
+    }
+
+    fn ids(self) -> Vec<TopicId> {
+        self.operation.topics.iter().map(|topic| TopicId(topic.topic_id)).collect()
+    }
+
+    async fn kafka(self) -> Result<KafkaTopics, Refusal> {
+        let client = self.client()?;
+        if client.serves(ApiKey::CreateMirror).await.map_err(refusal)? {
+            let why = "the source of this mirror is Kagami, which copies for itself. Run the failback there";
+            return Err(Reason::new(ReasonCode::Refused, why).into());
+        }
+        // A mirror that was made for the push has no partition that would make its first contact.
+        if client.identity().source_cluster_id.is_none() {
+            if let Some(reason) = client.take_refusal() {
+                return Err(Reason::new(reason.kind, reason.detail).into());
+            }
+            if let Some(cluster_id) = client.metadata(Some(&[])).await.map_err(refusal)?.cluster_id {
+                self.driver.mirroring.manager.mirrors().note_first_contact(&client.mirror, cluster_id);
+            }
+        }
+        let names = Vec::from_iter(self.operation.topics.iter().map(|topic| Arc::from(topic.name.as_str())));
+        topics::describe(&client, &names).await
+    }
+
+    async fn create(
+        self,
+        wanted: &[Creation],
+        validate_only: bool,
+    ) -> Result<Vec<Result<ConfigMap, Refusal>>, Refusal> {
+        let client = self.client()?;
+        topics::create(&client, wanted, validate_only).await
+    }
+
+    async fn may_pad(self) -> Result<bool, Refusal> {
+        let (client, topic) = (self.client()?, self.operation.topics.first());
+        topics::may_pad(&client, topic.map_or("", |topic| topic.name.as_str())).await
+    }
+
+    async fn groups(self) -> Result<Groups, Refusal> {
+        let (client, topics) = (self.client()?, self.ids());
+        Round { peers: &self.driver.mirroring.peers, client: &client, image: self.image, topics: &topics }
+            .survey()
+            .await
+    }
+
+    /// Writes each group, whatever earlier rounds have written: Kafka lets offsets expire, and anybody can change them.
+    async fn last_round(self) -> Result<(), Refusal> {
+        let (mirroring, mirror) = (&self.driver.mirroring, &self.operation.mirror);
+        let (client, topics) = (self.client()?, self.ids());
+        let _alone = mirroring.push_findings.begin_round(mirror).await;
+        let round = Round { peers: &mirroring.peers, client: &client, image: self.image, topics: &topics };
+        let here = round.read(false).await?;
+        let told = standings::of_leaders(&mirroring.peers, self.image, mirror, true).await;
+        let is_mapped = |id| told.get(id).is_some_and(|one| !one.push.map.is_empty());
+        if !here.copied.iter().flat_map(|(_, positions)| positions.keys()).all(is_mapped) {
+            return Err(passing(Reason::new(
+                ReasonCode::GroupNotPushed,
+                "a leader has not told its map of offsets",
+            )));
+        }
+        // A coordinator that was frozen must not write after another one has let the clients move.
+        let is_current = self
+            .driver
+            .operation(self.operation.id)
+            .is_some_and(|now| now.revision == self.operation.revision);
+        if !is_current {
+            return Err(passing(Reason::new(ReasonCode::NotKnown, "the operation has gone on")));
+        }
+        let refused = round.write(&here, &told, &mut Ledger::default()).await?;
+        refused.into_iter().map(|(_, why)| why).min_by_key(Refusal::may_pass).map_or(Ok(()), Err)
+    }
+
+    async fn plan(self, request: PlanMirrorRequest) -> Result<Vec<PlannedTopic>, Refusal> {
+        self.driver.plan(request).await.map_err(|(code, why)| Refusal::new(code, why))
+    }
+}

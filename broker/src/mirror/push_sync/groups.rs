@@ -1,0 +1,349 @@
+//! Rounds of group offsets that run backwards: from the groups here, through the maps of the push, to Kafka.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::mirror::MirrorGroups;
+use common::ids::{Offset, TopicId, TopicIdPartition};
+use common::metadata::MetadataImage;
+use common::mirror::operation::to_kafka::{GroupHere, Groups, Standings, passing};
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::names::OFFSETS_TOPIC;
+use futures::future::join_all;
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::{FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest};
+use protocol::mirror::push_state::translate;
+use protocol::{ApiKey, ErrorCode, Response, StrBytes};
+use uuid::Uuid;
+
+use super::topics::{NO_PARTITION, topic_name};
+use super::{ask, not_known, refusal, silent};
+use crate::coordinator::Peers;
+use crate::mirror::source::SourceClient;
+use crate::mirror::sync::offsets::node::{Node, check, group_id};
+use crate::mirror::sync::offsets::plan::{Group, Position, Positions, Topics, Writes, requests};
+
+/// Kafka answers the requests of a connection one by one.
+const MOST_CONNECTIONS: usize = 8;
+/// A new connection costs about as many round trips.
+const REQUESTS_FOR_A_CONNECTION: usize = 8;
+const KEYS_IN_A_REQUEST: usize = 1_000;
+const ANSWER_BYTES: usize = 16 << 20;
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The groups here that have offsets in the topics.
+#[derive(Default)]
+pub struct Here {
+    pub copied: Vec<(Group, Positions)>,
+    left: Vec<(Arc<str>, &'static str)>,
+}
+
+/// What the rounds have written, so that an idle group costs Kafka nothing.
+#[derive(Default)]
+pub struct Ledger {
+    hashes: HashMap<Arc<str>, u64>,
+    hasher: RandomState,
+}
+
+/// One round, on one metadata image.
+#[derive(Clone, Copy)]
+pub struct Round<'a> {
+    pub peers: &'a Peers,
+    pub client: &'a SourceClient,
+    pub image: &'a MetadataImage,
+    pub topics: &'a [TopicId],
+}
+
+type Committed = Vec<Result<ErrorCode, Refusal>>;
+
+impl Round<'_> {
+    /// Fails unless each coordinator here has answered. `with_left`: also the groups that are not copied.
+    pub async fn read(self, with_left: bool) -> Result<Here, Refusal> {
+        let (settings, mut here) = (self.client.settings(), Here::default());
+        let (Some(filter), Some(offsets)) = (&settings.groups, self.image.topic(OFFSETS_TOPIC)) else {
+            return Ok(here);
+        };
+        let leaders = offsets.partitions.iter().map(|partition| partition.registration.leader);
+        let leaders = leaders.collect::<Option<BTreeSet<_>>>();
+        let leaders = leaders.ok_or_else(|| not_known("some groups here have no coordinator"))?;
+        let named = self.topics.iter().filter_map(|id| self.image.topic_by_id(*id));
+        let named = named.map(|topic| (topic.name.clone(), topic.id, topic.partitions.len() as i32));
+        let topics = Topics::default().with_coming(named.collect());
+        let mut calls = Vec::new();
+        for leader in leaders {
+            calls.push(read_at(Node::Here(self.peers, leader), filter, &topics, with_left));
+        }
+        for read in join_all(calls).await {
+            for (group, positions) in read.map_err(|why| not_known(format!("the groups here: {why}")))? {
+                match (group.is_share, filter.is_chosen(&group.id)) {
+                    (true, _) => here.left.push((group.id, "it is a share group")),
+                    (_, false) => here.left.push((group.id, "the mirror's filter leaves it out")),
+                    _ => here.copied.push((group, positions)),
+                }
+            }
+        }
+        Ok(here)
+    }
+
+    /// Those of the groups that have members at Kafka.
+    pub async fn in_use(self, here: &Here) -> Result<BTreeSet<Arc<str>>, Refusal> {
+        if here.copied.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let brokers = self.client.metadata(Some(&[])).await.map_err(refusal)?.brokers;
+        let addresses = Vec::from_iter(brokers.values().map(|(host, port)| format!("{host}:{port}")));
+        let mut calls = Vec::new();
+        for address in &addresses {
+            calls.push(Node::Source(self.client, address).ask(ListGroupsRequest::default()));
+        }
+        let mut busy = BTreeSet::new();
+        for listed in join_all(calls).await {
+            let listed = listed.map_err(silent)?;
+            check(listed.error_code).map_err(|why| not_known(format!("the groups at Kafka: {why}")))?;
+            let is_idle = |state: &str| ["Empty", "Dead"].iter().any(|idle| state.eq_ignore_ascii_case(idle));
+            busy.extend(
+                listed.groups.into_iter().filter(|one| !is_idle(&one.group_state)).map(|one| one.group_id),
+            );
+        }
+        let used = here.copied.iter().filter(|(group, _)| busy.contains(&group_id(group)));
+        Ok(used.map(|(group, _)| group.id.clone()).collect())
+    }
+
+    /// For the check of an operation. Changes nothing.
+    pub async fn survey(self) -> Result<Groups, Refusal> {
+        let here = self.read(true).await?;
+        let in_use = self.in_use(&here).await?;
+        let Some(topic) = self.topics.iter().find_map(|id| self.image.topic_by_id(*id)) else {
+            return Ok(Groups::default());
+        };
+        let nowhere = OffsetCommitRequestTopic::default()
+            .with_name(topic_name(&topic.name))
+            .with_topic_id(topic.id.0)
+            .with_partitions(vec![
+                OffsetCommitRequestPartition::default().with_partition_index(NO_PARTITION),
+            ]);
+        let probe = |group| {
+            OffsetCommitRequest::default().with_group_id(group_id(group)).with_topics(vec![nowhere.clone()])
+        };
+        let probes = Vec::from_iter(here.copied.iter().map(|(group, _)| probe(group)));
+        let brokers = self.client.metadata(Some(&[])).await.map_err(refusal)?.brokers;
+        let (host, port) = brokers.values().next().ok_or_else(|| silent("it names no broker"))?;
+        let probed = self.commit_at(&format!("{host}:{port}"), &probes).await;
+        let mut groups = Groups { copied: Vec::new(), left: here.left };
+        for ((group, positions), probed) in here.copied.into_iter().zip(probed) {
+            groups.copied.push(GroupHere {
+                offsets: positions.iter().map(|(id, position)| (*id, position.offset.0)).collect(),
+                has_members_at_kafka: in_use.contains(&group.id),
+                lacks_read: probed? == ErrorCode::GroupAuthorizationFailed,
+                id: group.id,
+            });
+        }
+        Ok(groups)
+    }
+
+    /// `told` has the maps, and is newer than `here`. An offset that is not pushed yet becomes the end of what is pushed,
+    /// so no offset arrives before its records (ADR 25). Gives the groups that Kafka has not taken.
+    pub async fn write(
+        self,
+        here: &Here,
+        told: &Standings,
+        ledger: &mut Ledger,
+    ) -> Result<Vec<(Arc<str>, Refusal)>, Refusal> {
+        let (mut due, mut known) = (Vec::new(), HashMap::new());
+        for (group, positions) in &here.copied {
+            let writes = translated(positions, told);
+            // Kafka can have lost its offsets before a repeated failback.
+            let starts =
+                Vec::from_iter(writes.iter().map(|(id, _)| told.get(id).map(|one| one.push.push_id)));
+            let hash = ledger.hasher.hash_one((&writes, starts));
+            if writes.is_empty() || ledger.hashes.get(&group.id) == Some(&hash) {
+                known.insert(group.id.clone(), hash);
+            } else {
+                due.push((group, writes, hash));
+            }
+        }
+        ledger.hashes = known;
+        let ids = Vec::from_iter(due.iter().map(|(group, ..)| group_id(group).0));
+        let coordinators = self.coordinators(&ids).await?;
+        let mut refused = BTreeMap::new();
+        let mut by_address = BTreeMap::<&str, (Vec<&Arc<str>>, Vec<OffsetCommitRequest>)>::new();
+        for ((group, writes, _), id) in due.iter().zip(&ids) {
+            match coordinators.get(id).unwrap_or(&Err(ErrorCode::CoordinatorNotAvailable)) {
+                Ok(address) => {
+                    let (ids, commits) = by_address.entry(address.as_str()).or_default();
+                    for part in requests(group, writes) {
+                        ids.push(&group.id);
+                        commits.push(self.commit(group, part));
+                    }
+                }
+                Err(error) => _ = refused.insert(group.id.clone(), not_taken(*error)),
+            }
+        }
+        let mut calls = Vec::new();
+        for (address, (_, commits)) in &by_address {
+            calls.push(self.commit_at(address, commits));
+        }
+        let answers = join_all(calls).await;
+        for ((ids, _), committed) in by_address.values().zip(answers) {
+            for (id, committed) in ids.iter().zip(committed) {
+                let why =
+                    committed.map_or_else(Some, |code| (code != ErrorCode::None).then(|| not_taken(code)));
+                refused.extend(why.map(|why| (Arc::clone(id), why)));
+            }
+        }
+        let taken = due.iter().filter(|(group, ..)| !refused.contains_key(&group.id));
+        ledger.hashes.extend(taken.map(|(group, _, hash)| (group.id.clone(), *hash)));
+        Ok(refused.into_iter().collect())
+    }
+
+    async fn coordinators(
+        self,
+        groups: &[StrBytes],
+    ) -> Result<HashMap<StrBytes, Result<String, ErrorCode>>, Refusal> {
+        let mut found = HashMap::new();
+        for keys in groups.chunks(KEYS_IN_A_REQUEST) {
+            let request = FindCoordinatorRequest::default().with_coordinator_keys(keys.to_vec());
+            for told in ask(self.client, request).await?.coordinators {
+                let address = match ErrorCode::from_peer(told.error_code) {
+                    ErrorCode::None => Ok(format!("{}:{}", told.host.as_str(), told.port)),
+                    error => Err(error),
+                };
+                found.insert(told.key, address);
+            }
+        }
+        Ok(found)
+    }
+
+    /// From outside the group, and without a leader epoch (group-offsets.md#no-epoch).
+    fn commit(self, group: &Group, writes: &Writes) -> OffsetCommitRequest {
+        let topics =
+            writes.chunk_by(|(one, _), (next, _)| one.topic_id == next.topic_id).filter_map(|writes| {
+                let topic = self.image.topic_by_id(writes.first()?.0.topic_id)?;
+                let partitions = writes.iter().map(|(id, position)| {
+                    OffsetCommitRequestPartition::default()
+                        .with_partition_index(id.partition)
+                        .with_committed_offset(position.offset.0)
+                        .with_committed_metadata(Some(position.metadata.clone()))
+                });
+                let kafka_id =
+                    self.image.pushes.get(&topic.id).map_or(Uuid::nil(), |push| push.kafka_topic_id);
+                let named = OffsetCommitRequestTopic::default()
+                    .with_name(topic_name(&topic.name))
+                    .with_topic_id(kafka_id);
+                Some(named.with_partitions(partitions.collect()))
+            });
+        OffsetCommitRequest::default().with_group_id(group_id(group)).with_topics(topics.collect())
+    }
+
+    /// The first error of each request, in their order.
+    async fn commit_at(self, address: &str, commits: &[OffsetCommitRequest]) -> Committed {
+        let each = commits.len().div_ceil(MOST_CONNECTIONS).max(REQUESTS_FOR_A_CONNECTION);
+        let mut lanes = Vec::new();
+        for (index, lane) in commits.chunks(each).enumerate() {
+            lanes.push(Box::pin(self.commit_in_turn(address, lane, index > 0)));
+        }
+        join_all(lanes).await.into_iter().flatten().collect()
+    }
+
+    async fn commit_in_turn(
+        self,
+        address: &str,
+        commits: &[OffsetCommitRequest],
+        is_apart: bool,
+    ) -> Committed {
+        let mut codes = Vec::new();
+        // The first request that fails ends the turn: at a broker that hangs each request would wait again.
+        let failure = self.send(address, commits, is_apart, &mut codes).await.err();
+        let mut committed = Vec::from_iter(codes.into_iter().map(Ok));
+        committed.resize(commits.len(), Err(failure.unwrap_or_else(|| silent("it has not answered"))));
+        committed
+    }
+
+    async fn send(
+        self,
+        address: &str,
+        commits: &[OffsetCommitRequest],
+        is_apart: bool,
+        codes: &mut Vec<ErrorCode>,
+    ) -> Result<(), Refusal> {
+        let mut own = None;
+        if is_apart {
+            let client_id = format!("mirror-push-offsets-{}", self.client.mirror);
+            own =
+                Some(self.client.open(address, &client_id, ANSWER_BYTES).await.map_err(refusal)?.connection);
+        }
+        for commit in commits {
+            let response = match &mut own {
+                Some(connection) => {
+                    let version = connection.version_of(ApiKey::OffsetCommit);
+                    let version = version.ok_or_else(|| silent("it does not serve OffsetCommit"))?;
+                    connection
+                        .call(commit.clone().into(), version, COMMIT_TIMEOUT)
+                        .await
+                        .map_err(|why| silent(why.0))?
+                }
+                None => self.client.call_at(address, commit.clone().into()).await.map_err(refusal)?.0,
+            };
+            let Response::OffsetCommit(answer) = response else {
+                return Err(silent("it gave another answer"));
+            };
+            let told = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            let told = Vec::from_iter(told);
+            if told.len() < commit.topics.iter().map(|topic| topic.partitions.len()).sum() {
+                return Err(silent("its answer leaves an offset out"));
+            }
+            codes.push(ErrorCode::from_peer(told.into_iter().find(|code| *code != 0).unwrap_or(0)));
+        }
+        Ok(())
+    }
+}
+
+async fn read_at(
+    node: Node<'_>,
+    filter: &MirrorGroups,
+    topics: &Topics,
+    with_left: bool,
+) -> Result<Vec<(Group, Positions)>, String> {
+    let listing = node.list(filter).await?;
+    let mut groups = listing.chosen;
+    groups.retain(|group| with_left || !group.is_share);
+    groups.extend(listing.excluded.into_iter().filter(|_| with_left));
+    let mut found = Vec::new();
+    for (group, positions) in node.read(groups, topics).await {
+        found.extend(
+            Some(positions?).filter(|positions| !positions.is_empty()).map(|positions| (group, positions)),
+        );
+    }
+    Ok(found)
+}
+
+/// A partition whose leader has told no map is left out.
+fn translated(positions: &Positions, told: &Standings) -> Vec<(TopicIdPartition, Position)> {
+    let at_kafka = |(id, position): (&TopicIdPartition, &Position)| {
+        let map = &told.get(id).filter(|one| !one.push.map.is_empty())?.push.map;
+        Some((
+            *id,
+            Position {
+                offset: Offset(translate(map, position.offset.0)),
+                metadata: position.metadata.clone(),
+            },
+        ))
+    };
+    positions.iter().filter_map(at_kafka).collect()
+}
+
+/// The words do not name the group.
+fn not_taken(code: ErrorCode) -> Refusal {
+    match code {
+        ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
+            Reason::new(ReasonCode::GroupHasMembers, "stop them first").into()
+        }
+        ErrorCode::GroupAuthorizationFailed => {
+            Reason::new(ReasonCode::KafkaRightMissing, "READ on a group").into()
+        }
+        _ if code.retriable() => passing(Reason::new(ReasonCode::GroupNotPushed, code.name())),
+        _ => Reason::new(ReasonCode::GroupNotPushed, code.name()).into(),
+    }
+}

@@ -1,0 +1,87 @@
+//! What the coordinator of a mirror reads and writes at Apache Kafka beside the records of a push: topics, partitions
+//! and the offsets of groups (ADR 72).
+
+pub mod groups;
+pub mod standings;
+pub mod topics;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::mirror::operation::to_kafka::passing;
+use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::security::acl::Resource;
+use parking_lot::Mutex;
+use protocol::ApiRequest;
+
+use super::source::SourceClient;
+use super::state::SourceFailure;
+use super::sync::findings::{MOST_NAMED, printable};
+
+/// A reason, and the group that it names.
+pub type Finding = (Reason, Option<Arc<str>>);
+
+/// What keeps topics and groups from arriving at Kafka, for the verdict on readiness.
+#[derive(Default)]
+pub struct Findings {
+    by_mirror: Mutex<HashMap<Arc<str>, Vec<Finding>>>,
+    /// Held during a round of group offsets. So no older round overwrites the last round of a switchover.
+    rounds: Mutex<HashMap<Arc<str>, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl Findings {
+    pub fn reasons(&self, mirror: &str, sees: &dyn Fn(Resource<'_>) -> bool) -> Vec<Reason> {
+        let shown = |(reason, group): Finding| match group.is_none_or(|group| sees(Resource::Group(&group))) {
+            true => reason,
+            false => Reason::new(reason.code, "the details need DESCRIBE on a group"),
+        };
+        let found = self.by_mirror.lock().get(mirror).cloned();
+        found.into_iter().flatten().map(shown).collect()
+    }
+
+    pub fn set(&self, mirror: &Arc<str>, mut found: Vec<Finding>) {
+        let mut counts = HashMap::<ReasonCode, usize>::new();
+        found.retain_mut(|(reason, _)| {
+            reason.detail = printable(&reason.detail);
+            let count = counts.entry(reason.code).or_default();
+            *count += 1;
+            *count <= MOST_NAMED
+        });
+        let beyond = counts.into_iter().filter(|(_, count)| *count > MOST_NAMED);
+        found.extend(
+            beyond.map(|(code, count)| (Reason::new(code, format!("{} more", count - MOST_NAMED)), None)),
+        );
+        self.by_mirror.lock().insert(mirror.clone(), found);
+    }
+
+    pub fn forget(&self, mirror: &str) {
+        self.by_mirror.lock().remove(mirror);
+        self.rounds.lock().retain(|_, round| Arc::strong_count(round) > 1);
+    }
+
+    pub async fn begin_round(&self, mirror: &Arc<str>) -> tokio::sync::OwnedMutexGuard<()> {
+        let round = self.rounds.lock().entry(mirror.clone()).or_default().clone();
+        round.lock_owned().await
+    }
+}
+
+fn silent(why: impl ToString) -> Refusal {
+    Reason::new(ReasonCode::SourceSilent, printable(&why.to_string())).into()
+}
+
+fn not_known(why: impl ToString) -> Refusal {
+    passing(Reason::new(ReasonCode::NotKnown, printable(&why.to_string())))
+}
+
+pub fn refusal(failure: SourceFailure) -> Refusal {
+    match failure {
+        SourceFailure::CouldNotAsk(why) => silent(why),
+        SourceFailure::Failed(reason) => Reason::new(reason.kind, printable(&reason.detail)).into(),
+    }
+}
+
+/// Asks any broker of Kafka.
+async fn ask<R: ApiRequest>(client: &SourceClient, request: R) -> Result<R::Response, Refusal> {
+    let (response, _) = client.call(request.into()).await.map_err(refusal)?;
+    R::Response::try_from(response).map_err(|other| silent(format!("it answered with {}", other.name())))
+}

@@ -1,0 +1,362 @@
+//! PURE: a switchover to Kafka. Until the seal each step can go back, and the push then runs as before.
+
+use std::collections::{BTreeSet, HashSet};
+
+use protocol::mirror::alter_fence::{FenceAction, FenceStage};
+use protocol::mirror::operations::{PreviewedTopic, StepProposal};
+use protocol::mirror::plan_mirror::PlannedTopic;
+use protocol::mirror::push_plan::PushAsk;
+use protocol::mirror::{AlterFenceRequest, PlanMirrorRequest};
+use protocol::{ErrorCode, StrBytes};
+use uuid::Uuid;
+
+use super::preview::{Preview, uncounted};
+use super::{
+    Answers, Choice, Homeward, Memory, Question, Standings, Turn, answer, partitions, passing, refusals,
+    require_none,
+};
+use crate::ids::{TopicId, TopicIdPartition};
+use crate::metadata::MetadataImage;
+use crate::metadata::fences::Fence;
+use crate::metadata::image::TopicImage;
+use crate::metadata::operations::{Kind, State, Step};
+use crate::metadata::pushes::PushStage;
+use crate::mirror::loss::{LossKind, Losses};
+use crate::mirror::operation::switchover::{Hindrance, named, standings};
+use crate::mirror::operation::{kinds, shown};
+use crate::mirror::reason::{Reason, ReasonCode, Refusal};
+use crate::security::acl::{Acl, Operation, ResourceType};
+
+const NAMED_ACLS: usize = 100;
+
+/// Kafka takes the writes of the topic, and the log here waits for its cut.
+pub fn is_sealed(image: &MetadataImage, mirror: &str, topic: TopicId) -> bool {
+    let is_own = |fence: &Fence| fence.stage == FenceStage::Permanent && *fence.mirror == *mirror;
+    image.fences.get(&topic).is_some_and(is_own)
+        && image.pushes.get(&topic).is_some_and(|push| *push.mirror == *mirror && !push.is_running())
+}
+
+fn draining(why: impl ToString) -> Refusal {
+    passing(Reason::new(ReasonCode::Draining, why.to_string()))
+}
+
+/// No cut would make this log equal to Kafka's.
+fn needs_whole_copy(topic: &PlannedTopic) -> bool {
+    let mut counted = topic.partitions.iter().filter(|one| one.error_code == 0);
+    counted.any(|one| one.records_to_delete < 0 || one.lacks_records || one.uncopied_records > 0)
+}
+
+/// How the topics become copies again.
+struct WayBack {
+    /// The plan of the topics that are cut.
+    cut: Vec<PlannedTopic>,
+    replaced: HashSet<Uuid>,
+}
+
+impl Homeward<'_> {
+    pub(super) fn check_switchover(
+        &self,
+        answers: &Answers,
+        memory: &mut Memory,
+        now_ms: i64,
+        proposal: &mut StepProposal,
+    ) -> Turn {
+        let (kafka, mut preview) = (self.kafka(answers)?, Preview::default());
+        let told = answer(&answers.standings, || Question::Standings)?;
+        let choice = Choice::of(self.image, &self.operation.mirror);
+        for topic in self.topics() {
+            let absent = |why| {
+                Reason::new(ReasonCode::NotPushing, format!("{} {why}", topic.name))
+                    .of_topic(topic.name.clone())
+            };
+            match self.image.running_push(topic.id) {
+                Some(_) => {
+                    self.not_pushing(topic, told).into_iter().for_each(|refusal| preview.refuse(refusal))
+                }
+                None if choice.joins(topic) => {
+                    preview.wait(absent("fits the patterns, and has not joined the push"))
+                }
+                None => preview.refuse(absent("needs a failback first").into()),
+            }
+        }
+        let groups = answer(&answers.groups, || Question::Groups)?;
+        preview.groups(groups);
+        if !preview.is_clear() {
+            self.topics().for_each(|topic| preview.topic(uncounted(topic)));
+            return preview.judge(&mut proposal.progress.preview);
+        }
+        self.require_level(told, memory, now_ms)?;
+        self.require_served(answers, PushAsk::Served)?;
+        let way_back = self.way_back(answers)?;
+        for topic in self.topics() {
+            let pushes = || partitions(topic).filter_map(|id| told.get(&id)).map(|one| &one.push);
+            preview.topic(PreviewedTopic {
+                to_push: pushes().map(|push| push.lag.max(0)).sum(),
+                shifts: pushes().map(|push| push.shift).collect(),
+                is_copied_whole: way_back.replaced.contains(&topic.id.0),
+                ..uncounted(topic)
+            });
+            let Some(there) = kafka.get(&topic.name) else { continue };
+            let is_borrowed = self.image.borrowed.get(&self.operation.mirror, &topic.name).is_some();
+            for right in there.lacks.iter().filter(|right| is_borrowed || **right != Operation::AlterConfigs)
+            {
+                preview.lacks(*right, &topic.name);
+            }
+            let differing = self.unchanged(topic, there).map(|there| self.differing_configs(topic, &there));
+            if let Some(differing) = differing.filter(|differing| !differing.is_empty()) {
+                let detail = format!("{}: {}. Kafka's value will win", topic.name, differing.join(", "));
+                preview.warn(Reason::new(ReasonCode::ConfigDiffers, detail).of_topic(topic.name.clone()));
+            }
+        }
+        self.name_differing_acls(answers, &mut preview)?;
+        self.name_topics_that_stay(&mut preview);
+        let stays = "the state of producers and transactions, ACLs, and changed configs";
+        preview.warn(Reason::new(ReasonCode::StaysHere, stays));
+        self.return_configs(&mut preview, &mut StepProposal::default());
+        let older = Losses::of_following(&way_back.cut);
+        proposal.progress.loss = Some(older.listed());
+        self.lacking_consent(&older).into_iter().for_each(|refusal| preview.refuse(refusal));
+        preview.judge(&mut proposal.progress.preview)?;
+        if self.operation.validate_only {
+            proposal.progress.state = State::Done;
+            return Ok(());
+        }
+        let duration_ms = self.operation.options.duration_ms;
+        proposal.fence = Some(AlterFenceRequest { duration_ms, ..self.change(FenceAction::Set, None) });
+        (proposal.pushes, proposal.progress.step) = (self.stage(PushStage::Draining), Step::Fenced);
+        Ok(())
+    }
+
+    /// The push is nearly level if it needs at most half of the longest pause for what was here at one moment.
+    fn require_level(&self, told: &Standings, memory: &mut Memory, now_ms: i64) -> Turn {
+        let allowed_ms = self.operation.options.duration_ms / 2;
+        memory.mark.take_if(|(at_ms, ends)| !ends.is_empty() && now_ms - *at_ms > allowed_ms);
+        let (_, ends) = memory.mark.get_or_insert_with(|| {
+            let end = |id| told.get(&id).map(|one| (id, one.push.pushed_offset + one.push.lag.max(0)));
+            (now_ms, self.topics().flat_map(partitions).filter_map(end).collect())
+        });
+        ends.retain(|(id, end)| told.get(id).is_none_or(|one| one.push.pushed_offset < *end));
+        let Some((id, _)) = ends.first() else { return Ok(()) };
+        Err(passing(self.behind(ReasonCode::PushBehind, *id, told)).into())
+    }
+
+    fn behind(&self, code: ReasonCode, id: TopicIdPartition, told: &Standings) -> Reason {
+        let name = self.image.topic_by_id(id.topic_id).map(|topic| topic.name.clone()).unwrap_or_default();
+        let why = match told.get(&id) {
+            Some(one) => one.reason.as_ref().map_or_else(
+                || format!("Kafka has not confirmed the last {} offsets", one.push.lag.max(0)),
+                ToString::to_string,
+            ),
+            None => "its leader does not tell".to_owned(),
+        };
+        Reason::new(code, format!("{name}-{}: {why}", id.partition)).of_topic(name)
+    }
+
+    fn require_served(&self, answers: &Answers, ask: PushAsk) -> Turn {
+        let plan = answer(&answers.served, || Question::Served(self.asking(ask, self.topics())))?;
+        require_none(plan.iter().filter_map(|topic| refusals(topic, |_| true)))
+    }
+
+    fn way_back(&self, answers: &Answers) -> Turn<WayBack> {
+        // A copy of a source without ids keeps its stand-in, and the client tells that id for Kafka's topic.
+        let is_same = |topic: &&TopicImage| {
+            self.image
+                .pushes
+                .get(&topic.id)
+                .is_some_and(|push| push.kafka_topic_id == topic.id.0 || push.kafka_topic_id.is_nil())
+        };
+        let mut replaced =
+            HashSet::from_iter(self.topics().filter(|topic| !is_same(topic)).map(|topic| topic.id.0));
+        if self.topics().all(|topic| !is_same(&topic)) {
+            return Ok(WayBack { cut: Vec::new(), replaced });
+        }
+        let request =
+            || PlanMirrorRequest { include_cuts: true, ..self.plan_of(self.topics().filter(is_same)) };
+        let plan = answer(&answers.way_back, || Question::WayBack(Box::new(request())))?;
+        require_none(plan.iter().filter_map(|topic| refusals(topic, |_| true)))?;
+        let (whole, cut): (Vec<_>, Vec<_>) = plan.iter().cloned().partition(needs_whole_copy);
+        replaced.extend(whole.iter().map(|topic| topic.topic_id));
+        Ok(WayBack { cut, replaced })
+    }
+
+    /// As a copy, a topic follows Kafka's log start and Kafka's configs (ADR 36).
+    fn lacking_consent(&self, older: &Losses) -> Option<Refusal> {
+        let uncovered = older.beyond(kinds(self.operation), shown(self.operation).as_ref());
+        let (topic, what) = uncovered.described().next()?;
+        let detail = format!("the {what}. To allow that, give --delete-older-records");
+        let reason = Reason::new(ReasonCode::NeedsConsent, detail).of_topic(topic);
+        Some(if uncovered.any(|loss| loss.is_older_unknown) { passing(reason) } else { reason.into() })
+    }
+
+    fn name_differing_acls(&self, answers: &Answers, preview: &mut Preview) -> Turn {
+        let here = BTreeSet::from_iter(self.image.acls.iter().map(|(acl, _)| acl.clone()));
+        let there = match answer(&answers.acls, || Question::Acls)? {
+            Ok(there) => there,
+            Err(_) if here.is_empty() => return Ok(()),
+            Err(why) => {
+                preview.warn(Reason::new(ReasonCode::NotChecked, format!("whether the ACLs differ: {why}")));
+                return Ok(());
+            }
+        };
+        let matters = |acl: &&Acl| match acl.resource_type {
+            ResourceType::Topic => self.topics().any(|topic| acl.fits_name(&topic.name)),
+            ResourceType::Group | ResourceType::TransactionalId => !acl.is_placeholder(),
+            _ => false,
+        };
+        for (side, one, other) in [("this cluster", &here, there), ("Kafka", there, &here)] {
+            let mut only = one.difference(other).filter(matters);
+            for acl in only.by_ref().take(NAMED_ACLS) {
+                preview.warn(Reason::new(ReasonCode::AclsDiffer, format!("only {side} has {acl}")));
+            }
+            if let more @ 1.. = only.count() {
+                preview.warn(Reason::new(ReasonCode::AclsDiffer, format!("only {side} has {more} more")));
+            }
+        }
+        Ok(())
+    }
+
+    fn fence_of(&self, topic: &TopicImage) -> Option<&Fence> {
+        self.image.fences.get(&topic.id).filter(|fence| fence.mirror == self.operation.mirror)
+    }
+
+    fn fence(&self) -> Turn<&Fence> {
+        self.require_topics()?;
+        let fences = self.topics().map(|topic| self.fence_of(topic)).collect::<Option<Vec<&Fence>>>();
+        let code = match self.operation.progress.step {
+            Step::Sealed => ReasonCode::FenceLost,
+            _ => ReasonCode::PauseOver,
+        };
+        let waited_for = self.operation.progress.reason.as_ref();
+        let reason = || Reason {
+            topic: waited_for.and_then(|last| last.topic.as_deref()).map(Into::into),
+            ..Reason::new(code, waited_for.map_or("the fence was lifted", |last| last.text.as_str()))
+        };
+        fences.and_then(|fences| fences.first().copied()).ok_or_else(|| reason().into())
+    }
+
+    /// With `fence`: for the topics behind it.
+    fn change(&self, action: FenceAction, fence: Option<&Fence>) -> AlterFenceRequest {
+        let mut topics = standings(self.image, &self.operation.topics);
+        topics.retain(|topic| fence.is_none() || self.image.fences.get(&TopicId(topic.topic_id)) == fence);
+        let mirror = self.image.mirrors.get(&self.operation.mirror);
+        let kafka_id = mirror.and_then(|mirror| mirror.source_cluster_id.clone());
+        AlterFenceRequest {
+            action,
+            mirror_name: StrBytes::from_string(self.operation.mirror.to_string()),
+            peer_cluster_id: kafka_id.unwrap_or_default().into(),
+            peer_name: self.operation.options.peer_name.clone(),
+            topics: named(&topics),
+            version: fence.map_or(-1, |fence| fence.version.0),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn drain(&self, answers: &Answers, proposal: &mut StepProposal) -> Turn {
+        let (fence, topics) = (self.fence()?, standings(self.image, &self.operation.topics));
+        let ends = answer(&answers.ends, || Question::Ends)?;
+        let action = match (fence.stage, ends.stand_still(&topics, fence.version.0)) {
+            (FenceStage::Closing, _) => {
+                ends.transactions_have_ended(&topics, fence.version.0).map_err(draining)?;
+                Some(FenceAction::Close)
+            }
+            (_, Err(Hindrance::OpenTransaction(_))) => Some(FenceAction::Reopen),
+            (_, still) => still.map(|()| None).map_err(draining)?,
+        };
+        if let Some(action) = action {
+            proposal.fence = Some(self.change(action, Some(fence)));
+            return Ok(());
+        }
+        let told = answer(&answers.standings, || Question::Standings)?;
+        require_none(self.topics().filter_map(|topic| self.not_pushing(topic, told)))?;
+        let is_drained = |id: &TopicIdPartition| {
+            let both = told.get(id).zip(ends.partitions.get(&(id.topic_id.0, id.partition)));
+            both.is_some_and(|(one, end)| one.push.is_drained && one.push.pushed_offset == end.log_end_offset)
+        };
+        if let Some(id) = self.topics().flat_map(partitions).find(|id| !is_drained(id)) {
+            return Err(passing(self.behind(ReasonCode::Draining, id, told)).into());
+        }
+        self.note_shifts(told, proposal);
+        self.return_configs(&mut Preview::default(), proposal);
+        if proposal.borrow.is_empty() {
+            return self.seal(answers, proposal);
+        }
+        // A group that Kafka refuses ends the switchover while the push can still go on at once.
+        answer(&answers.round, || Question::Round)?;
+        (proposal.pushes, proposal.progress.step) = (self.stage(PushStage::Stopped), Step::Confirmed);
+        Ok(())
+    }
+
+    /// One record makes the fence permanent and ends the push. It names the fence behind which the logs were compared.
+    pub(super) fn seal(&self, answers: &Answers, proposal: &mut StepProposal) -> Turn {
+        let fence = self.fence()?;
+        self.require_settled_configs()?;
+        answer(&answers.round, || Question::Round)?;
+        self.require_served(answers, PushAsk::ServedExactly)?;
+        // Kafka makes no ticket.
+        proposal.fence = Some(AlterFenceRequest { ticket: 0, ..self.change(FenceAction::Seal, Some(fence)) });
+        (proposal.pushes, proposal.progress.step) = (self.stage(PushStage::Stopped), Step::Sealed);
+        Ok(())
+    }
+
+    pub(super) fn copy_again(&self, answers: &Answers, proposal: &mut StepProposal) -> Turn {
+        self.fence()?;
+        let WayBack { cut, replaced } = self.way_back(answers)?;
+        let older = Losses::of_following(&cut);
+        proposal.progress.loss = Some(older.listed());
+        require_none(self.lacking_consent(&older))?;
+        if self.operation.validate_only {
+            proposal.progress.state = State::Done;
+            return Ok(());
+        }
+        if !replaced.is_empty() {
+            let whole = self.topics().filter(|topic| replaced.contains(&topic.id.0));
+            let saved = answer(&answers.saved, || Question::Save(self.asking(PushAsk::SaveWhole, whole)))?;
+            let unsaved = saved.iter().filter_map(|topic| refusals(topic, |_| true));
+            require_none(unsaved.filter(|refusal| refusal.may_pass() || !self.operation.consent.no_salvage))?;
+        }
+        // Last, because saving can take long.
+        self.require_served(answers, PushAsk::Served)?;
+        proposal.progress.loss = Some(Losses::of_addition(&cut, LossKind::Local).listed());
+        (proposal.apply, proposal.replaced) = (true, Vec::from_iter(replaced));
+        proposal.progress.step = Step::Preparing;
+        Ok(())
+    }
+
+    /// Ends the operation, and takes back what can go back.
+    pub(super) fn give_up(&self, state: State, mut proposal: StepProposal) -> StepProposal {
+        let step = self.operation.progress.step;
+        if matches!(step, Step::Fenced | Step::Confirmed) {
+            let fence = self.topics().find_map(|topic| self.fence_of(topic));
+            proposal.fence = fence.map(|fence| self.change(FenceAction::Lift, Some(fence)));
+        }
+        match (self.operation.kind, step) {
+            (_, Step::Fenced) => {
+                (proposal.pushes, proposal.progress.state) = (self.stage(PushStage::Pushing), state)
+            }
+            // Kafka has its own configs again, and would change the next batches.
+            (_, Step::Confirmed) => proposal.progress.step = Step::Cancelling,
+            (Kind::SwitchoverToKafka, Step::Cancelling) => {
+                let why = "the switchover was given up, and Kafka has not lent its configs again. Repeat the failback";
+                proposal.progress.reason = Some(Reason::new(ReasonCode::NotPushing, why).described());
+                proposal.progress.state = state;
+            }
+            _ => proposal.progress.state = state,
+        }
+        proposal
+    }
+
+    pub(super) fn push_again(
+        &self,
+        answers: &Answers,
+        memory: &mut Memory,
+        proposal: &mut StepProposal,
+    ) -> Turn {
+        if self.borrow(answer(&answers.kafka, || Question::Kafka)?, memory, proposal)? {
+            return Ok(());
+        }
+        let has_failed = proposal.progress.error_code != ErrorCode::None.code();
+        proposal.progress.state = if has_failed { State::Failed } else { State::Cancelled };
+        proposal.pushes = self.stage(PushStage::Pushing);
+        Ok(())
+    }
+}

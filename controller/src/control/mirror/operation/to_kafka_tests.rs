@@ -1,0 +1,318 @@
+//! The pure steps and the controller together, against leaders and a Kafka that answer as the test says.
+
+use common::ids::TopicIdPartition;
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::fences::FenceStage;
+use common::metadata::image::ConfigMap;
+use common::metadata::pushes::{PushStage, PushStart};
+use common::metadata::record::ConfigResourceType;
+use common::metadata::snapshot;
+use common::mirror::borrowing::Shown;
+use common::mirror::operation::switchover::Ends;
+use common::mirror::operation::to_kafka::{
+    Answers, Groups, Homeward, KafkaTopic, Memory, Next, PushStanding, Question, joining,
+};
+use common::security::acl::{Operation, Resource};
+use protocol::mirror::describe_drain::PartitionEnd;
+use protocol::mirror::operations::PushChange;
+use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
+use protocol::mirror::push_plan::PlannedPush;
+use protocol::mirror::push_state::DescribedPush;
+use protocol::mirror::{DescribeDrainResponse, PlanMirrorRequest, StartMirrorOperationRequest};
+
+use super::*;
+use crate::control::mirror::fence::lift_expired;
+use crate::control::mirror::topics::{TopicState, add_topics};
+use crate::control::testing::*;
+
+const END: i64 = 10;
+
+/// Topic `t` has two partitions, and fits the patterns of mirror `m`.
+struct World {
+    image: MetadataImage,
+    kafka_id: Uuid,
+    pushed: i64,
+    failed_partition: Option<i32>,
+    is_served: bool,
+    operations: u128,
+}
+
+impl World {
+    fn new() -> World {
+        let mut image = with_brokers(&[1, 2, 3]);
+        replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 3 }]);
+        add_mirror(&mut image, "m", Some("kafka"));
+        set_config(&mut image, ConfigResourceType::Mirror, "m", "mirror.topics.include", Some("t.*"));
+        add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1)); 2]);
+        World {
+            image,
+            kafka_id: topic_id(1).0,
+            pushed: END,
+            failed_partition: None,
+            is_served: true,
+            operations: 0,
+        }
+    }
+
+    fn pushing() -> World {
+        let mut world = World::new();
+        assert_eq!(world.run(Kind::FailbackToKafka).state, State::Done);
+        world
+    }
+
+    fn decide<T>(&self, decide: impl FnOnce(&mut Deciding<'_>) -> T) -> T {
+        let (image, random) = (&self.image, &mut Numbers::default());
+        decide(&mut Deciding { image, settings: &settings(), random, wall_ms: 5 })
+    }
+
+    fn start(&mut self, kind: Kind, may: May<'_>) -> Result<Uuid, Refusal> {
+        self.operations += 1;
+        let id = Uuid::from_u128(self.operations);
+        let request = StartMirrorOperationRequest { id, mirror_name: "m".into(), kind, ..Default::default() };
+        let asked = requested(request, Asker::default())?;
+        let records = self.decide(|deciding| start(deciding, asked, may))?.records;
+        replay(&mut self.image, records);
+        Ok(id)
+    }
+
+    fn plan(&self, request: &PlanMirrorRequest, partition: PlannedPartition) -> Vec<PlannedTopic> {
+        let topics = request.topics.iter().map(|asked| PlannedTopic {
+            name: asked.name.clone(),
+            topic_id: topic_id(1).0,
+            partitions: (0..2)
+                .map(|partition_index| PlannedPartition { partition_index, ..partition.clone() })
+                .collect(),
+            ..Default::default()
+        });
+        topics.collect()
+    }
+
+    fn standing(&self, partition: i32) -> (TopicIdPartition, PushStanding) {
+        let has_failed = self.failed_partition == Some(partition);
+        let (pushed_offset, lag) = (self.pushed, END - self.pushed);
+        let push = DescribedPush { pushed_offset, lag, is_drained: lag == 0, ..Default::default() };
+        let is_pushing = !has_failed && self.image.running_push(topic_id(1)).is_some();
+        (
+            TopicIdPartition::new(topic_id(1), partition),
+            PushStanding { push, is_pushing, has_failed, reason: None },
+        )
+    }
+
+    fn ends(&self) -> Ends {
+        let end = |partition_index| PartitionEnd {
+            topic_id: topic_id(1).0,
+            partition_index,
+            fence_version: self.image.fences[&topic_id(1)].version.0,
+            log_end_offset: END,
+            high_watermark: END,
+            last_stable_offset: END,
+            ..Default::default()
+        };
+        Ends::from_iter([DescribeDrainResponse {
+            partitions: (0..2).map(end).collect(),
+            ..Default::default()
+        }])
+    }
+
+    fn answer(&self, question: Question, answers: &mut Answers) {
+        match question {
+            Question::Kafka => {
+                let topic = KafkaTopic {
+                    id: self.kafka_id,
+                    partitions: 2,
+                    lacks: vec![],
+                    configs: Some(Shown::default()),
+                };
+                answers.kafka = Some(Ok([("t".into(), topic)].into()));
+            }
+            Question::Create { .. } => panic!("Kafka has the topic"),
+            Question::MayPad => answers.may_pad = Some(Ok(true)),
+            Question::Standings => {
+                answers.standings = Some(Ok((0..2).map(|index| self.standing(index)).collect()))
+            }
+            Question::Groups => answers.groups = Some(Ok(Groups::default())),
+            Question::Round => answers.round = Some(Ok(())),
+            Question::Acls => answers.acls = Some(Ok(Ok(Default::default()))),
+            Question::Ends => answers.ends = Some(Ok(self.ends())),
+            Question::Survey(request) => {
+                let push = Some(PlannedPush { start: Some(PushStart::default()), ..Default::default() });
+                answers.survey =
+                    Some(Ok(self.plan(&request, PlannedPartition { push, ..Default::default() })));
+            }
+            Question::Served(request) => {
+                let error_code = if self.is_served { 0 } else { ErrorCode::InvalidRequest.code() };
+                answers.served =
+                    Some(Ok(self.plan(&request, PlannedPartition { error_code, ..Default::default() })));
+            }
+            Question::WayBack(request) => {
+                let cut = PlannedPartition {
+                    log_end_offset: END,
+                    records_to_delete: 4,
+                    older_records: 0,
+                    ..Default::default()
+                };
+                answers.way_back = Some(Ok(self.plan(&request, cut)));
+            }
+            Question::Save(request) => {
+                answers.saved = Some(Ok(self.plan(&request, PlannedPartition::default())))
+            }
+        }
+    }
+
+    /// Each step has a new driver. Ends at a wait, at the end, or at the step `until`.
+    fn drive(&mut self, id: Uuid, until: Step) -> Progress {
+        loop {
+            let operation = self.image.operations.get(id).unwrap().clone();
+            if !operation.is_running() || operation.progress.step == until {
+                return operation.progress.clone();
+            }
+            let homeward =
+                Homeward { operation: &operation, image: &self.image, defaults: &ConfigMap::new() };
+            let (mut answers, mut memory) = (Answers::default(), Memory::default());
+            let proposal = loop {
+                match homeward.next(&answers, &mut memory, 0) {
+                    Next::Ask(question) => self.answer(question, &mut answers),
+                    Next::Propose(proposal) => break *proposal,
+                    Next::Wait(_) => return operation.progress.clone(),
+                }
+            };
+            let records = self.decide(|deciding| take_step(deciding, "m", proposal)).unwrap();
+            replay(&mut self.image, records);
+        }
+    }
+
+    fn run(&mut self, kind: Kind) -> Progress {
+        let id = self.start(kind, &|_, _| true).unwrap();
+        self.drive(id, Step::Preparing)
+    }
+
+    fn switch_until(&mut self, step: Step) -> Uuid {
+        let id = self.start(Kind::SwitchoverToKafka, &|_, _| true).unwrap();
+        assert_eq!(self.drive(id, step).step, step);
+        id
+    }
+
+    fn stages(&self) -> (Option<PushStage>, Option<FenceStage>) {
+        (self.image.pushes.get(&topic_id(1)).map(|push| push.stage), self.image.fence_stage(topic_id(1)))
+    }
+}
+
+#[test]
+fn a_failback_to_kafka_needs_read_on_each_name_that_can_join() {
+    for denied in ["t", "t*"] {
+        let may = |right: Operation, resource: Resource<'_>| {
+            !(right == Operation::Read && matches!(resource, Resource::Topic(name) if name == denied))
+        };
+        let refusal = World::new().start(Kind::FailbackToKafka, &may).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::TopicAuthorizationFailed, "{denied}");
+    }
+}
+
+#[test]
+fn a_repeated_failback_starts_only_the_failed_partition_anew() {
+    let mut world = World::pushing();
+    let before = world.image.pushes[&topic_id(1)].clone();
+    world.failed_partition = Some(1);
+    world.run(Kind::FailbackToKafka);
+    let after = &world.image.pushes[&topic_id(1)];
+    assert_eq!((after.producer_id, after.start_of(0)), (before.producer_id, before.start_of(0)));
+    assert!(after.start_of(1).id > before.start_of(1).id);
+    assert_eq!(snapshot::read(&snapshot::write(&world.image)).unwrap().pushes, world.image.pushes);
+}
+
+#[test]
+fn a_pushed_topic_becomes_a_copy_only_after_the_push_has_stopped() {
+    let mut world = World::pushing();
+    let add = |world: &World| {
+        let topic = TopicState { topic_id: topic_id(1), name: "t".to_owned(), mirror: Some("m".to_owned()) };
+        add_topics(&world.image, &[topic], Default::default()).records
+    };
+    assert_eq!(add(&world), vec![]);
+    assert_eq!(world.run(Kind::CancelPush).state, State::Done);
+    assert_eq!(world.stages(), (Some(PushStage::Stopped), None));
+    let records = add(&world);
+    replay(&mut world.image, records);
+    assert_eq!(world.stages(), (None, None));
+}
+
+#[test]
+fn only_a_running_push_takes_new_topics() {
+    let mut world = World::pushing();
+    for (id, name) in [(2, "t-new"), (3, "other")] {
+        add_topic(&mut world.image, name, topic_id(id), vec![registration(&[1], &[1], Some(1))]);
+    }
+    let topics = joining(&world.image, "m").unwrap().topics;
+    assert_eq!(Vec::from_iter(topics.iter().map(|topic| topic.name.as_str())), ["t-new"]);
+    let takes = |world: &World, id| {
+        let starts = Some(vec![PushStart::default()]);
+        let change = PushChange { topic_id: topic_id(id).0, starts, ..Default::default() };
+        let proposal = StepProposal { pushes: vec![change], ..Default::default() };
+        world.decide(|deciding| take_step(deciding, "m", proposal)).is_ok()
+    };
+    assert!(takes(&world, 2) && !takes(&world, 3));
+    world.run(Kind::CancelPush);
+    assert!(!takes(&world, 2));
+}
+
+#[test]
+fn a_push_that_lags_gets_no_fence_and_no_seal() {
+    let mut world = World::pushing();
+    world.pushed = END - 1;
+    let id = world.start(Kind::SwitchoverToKafka, &|_, _| true).unwrap();
+    assert_eq!(world.drive(id, Step::Sealed).step, Step::Checking);
+    world.pushed = END;
+    world.drive(id, Step::Fenced);
+    world.pushed = END - 1;
+    assert_eq!(world.drive(id, Step::Sealed).step, Step::Fenced);
+    assert_eq!(world.stages(), (Some(PushStage::Draining), Some(FenceStage::Closed)));
+}
+
+#[test]
+fn a_switchover_that_ends_before_the_seal_leaves_all_as_it_was() {
+    let ends: [fn(&mut World, Uuid); 4] = [
+        |world, _| world.is_served = false,
+        |world, _| world.failed_partition = Some(0),
+        |world, _| {
+            let records = lift_expired(&world.image, i64::from(i32::MAX));
+            replay(&mut world.image, records);
+        },
+        |world, id| {
+            let operation = find(&world.image, id).unwrap();
+            let records = world.decide(|deciding| cancel(deciding, operation)).unwrap().records;
+            replay(&mut world.image, records);
+        },
+    ];
+    for end in ends {
+        let mut world = World::pushing();
+        let id = world.switch_until(Step::Fenced);
+        end(&mut world, id);
+        assert!(matches!(world.drive(id, Step::Sealed).state, State::Failed | State::Cancelled));
+        assert_eq!(world.stages(), (Some(PushStage::Pushing), None));
+    }
+}
+
+#[test]
+fn no_log_is_cut_while_kafka_does_not_serve_the_push_and_a_repetition_goes_on() {
+    let mut world = World::pushing();
+    let id = world.switch_until(Step::Sealed);
+    world.is_served = false;
+    assert_eq!(world.drive(id, Step::Preparing).state, State::Failed);
+    assert_eq!(world.stages(), (Some(PushStage::Stopped), Some(FenceStage::Permanent)));
+    assert!(world.start(Kind::FailbackToKafka, &|_, _| true).is_err());
+
+    world.is_served = true;
+    assert_eq!(world.run(Kind::SwitchoverToKafka).step, Step::Preparing);
+    let topic = world.image.topic("t").unwrap();
+    let limit = topic.partitions[0].mirror.cut_limit.unwrap();
+    assert!(topic.is_copy_in("m") && (limit.from.0, limit.end.0) == (END - 4, END));
+    assert_eq!(world.stages(), (None, None));
+}
+
+#[test]
+fn a_topic_with_another_id_at_kafka_is_deleted_and_waits_for_its_copy() {
+    let mut world = World { kafka_id: topic_id(9).0, ..World::new() };
+    world.run(Kind::FailbackToKafka);
+    let progress = world.run(Kind::SwitchoverToKafka);
+    assert!(progress.preview.unwrap().topics[0].is_copied_whole);
+    assert!(world.image.topic("t").is_none() && world.image.pending_mirror_topics.contains_key("t"));
+}
