@@ -18,6 +18,7 @@ use protocol::mirror::describe_mirrors::{
     AclReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribedMirror, GroupOffsets,
     PartitionDetail,
 };
+use protocol::mirror::push_state::DescribedPush;
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
@@ -63,6 +64,7 @@ pub struct DescribedPartition {
     pub leader: Option<i32>,
     /// `None`: not asked for, or not known.
     pub cut: Option<CutDetail>,
+    pub push: Option<DescribedPush>,
 }
 
 impl DescribedPartition {
@@ -407,6 +409,7 @@ fn described(
         warning: None,
         leader: Some(detail.leader_id.0).filter(|leader| *leader >= 0),
         cut: detail.cut,
+        push: detail.push,
     }
 }
 

@@ -116,6 +116,7 @@ impl Command {
         let request = ControlMirrorRequest {
             consent: None,
             proposal: None,
+            borrow: Vec::new(),
             mirror_name: text(mirror),
             action: action::REPORT_END,
             validate_only: false,

@@ -89,7 +89,13 @@ pub(super) async fn send(session: &mut Session, operation: Operation) -> Result<
                 .collect();
             alter_mirror(session, &mirror_name, &changes, false).await
         }
-        Kind::SwitchoverSource | Kind::SwitchoverCopy | Kind::Unfence => {
+        Kind::SwitchoverSource
+        | Kind::SwitchoverCopy
+        | Kind::Unfence
+        | Kind::SwitchoverFromKafka
+        | Kind::FailbackToKafka
+        | Kind::SwitchoverToKafka
+        | Kind::CancelPush => {
             Err(Failure::refused(format!("{what}: this needs `kagami quorum upgrade` first")))
         }
     }

@@ -28,7 +28,7 @@ pub const LIMIT: Duration = Duration::from_secs(2);
 /// No status shows a forced `unfence`, so the console reads the history of an old source again after this time.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a source runs. Apache Kafka has no fence, and cannot become a copy.
+/// What a source runs. Apache Kafka cannot become a copy, so a failback pushes to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Product {
     Kafka,

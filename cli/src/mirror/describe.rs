@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use common::process::clock::utc;
 use protocol::StrBytes;
+use protocol::mirror::push_state::DescribedPush;
 use serde_json::{Value, json};
 
 use super::choice::list_mirrors;
 use super::selection::Selection;
 use super::{acls, group_offsets};
-use crate::admin::gather::{DescribedPartition, Reports, describe_with_reports};
+use crate::admin::gather::{DescribedPartition, Reports, describe_with_reports, not_negative};
 use crate::failure::Failure;
 use crate::output;
 use crate::target::AnyTarget;
@@ -69,6 +70,7 @@ fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
             "complete_ms_ago": row.complete_ms_ago, "since": row.since_ms.map(rfc3339), "attempt": row.attempt,
             "next_retry": row.next_retry_ms.map(rfc3339),
             "reason_codes": row.reason_codes.iter().map(|code| code.name()).collect::<Value>(),
+            "push": row.push.as_ref().map(push_value),
         });
         if index == 0 {
             value["warning"] = json!(row.warning);
@@ -79,6 +81,17 @@ fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
         value
     });
     rows.collect()
+}
+
+fn push_value(push: &DescribedPush) -> Value {
+    json!({
+        "shared_offset": not_negative(push.shared_offset), "pushed_offset": not_negative(push.pushed_offset),
+        "shift": known_shift(push), "lag": not_negative(push.lag),
+    })
+}
+
+fn known_shift(push: &DescribedPush) -> Option<i64> {
+    not_negative(push.pushed_offset).map(|_| push.shift)
 }
 
 /// After a failover of all its topics a mirror copies no offsets, so there is nothing to tell.
@@ -99,7 +112,11 @@ fn print_partitions(partitions: &[DescribedPartition]) {
     let with_reasons = partitions.iter().any(|row| row.reason.is_some());
     let mut headings =
         vec!["mirror", "topic", "partition", "source-offset", "destination-offset", "lag", "state"];
-    // Scripts count the columns of a healthy mirror, so the further columns come only with a reason.
+    // Scripts count the columns of a healthy mirror, so the further columns come only with a push or a reason.
+    let with_pushes = partitions.iter().any(|row| row.push.is_some());
+    if with_pushes {
+        headings.extend(["pushed-offset", "to-push", "shift"]);
+    }
     if with_reasons {
         headings.extend(["since", "attempt", "next-retry", "reason"]);
     }
@@ -113,6 +130,11 @@ fn print_partitions(partitions: &[DescribedPartition]) {
             output::known(row.lag),
             row.state.clone(),
         ];
+        if with_pushes {
+            let push = row.push.clone().unwrap_or_default();
+            let shift = known_shift(&push).map_or("-".to_owned(), |shift| shift.to_string());
+            cells.extend([output::known(push.pushed_offset), output::known(push.lag), shift]);
+        }
         if with_reasons {
             let further = [
                 row.since_ms.map(utc),

@@ -81,7 +81,7 @@ impl Missing {
     pub fn switchover_hint(&self, source: &str) -> Option<String> {
         let age = words::duration_ms(self.at_ms - self.unknown_since_ms()?);
         self.partitions.iter().all(|behind| behind.source_answers).then(|| {
-            let advice = "If it still answers and runs Kagami, a switchover loses nothing";
+            let advice = "If it still answers, a switchover loses nothing";
             format!("{source} answered {age} ago. {advice}.")
         })
     }
@@ -137,7 +137,7 @@ impl Missing {
         let span = span.map(|span| format!(" ({} of data)", words::duration_ms(span))).unwrap_or_default();
         let which =
             if self.drilled_since_ms.is_some() { "the topics outside the drill" } else { "these topics" };
-        let remedy = format!("If {source} runs Kagami, a later `failback` saves what is missing");
+        let remedy = "A later `failback` saves what is missing";
         vec![
             ("missing here", format!("in {which}, {}{span}", self.told_of(source))),
             ("not known", format!("{}. {remedy}", self.untold(source))),

@@ -24,6 +24,7 @@ pub mod rejoin;
 mod remove;
 mod resumption;
 mod reverse;
+mod round_trip;
 mod selection;
 pub mod switchover;
 mod wait;
@@ -50,7 +51,7 @@ pub enum MirrorCommand {
     /// Stop copying and make the topics writable here; or take that back with --undo.
     Failover(failover::verb::FailoverArguments),
     /// At the old source: become a copy of the cluster that took over. Records that only this cluster has are saved
-    /// and cut.
+    /// and cut. If the old source is Apache Kafka, the other cluster pushes its records there, and nothing is cut.
     Failback(rejoin::failback::FailbackArguments),
     /// The older name of `failover`. It asks no question, and waits only with --wait.
     #[command(hide = true)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::mirror::reason::ReasonCode;
+use protocol::mirror::borrowed::{BorrowStage, Purpose};
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
@@ -29,6 +30,9 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::Drill => "A DRILL has not ended".to_owned(),
         Condition::Paused => format!("PAUSED: nothing is copied from {source}"),
         Condition::Failed => format!("{} FAILED", partitions(Kind::Failed)),
+        Condition::PushFailed => {
+            format!("The push of {} to {source} has FAILED", partitions(Kind::PushFailed))
+        }
         Condition::Unknown => "How the copy stands is NOT KNOWN in full".to_owned(),
         Condition::FailingOver => "A FAILOVER has not ended".to_owned(),
         Condition::Preparing => format!("PREPARING to copy from {source}"),
@@ -45,6 +49,7 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::NotReady => format!("NOT READY to take over from {source}"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
         Condition::Copying => format!("Copying from {source}"),
+        Condition::Pushing => format!("Production runs here, and is pushed to {source}"),
         Condition::FailedOver => format!("Failed over: nothing is copied from {source}"),
         Condition::Empty => "No topics yet".to_owned(),
     }
@@ -107,6 +112,9 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
         lines.push(format!("What {source} took later is not known. Clients may still reach {source}."));
     }
     lines.extend(group_offsets(mirror));
+    let fenced = described.borrowed.iter().filter(|topic| topic.purpose != Purpose::Push);
+    let fenced = some_of(fenced.filter(|topic| topic.stage == BorrowStage::Held).map(|it| it.topic.as_str()));
+    lines.extend((!fenced.is_empty()).then(|| format!("A fence at {source} refuses writes to {fenced}.")));
     if let hidden @ 1.. = described.hidden_topics {
         lines.push(format!("You lack the right DESCRIBE on {} of this mirror.", count(hidden, "topic")));
     }
@@ -264,6 +272,10 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
         && matches!(mirror.condition(), Condition::NotReady | Condition::FailedOver)
     {
         next.push(Next::runbook("not-ready"));
+    }
+    if let Some(source) = mirror.source.as_ref().filter(|_| mirror.count(Kind::PushFailed) > 0) {
+        let failback = format!("mirror failback {} --from {} --dry-run", source.flags, quoted(&here.name));
+        next.push(Next::new(failback, "how the push would go on; changes nothing"));
     }
     if mirror.count(Kind::Failed) > 0 {
         next.push(Next::runbook("partition-failed"));

@@ -6,6 +6,7 @@ use common::mirror::reason::{ReasonCode, codes_in, codes_of};
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{NAMED, Spoken};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
+use protocol::mirror::push_state::PUSHING;
 
 use super::model::{Names, Tone};
 use crate::admin::gather::{listing_error, not_negative};
@@ -25,6 +26,7 @@ pub struct Told {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Failed,
+    PushFailed,
     Unknown,
     Silent,
     Stopping,
@@ -32,19 +34,24 @@ pub enum Kind {
     Paused,
     FirstCopy,
     Copying,
+    Pushing,
     Writable,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 9] = {
+    pub const ALL: [Kind; 11] = {
         use Kind::*;
-        [Failed, Unknown, Silent, Stopping, Preparing, Paused, FirstCopy, Copying, Writable]
+        [
+            Failed, PushFailed, Unknown, Silent, Stopping, Preparing, Paused, FirstCopy, Copying, Pushing,
+            Writable,
+        ]
     };
 
     /// For programs, and for people.
     pub fn words(self) -> (&'static str, &'static str) {
         match self {
             Kind::Failed => ("failed", "FAILED"),
+            Kind::PushFailed => ("push_failed", "push FAILED"),
             Kind::Unknown => ("unknown", "not known"),
             Kind::Silent => ("source_silent", "waiting for the source"),
             Kind::Stopping => ("stopping", "STOPPING"),
@@ -52,6 +59,7 @@ impl Kind {
             Kind::Paused => ("paused", "paused"),
             Kind::FirstCopy => ("first_copy", "catching up, age not known"),
             Kind::Copying => ("copying", "copying"),
+            Kind::Pushing => ("pushing", "writable here and pushed"),
             Kind::Writable => ("writable", "writable here"),
         }
     }
@@ -59,6 +67,8 @@ impl Kind {
     fn of(group: &PartitionGroup, mirror: &DescribedMirror) -> Kind {
         let like = &group.like;
         match of_partition(like, mirror.pause.is_some()) {
+            _ if *like.state == *PUSHING => Kind::Pushing,
+            _ if like.push.is_some() && *like.state == *MirrorState::Failed.name() => Kind::PushFailed,
             None if like.writable => Kind::Writable,
             Some(ReasonCode::Stalled) if like.complete_ms_ago < 0 => Kind::FirstCopy,
             None | Some(ReasonCode::Behind | ReasonCode::Stalled) => Kind::Copying,
@@ -139,6 +149,7 @@ pub enum Condition {
     Drill,
     Paused,
     Failed,
+    PushFailed,
     Unknown,
     FailingOver,
     Preparing,
@@ -150,6 +161,7 @@ pub enum Condition {
     NotReady,
     FirstCopy,
     Copying,
+    Pushing,
     FailedOver,
     Empty,
 }
@@ -165,6 +177,7 @@ impl Condition {
             Condition::Drill => ("drill", Tone::Warning),
             Condition::Paused => ("paused", Tone::Warning),
             Condition::Failed => ("failed", Tone::Bad),
+            Condition::PushFailed => ("push_failed", Tone::Bad),
             Condition::Unknown => ("unknown", Tone::Warning),
             Condition::FailingOver => ("failing_over", Tone::Warning),
             Condition::Preparing => ("preparing", Tone::Warning),
@@ -176,6 +189,7 @@ impl Condition {
             Condition::NotReady => ("not_ready", Tone::Bad),
             Condition::FirstCopy => ("first_copy", Tone::Note),
             Condition::Copying => ("copying", Tone::Good),
+            Condition::Pushing => ("pushing", Tone::Note),
             Condition::FailedOver => ("failed_over", Tone::Note),
             Condition::Empty => ("empty", Tone::Note),
         }
@@ -247,7 +261,9 @@ impl MirrorStatus {
     }
 
     pub fn read_only(&self) -> impl Iterator<Item = &Group> {
-        self.groups.iter().filter(|group| group.kind != Kind::Writable)
+        self.groups
+            .iter()
+            .filter(|group| !matches!(group.kind, Kind::Writable | Kind::Pushing | Kind::PushFailed))
     }
 
     /// The source has deleted the topics of these partitions, and no operator has decided on them yet.
@@ -326,7 +342,10 @@ impl MirrorStatus {
             Some(RemovedAtSource) => false,
             Some(NotKnown) => [Kind::Unknown, Kind::Silent].iter().all(|kind| self.count(*kind) == 0),
             Some(OldMessageFormat) if reason.command.is_some() => true,
-            Some(code) => !self.of_kind(Kind::Failed).any(|group| group.codes.contains(&code)),
+            Some(code) => {
+                let mut failed = self.of_kind(Kind::Failed).chain(self.of_kind(Kind::PushFailed));
+                !failed.any(|group| group.codes.contains(&code))
+            }
             None => true,
         })
     }
@@ -339,6 +358,7 @@ impl MirrorStatus {
             (self.described.drill.is_some(), Condition::Drill),
             (self.described.pause.is_some(), Condition::Paused),
             (self.of_kind(Kind::Failed).any(|group| !group.is_deleted()), Condition::Failed),
+            (has(Kind::PushFailed), Condition::PushFailed),
             (has(Kind::Failed), Condition::NotCopied),
             (has(Kind::Unknown) || self.described.hidden_topics > 0, Condition::Unknown),
             (has(Kind::Stopping), Condition::FailingOver),
@@ -353,6 +373,7 @@ impl MirrorStatus {
             ),
             (has(Kind::FirstCopy), Condition::FirstCopy),
             (has(Kind::Copying), Condition::Copying),
+            (has(Kind::Pushing), Condition::Pushing),
             (has(Kind::Writable), Condition::FailedOver),
         ];
         by_weight.into_iter().find(|(holds, _)| *holds).map_or(Condition::Empty, |(_, condition)| condition)

@@ -97,6 +97,10 @@ fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
     let kind = match operation.kind {
         OperationKind::SwitchoverSource => "switchover away from here",
         OperationKind::SwitchoverCopy => "switchover to here",
+        OperationKind::SwitchoverFromKafka => "switchover from Kafka",
+        OperationKind::FailbackToKafka => "failback to Kafka",
+        OperationKind::SwitchoverToKafka => "switchover to Kafka",
+        OperationKind::CancelPush => "stop of the push",
         kind => kind.name(),
     };
     let step = match operation.progress.step {
@@ -105,6 +109,8 @@ fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
         Step::Preparing => "prepares the topics for copying",
         Step::Ready => "has passed its checks",
         Step::Fenced | Step::Confirmed | Step::Sealed => "holds the writes back",
+        Step::Opening => "makes Kafka fit for the push",
+        Step::Starting => "waits until each partition pushes",
         Step::Cancelling => "is being cancelled",
     };
     let (who, since) = (operation.principal.as_str(), clock(operation.started_ms, now_ms));
@@ -155,7 +161,7 @@ fn pause_controls() -> Markup {
 
 fn partitions(mirror: &MirrorStatus, here: &Names) -> Markup {
     let tone = |kind| match kind {
-        Kind::Failed | Kind::Silent => Tone::Bad,
+        Kind::Failed | Kind::PushFailed | Kind::Silent => Tone::Bad,
         Kind::Unknown | Kind::Stopping | Kind::Preparing => Tone::Warning,
         _ => Tone::Note,
     };
@@ -202,22 +208,19 @@ fn next(
 ) -> Vec<Next> {
     let mut next = advice::next(mirror, here);
     let (Some(source), Some(product)) = (&mirror.source, product) else { return next };
-    let switchover = |flag: &str, why: &str| {
-        let (from, name) = (quoted(&source.name), quoted(&mirror.name));
-        Next::new(
-            format!("mirror switchover {} --from {from} --mirror {name}{flag} --dry-run", here.flags),
-            why,
-        )
+    let verb = |verb: &str, to: &Names, from: &Names, why: &str| {
+        let (from, name) = (quoted(&from.name), quoted(&mirror.name));
+        Next::new(format!("mirror {verb} {} --from {from} --mirror {name} --dry-run", to.flags), why)
     };
     match (mirror.condition(), product) {
-        (Condition::Copying, Product::Kagami) => {
-            next.push(switchover("", "checks a planned change of sides"))
+        (Condition::Copying, _) => {
+            next.push(verb("switchover", here, source, "checks a planned change of sides"))
         }
-        (Condition::Copying, Product::Kafka) => {
-            next.push(switchover(
-                " --writers-stopped",
-                "checks a planned move from Kafka, whose writers you stop",
-            ));
+        (Condition::FailedOver, Product::Kafka) => {
+            next.push(verb("failback", source, here, "checks what a push would write to Kafka"));
+        }
+        (Condition::Pushing, _) => {
+            next.push(verb("switchover", source, here, "checks the move back to Kafka"))
         }
         (Condition::FailedOver, Product::Kagami) if is_newest_release.is_none() => {
             next.push(Next::new(format!("mirror history {}", here.flags), "which cluster took over last?"));

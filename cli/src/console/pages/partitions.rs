@@ -9,7 +9,7 @@ use crate::status::mirror::Kind;
 use crate::status::model::Tone;
 use crate::words::{clock, count, duration_ms, number};
 
-const STATES: [&str; 6] = ["MIRRORING", "FAILED", "PREPARING", "STOPPING", "STOPPED", "UNKNOWN"];
+const STATES: [&str; 7] = ["MIRRORING", "PUSHING", "FAILED", "PREPARING", "STOPPING", "STOPPED", "UNKNOWN"];
 const HEADINGS: [&str; 8] =
     ["Partition", "Mirror", "State", "Since", "Lag in records", "Behind", "Next retry", "Reason"];
 

@@ -241,6 +241,7 @@ fn way_back(survey: &SourceSurvey) -> Finding {
     }
     (
         Grade::Warn,
-        "Kafka cannot copy from here. After a failover, `failback` needs Kagami at the source".to_owned(),
+        "a `failback` pushes to Kafka. It needs Kafka 3.6 or later, and a login that may write there"
+            .to_owned(),
     )
 }

@@ -169,7 +169,7 @@ pub async fn check_undo(
     }
     eprintln!(
         "warning: the failover of these topics was no drill: {real}. If production runs at {}, an undo cuts its \
-         records. In that case do not undo. If the source runs Kagami, follow `kagami runbook failback`",
+         records. In that case do not undo. Follow `kagami runbook failback`",
         session.site().name()
     );
     Ok(())

@@ -16,6 +16,7 @@ use crate::mirror::choice::{copies_from, list_mirrors};
 use crate::mirror::level2::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
+use crate::mirror::round_trip::{self, Failback};
 use crate::mirror::selection::Selection;
 use crate::session::Session;
 use crate::site::Site;
@@ -49,9 +50,16 @@ pub struct FailbackArguments {
     no_salvage: bool,
     #[command(flatten)]
     older: OlderConsent,
-    /// Go on even if this cluster seems to have taken over last.
+    /// Go on even if this cluster seems to have taken over last. To Apache Kafka: also push records that are so old that
+    /// Kafka can append them twice.
     #[arg(long)]
     force: bool,
+    /// To Apache Kafka: fill no hole of the log with a pad, so that offsets fall there.
+    #[arg(long)]
+    no_padding: bool,
+    /// To Apache Kafka: stop the push. What was pushed stays there.
+    #[arg(long, conflicts_with_all = ["topic", "configs", "no_padding", "force"])]
+    cancel: bool,
     #[command(flatten)]
     consent: Consent,
 }
@@ -72,24 +80,40 @@ async fn contents(session: &mut Session) -> Result<Contents, Failure> {
 }
 
 pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
-    let FailbackArguments { target, from, mirror, topic, configs, no_salvage, older, force, consent } =
-        arguments;
+    let FailbackArguments {
+        target,
+        from,
+        mirror,
+        topic,
+        configs,
+        no_salvage,
+        older,
+        force,
+        no_padding,
+        cancel,
+        consent,
+    } = arguments;
     let (site, from, configs) = (target.site()?, from.site()?, key_values(&configs)?);
     let selection = (!topic.is_empty()).then(|| Selection::new(&topic)).transpose()?;
+    let (mut here, mut there) = (target.session()?, from.session(target.common.timeout())?);
+    if cancel {
+        return Box::pin(round_trip::cancel_push(&mut here, &mut there, mirror, consent.dry_run)).await;
+    }
     consent.require()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
-    let (mut here, mut there) = (target.session()?, from.session(target.common.timeout())?);
+    if round_trip::is_kafka(&mut here).await? {
+        let configs = configs.into_iter().collect();
+        let failback = Failback { mirror, selection, configs, no_padding, no_salvage, force, consent };
+        return Box::pin(failback.run(&mut here, &mut there)).await;
+    }
+    if no_padding {
+        return Err(Failure::usage("--no-padding is only for a failback to Apache Kafka"));
+    }
     let (ours, theirs) = (contents(&mut here).await?, contents(&mut there).await?);
     if ours.cluster_id == theirs.cluster_id {
         return Err(Failure::refused("--from names this cluster. Name the cluster that took over"));
     }
-    let mirrors = list_mirrors(&mut here).await.map_err(|failure| match failure {
-        Failure::Refused(why) => Failure::refused(format!(
-            "{why}. A failback needs Kagami at {}: Apache Kafka cannot copy",
-            site.name()
-        )),
-        failure => failure,
-    })?;
+    let mirrors = list_mirrors(&mut here).await?;
     let their_past = match Box::pin(Past::read(&mut there, &ours.cluster_id, force)).await {
         // With --topic the other cluster may be Apache Kafka. Only --force passes over any other failure.
         Err(Failure::Refused(why)) if selection.is_some() && (force || there.lacks(ApiKey::ListMirrors)) => {
@@ -210,7 +234,7 @@ fn check_ids(
     }
 }
 
-fn mirror_name(
+pub fn mirror_name(
     given: Option<String>,
     mirrors: &[ListedMirror],
     from: &Site,

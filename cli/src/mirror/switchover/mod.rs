@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::process::fault;
+use protocol::ApiKey;
 use protocol::mirror::alter_fence::TopicStanding;
 use serde_json::json;
 
@@ -29,9 +30,10 @@ use self::pair::{Pair, partition_count};
 use self::survey::Progress;
 pub use self::unfence::{UnfenceArguments, unfence};
 use super::choice::MirrorChoice;
-use super::level2;
 use super::older::OlderConsent;
+use super::{level2, round_trip};
 use crate::admin::history::newest_number;
+use crate::admin::operation::stores_operations;
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
 use crate::target::{FromTarget, ServerTarget};
@@ -48,19 +50,23 @@ pub struct SwitchoverArguments {
     #[command(flatten)]
     source: FromTarget,
     #[command(flatten)]
-    choice: MirrorChoice,
+    pub(super) choice: MirrorChoice,
     /// If the copy has not caught up after this time, the source takes writes again.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = max_pause)]
     pub(super) max_pause: Duration,
     /// For 10 minutes the old source tells its clients to look up their bootstrap address again.
     #[arg(long)]
     pub(super) move_clients: bool,
-    /// You have stopped all writers. For a source without a fence, such as Apache Kafka.
+    /// You have stopped all writers. For a source that the mirror cannot fence, such as Apache Kafka with a login that
+    /// may only read.
     #[arg(long, conflicts_with = "move_clients")]
-    writers_stopped: bool,
+    pub(super) writers_stopped: bool,
+    /// From Apache Kafka: fence writers that still run. Their records fail, and some clients do not notice that.
+    #[arg(long, conflicts_with_all = ["writers_stopped", "cancel"])]
+    pub(super) force: bool,
     /// Give up an interrupted switchover: the source takes writes again, and this cluster stays the copy.
     #[arg(long, conflicts_with_all = ["move_clients", "writers_stopped"])]
-    cancel: bool,
+    pub(super) cancel: bool,
     #[command(flatten)]
     pub(super) older: OlderConsent,
     /// If a broker of the old source cannot save the older records, it deletes them all the same.
@@ -68,13 +74,13 @@ pub struct SwitchoverArguments {
     pub(super) no_salvage: bool,
     /// Change sides although the copy is not ready.
     #[arg(long)]
-    accept_differences: bool,
+    pub(super) accept_differences: bool,
     /// Make the checks, show the steps, and change nothing.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Do not ask for the name.
     #[arg(long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 fn max_pause(text: &str) -> Result<Duration, String> {
@@ -85,7 +91,19 @@ fn max_pause(text: &str) -> Result<Duration, String> {
 
 pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
     output::fields(json!({ "steps_done": 0, "pause_ms": null, "reverse_mirror": null }));
-    let mut pair = Box::pin(Pair::open(arguments)).await?;
+    let mut copy = arguments.target.session()?;
+    let source = arguments.source.site()?.session(arguments.target.common.timeout())?;
+    if round_trip::is_kafka(&mut copy).await? {
+        return Box::pin(round_trip::go_home(arguments, copy, source)).await;
+    }
+    let mut pair = Box::pin(Pair::open(arguments, copy, source)).await?;
+    let needs_kafkas_fence = pair.source.lacks(ApiKey::ListMirrors) && !pair.arguments.writers_stopped;
+    if needs_kafkas_fence && stores_operations(&mut pair.copy).await? {
+        return Box::pin(round_trip::leave(pair)).await;
+    }
+    if pair.arguments.force && !needs_kafkas_fence {
+        return Err(Failure::usage("--force is only for a switchover from Apache Kafka"));
+    }
     if pair.arguments.cancel {
         return Box::pin(cancel::cancel(&mut pair)).await;
     }
@@ -125,7 +143,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
 
 pub(super) const DONE_BEFORE: &str = "an earlier command has done this";
 
-fn show_step(number: usize, result: &str, detail: &str) {
+pub(super) fn show_step(number: usize, result: &str, detail: &str) {
     let name = ["check", "fence", "drain", "hand over", "reverse"][number - 1];
     println!("{number} {name:<10} {result:<3} {detail}");
 }

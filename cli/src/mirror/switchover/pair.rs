@@ -67,9 +67,11 @@ impl From<Stop> for Failure {
 }
 
 impl Pair {
-    pub async fn open(arguments: SwitchoverArguments) -> Result<Pair, Failure> {
-        let mut copy = arguments.target.session()?;
-        let mut source = arguments.source.site()?.session(arguments.target.common.timeout())?;
+    pub async fn open(
+        arguments: SwitchoverArguments,
+        mut copy: Session,
+        mut source: Session,
+    ) -> Result<Pair, Failure> {
         let copy_id = cluster_id(&mut copy).await?;
         let listed = match Box::pin(chosen_mirror(&arguments, &mut copy)).await {
             Err(failure @ Failure::Refused(_)) => {

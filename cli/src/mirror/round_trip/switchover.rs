@@ -1,0 +1,287 @@
+//! `switchover` from Apache Kafka and to it. Each way is one operation at Kagami's cluster.
+
+use std::time::Duration;
+
+use common::mirror::operation::switchover::peer_name;
+use protocol::mirror::StartMirrorOperationRequest;
+use protocol::mirror::cut_detail::PREPARING_CUTS;
+use protocol::mirror::operations::{Kind, State, Step};
+use serde_json::json;
+
+use super::failback::ALWAYS;
+use super::operation::{Shown, Watched, request};
+use super::preview::Preview;
+use super::{mirror_to, mirrors_of, no_mirror};
+use crate::admin::history::{Command, milliseconds};
+use crate::admin::wait::{Standing, Wanted, watch};
+use crate::failure::Failure;
+use crate::mirror::cuts::Cuts;
+use crate::mirror::switchover::pair::{Pair, and};
+use crate::mirror::switchover::{SwitchoverArguments, show_step, step_done};
+use crate::session::Session;
+use crate::site::Site;
+use crate::terminal::Consent;
+use crate::{interrupt, output, words};
+
+struct Switchover {
+    arguments: SwitchoverArguments,
+    kind: Kind,
+    mirror: String,
+    kafka: Site,
+    kagami: Session,
+    shown: Shown,
+    steps_done: usize,
+}
+
+pub async fn leave(pair: Pair) -> Result<(), Failure> {
+    let Pair { arguments, source, copy, mirror, .. } = pair;
+    Box::pin(Switchover::new(arguments, Kind::SwitchoverFromKafka, mirror, source.site(), copy).run()).await
+}
+
+pub async fn go_home(
+    arguments: SwitchoverArguments,
+    mut kafka: Session,
+    mut kagami: Session,
+) -> Result<(), Failure> {
+    if arguments.writers_stopped || arguments.force {
+        return Err(Failure::usage("--writers-stopped and --force are not for a switchover to Apache Kafka"));
+    }
+    let mirrors = Box::pin(mirrors_of(&mut kagami)).await?;
+    let (mirror, true) = Box::pin(mirror_to(&mut kafka, &mirrors, arguments.choice.mirror.clone())).await?
+    else {
+        let (flags, from) = (kafka.site().flags(), kagami.site().as_from());
+        let failback = output::next(format!("kagami mirror failback {flags} {from} --dry-run"));
+        return Err(Failure::refused(format!("{}. Begin with: {failback}", no_mirror(&kagami, &kafka))));
+    };
+    Box::pin(Switchover::new(arguments, Kind::SwitchoverToKafka, mirror, kafka.site(), kagami).run()).await
+}
+
+impl Switchover {
+    fn new(
+        arguments: SwitchoverArguments,
+        kind: Kind,
+        mirror: String,
+        kafka: &Site,
+        kagami: Session,
+    ) -> Self {
+        let shown = Shown::new(kafka.name(), false);
+        Switchover { arguments, kind, mirror, kafka: kafka.clone(), kagami, shown, steps_done: 0 }
+    }
+
+    /// The cluster that takes the writes before the switchover, and the cluster that takes them afterwards.
+    fn sides(&self) -> (&Site, &Site) {
+        match self.kind {
+            Kind::SwitchoverToKafka => (self.kagami.site(), &self.kafka),
+            _ => (&self.kafka, self.kagami.site()),
+        }
+    }
+
+    async fn run(mut self) -> Result<(), Failure> {
+        if self.arguments.move_clients {
+            return Err(Failure::usage("--move-clients needs Kagami at both sites"));
+        }
+        let consent = Consent { dry_run: self.arguments.dry_run, yes: self.arguments.yes };
+        let running = Box::pin(Watched::running(&mut self.kagami, &self.mirror, self.kind)).await?;
+        let mut request = self.request().await;
+        if self.arguments.cancel {
+            return Box::pin(self.cancel(running)).await;
+        }
+        consent.require()?;
+        interrupt::last_line("interrupted. Nothing was changed".to_owned());
+        let watched = match running {
+            Some(running) if !consent.dry_run => running,
+            _ => {
+                if consent.dry_run || consent.will_ask() {
+                    let agreed = Box::pin(self.preview_and_ask(&request, consent)).await?;
+                    request.consent.up_to = Some(agreed.loss);
+                }
+                if consent.dry_run {
+                    return Ok(());
+                }
+                let status = self.kagami.site().status_command();
+                interrupt::last_line(format!("interrupted. The switchover may have begun. Look: {status}"));
+                Watched::start(&mut self.kagami, request).await?
+            }
+        };
+        let watched = Box::pin(self.follow(watched)).await?;
+        Box::pin(self.tell_end(&watched)).await
+    }
+
+    async fn request(&mut self) -> StartMirrorOperationRequest {
+        let mut request =
+            request(self.kind, &self.mirror, &Command::begin(&mut self.kagami, "switchover").await);
+        request.consent.delete_older_records = self.arguments.older.delete_older_records;
+        request.consent.no_salvage = self.arguments.no_salvage;
+        request.options.force = if self.arguments.force { ALWAYS } else { 0 };
+        request.options.duration_ms = milliseconds(self.arguments.max_pause);
+        request.options.accept_differences = self.arguments.accept_differences;
+        request.options.peer_name = peer_name(&self.kafka.reference());
+        request
+    }
+
+    async fn preview_and_ask(
+        &mut self,
+        request: &StartMirrorOperationRequest,
+        consent: Consent,
+    ) -> Result<Preview, Failure> {
+        let checked = Box::pin(Watched::dry_run(&mut self.kagami, request)).await?;
+        self.shown.update(&checked, &self.kagami);
+        checked.outcome()?;
+        let (old, new) = self.sides();
+        let (topics, new) = (words::count(checked.topics().len(), "topic"), new.name().to_owned());
+        println!("The writes to {topics} move from {} to {new}.", old.name());
+        let preview = checked.preview(&self.kagami);
+        for shift in preview.shifts() {
+            println!("Shift: {shift}");
+        }
+        if consent.dry_run {
+            println!("This was a dry run. Nothing was changed.");
+        }
+        let look_again = async |kagami: &mut Session, _| {
+            let checked = Box::pin(Watched::dry_run(kagami, request)).await?;
+            checked.outcome().map(|()| checked.preview(kagami))
+        };
+        Box::pin(consent.ask(&mut self.kagami, ("this cluster's name", &new), preview, look_again)).await
+    }
+
+    /// The cluster ends the pause by itself, so the command outwaits that pause.
+    fn renew(&mut self) {
+        self.kagami.renew();
+        self.kagami.go_on_until(self.kagami.deadline() + self.arguments.max_pause);
+    }
+
+    async fn follow(&mut self, mut watched: Watched) -> Result<Watched, Failure> {
+        let (mut interrupts, mut is_interrupted, mut step) = (interrupt::take_over(), false, watched.step());
+        self.renew();
+        loop {
+            self.shown.update(&watched, &self.kagami);
+            self.show_steps(&watched).await;
+            if !watched.runs() {
+                break;
+            }
+            if std::mem::replace(&mut step, watched.step()) != step {
+                self.renew();
+            }
+            let is_pressed = tokio::select! {
+                advanced = Box::pin(watched.advance(&mut self.kagami)) => advanced.map(|()| false)?,
+                () = interrupts.pressed() => true,
+            };
+            if is_pressed && is_interrupted {
+                let status = self.kagami.site().status_command();
+                return Err(Failure::Interrupted(format!(
+                    "interrupted. The cluster goes on. Look: {status}"
+                )));
+            }
+            if is_pressed {
+                is_interrupted = true;
+                if let Err(why) = Box::pin(watched.cancel(&mut self.kagami)).await {
+                    eprintln!("kagami: the switchover goes on: {why}");
+                }
+            }
+        }
+        match watched.outcome() {
+            Ok(()) => Ok(watched),
+            Err(_) if is_interrupted && watched.told.progress.state == State::Cancelled => {
+                Err(Failure::Interrupted(format!("interrupted. {} takes writes", self.sides().0.name())))
+            }
+            Err(failure) if watched.step() == Step::Checking => Err(failure),
+            Err(failure) => {
+                let status = output::next(self.kagami.site().status_command());
+                Err(and(failure, &format!("To see who takes writes: {status}")))
+            }
+        }
+    }
+
+    async fn show_steps(&mut self, watched: &Watched) {
+        let preview = watched.preview(&self.kagami);
+        while self.steps_done < steps_done(self.kind, watched.step(), watched.told.progress.state) {
+            self.steps_done += 1;
+            step_done(self.steps_done, &self.step_text(watched.topics().len(), &preview)).await;
+        }
+        if self.steps_done == 4 {
+            output::fields(json!({ "pause_ms": preview.pause_ms() }));
+        }
+    }
+
+    fn step_text(&self, topics: usize, preview: &Preview) -> String {
+        let (old, new) = self.sides();
+        let (old, topics) = (old.name(), words::count(topics, "topic"));
+        match self.steps_done {
+            1 => format!("{topics} can move"),
+            2 => format!("{old} refuses writes to {topics}"),
+            3 => format!("{} has the last records and the group offsets", new.name()),
+            _ => {
+                let pause = preview.pause_ms().map(|ms| Duration::from_millis(ms.unsigned_abs()));
+                let pause =
+                    pause.map(|pause| format!(". No cluster took any for {}", words::duration(pause)));
+                let mut text = format!("{} takes writes{}", new.name(), pause.unwrap_or_default());
+                text += &format!("\nClients may move: bootstrap.servers={}", new.bootstrap());
+                for shift in preview.shifts() {
+                    text += &format!("\nAdd to offsets that are kept outside groups: {shift}");
+                }
+                text
+            }
+        }
+    }
+
+    async fn tell_end(&mut self, watched: &Watched) -> Result<(), Failure> {
+        let (kafka, kagami) = (self.kafka.name(), self.kagami.site().clone());
+        if self.kind == Kind::SwitchoverFromKafka {
+            let (flags, from) = (self.kafka.flags(), kagami.as_from());
+            let failback = output::next(format!("kagami mirror failback {flags} {from}"));
+            show_step(5, "-", &format!("{kafka} stays fenced. When the clients have moved: {failback}"));
+            return Ok(());
+        }
+        self.kagami.renew();
+        let (topics, mut ignore) = (watched.topics(), |_: &Standing| {});
+        let waiting =
+            watch(&mut self.kagami, &self.mirror, &topics, Wanted::Mirroring, PREPARING_CUTS, &mut ignore);
+        let (standing, partitions) = Box::pin(waiting).await?;
+        let cuts = Cuts::of(&partitions);
+        output::fields(json!({ "reverse_mirror": self.mirror, "older_files": cuts.older.as_value() }));
+        for (label, text) in cuts.older.rows() {
+            println!("{label} at {}: {text}", kagami.name());
+        }
+        standing.check().map_err(|failure| and(failure, &format!("{kafka} takes writes")))?;
+        step_done(5, &format!("{} copies from {kafka}: {} MIRRORING", kagami.name(), standing.share())).await;
+        Ok(())
+    }
+
+    async fn cancel(&mut self, running: Option<Watched>) -> Result<(), Failure> {
+        let old = self.sides().0.name().to_owned();
+        let Some(mut watched) = running else {
+            return output::done(
+                "No switchover runs, so nothing was cancelled.",
+                json!({ "cancelled": false }),
+            );
+        };
+        let topics = watched.topics();
+        if self.arguments.dry_run {
+            return output::done(
+                &format!("{old} would take writes. Nothing was changed."),
+                json!({ "topics": topics }),
+            );
+        }
+        Box::pin(watched.cancel(&mut self.kagami)).await?;
+        while watched.runs() {
+            Box::pin(watched.advance(&mut self.kagami)).await?;
+        }
+        if watched.told.progress.state == State::Done {
+            return Err(Failure::refused(format!("{} has taken over already", self.sides().1.name())));
+        }
+        let line = format!("{old} takes writes to {}.", words::count(topics.len(), "topic"));
+        output::done(&line, json!({ "topics": topics, "cancelled": true }))
+    }
+}
+
+/// Of the steps check, fence, drain and hand over.
+fn steps_done(kind: Kind, step: Step, state: State) -> usize {
+    match (step, kind) {
+        _ if state == State::Done => 4,
+        (Step::Sealed | Step::Preparing, Kind::SwitchoverToKafka) => 4,
+        (Step::Sealed | Step::Releasing, _) => 3,
+        (Step::Fenced | Step::Confirmed, _) => 2,
+        (Step::Ready, _) => 1,
+        _ => 0,
+    }
+}
