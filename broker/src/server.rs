@@ -59,6 +59,7 @@ use crate::metadata::store::MetadataStore;
 use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
 };
+use crate::mirror::borrowed;
 use crate::mirror::driver::Driver;
 use crate::mirror::subsystem::Mirroring;
 use crate::own_rights::OwnRights;
@@ -300,6 +301,9 @@ impl BrokerServer {
             config: context.config.clone(),
         };
         listeners.spawn("mirror-operations", driver.run(listeners.shutdown_token()));
+        let (mirrors, to_controller) = (context.mirroring.clone(), context.controller.clone());
+        listeners
+            .spawn("borrowed-configs", borrowed::run(mirrors, to_controller, listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
         let addresses = bound.addresses();
         serve_listeners(&config, bound.listeners, context, &metrics, &listeners);

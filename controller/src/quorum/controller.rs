@@ -510,8 +510,20 @@ impl Writer {
     /// In the same entry as the last cut or release.
     fn end_mirror_operations(&mut self) {
         if self.draft.as_ref().is_some_and(|draft| draft.image().operations.running().next().is_some()) {
+            self.run_operation(Operation::internal("a switchover from Kafka goes on", |context| {
+                mirror::operation::from_kafka::settle(context.image, context.wall_ms)
+            }));
+            self.give_back_configs();
             self.run_operation(Operation::internal("the leaders are done", |context| {
                 mirror::operation::settle(context.image, context.wall_ms)
+            }));
+        }
+    }
+
+    fn give_back_configs(&mut self) {
+        if self.draft.as_ref().is_some_and(|draft| !draft.image().borrowed.is_empty()) {
+            self.run_operation(Operation::internal("their purpose has ended", |context| {
+                mirror::borrowed::settle(context.image, context.wall_ms)
             }));
         }
     }
@@ -534,6 +546,7 @@ impl Writer {
             }));
         }
         self.end_mirror_operations();
+        self.give_back_configs();
         self.elect_uncleanly();
         let Some(draft) = &self.draft else { return };
         let lapsed = self.heartbeats.lapsed(draft.image(), self.clock.monotonic_ms());

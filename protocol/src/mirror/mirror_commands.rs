@@ -22,6 +22,8 @@ pub mod action {
     pub const REPORT_LOSS: i8 = 6;
     /// Only from a broker itself: the next step of an operation that the broker drives.
     pub const TAKE_STEP: i8 = 7;
+    /// Only from a broker itself: changes the record of the configs that the mirror has borrowed at Apache Kafka.
+    pub const BORROW: i8 = 8;
 }
 
 structure! {
@@ -59,6 +61,8 @@ structure! {
         0 => consent: Option<ResumeConsent>,
         /// TAKE_STEP.
         1 => proposal: Option<super::operations::StepProposal>,
+        /// BORROW.
+        60 => borrow: Vec<super::borrowed::BorrowChange>,
     }
 
     pub struct ResumeConsent {

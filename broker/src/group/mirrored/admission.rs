@@ -119,11 +119,14 @@ impl GroupShard {
 }
 
 /// The topic is still copied under the sender's association, and no log was cut since the sender looked at the logs.
-/// A sender that has lost its controllers knows of no pause.
+/// A sender that has lost its controllers knows of no pause, and of no fence at Kafka.
 fn check_topic(image: &MetadataImage, topic: &str, mark: &CopiedOffsets) -> Result<(), ErrorCode> {
     let topic = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let is_copied = topic.mirror.as_ref().is_some_and(|of| {
-        of.association.0 == mark.association && !of.removed && !image.is_paused(&of.mirror)
+        of.association.0 == mark.association
+            && !of.removed
+            && !image.is_paused(&of.mirror)
+            && !image.borrowed.is_fenced(&of.mirror, &topic.name)
     });
     let mut newest_cuts = topic.partitions.iter().filter_map(|partition| partition.mirror.newest_cut());
     if !is_copied || newest_cuts.any(|cut| cut.id.0 > mark.metadata_offset) {

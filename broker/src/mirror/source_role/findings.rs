@@ -7,6 +7,7 @@ use common::config::mirror::topics::{StandingPatterns, has_active_patterns};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::mirror::borrowing;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
@@ -16,6 +17,8 @@ use crate::mirror::sync::findings::bounded;
 
 /// An old source whose logs have not grown for so long takes no writes.
 const QUIET_MS: i64 = 60_000;
+/// For so long after a switchover without a fence, one record at the old source is a loss that stays in the verdict.
+const AFTER_SWITCHOVER_MS: i64 = 600_000;
 
 /// A finding holds only for the association under which the source was asked.
 type Key = (TopicId, Option<Association>);
@@ -31,6 +34,8 @@ pub struct Findings {
     /// The topics that fit a pattern here, and that the middle of a chain does not copy.
     skipped_before: Vec<Reason>,
     beyond_release: HashMap<Key, BeyondRelease>,
+    /// By partition and the offset of its release: up to here the old source has only markers behind that offset.
+    pub(super) markers_until: HashMap<(TopicIdPartition, Offset), Offset>,
 }
 
 /// The records that the old source has behind the offsets at which this cluster took over.
@@ -38,16 +43,28 @@ pub struct Findings {
 struct BeyondRelease {
     records: i64,
     grew_ms: i64,
+    /// A switchover has promised that no record stays behind.
+    breaks_promise: bool,
 }
 
 impl BeyondRelease {
-    fn seen(earlier: Option<BeyondRelease>, records: i64, now_ms: i64) -> Option<BeyondRelease> {
+    fn seen(
+        earlier: Option<BeyondRelease>,
+        records: i64,
+        is_promised: bool,
+        now_ms: i64,
+    ) -> Option<BeyondRelease> {
         // A lower count comes from a leader that did not answer.
         let has_grown = records > earlier.map_or(0, |earlier| earlier.records);
-        if has_grown { Some(BeyondRelease { records, grew_ms: now_ms }) } else { earlier }
+        let breaks_promise = is_promised || earlier.is_some_and(|earlier| earlier.breaks_promise);
+        if has_grown { Some(BeyondRelease { records, grew_ms: now_ms, breaks_promise }) } else { earlier }
     }
 
     fn reason(self, now_ms: i64) -> Reason {
+        if self.breaks_promise {
+            let detail = format!("records since the switchover: {}. Stop the writers there", self.records);
+            return Reason::new(ReasonCode::SourceTakesWrites, detail);
+        }
         let code = if now_ms - self.grew_ms < QUIET_MS {
             ReasonCode::SourceTakesWrites
         } else {
@@ -64,8 +81,26 @@ pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage
     let is_watched = |topic: &&Arc<TopicImage>| {
         topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror && of.source_gone.is_none())
             && !(topic.is_failover_accepted() && drilled.contains(&topic.id))
+            && !is_pushed(image, topic)
     };
     image.topics.by_id.values().filter(is_watched).cloned().collect()
+}
+
+/// The records behind the release are this cluster's own. The push tells of other writers.
+fn is_pushed(image: &MetadataImage, topic: &TopicImage) -> bool {
+    topic.is_failover_accepted() && image.pushes.contains_key(&topic.id)
+}
+
+/// The topics to which the old source must take no record at all: behind a fence, or just after a switchover. A wrong
+/// clock only changes how long that second watch lasts.
+pub fn switched_topics(image: &MetadataImage, mirror: &str, wall_ms: i64) -> HashSet<TopicId> {
+    let fenced = image.borrowed.of_mirror(mirror).filter(|(_, borrowed)| borrowed.is_fence());
+    let fenced =
+        fenced.filter_map(|(name, _)| image.topic(name)).filter(|topic| topic.is_failover_accepted());
+    let recent = image.commands.iter().rev().take_while(|entry| wall_ms - entry.at_ms < AFTER_SWITCHOVER_MS);
+    let switchovers = recent.filter(|entry| entry.mirror == mirror && entry.verb == "switchover");
+    let released = switchovers.flat_map(|entry| entry.released.iter().flatten().copied());
+    fenced.map(|topic| topic.id).chain(released).collect()
 }
 
 impl Findings {
@@ -76,10 +111,20 @@ impl Findings {
             Some(reason.clone().of_topic(topic.name.clone()))
         });
         let writes = self.beyond_release.iter();
-        let writes =
-            writes.filter_map(|(of, beyond)| Some(beyond.reason(now_ms).of_topic(current(of)?.name.clone())));
+        let writes = writes.filter_map(|(of, beyond)| {
+            let topic = current(of).filter(|topic| !is_pushed(image, topic))?;
+            Some(beyond.reason(now_ms).of_topic(topic.name.clone()))
+        });
         let skipped = self.skipped_before.iter().filter(|_| has_active_patterns(image, mirror));
-        chain.chain(writes).chain(skipped.cloned()).collect()
+        chain
+            .chain(writes)
+            .chain(skipped.cloned())
+            .chain(bounded(borrowing::reasons(image, mirror)))
+            .collect()
+    }
+
+    pub fn has_records_beyond(&self, topic: &TopicImage) -> bool {
+        self.beyond_release.contains_key(&key(topic))
     }
 
     /// `told` has the source's own mirrors.
@@ -102,6 +147,7 @@ impl Findings {
         &mut self,
         released: &[Arc<TopicImage>],
         ends: &HashMap<TopicIdPartition, Offset>,
+        switched: &HashSet<TopicId>,
         now_ms: i64,
     ) {
         let earlier = std::mem::take(&mut self.beyond_release);
@@ -111,7 +157,12 @@ impl Findings {
                 Some(end.0.saturating_sub(partition.mirror.release.as_ref()?.offset?.0).max(0))
             });
             let records = beyond.fold(0, i64::saturating_add);
-            let seen = BeyondRelease::seen(earlier.get(&key(topic)).copied(), records, now_ms);
+            let seen = BeyondRelease::seen(
+                earlier.get(&key(topic)).copied(),
+                records,
+                switched.contains(&topic.id),
+                now_ms,
+            );
             self.beyond_release.extend(seen.map(|seen| (key(topic), seen)));
         }
     }
@@ -188,8 +239,14 @@ mod tests {
             (QUIET_MS + 1, 7, Some(ReasonCode::LeftAtSource)),
             (QUIET_MS + 2, 8, Some(ReasonCode::SourceTakesWrites)),
         ] {
-            seen = BeyondRelease::seen(seen, records, now_ms);
+            seen = BeyondRelease::seen(seen, records, false, now_ms);
             assert_eq!(seen.map(|seen| seen.reason(now_ms).code), code, "at {now_ms}");
         }
+    }
+
+    #[test]
+    fn a_record_after_a_switchover_fails_the_verdict_for_good() {
+        let seen = BeyondRelease::seen(BeyondRelease::seen(None, 1, true, 0), 2, false, 1);
+        assert_eq!(seen.unwrap().reason(100 * QUIET_MS).code, ReasonCode::SourceTakesWrites);
     }
 }

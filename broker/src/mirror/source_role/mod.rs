@@ -2,6 +2,7 @@
 //! be a ready copy itself. After a failover, the old source should take no writes. The mirror's coordinator asks.
 
 mod findings;
+mod markers;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use crate::metadata::MetadataCache;
 const INTERVALS_AFTER_FAILURE: u32 = 4;
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(250);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL_AFTER_SWITCHOVER: Duration = Duration::from_secs(1);
 const PAUSE_WHILE_UNCHECKED: Duration = Duration::from_millis(500);
 pub const LONGEST_PAUSE: Duration = LONGEST_INTERVAL.saturating_mul(INTERVALS_AFTER_FAILURE);
 
@@ -67,13 +69,14 @@ impl SyncJob for RoleWatch {
             () if has_failed => interval * INTERVALS_AFTER_FAILURE,
             // A topic often comes in the middle of a change of sides, so the first findings do not last.
             () if is_first => SHORTEST_INTERVAL,
+            () if self.urgent() > 0 => interval.min(INTERVAL_AFTER_SWITCHOVER),
             () => (*pause * 2).clamp(SHORTEST_INTERVAL, interval),
         };
         Ok(())
     }
 
     fn urgent(&self) -> usize {
-        0
+        findings::switched_topics(&self.metadata.image(), &self.client.mirror, self.clock.now_ms()).len()
     }
 
     fn has_unchecked_topic(&self) -> bool {
@@ -106,11 +109,20 @@ impl RoleWatch {
         released.retain(|topic| !copies.contains(&topic.id));
         chained.retain(|topic| copies.contains(&topic.id));
         let verdicts = if chained.is_empty() { None } else { verdicts(client).await.ok() };
-        let ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
+        let mut ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
+        let switched = findings::switched_topics(image, &client.mirror, self.clock.now_ms());
+        let (unspoiled, known) = {
+            let found = self.findings.lock();
+            let unspoiled =
+                released.iter().filter(|it| switched.contains(&it.id) && !found.has_records_beyond(it));
+            (Vec::from_iter(unspoiled.cloned()), found.markers_until.clone())
+        };
+        let markers_until = Box::pin(markers::discount(client, &unspoiled, &known, &mut ends)).await?;
         let mut found = self.findings.lock();
         found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
         found.note_skipped(image, &client.mirror, verdicts.as_deref().unwrap_or_default());
-        found.note_ends(&released, &ends, self.clock.steady_ms());
+        found.note_ends(&released, &ends, &switched, self.clock.steady_ms());
+        found.markers_until = markers_until;
         found.checked = checked;
         Ok(())
     }

@@ -40,6 +40,8 @@ pub fn refusal(result: &DescribeConfigsResult) -> Option<String> {
 /// After a change of sides, this cluster may have the only copy of the older records.
 const WOULD_DELETE: &str = "in mirror.topic.properties.exclude; the source's value would delete records here";
 
+const IS_FENCE: &str = "a fence of the source, which a copy never takes";
+
 /// The differences that stay after the plan: one reason for all keys with the same cause.
 pub fn reasons(topic: &str, source: &DescribedTopic, here: LocalTopic<'_>, plan: &ConfigPlan) -> Vec<Reason> {
     if plan.differing.is_empty() {
@@ -58,7 +60,8 @@ pub fn reasons(topic: &str, source: &DescribedTopic, here: LocalTopic<'_>, plan:
     let reason = |((code, why), keys): ((ReasonCode, &str), Vec<&str>)| {
         let values = Vec::from_iter(keys.iter().map(|key| both_values(key, source, here)));
         let reason = Reason::new(code, printable(&format!("{} ({why})", values.join(", "))));
-        Reason { command: command(topic, &keys, source), ..reason.of_topic(topic) }
+        let command = command(topic, &keys, source).filter(|_| why != IS_FENCE);
+        Reason { command, ..reason.of_topic(topic) }
     };
     by_cause.into_iter().map(reason).collect()
 }
@@ -83,6 +86,7 @@ fn cause(key: &str, obstacle: Obstacle, source: &DescribedTopic) -> (ReasonCode,
         "this cluster refuses the value; to accept that, use mirror.topic.properties.exclude";
     match obstacle {
         Obstacle::Excluded => (ReasonCode::ConfigDiffers, "in mirror.topic.properties.exclude"),
+        Obstacle::Fence => (ReasonCode::ConfigDiffers, IS_FENCE),
         // Kafka before 4.0 allows smaller segments than Kagami. A larger segment refuses no more batches.
         Obstacle::Refused if is_record_key(key) && key != "segment.bytes" => {
             (ReasonCode::ConfigNotCopied, REFUSED)

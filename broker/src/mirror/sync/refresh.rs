@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use common::config::mirror::start::awaits_first_listing;
 use common::config::mirror::topics::has_active_patterns;
-use common::config::topic::copying::{ConfigPlan, DescribedTopic, LocalTopic, MayKeepLess, is_record_key};
+use common::config::topic::copying::{ConfigPlan, LocalTopic, MayKeepLess, is_record_key};
 use common::ids::{Association, MetadataOffset};
 use common::metadata::MetadataImage;
 use common::metadata::image::{ConfigMap, TopicImage};
 use common::metadata::record::ConfigResourceType;
+use common::mirror::borrowing::described_before;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::SourceGone;
 use common::process::fault;
@@ -448,7 +449,7 @@ impl Refresh {
         };
         match self.client.call(Request::DescribeConfigs(configs::request(topics))).await {
             Ok((Response::DescribeConfigs(answer), _)) => {
-                let mut told = Told::default();
+                let (mut told, image) = (Told::default(), self.metadata.image());
                 for result in &answer.results {
                     let name = result.resource_name.as_str();
                     let Some(topic) = topics.iter().find(|asked| ***asked == *name).cloned() else {
@@ -458,7 +459,7 @@ impl Refresh {
                         not_read(&topic, why.clone(), remarks);
                         told.refusals.insert(topic, why);
                     } else {
-                        told.configs.insert(topic, DescribedTopic::of(result));
+                        told.configs.insert(topic, described_before(&image, &self.mirror, result));
                     }
                 }
                 Some(told)

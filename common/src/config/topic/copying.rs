@@ -25,6 +25,15 @@ const WRITE_KEYS: [&str; 6] = [
     "unclean.leader.election.enable",
 ];
 
+/// With both values, Apache Kafka refuses each record, and still takes the 78 bytes of a marker. Below that size a
+/// transaction would hang, and without the codec tiny records would pass (ADR 70).
+pub const FENCE: [(&str, &str); 2] = [("max.message.bytes", "78"), ("compression.type", "gzip")];
+
+/// For a value of `max.message.bytes`.
+pub fn is_fence_size(value: &str) -> bool {
+    value.trim().parse::<i64>().is_ok_and(|bytes| bytes <= 78)
+}
+
 /// What a source may make us store of one topic.
 const MOST_KEYS: usize = 1_000;
 const LONGEST_KEY: usize = 249;
@@ -88,6 +97,13 @@ impl DescribedTopic {
     pub fn value(&self, key: &str) -> Option<&String> {
         self.own.get(key).or_else(|| self.inherited.get(key))
     }
+
+    /// Whether the key keeps the writers of the source away. On a copy it would do so after the take-over.
+    pub fn is_fence_key(&self, key: &str) -> bool {
+        let [(size, _), (codec, gzip)] = FENCE;
+        (key == size || (key == codec && self.value(codec).is_some_and(|value| value == gzip)))
+            && self.value(size).is_some_and(|value| is_fence_size(value))
+    }
 }
 
 /// One spelling for each meaning.
@@ -102,7 +118,7 @@ fn normal(key: &str, value: &str) -> String {
     }
 }
 
-fn is_same(key: &str, one: Option<&String>, other: &str) -> bool {
+pub fn is_same(key: &str, one: Option<&String>, other: &str) -> bool {
     one.is_some_and(|one| one == other || normal(key, one) == normal(key, other))
 }
 
@@ -124,6 +140,8 @@ pub enum Obstacle {
     /// This cluster does not know the key, or does not allow the value.
     Refused,
     KeepsLess,
+    /// The value is a fence of the source.
+    Fence,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -155,7 +173,13 @@ impl LocalTopic<'_> {
             let is_default = self.defaults.iter().all(|defaults| is_same(key, defaults.get(key), value));
             let is_set = is_same(key, self.own.get(key), value);
             let is_in_force = is_set || (is_default && !self.own.contains_key(key));
-            if is_excluded(key) {
+            if source.is_fence_key(key) {
+                plan.differing.insert(key.clone(), Obstacle::Fence);
+                // Older releases have copied a fence.
+                if is_set && !is_excluded(key) && is_fence_size(value) {
+                    plan.changes.insert(key.clone(), None);
+                }
+            } else if is_excluded(key) {
                 // A throttle names the brokers of its own cluster.
                 let can_be_equal = topic_config_def(key)
                     .is_some_and(|def| !matches!(def.value_type, ValueType::ThrottledReplicas));

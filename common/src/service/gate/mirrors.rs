@@ -138,6 +138,7 @@ fn add_mode(call: &Call, described: &mut DescribedMirror) {
     described.pause = mirror.mode.pause.map(|pause| pause.described());
     let sees = |topic: &str| call.sees(Resource::Topic(topic));
     described.drill = mirror.mode.drill.as_ref().map(|drill| drill.described(&call.image, sees));
+    described.borrowed = call.image.borrowed.described(&mirror.name, sees);
 }
 
 fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {

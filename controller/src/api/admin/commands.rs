@@ -19,7 +19,7 @@ use super::{failure, text};
 use crate::api::ApiContext;
 use crate::control::mirror::delete::delete_mirror;
 use crate::control::mirror::history::{self, Asker};
-use crate::control::mirror::{mode, overdue};
+use crate::control::mirror::{borrowed, mode, overdue};
 use crate::control::{ControlError, ControllerResult};
 use crate::quorum::WriteError;
 
@@ -114,6 +114,18 @@ pub async fn report_loss(context: &ApiContext, request: ControlMirrorRequest) ->
     let found = Overdue { topic: short(&request.result), loss: short(&request.missing) };
     let written = context.controller.write("the pause is over", move |op| {
         Ok(ControllerResult::new(overdue::counted(op.image, op.wall_ms, &request.mirror_name, found), ()))
+    });
+    let (error_code, error_message) = written.await.err().as_ref().map(failure).unwrap_or_default();
+    ControlMirrorResponse { error_code, error_message, ..Default::default() }
+}
+
+/// Only from a broker itself.
+pub async fn borrow(context: &ApiContext, request: ControlMirrorRequest) -> ControlMirrorResponse {
+    let written = context.controller.write("configs at Kafka", move |op| {
+        Ok(ControllerResult::new(
+            borrowed::change(op.image, &request.mirror_name, &request.borrow, op.wall_ms)?,
+            (),
+        ))
     });
     let (error_code, error_message) = written.await.err().as_ref().map(failure).unwrap_or_default();
     ControlMirrorResponse { error_code, error_message, ..Default::default() }

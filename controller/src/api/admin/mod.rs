@@ -36,7 +36,7 @@ use common::metadata::MetadataImage;
 use common::network::Frame;
 use common::service::{Answer, Call, Node, Service, forwarding, gate, repeats};
 use protocol::error_code::ErrorCode;
-use protocol::mirror::mirror_commands::action::{REPORT_LOSS, TAKE_STEP};
+use protocol::mirror::mirror_commands::action::{BORROW, REPORT_LOSS, TAKE_STEP};
 use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
 use tonic::Status;
@@ -170,6 +170,9 @@ async fn answer_forwarded(
     let mut response = match decoded {
         Request::ControlMirror(report) if request.for_the_broker && report.action == REPORT_LOSS => {
             commands::report_loss(context, report).await.into()
+        }
+        Request::ControlMirror(report) if request.for_the_broker && report.action == BORROW => {
+            commands::borrow(context, report).await.into()
         }
         Request::ControlMirror(step) if request.for_the_broker && step.action == TAKE_STEP => {
             operations::take_step(context, step).await.into()

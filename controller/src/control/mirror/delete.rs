@@ -1,8 +1,9 @@
 //! DeleteMirror: the mirror and its configs go. Whatever a later failback needs belongs to the topics, and
 //! stays with them: associations, cuts, releases with the cluster id of their source (rules.md#last-mirrored-offsets).
 
+use common::metadata::operations::Kind;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::mirror::operation::switchover;
+use common::mirror::operation::{switchover, to_kafka};
 use protocol::error_code::ErrorCode;
 
 use super::{every_partition_writable, validate_mirror_name};
@@ -18,10 +19,17 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
     };
     super::mode::require_no_drill(mirror)?;
     // Without its mirror, an operation could neither lift its fence nor copy back.
-    if let Some(half) =
-        image.operations.running().find(|one| *one.mirror == *name && switchover::runs(one.kind))
+    let needs_mirror =
+        |kind| switchover::runs(kind) || to_kafka::runs(kind) || kind == Kind::SwitchoverFromKafka;
+    if let Some(half) = image.operations.running().find(|one| *one.mirror == *name && needs_mirror(one.kind))
     {
         let why = format!("the {} {} needs mirror '{name}'. Cancel it first", half.kind.name(), half.id);
+        return refuse(ErrorCode::InvalidRequest, why);
+    }
+    if image.pushes_of(name).any(|(_, push)| push.is_running()) {
+        let why = format!(
+            "mirror '{name}' pushes to Kafka. First stop the push with `kagami mirror failback --cancel`"
+        );
         return refuse(ErrorCode::InvalidRequest, why);
     }
     let held = held_topics(image, name);
@@ -43,7 +51,9 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
             ),
         );
     }
-    Ok(ControllerResult::new(vec![MetadataRecord::RemoveMirror { name: mirror.name.clone() }], ()))
+    let mut records = super::borrowed::forget(image, &mirror.name);
+    records.push(MetadataRecord::RemoveMirror { name: mirror.name.clone() });
+    Ok(ControllerResult::new(records, ()))
 }
 
 /// Topics that a client cannot write to yet because of this mirror, and those that wait to be created by it.

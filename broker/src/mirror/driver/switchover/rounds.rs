@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::config::topic::copying::{self, DescribedTopic};
 use common::metadata::operations::MirrorOperation;
 use common::metadata::record::ConfigResourceType;
+use common::mirror::borrowing::described_before;
 use common::mirror::operation::switchover::checks::{self, AclVerdict};
 use protocol::Response;
 
@@ -71,7 +72,9 @@ async fn require_configs(
             here.own =
                 image.config(ConfigResourceType::Topic, name).map(|own| (**own).clone()).unwrap_or_default();
             if let Some(key) =
-                checks::differing_key(&DescribedTopic::of(told), &here, |key| settings.excludes(key))
+                checks::differing_key(&described_before(&image, &operation.mirror, told), &here, |key| {
+                    settings.excludes(key)
+                })
             {
                 return Err(format!("the mirror has not copied the config {key} of topic {name}"));
             }

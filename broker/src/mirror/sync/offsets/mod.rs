@@ -9,9 +9,9 @@ pub mod horizon;
 mod ledger;
 mod leftovers;
 mod log_starts;
-mod node;
+pub mod node;
 mod pace;
-mod plan;
+pub mod plan;
 mod renewals;
 mod report;
 mod source;
@@ -150,7 +150,7 @@ impl OffsetSync {
     /// `None`: the mirror has no topic here yet, or its topics have changed during the round.
     async fn round(&self, began_ms: i64, memory: &mut Memory) -> Result<Option<Round>, String> {
         let began_with = self.metadata.image();
-        let topics = Topics::of(&began_with, &self.client.mirror);
+        let topics = Topics::unfenced(&began_with, &self.client.mirror);
         if topics.by_id.is_empty() {
             self.report.lock().awaited_since_ms = None;
             return Ok(None);
@@ -220,7 +220,7 @@ impl OffsetSync {
     /// Those that are past their check.
     fn switchovers<'a>(&'a self, image: &'a MetadataImage) -> impl Iterator<Item = &'a MirrorOperation> {
         image.operations.running().map(|operation| &**operation).filter(|operation| {
-            operation.kind == Kind::SwitchoverCopy
+            matches!(operation.kind, Kind::SwitchoverCopy | Kind::SwitchoverFromKafka)
                 && operation.mirror == self.client.mirror
                 && operation.progress.step != Step::Checking
         })
@@ -344,7 +344,7 @@ impl OffsetSync {
         let (began_ms, mut pause) = (self.clock.steady_ms(), FIRST_PAUSE);
         loop {
             let image = self.metadata.image();
-            let present = Topics::of(&image, &self.client.mirror);
+            let present = Topics::unfenced(&image, &self.client.mirror);
             if !present.includes(topics) {
                 return Ok(None);
             }

@@ -49,6 +49,18 @@ impl Topics {
         topics
     }
 
+    /// Without the topics behind a fence at Kafka. There an application can commit input whose output the fence has
+    /// refused, so their offsets stay as the last round before the fence has left them.
+    pub fn unfenced(image: &MetadataImage, mirror: &str) -> Topics {
+        let mut topics = Topics::of(image, mirror);
+        for (name, _) in image.borrowed.of_mirror(mirror).filter(|(_, borrowed)| borrowed.is_fence()) {
+            if let Some(id) = topics.by_name.remove(name) {
+                topics.by_id.remove(&id);
+            }
+        }
+        topics
+    }
+
     /// Adds topics that are not here yet, each with its name, id and partitions. A round only waits for such topics, so
     /// they need no real association.
     pub fn with_coming(&self, coming: Vec<(Arc<str>, TopicId, i32)>) -> Topics {

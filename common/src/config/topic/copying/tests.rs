@@ -101,3 +101,16 @@ fn the_one_timestamp_bound_of_an_old_kafka_holds_for_both_directions() {
     let expected = "message.timestamp.after.max.ms=9223372036854775807";
     assert_eq!(outcome(&source, "", &[broker("")], AnyValue), expected);
 }
+
+#[test]
+fn a_fence_of_the_source_never_arrives_at_the_copy() {
+    let fenced = "max.message.bytes=78 compression.type=gzip";
+    for (there, here, expected) in [
+        (fenced, "", "compression.type:Fence max.message.bytes:Fence"),
+        ("max.message.bytes=78", "max.message.bytes=5000", "max.message.bytes=5000 max.message.bytes:Fence"),
+        ("max.message.bytes=78", "max.message.bytes=78", "max.message.bytes:Fence"),
+        ("max.message.bytes=79 compression.type=gzip", "", "compression.type=gzip max.message.bytes=79"),
+    ] {
+        assert_eq!(outcome(&described(there, broker("")), here, &[broker("")], OwnValues), expected);
+    }
+}

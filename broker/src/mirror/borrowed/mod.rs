@@ -1,0 +1,55 @@
+//! Brings the topic configs at Apache Kafka to the state that the controller has recorded (ADR 70). The mirror's
+//! coordinator does that, whether or not an operation runs.
+
+mod configs;
+mod keeper;
+mod leaders;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::process::task::spawn_on;
+use protocol::ErrorCode;
+use protocol::mirror::ControlMirrorRequest;
+use protocol::mirror::borrowed::BorrowChange;
+use protocol::mirror::mirror_commands::action;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+pub use self::configs::read_configs;
+pub use self::leaders::{epoch_ends, look, missing_rights};
+use super::{Mirroring, driver};
+use crate::metadata::ControllerChannel;
+
+/// A task outlasts the coordination of its mirror, because its last request may still change Kafka.
+pub async fn run(mirroring: Arc<Mirroring>, controller: Arc<ControllerChannel>, shutdown: CancellationToken) {
+    let mut images = mirroring.cache.watch();
+    let mut tasks: HashMap<Arc<str>, AbortOnDropHandle<()>> = HashMap::new();
+    loop {
+        let image = images.borrow_and_update().clone();
+        tasks.retain(|mirror, task| image.mirrors.contains_key(mirror) && !task.is_finished());
+        for mirror in image.borrowed.mirrors() {
+            if !tasks.contains_key(mirror) && mirroring.states.coordinates_mirror(mirror) {
+                let keeping = keeper::keep(mirroring.clone(), controller.clone(), mirror.clone());
+                let task = spawn_on(&mirroring.runtime, "mirror-borrowed-configs", keeping);
+                tasks.insert(mirror.clone(), AbortOnDropHandle::new(task));
+            }
+        }
+        drop(image);
+        if !matches!(shutdown.run_until_cancelled(images.changed()).await, Some(Ok(()))) {
+            return;
+        }
+    }
+}
+
+/// Ends when the image here holds what the controller knew at its answer.
+pub async fn report(
+    mirroring: &Mirroring,
+    controller: &ControllerChannel,
+    mirror: &str,
+    borrow: Vec<BorrowChange>,
+) -> Result<(), (ErrorCode, String)> {
+    let mirror_name = mirror.to_owned().into();
+    let request = ControlMirrorRequest { mirror_name, action: action::BORROW, borrow, ..Default::default() };
+    driver::report(mirroring, controller, request).await
+}

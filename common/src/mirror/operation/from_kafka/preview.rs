@@ -1,0 +1,53 @@
+//! PURE: what a switchover changes at Apache Kafka, in words for the operator.
+
+use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::borrowed::{BorrowChange, BorrowedKey};
+use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview, PreviewNote, PreviewedTopic};
+use protocol::mirror::reason::DescribedReason;
+
+use crate::mirror::borrowing::lift_command;
+use crate::mirror::reason::{Reason, ReasonCode};
+
+/// `fences` has the old values, in the order of `topics`.
+pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], bootstrap: &str) -> KafkaPreview {
+    let mut preview = KafkaPreview::default();
+    for (topic, fence) in topics.iter().zip(fences) {
+        let name = &fence.topic;
+        preview.topics.push(PreviewedTopic {
+            name: name.clone(),
+            partitions: topic.partitions,
+            ..Default::default()
+        });
+        preview.changes.extend(fence.keys.iter().map(|key| KafkaChange {
+            kind: ChangeKind::SetConfig,
+            name: name.clone(),
+            text: changed(key).into(),
+        }));
+        let lift =
+            Reason::new(ReasonCode::KafkaStaysFenced, "if this cluster is lost, lift the fence by hand");
+        preview.notes.push(note(&lift.of_topic(name.as_str()).mended_by(lift_command(
+            bootstrap,
+            name,
+            &fence.keys,
+        ))));
+    }
+    preview
+}
+
+fn changed(key: &BorrowedKey) -> String {
+    let old = match (key.old.as_deref(), key.inherited.as_deref()) {
+        (Some(old), _) => old.to_owned(),
+        (None, Some(default)) => format!("the default {default}"),
+        (None, None) => "the default".to_owned(),
+    };
+    format!("gets {}={} in place of {old}, as a fence", key.name.as_str(), key.value.as_str())
+}
+
+pub(super) fn note(reason: &Reason) -> PreviewNote {
+    PreviewNote { reason: reason.described(), group: None }
+}
+
+/// For an obstacle that `--force` has passed over.
+pub(super) fn warning(reason: &Reason) -> PreviewNote {
+    PreviewNote { reason: DescribedReason { fails: false, ..reason.described() }, group: None }
+}

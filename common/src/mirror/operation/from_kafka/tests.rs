@@ -1,0 +1,47 @@
+use uuid::Uuid;
+
+use super::*;
+
+const FINAL: KafkaPartition =
+    KafkaPartition { leader_epoch: 3, is_fenced: true, log_end: 9, high_watermark: 9, last_stable: 9 };
+
+fn look(partitions: &[KafkaPartition]) -> Look {
+    Look {
+        topics: [("t".into(), KafkaTopic { id: Uuid::from_u128(1), partitions: partitions.to_vec() })].into(),
+    }
+}
+
+#[test]
+fn a_log_is_final_only_behind_the_fence_and_with_all_its_records_readable() {
+    assert_eq!(look(&[FINAL, FINAL]).require_final(), Ok(()));
+    for (last, why) in [
+        (KafkaPartition { is_fenced: false, ..FINAL }, "still takes writes"),
+        (KafkaPartition { log_end: 10, ..FINAL }, "not replicated"),
+        (KafkaPartition { last_stable: 4, ..FINAL }, "a transaction is open"),
+    ] {
+        let reason = look(&[FINAL, last]).require_final().unwrap_err();
+        assert!(reason.detail.starts_with("partition 1") && reason.detail.contains(why), "{reason}");
+    }
+}
+
+#[test]
+fn records_above_the_high_watermark_and_in_a_new_partition_show_a_writer() {
+    let (before, moved) = (look(&[FINAL]), |index| Some(("t".into(), index)));
+    assert_eq!(look(&[KafkaPartition { leader_epoch: 4, ..FINAL }]).moved_since(&before), None);
+    assert_eq!(look(&[KafkaPartition { log_end: 10, ..FINAL }]).moved_since(&before), moved(0));
+    assert_eq!(look(&[FINAL, FINAL]).moved_since(&before), moved(1));
+}
+
+#[test]
+fn a_topic_with_another_id_or_a_new_partition_is_not_the_copied_topic() {
+    let name = protocol::messages::TopicName("t".into());
+    for (id, partitions, fits) in [(1, 1, true), (2, 1, false), (1, 2, false)] {
+        let copy = TopicStanding {
+            name: name.clone(),
+            topic_id: Uuid::from_u128(id),
+            partitions,
+            ..Default::default()
+        };
+        assert_eq!(look(&[FINAL]).require_topics(&[copy], ReasonCode::Draining).is_ok(), fits);
+    }
+}
