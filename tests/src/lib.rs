@@ -7,6 +7,7 @@ pub mod acls;
 pub mod chaos;
 pub mod client;
 pub mod cluster;
+pub mod codecs;
 pub mod dance;
 pub mod eventually;
 pub mod fault;

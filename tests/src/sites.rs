@@ -46,8 +46,7 @@ pub fn salvage_directory(cluster: &Cluster, broker: i32) -> PathBuf {
 impl Sites {
     /// Returns the clusters of paris and of berlin too. All their brokers serve.
     pub async fn start(paris: ClusterSpec, berlin: ClusterSpec) -> Result<(Sites, Cluster, Cluster)> {
-        let directory = TempDir::with_prefix("kagami-sites-")?;
-        let mut sites = Sites { directory, links: Vec::new(), quorum_links: Vec::new() };
+        let mut sites = Sites::without_clusters()?;
         let paris = sites.launch(PARIS, BERLIN, paris).await?;
         let berlin = sites.launch(BERLIN, PARIS, berlin).await?;
         for cluster in [&paris, &berlin] {
@@ -58,6 +57,12 @@ impl Sites {
             }
         }
         Ok((sites, paris, berlin))
+    }
+
+    /// For a test that starts its own clusters, and writes their cluster files.
+    pub fn without_clusters() -> Result<Sites> {
+        let directory = TempDir::with_prefix("kagami-sites-")?;
+        Ok(Sites { directory, links: Vec::new(), quorum_links: Vec::new() })
     }
 
     async fn launch(&mut self, site: &'static str, other: &str, mut spec: ClusterSpec) -> Result<Cluster> {

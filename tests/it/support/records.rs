@@ -3,11 +3,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use bytes::{Bytes, BytesMut};
-use protocol::record_batch::{BatchBuilder, Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, batches, set_crc};
-
-const LENGTH: usize = 8;
-const ATTRIBUTES: usize = 21;
+use bytes::Bytes;
+pub use kagami_tests::codecs::compressed;
+use protocol::record_batch::{BatchBuilder, batches};
 
 /// Records are of now: retention deletes older ones, as it should.
 pub fn now_ms() -> i64 {
@@ -35,33 +33,6 @@ pub fn keyed<K: AsRef<str>>(records: &[(K, Option<&str>)]) -> Bytes {
 /// Values `prefix-0` and so on.
 pub fn values(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{prefix}-{number}")).collect()
-}
-
-/// A batch with its records compressed, as clients do it.
-pub fn compressed(plain: &[u8], codec: Compression) -> Result<Bytes> {
-    let body = &plain[HEADER_BYTES..];
-    let body = match codec {
-        Compression::Lz4 => {
-            let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
-            std::io::Write::write_all(&mut encoder, body)?;
-            encoder.finish()?
-        }
-        Compression::Zstd => zstd::bulk::compress(body, 3)?,
-        Compression::Gzip => {
-            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-            std::io::Write::write_all(&mut encoder, body)?;
-            encoder.finish()?
-        }
-        Compression::Snappy => snap::raw::Encoder::new().compress_vec(body)?,
-        Compression::None => body.to_vec(),
-    };
-    let mut batch = BytesMut::from(&plain[..HEADER_BYTES]);
-    batch.extend_from_slice(&body);
-    let length = (batch.len() - LOG_OVERHEAD_BYTES) as i32;
-    batch[LENGTH..LENGTH + 4].copy_from_slice(&length.to_be_bytes());
-    batch[ATTRIBUTES..ATTRIBUTES + 2].copy_from_slice(&(codec as i16).to_be_bytes());
-    set_crc(&mut batch);
-    Ok(batch.freeze())
 }
 
 /// The values of uncompressed batches, in order.

@@ -109,12 +109,12 @@ pub async fn groups_and_commands_fit_a_source_that_runs_kafka() -> Result<()> {
     }
 
     let (_console, address) = console(&sites, "").await?;
-    let page = await_page(&address, "/", "--writers-stopped").await?;
+    let page = await_page(&address, "/", "mirror switchover").await?;
     let offered = page.split_once("<code>kagami ").and_then(|(_, rest)| rest.split_once("</code>"));
     sites.run_until(offered.context("no command")?.0, |told| told.code == 0).await?;
     sites.kagami("mirror failover --cluster berlin --all").await?;
-    let page = await_page(&address, "/", "Failed over").await?;
-    ensure!(!page.contains("failback"), "Kafka cannot become a copy: {page}");
+    let page = await_page(&address, "/", "mirror failback --cluster kafka --from berlin").await?;
+    ensure!(page.contains("Failed over"), "{page}");
     await_page(&address, "/groups", "0 of 1 group. Not arrived: 1.").await.map(drop)
 }
 

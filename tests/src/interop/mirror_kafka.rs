@@ -222,8 +222,7 @@ impl Stage {
 
     async fn undo_a_failover(&mut self, ends: &[i64]) -> Result<()> {
         let first = undo::fetched_bytes(&self.cluster).await?;
-        undo::case_16_an_undo_saves_and_cuts_100_records(&self.cluster, &self.kafka.bootstrap(), TOPIC)
-            .await?;
+        undo::case_16_an_undo_saves_and_cuts_100_records(&self.cluster, TOPIC).await?;
         self.caught_up().await?;
         kagami(&["verify", "--bootstrap-server", &self.cluster.bootstrap(), "--mirror", MIRROR]).await?;
         let again = undo::fetched_bytes(&self.cluster).await? - first;

@@ -19,6 +19,7 @@ mod old_format;
 mod old_sites;
 mod producer_moves;
 mod released_verbs;
+mod round_trip;
 mod security;
 mod streams;
 mod switchover;
@@ -96,6 +97,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "producer-moves", 300, Shared, producer_moves::run, "running idempotent and transactional producers of Java and librdkafka go on after a failover from a killed Kafka 4.4";
         "switchover", 300, Whole, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
         "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
+        "round-trip", 240, Shared, round_trip::readme::run, "the README's example: over from Kafka 4.4, and home again";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "suite-clients", 420, Whole, tools::clients, "five stock clients: codecs, groups, transactions";
         "suite-franz-go", 600, Whole, tools::franz_go, "the tests of the Go client";
@@ -131,6 +133,8 @@ pub fn scenarios() -> Vec<Scenario> {
 pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
         "mirror-kafka-3.9.1", 420, Whole, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
+        "round-trip-4.4", 3600, Whole, round_trip::kafka_4_4, "the fence at Kafka 4.4, the push and the way home, through kills, tails and strays";
+        "round-trip-3.6.2", 3600, Whole, round_trip::kafka_3_6, "the same with Kafka 3.6";
         "security-sasl-kafka", 300, Whole, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
         "security-sasl-renewals", 300, Whole, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
         "security-strict", 500, Whole, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";

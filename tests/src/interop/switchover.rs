@@ -140,7 +140,7 @@ pub async fn from_kafka() -> Result<()> {
 
     let line = format!("mirror switchover --cluster berlin --from {}", kafka.bootstrap());
     let refused = sites.run(&line).await?;
-    ensure!(refused.code == 1 && refused.errors.contains("--writers-stopped"), "{refused:?}");
+    ensure!(refused.code == 2 && refused.errors.contains("--yes"), "{refused:?}");
     let line = format!("{line} --writers-stopped");
     note(&sites.kagami(&line).await?);
     ensure!(BILLING.read(&berlin.bootstrap()).await?.0 == 1, "the group's offset was not copied");

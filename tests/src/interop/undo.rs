@@ -24,11 +24,7 @@ pub async fn fetched_bytes(cluster: &Cluster) -> Result<f64> {
     Ok(sum)
 }
 
-pub async fn case_16_an_undo_saves_and_cuts_100_records(
-    cluster: &Cluster,
-    kafka: &str,
-    topic: &str,
-) -> Result<()> {
+pub async fn case_16_an_undo_saves_and_cuts_100_records(cluster: &Cluster, topic: &str) -> Result<()> {
     let server = cluster.bootstrap();
     let failover =
         ["mirror", "failover", "--bootstrap-server", &server, "--mirror", MIRROR, "--all", "--json"];
@@ -36,9 +32,6 @@ pub async fn case_16_an_undo_saves_and_cuts_100_records(
     let values: Vec<String> = (0..100).map(|number| format!("rehearsal-{number}")).collect();
     let produced = Client::new(&server).produce(topic, 0, batch_of(BatchBuilder::new(), &values)).await?;
     ensure!(produced.error_code == 0, "{produced:?}");
-    let refusal =
-        kagami(&["mirror", "failback", "--bootstrap-server", kafka, "--from", &server, "--yes"]).await;
-    ensure!(refusal.as_ref().is_err_and(|why| format!("{why:#}").contains("needs Kagami")), "{refusal:?}");
     let topics = vec![TopicToPlan { name: topic_name(topic), ..Default::default() }];
     let swapped = PlanMirrorRequest { mirror_name: text(MIRROR), topics, ..Default::default() };
     // The leader has taken a write, so it knows of the failover.

@@ -1,0 +1,97 @@
+//! There and back with an unmodified Apache Kafka. The cases of a scenario share one Kafka, because a JVM starts slowly.
+//! Each case has a Kagami cluster and topic names of its own, and a failed case does not stop the next.
+//!
+//! `KAGAMI_CASES=REGEX` chooses cases by name. `KAGAMI_KAFKA=HOST:PORT` names a Kafka that already runs.
+
+macro_rules! cases {
+    ($($case:ident),* $(,)?) => {
+        vec![$(super::Case { name: stringify!($case), run: |kafka| Box::pin($case(kafka)) }),*]
+    };
+}
+
+mod leaving;
+mod operations;
+mod pushing;
+pub mod readme;
+mod side;
+mod tails;
+mod trip;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use regex::Regex;
+use tokio::time::timeout;
+
+use self::side::Side;
+use self::trip::Trip;
+use super::{Run, note};
+use crate::cluster::ClusterSpec;
+use crate::kafka::RealKafka;
+
+const NEWEST: &str = "4.4.0";
+const OLDEST: &str = "3.6.2";
+const CASE_LIMIT: Duration = Duration::from_secs(360);
+/// For one condition on a busy machine.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The Kafka of a case.
+#[derive(Clone, Debug)]
+struct Kafka {
+    version: &'static str,
+    bootstrap: String,
+}
+
+impl Kafka {
+    /// Another Kafka of this version, for a case that kills or configures its Kafka.
+    async fn another(&self, spec: &ClusterSpec) -> Result<(RealKafka, Kafka)> {
+        let real = RealKafka::start_as(self.version, spec).await?;
+        let kafka = Kafka { version: self.version, bootstrap: real.bootstrap() };
+        Ok((real, kafka))
+    }
+}
+
+struct Case {
+    name: &'static str,
+    run: fn(Kafka) -> Run,
+}
+
+pub async fn kafka_4_4() -> Result<()> {
+    run_cases(NEWEST).await
+}
+
+pub async fn kafka_3_6() -> Result<()> {
+    run_cases(OLDEST).await
+}
+
+/// The first value keeps Kafka alive, unless that Kafka ran before.
+async fn shared_kafka(version: &'static str) -> Result<(Option<RealKafka>, Kafka)> {
+    if let Ok(bootstrap) = std::env::var("KAGAMI_KAFKA") {
+        return Ok((None, Kafka { version, bootstrap }));
+    }
+    let real = RealKafka::start(version, 1).await?;
+    let kafka = Kafka { version, bootstrap: real.bootstrap() };
+    Ok((Some(real), kafka))
+}
+
+async fn run_cases(version: &'static str) -> Result<()> {
+    let chosen = Regex::new(&std::env::var("KAGAMI_CASES").unwrap_or_default())?;
+    let all = [leaving::cases(), pushing::cases(), tails::cases(), operations::cases()];
+    let cases: Vec<Case> = all.into_iter().flatten().filter(|case| chosen.is_match(case.name)).collect();
+    ensure!(!cases.is_empty(), "no case is named like {chosen}");
+    let (_running, kafka) = shared_kafka(version).await?;
+    let mut failed = Vec::new();
+    for case in cases {
+        let began = Instant::now();
+        let outcome = timeout(CASE_LIMIT, (case.run)(kafka.clone())).await;
+        match outcome.unwrap_or_else(|_| Err(anyhow!("not done within {CASE_LIMIT:?}"))) {
+            Ok(()) => note(&format!("ok {} ({:.1?})", case.name, began.elapsed())),
+            Err(error) => {
+                note(&format!("FAILED {}: {error:#}", case.name));
+                failed.push(case.name);
+            }
+        }
+    }
+    ensure!(failed.is_empty(), "these cases failed: {}", failed.join(", "));
+    Ok(())
+}
