@@ -5,6 +5,7 @@
 //! `source` asks, `sync` keeps topics and configs in line. `deps` is all they need of the broker.
 
 mod abilities;
+pub mod borrowed;
 pub mod context;
 pub mod coordinator;
 pub mod deps;
@@ -16,6 +17,8 @@ pub mod local;
 pub mod manager;
 pub mod metrics;
 pub mod plan;
+pub mod push;
+pub mod push_sync;
 mod readiness;
 pub mod salvage;
 pub mod source;
@@ -24,6 +27,7 @@ mod stalled;
 pub mod state;
 pub mod subsystem;
 pub mod sync;
+pub mod tail;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod verify;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::ids::*;
 use crate::security::acl::Acls;
 
+use super::borrowed::Borrowed;
 use super::broker_keys::BrokerKeys;
 use super::brokers::Brokers;
 use super::commands::Commands;
@@ -18,6 +19,7 @@ use super::mirror_mode::DeletedTopics;
 pub use super::mirrors::MirrorImage;
 use super::mirrors::{Mirrors, PendingMirrorTopics};
 use super::operations::Operations;
+use super::pushes::Pushes;
 use super::quotas::QuotaLimits;
 use super::scram::ScramUsers;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
@@ -46,6 +48,8 @@ pub struct MetadataImage {
     pub mirrors: Mirrors,
     pub pending_mirror_topics: PendingMirrorTopics,
     pub fences: Fences,
+    pub borrowed: Borrowed,
+    pub pushes: Pushes,
     pub commands: Commands,
     pub operations: Operations,
     pub deleted_topics: DeletedTopics,

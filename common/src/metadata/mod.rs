@@ -5,6 +5,7 @@
 //! Each holds its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
 
 mod acls;
+pub mod borrowed;
 pub mod broker_keys;
 mod brokers;
 pub mod codec;
@@ -23,6 +24,7 @@ pub mod mirror_mode;
 mod mirrors;
 pub mod operations;
 mod producer_ids;
+pub mod pushes;
 pub mod quotas;
 pub mod record;
 mod replay;

@@ -12,6 +12,7 @@ use crate::mirror_state::SourceGone;
 use crate::security::acl::{Acl, Origin};
 use crate::security::sasl::ScramHash;
 
+use super::borrowed::BorrowedConfigs;
 pub use super::brokers::{BrokerRegistration, Endpoint};
 pub use super::commands::MirrorCommand;
 pub use super::configs::{ConfigMap, ConfigResource, ConfigResourceType};
@@ -23,6 +24,7 @@ pub use super::mirrors::{
     CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, Release, TopicMirror,
 };
 use super::operations::MirrorOperation;
+use super::pushes::TopicPush;
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
 use super::start_points::{FirstListing, StartPoint};
@@ -276,6 +278,12 @@ records! {
 
     /// The source's topics at the first look after `mirror.start.offset` got its value. Another value drops the list.
     67 @3 FirstListing { name: Arc<str>, topics: FirstListing },
+
+    /// What a mirror has changed in the configs of a topic at Apache Kafka (ADR 70). `None`: Kafka has its own again.
+    70 @3 BorrowedConfigs { mirror: Arc<str>, topic: Arc<str>, borrowed: Option<BorrowedConfigs> },
+
+    /// The push of a topic to Apache Kafka has begun or changed (ADR 71). `None`: it has ended.
+    72 @3 TopicPush { topic_id: TopicId, push: Option<Arc<TopicPush>> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

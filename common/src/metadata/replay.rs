@@ -215,6 +215,11 @@ impl MetadataImage {
             R::MirrorOperation { operation } => self.operations.set(operation),
             R::MirrorMode { name, mode } => self.set_mirror_mode(name, mode, delta)?,
             R::Fence { topic_id, fence } => self.set_fence(*topic_id, fence.as_ref(), delta)?,
+            R::BorrowedConfigs { mirror, topic, borrowed } => {
+                self.borrowed.set(mirror, topic, borrowed.as_ref());
+                delta.mirrors.insert(mirror.clone());
+            }
+            R::TopicPush { topic_id, push } => self.set_push(*topic_id, push.as_ref(), delta)?,
             R::MirrorSnapshot { mirror } => self.restore_mirror(mirror.clone(), delta),
             R::TopicMirror { topic_id, mirror } => self.restore_topic_mirror(*topic_id, mirror, delta)?,
             R::PartitionMirror { topic_id, partition, mirror } => {

@@ -10,7 +10,7 @@ use super::fields::{Reader, Writer, fields};
 use super::image::MetadataImage;
 use super::lineage::Lineage;
 use super::record::MetadataRecord;
-use super::{acls, brokers, configs, features, fences, mirrors, producer_ids, quotas, scram, topics};
+use super::{acls, brokers, configs, features, fences, mirrors, producer_ids, pushes, quotas, scram, topics};
 
 /// Records a frame holds, so that no frame grows with the cluster.
 const RECORDS_PER_FRAME: usize = 512;
@@ -140,6 +140,8 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         mirrors,
         pending_mirror_topics,
         fences,
+        borrowed,
+        pushes,
         commands,
         operations,
         deleted_topics,
@@ -161,5 +163,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     operations.restate(&mut out);
     deleted_topics.restate(&mut out);
     fences::restate(fences, &mut out);
+    borrowed.restate(&mut out);
+    pushes::restate(pushes, &mut out);
     producer_ids::restate(*next_producer_id, &mut out);
 }

@@ -220,6 +220,7 @@ impl MetadataImage {
         self.topics.by_name.remove(&topic.name);
         self.topics.source_ids.remove(id);
         self.fences.remove(&id);
+        self.pushes.remove(&id);
         self.writer_chains.set(id, Vec::new());
         self.remove_configs(ConfigResourceType::Topic, &topic.name, delta);
         let (mut leader, mut partition) = self.topics.shared_epochs();

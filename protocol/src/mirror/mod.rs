@@ -5,6 +5,7 @@
 
 pub mod add_topics_to_mirror;
 pub mod alter_fence;
+pub mod borrowed;
 pub mod check_mirror_source;
 pub mod cluster_report;
 pub mod copied_offsets;
@@ -19,6 +20,8 @@ pub mod list_source_topics;
 pub mod mirror_commands;
 pub mod operations;
 pub mod plan_mirror;
+pub mod push_plan;
+pub mod push_state;
 pub mod read_mirror_states;
 pub mod reason;
 pub mod remove_topics_from_mirror;

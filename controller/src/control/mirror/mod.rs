@@ -3,6 +3,7 @@
 
 pub mod acls;
 pub mod before_add;
+pub mod borrowed;
 mod conflicts;
 pub mod create;
 pub mod cut;
