@@ -4,6 +4,7 @@
 //! The async methods of [`BrokerServer`] return boxed futures: a release build compiles an async body again in each
 //! crate that awaits it.
 
+mod bootstrap;
 mod cleaning;
 mod coordinator_metrics;
 mod directory_watch;
@@ -47,6 +48,7 @@ use self::opening::{Bound, Storage, open_logs};
 use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
 use crate::api::mirror::resume::count_overdue_pauses;
+use crate::api::moving::Moving;
 use crate::coordinator::ProducerIds;
 use crate::coordinator::share_states::ShareStates;
 use crate::group::GroupCoordinator;
@@ -290,6 +292,7 @@ impl BrokerServer {
             peers,
             producer_ids,
             auto_creation: Default::default(),
+            moving: Moving::new(&config, &storage.cluster_id),
             topic_bytes: config.metrics_topic_bytes.then(Default::default),
         });
         metrics::register(&metrics, &config, &context);
@@ -302,7 +305,7 @@ impl BrokerServer {
         listeners.spawn("mirror-operations", driver.run(listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
         let addresses = bound.addresses();
-        serve_listeners(&config, bound.listeners, context, &metrics, &listeners);
+        serve_listeners(&config, bound, context, &metrics, &listeners);
         let http = TaskGroup::new();
         let status = StatusPages {
             cache: applied,

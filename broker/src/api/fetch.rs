@@ -25,6 +25,7 @@ use protocol::messages::{
 
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
+use super::moving::refusals::amend_fetch;
 use super::topic_bytes::{TopicBytes, Traffic};
 use crate::log::LogSlice;
 use crate::replica::error::ReadFailure;
@@ -99,12 +100,14 @@ fn denied(session: SessionMetadata, partitions: Vec<FetchPartition>) -> FetchAns
     FetchAnswer { error, session_id: 0, partitions: partitions.into_iter().map(deny).collect() }
 }
 
-fn respond(call: &Call, broker: &BrokerContext, answer: FetchAnswer, is_follower: bool) -> Answer {
+fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_follower: bool) -> Answer {
     let (image, quotas, version) = (broker.replicas.image(), &broker.node.quotas, call.version());
+    let is_sent_away = !is_follower && amend_fetch(call, broker, &image, &mut answer);
     let mut encoder = Encoder {
         image: &image,
         listener_name: call.listener(),
         is_follower,
+        is_sent_away,
         topic_bytes: broker.topic_bytes.as_ref().filter(|_| !is_follower),
         leaders: CurrentLeaders::default(),
         topics: Vec::new(),
@@ -197,6 +200,7 @@ struct Encoder<'a> {
     image: &'a MetadataImage,
     listener_name: &'a str,
     is_follower: bool,
+    is_sent_away: bool,
     topic_bytes: Option<&'a TopicBytes>,
     leaders: CurrentLeaders,
     topics: Vec<FetchableTopicResponse>,
@@ -250,7 +254,7 @@ impl Encoder<'_> {
             // Where the follower has to start instead.
             data.log_start_offset = log_start_offset.0;
         }
-        if leads_elsewhere(code) {
+        if leads_elsewhere(code) && !self.is_sent_away {
             let topic_id = match &key.topic {
                 Some(name) => self.image.topic(&name.0).map(|topic| topic.id),
                 None => Some(key.topic_id),

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use common::ids::{BrokerId, TopicId};
 use common::metadata::MetadataImage;
-use common::metadata::fences::FenceStage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::security::acl::{Operation, Resource};
 use common::service::{Call, Node};
@@ -141,29 +140,7 @@ impl<'a> Asker<'a> {
     }
 }
 
-/// `switchover --move-clients`. Clients understand REBOOTSTRAP_REQUIRED from version 13 on (KIP-1102).
-fn is_sent_away(call: &Call, request: &MetadataRequest) -> bool {
-    if call.version() < 13 || call.image.fences.is_empty() {
-        return false;
-    }
-    // The command and the mirrors of other clusters mean exactly this cluster.
-    let client = call.header.client_id.as_deref().unwrap_or_default();
-    let stays = matches!(client, "kagami" | "kagami-console")
-        || client.starts_with("broker-") && client.contains("-mirror-");
-    let has_moved = |asked: &MetadataRequestTopic| {
-        let by_name = || call.image.topic(asked.name.as_ref()?.as_str());
-        call.image.topic_by_id(TopicId(asked.topic_id)).or_else(by_name).is_some_and(|topic| {
-            call.image.fence_stage(topic.id) == Some(FenceStage::Moved)
-                && call.sees(Resource::Topic(&topic.name))
-        })
-    };
-    !stays && request.topics.iter().flatten().any(has_moved)
-}
-
 pub async fn handle(call: &Call, broker: &BrokerContext, request: MetadataRequest) -> MetadataResponse {
-    if is_sent_away(call, &request) {
-        return MetadataResponse::default().with_error_code(ErrorCode::RebootstrapRequired.code());
-    }
     let asker = Asker::new(call, &broker.node);
     let (mut image, mut not_creatable) = (call.image.clone(), BTreeSet::new());
     if broker.config.current().auto_create_topics_enable {

@@ -25,6 +25,7 @@ pub mod list_config_resources;
 pub mod list_offsets;
 pub mod metadata;
 pub mod mirror;
+pub mod moving;
 pub mod offset_for_leader_epoch;
 pub mod produce;
 mod produce_limits;
@@ -45,6 +46,7 @@ use protocol::api::ApiKey;
 use protocol::{Request, Response};
 
 use self::admin::auto_create::InFlight;
+use self::moving::{Departure, Moving};
 use crate::coordinator::share_states::ShareStates;
 use crate::coordinator::{Peers, ProducerIds};
 use crate::group::GroupCoordinator;
@@ -74,6 +76,7 @@ pub struct BrokerContext {
     pub peers: Arc<Peers>,
     pub producer_ids: Arc<ProducerIds>,
     pub auto_creation: InFlight,
+    pub moving: Moving,
     /// `None`: this broker does not count bytes by topic.
     pub topic_bytes: Option<topic_bytes::TopicBytes>,
 }
@@ -105,7 +108,14 @@ impl Service for BrokerContext {
         self.metadata.image()
     }
 
+    fn sends_away(&self, call: &Call) -> bool {
+        self.moving.departure(call, &call.image) == Some(Departure::Everything)
+    }
+
     async fn answer(&self, call: &Call, frame: Frame) -> Answer {
+        if !self.moving.admits(call) {
+            return Answer::Close("this listener serves only bootstrap".to_owned());
+        }
         if call.spec.key == ApiKey::Produce {
             self.node.quotas.charge(call, Quota::ProducedBytes, frame.body.len());
             // Its batches are patched where they lie in the frame.
@@ -138,7 +148,11 @@ impl Service for BrokerContext {
                         Ok(admitted) => admitted,
                         Err(denied) => return or_close(denied.refuse(call, &request)),
                     };
-                    break 'decoded handler(&admitted.call, self, request);
+                    let call = &admitted.call;
+                    break 'decoded match self.moving.departure(call, &call.image) {
+                        None => handler(call, self, request),
+                        Some(departure) => moving::refusals::answer(call, self, request, departure).boxed(),
+                    };
                 }
                 Err(error) => return error.into(),
             };

@@ -11,11 +11,10 @@ use std::time::Duration;
 use bytes::BytesMut;
 use common::ids::*;
 use common::metadata::MetadataImage;
-use common::metadata::fences::FenceStage;
 use common::network::Frame;
 use common::process::fault;
 use common::security::acl::{Operation, Resource};
-use common::service::{Answer, Call, DoubtfulBatches};
+use common::service::{Answer, Call, DoubtfulBatches, Service as _};
 use protocol::messages::ProduceResponse;
 use protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
@@ -29,6 +28,7 @@ use tracing::debug;
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
 use super::error::ApiError;
+use super::moving::refusals::amend_produce;
 use super::produce_limits::ProduceLimits;
 use super::topic_bytes::{TopicBytes, Traffic};
 use super::transaction::writes::{Verified, verify};
@@ -55,6 +55,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     let image = replicas.image();
     let verified = match &request.transactional_id {
         _ if !(-1..=1).contains(&request.acks) => Err(ErrorCode::InvalidRequiredAcks),
+        _ if broker.sends_away(call) => Err(ErrorCode::NotLeaderOrFollower),
         None => Ok(Verified::new()),
         Some(id) if !may_transact(call, id, &request.topics, &body) => {
             Err(ErrorCode::TransactionalIdAuthorizationFailed)
@@ -105,6 +106,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
             NodeEndpoint::default().with_node_id(id).with_host(host).with_port(port).with_rack(rack)
         });
     }
+    amend_produce(call, broker, &mut response);
     Answer::Response(response.into())
 }
 
@@ -338,9 +340,7 @@ impl Produce<'_> {
         let (client, ApiError { code, message }) = (self.call.session.caller.address, error);
         debug!(%client, partition = %id, error = code.name(), reason = message.as_deref(), "append refused");
         let mut answer = failed(id.partition, code, message);
-        // A client that moves to another cluster must not take a newer leader epoch of this cluster along.
-        let stays = || self.replicas.image().fence_stage(id.topic_id) != Some(FenceStage::Moved);
-        if self.call.version() >= FIRST_VERSION_WITH_LEADER && leads_elsewhere(code) && stays() {
+        if self.call.version() >= FIRST_VERSION_WITH_LEADER && leads_elsewhere(code) {
             let listener = self.call.listener();
             if let Some((leader, epoch)) = self.leaders.of(&self.replicas.image(), id, listener) {
                 answer.current_leader =

@@ -113,6 +113,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         mirroring,
         groups,
         auto_creation: Default::default(),
+        moving: Default::default(),
         topic_bytes: None,
     }
 }

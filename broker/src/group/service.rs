@@ -187,6 +187,16 @@ impl GroupCoordinator {
         .await
     }
 
+    /// Whether a consumer of the group subscribes to one of the topics.
+    pub async fn reads_any(&self, group: &GroupId, topics: Vec<Arc<str>>) -> Result<bool, ErrorCode> {
+        let id = group.clone();
+        self.run(group, move |shard, soft, _, caller| {
+            let is_subscribed = shard.subscribed(soft, &id);
+            answered(caller, topics.iter().any(|topic| is_subscribed(topic)))
+        })
+        .await
+    }
+
     pub async fn delete_offsets(
         &self,
         request: OffsetDeleteRequest,

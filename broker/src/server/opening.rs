@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tracing::error;
 
+use super::bootstrap::ClosedPort;
 use super::{StartError, topic_settings};
 use crate::log::{LogManager, LogManagerConfig};
 
@@ -70,23 +71,31 @@ impl Storage {
 /// Listeners are bound before anything slow, so that a taken port is told at once.
 pub(super) struct Bound {
     pub(super) listeners: Vec<(String, TcpListener, SocketAddr)>,
+    pub(super) bootstrap_ports: Vec<(String, ClosedPort)>,
 }
 
 impl Bound {
     pub(super) async fn bind(config: &BrokerConfig) -> Result<Bound, StartError> {
         let mut listeners = Vec::with_capacity(config.listeners.len());
+        let mut bootstrap_ports = Vec::new();
         for listener in &config.listeners {
             let address = &listener.address;
             let failed = |source| StartError::Listen { address: address.to_string(), source };
             let socket = network::bind(&address.host, address.port).await.map_err(failed)?;
             let local = socket.local_addr().map_err(failed)?;
-            listeners.push((listener.name.clone(), socket, local));
+            if config.bootstrap_listeners.iter().any(|only| only.name == listener.name) {
+                drop(socket);
+                bootstrap_ports.push((listener.name.clone(), ClosedPort::keep(local)));
+            } else {
+                listeners.push((listener.name.clone(), socket, local));
+            }
         }
-        Ok(Bound { listeners })
+        Ok(Bound { listeners, bootstrap_ports })
     }
 
     pub(super) fn addresses(&self) -> BTreeMap<String, SocketAddr> {
-        self.listeners.iter().map(|(name, _, address)| (name.clone(), *address)).collect()
+        let closed = self.bootstrap_ports.iter().map(|(name, port)| (name.clone(), port.address));
+        self.listeners.iter().map(|(name, _, address)| (name.clone(), *address)).chain(closed).collect()
     }
 }
 

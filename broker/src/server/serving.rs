@@ -10,9 +10,10 @@ use common::process::task::TaskGroup;
 use common::process::telemetry::{Metrics, Status};
 use common::service::Dispatcher;
 use common::service::Logins;
-use tokio::net::TcpListener;
 
 use super::StartError;
+use super::bootstrap::BootstrapDoor;
+use super::opening::Bound;
 use crate::api::BrokerContext;
 use crate::api::mirror::controller_questions;
 use crate::metadata::lifecycle::is_unfenced;
@@ -22,7 +23,7 @@ use crate::own_rights::OwnRights;
 
 pub(super) fn serve_listeners(
     config: &BrokerConfig,
-    bound: Vec<(String, TcpListener, SocketAddr)>,
+    bound: Bound,
     context: Arc<BrokerContext>,
     metrics: &Metrics,
     group: &TaskGroup,
@@ -31,15 +32,22 @@ pub(super) fn serve_listeners(
         InFlightBytes::new(usize::try_from(config.queued_max_request_bytes).unwrap_or(usize::MAX));
     let count = |number: i32| usize::try_from(number).unwrap_or(usize::MAX);
     let dispatcher = Arc::new(Dispatcher(context.clone()));
-    for (name, listener, _) in bound {
+    let limits_of = |listener: &str| Limits {
+        max_frame_bytes: count(config.socket_request_max_bytes),
+        in_flight_bytes: in_flight_bytes.clone(),
+        idle_timeout: config.idle_timeout(),
+        metrics: metrics.network(listener),
+        ..Limits::default()
+    };
+    for (name, port) in bound.bootstrap_ports {
         let Some(entrance) = context.certificates.entrances.get(&name).cloned() else { continue };
-        let limits = Limits {
-            max_frame_bytes: count(config.socket_request_max_bytes),
-            in_flight_bytes: in_flight_bytes.clone(),
-            idle_timeout: config.idle_timeout(),
-            metrics: metrics.network(&name),
-            ..Limits::default()
-        };
+        let Some(pair) = context.moving.with_bootstrap_listener(&name).cloned() else { continue };
+        let door = BootstrapDoor { pair, entrance, limits: limits_of(&name), dispatcher: dispatcher.clone() };
+        group.spawn(format!("listener-{name}"), door.serve(port, group.shutdown_token()));
+    }
+    for (name, listener, _) in bound.listeners {
+        let Some(entrance) = context.certificates.entrances.get(&name).cloned() else { continue };
+        let limits = limits_of(&name);
         let (dispatcher, shutdown) = (dispatcher.clone(), group.shutdown_token());
         let (mut images, channel, me) =
             (context.metadata.watch(), context.controller.clone(), config.node_id);

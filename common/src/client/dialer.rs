@@ -40,6 +40,8 @@ impl Default for Timeouts {
 pub struct Dialer {
     /// How the other side's logs and quotas name this client.
     pub client_id: Arc<str>,
+    /// How this client names its software. A broker sends no client of Kagami's own software to another cluster.
+    pub software: &'static str,
     pub timeouts: Timeouts,
     /// If a node announces a longer response, the connection ends before anything is allocated for it.
     pub max_response_bytes: usize,
@@ -55,6 +57,7 @@ impl Dialer {
     pub fn new(client_id: impl Into<Arc<str>>) -> Dialer {
         Dialer {
             client_id: client_id.into(),
+            software: protocol::api::CLIENT_SOFTWARE_NAME,
             timeouts: Timeouts::default(),
             max_response_bytes: 100 * 1024 * 1024,
             keep_buffer: false,

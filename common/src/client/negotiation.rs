@@ -12,9 +12,6 @@ use super::connection::Connection;
 use super::error::ClientError;
 use super::identity::{FIRST_VERSION_WITH_IDENTITY, NodeIdentity};
 
-/// How this program names itself in ApiVersions: our own nodes offer CreateTopics 8 to no other name.
-const SOFTWARE_NAME: &str = protocol::api::CLIENT_SOFTWARE_NAME;
-
 /// Of ApiVersions; nodes since Kafka 2.4 know it.
 const VERSION_WITH_SOFTWARE_NAME: i16 = 3;
 
@@ -100,7 +97,7 @@ impl Connection {
     ) -> Result<ApiVersionsResponse, ClientError> {
         let mut request = ApiVersionsRequest::default();
         if version >= VERSION_WITH_SOFTWARE_NAME {
-            request.client_software_name = StrBytes::from_static_str(SOFTWARE_NAME);
+            request.client_software_name = StrBytes::from_static_str(self.software);
             request.client_software_version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
         }
         if let Some(node) = meant.filter(|_| version >= FIRST_VERSION_WITH_IDENTITY) {

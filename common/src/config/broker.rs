@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::ids::BrokerId;
 
+use super::bootstrap::{self, BootstrapListener};
 use super::broker_keys::RACK_AWARE_SELECTOR;
 use super::controller_keys::CONTROLLER_CONFIGS;
 use super::definition::{ConfigDef, Dynamic};
@@ -41,7 +42,9 @@ pub struct BrokerConfig {
     pub node_id: BrokerId,
     pub broker_rack: Option<String>,
     pub listeners: Vec<ListenerEndpoint>,
+    /// Without the bootstrap listeners.
     pub advertised_listeners: Vec<ListenerEndpoint>,
+    pub bootstrap_listeners: Vec<BootstrapListener>,
     /// The name of one of `advertised_listeners`.
     pub inter_broker_listener_name: String,
     pub controller_quorum_voters: Vec<QuorumVoter>,
@@ -143,6 +146,7 @@ impl BrokerConfig {
             inter_broker_listener_name: listeners.inter_broker,
             listeners: listeners.bound,
             advertised_listeners: listeners.advertised,
+            bootstrap_listeners: listeners.bootstrap,
             controller_quorum_voters: parse_voters(reader.text("controller.quorum.voters")?)?,
             log_dirs: log_dirs(&reader)?,
             metrics_listener: metrics_listener(&reader)?,
@@ -311,6 +315,7 @@ pub fn broker_config_def(key: &str) -> Option<&'static ConfigDef> {
 pub(super) struct Listeners {
     pub bound: Vec<ListenerEndpoint>,
     advertised: Vec<ListenerEndpoint>,
+    bootstrap: Vec<BootstrapListener>,
     pub inter_broker: String,
 }
 
@@ -333,10 +338,18 @@ impl Listeners {
                 "a broker has no controller listener",
             ));
         }
-        let advertised = match reader.non_empty_text("advertised.listeners")? {
+        let mut advertised = match reader.non_empty_text("advertised.listeners")? {
             Some(text) => parse_listeners("advertised.listeners", text, &protocols)?,
             None => bound.clone(),
         };
+        let bootstrap = bootstrap::read(reader, &bound)?;
+        advertised.retain(|listener| bootstrap.iter().all(|only| only.name != listener.name));
+        if let Some(only) =
+            bootstrap.iter().find(|only| advertised.iter().all(|listener| listener.name != only.hands_out))
+        {
+            let reason = "advertised.listeners lacks the ordinary listener";
+            return Err(ConfigError::inconsistent(bootstrap::LISTENERS, &only.hands_out, reason));
+        }
         for listener in &advertised {
             if !bound.iter().any(|bound| bound.name == listener.name) {
                 let reason = "listeners has none of that name";
@@ -363,7 +376,7 @@ impl Listeners {
             let reason = "advertised.listeners has none of that name";
             return Err(ConfigError::inconsistent("inter.broker.listener.name", inter_broker, reason));
         }
-        Ok(Listeners { bound, advertised, inter_broker })
+        Ok(Listeners { bound, advertised, bootstrap, inter_broker })
     }
 }
 

@@ -626,6 +626,19 @@ const KEYS: &[ConfigDef] = &[
         "Connections to each broker of a source cluster that a mirror uses.",
     ),
     ConfigDef::new(
+        super::bootstrap::LISTENERS,
+        ValueType::List,
+        Some(""),
+        "Listeners that serve only bootstrap, each as BOOTSTRAP_LISTENER:ORDINARY_LISTENER:MIRROR. Such a listener is \
+         open only while this cluster takes the writes of the mirror.",
+    ),
+    ConfigDef::new(
+        super::bootstrap::FIRST_CLUSTER,
+        ValueType::String,
+        None,
+        "The id of the cluster whose bootstrap listeners are open while their mirror has no topics.",
+    ),
+    ConfigDef::new(
         "mirror.salvage.dir",
         ValueType::String,
         None,

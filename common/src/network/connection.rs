@@ -46,7 +46,7 @@ pub(super) struct Connection<H: Handler> {
     out_bytes: usize,
     out_replies: usize,
     prefixes: BytesMut,
-    /// `false` once the client has closed its side, sent nonsense, or the process shuts down.
+    /// `false` once the client has closed its side, sent nonsense or was dismissed, or the listener shuts down.
     reading: bool,
     /// `false` once a write failed. What was begun is still brought to its end.
     writing: bool,
@@ -137,13 +137,13 @@ impl<H: Handler> Connection<H> {
             return Poll::Ready(Event::Reply(answered));
         }
         self.mute.take_if(|mute| mute.as_mut().poll(context).is_ready());
+        if self.reading && self.shutdown.as_mut().poll(context).is_ready() {
+            self.reading = false;
+        }
         // With the next request here already, its answer can leave together with these.
         let gathering = self.may_gather() && self.may_read() && self.reader.has_frame();
         if !self.out.is_empty() && !gathering {
             return Poll::Ready(Event::Flush);
-        }
-        if self.reading && self.shutdown.as_mut().poll(context).is_ready() {
-            self.reading = false;
         }
         if self.may_read() {
             match self.poll_frame(context) {

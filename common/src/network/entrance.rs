@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 use super::Stream;
 use crate::config::security::ConnectionLimits;
@@ -31,6 +32,14 @@ impl Entrance {
 
     pub fn with_tls(name: &str, tls: TlsContext) -> Entrance {
         Entrance { protocol: SecurityProtocol::Ssl, tls: Some(tls), ..Entrance::plaintext(name) }
+    }
+
+    /// Reads renewed certificates until `shutdown`, for an entrance that `serve` does not have now.
+    pub async fn watch_files(&self, shutdown: CancellationToken) {
+        match &self.tls {
+            Some(tls) => tls.watch_files(shutdown).await,
+            None => shutdown.cancelled().await,
+        }
     }
 
     /// Also returns the user that the client's certificate names.

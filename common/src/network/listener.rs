@@ -39,7 +39,7 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 const RATE_PAUSE: Duration = Duration::from_millis(10);
 /// If the system's queue of new connections is full, a client tries again only after seconds. The system lowers this
 /// length to its own limit.
-const BACKLOG: i32 = 65_535;
+pub const BACKLOG: i32 = 65_535;
 
 static NEXT_CONNECTION_ID: AtomicU64 = AtomicU64::new(1);
 
@@ -215,7 +215,9 @@ impl Door {
         match self.shutdown.run_until_cancelled(opening).await? {
             Ok((local, (stream, user))) => {
                 let (listener_name, protocol) = (name.clone(), *protocol);
-                return Some((stream, ConnectionInfo { id, peer, local, listener_name, protocol, user }));
+                let dismissal = self.shutdown.child_token();
+                let info = ConnectionInfo { id, peer, local, listener_name, protocol, user, dismissal };
+                return Some((stream, info));
             }
             Err(HandshakeError::Io(error)) => tracing::debug!(%peer, "connection lost: {error}"),
             Err(HandshakeError::Refused(reason)) => {
@@ -241,9 +243,9 @@ async fn connection<H: Handler>(accepted: Accepted, door: Arc<Door>, handler: Ar
     let opening = Box::pin(door.open(id, socket, peer));
     let Some((stream, info)) = door.in_time(place.as_ref(), opening).await.flatten() else { return };
     let span = tracing::debug_span!("connection", listener = %info.listener_name, id, %peer);
+    let (limits, shutdown) = (door.limits.clone(), info.dismissal.clone());
     let context = Arc::new(handler.connected(info));
     let _open = Open::new(&*handler, &context, &door.limits);
-    let (limits, shutdown) = (door.limits.clone(), door.shutdown.clone());
     let mut running = Box::pin(
         Connection::new(stream, handler.clone(), context.clone(), limits, shutdown).run().instrument(span),
     );

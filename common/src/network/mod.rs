@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::SecurityProtocol;
 
@@ -34,7 +35,7 @@ mod write;
 pub use connection::TIME_SLICE;
 pub use entrance::{Entrance, Entrances};
 pub use limits::{InFlightBytes, Limits, Share};
-pub use listener::{bind, serve};
+pub use listener::{BACKLOG, bind, serve};
 pub use lobby::LoginLimits;
 pub use read::Frame;
 pub use stream::Stream;
@@ -71,6 +72,8 @@ pub struct ConnectionInfo {
     pub protocol: SecurityProtocol,
     /// From the client's certificate on an SSL listener.
     pub user: Option<String>,
+    /// If this is cancelled, the connection reads no further request, and ends after its last answer.
+    pub dismissal: CancellationToken,
 }
 
 /// Answers requests.

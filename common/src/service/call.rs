@@ -27,9 +27,9 @@ impl Call {
         self.header.api_version
     }
 
-    /// The listener that the client is connected to.
+    /// The listener whose addresses the client is told.
     pub fn listener(&self) -> &str {
-        &self.session.caller.listener
+        self.session.told_listener()
     }
 
     pub fn decode(&self, body: Bytes) -> Result<Request, DecodeError> {

@@ -137,7 +137,13 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
     {
         match call.decode(frame.body.freeze()) {
             Ok(Request::ApiVersions(request)) => {
-                Answer::Response(api_versions::answer(&call, node, &request).into())
+                let mut response = api_versions::answer(&call, node, &request);
+                // A client that names its cluster knows this error, and bootstraps again at once (KIP-1242).
+                if request.cluster_id.is_some() && service.sends_away(&call) {
+                    response = api_versions::refused(ErrorCode::RebootstrapRequired);
+                    call.session.dismiss();
+                }
+                Answer::Response(response.into())
             }
             Ok(sasl) => {
                 refuse(&sasl, version, ErrorCode::IllegalSaslState, Some("the node expects no login now"))

@@ -89,6 +89,11 @@ pub trait Service: Send + Sync + 'static {
 
     fn image(&self) -> Arc<MetadataImage>;
 
+    /// Whether the client should use another cluster for everything.
+    fn sends_away(&self, _call: &Call) -> bool {
+        false
+    }
+
     /// `dispatch` polls this future as soon as it has the frame. The requests of one connection therefore reach the
     /// logs in their order, as long as a handler does so before it first waits.
     fn answer(&self, call: &Call, frame: Frame) -> impl Future<Output = Answer> + Send;

@@ -54,7 +54,7 @@ impl fmt::Display for Principal {
 pub struct Caller {
     pub principal: Principal,
     pub address: SocketAddr,
-    /// The listener that the client is connected to. Clients are told the addresses of this listener.
+    /// The listener that the client is connected to.
     pub listener: Arc<str>,
 }
 
@@ -81,6 +81,10 @@ pub struct Session {
     muted_until_us: AtomicU64,
     appending: tokio::sync::Mutex<DoubtfulBatches>,
     runtime: OnceLock<Handle>,
+    dismissal: CancellationToken,
+    handed_out: OnceLock<Arc<str>>,
+    enrolled: AtomicBool,
+    sent_away: AtomicBool,
 }
 
 /// The batches of a connection that a log may lack, each as a key of its producer and partition, and its sequence.
@@ -98,21 +102,27 @@ impl Session {
             muted_until_us: AtomicU64::new(0),
             appending: tokio::sync::Mutex::default(),
             runtime: OnceLock::new(),
+            dismissal: CancellationToken::new(),
+            handed_out: OnceLock::new(),
+            enrolled: AtomicBool::new(false),
+            sent_away: AtomicBool::new(false),
         }
     }
 
     pub fn of_connection(connection: ConnectionInfo) -> Session {
-        Session::new(Caller {
+        let caller = Caller {
             principal: connection.user.as_deref().map_or_else(Principal::anonymous, Principal::user),
             address: connection.peer,
             listener: connection.listener_name,
-        })
+        };
+        Session { dismissal: connection.dismissal, ..Session::new(caller) }
     }
 
     /// The session of the same connection after its login.
     pub(super) fn logged_in(&self, principal: Principal) -> Session {
         Session {
             closed: self.closed.clone(),
+            dismissal: self.dismissal.clone(),
             software: self.software.clone(),
             meant_for_this_node: self.is_meant_for_this_node().into(),
             ..Session::new(Caller { principal, ..self.caller.clone() })
@@ -142,6 +152,34 @@ impl Session {
 
     pub(super) fn runtime(&self) -> Option<&Handle> {
         self.runtime.get()
+    }
+
+    /// The node closes the connection as soon as the requests that have begun have their answers.
+    pub fn dismiss(&self) {
+        self.dismissal.cancel();
+    }
+
+    /// The client is told the addresses of `listener`, not those of its own. Only the first call counts.
+    pub fn hand_out(&self, listener: &str) {
+        self.handed_out.get_or_init(|| listener.into());
+    }
+
+    pub(super) fn told_listener(&self) -> &str {
+        self.handed_out.get().unwrap_or(&self.caller.listener)
+    }
+
+    /// `true` only for the first call.
+    pub fn enrol(&self) -> bool {
+        !self.enrolled.swap(true, Ordering::Relaxed)
+    }
+
+    /// The client was refused a topic that has moved to another cluster.
+    pub fn note_sent_away(&self) {
+        self.sent_away.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_sent_away(&self) -> bool {
+        self.sent_away.load(Ordering::Relaxed)
     }
 
     pub fn software(&self) -> Option<&ClientSoftware> {

@@ -12,6 +12,7 @@ use protocol::outcome::added_partitions;
 
 use super::{VERSION_OF_OLD_CLIENTS, known_to_client};
 use crate::api::BrokerContext;
+use crate::api::moving::refusals::amend_added;
 
 const FIRST_VERSION_OF_BROKERS: i16 = 4;
 const TRANSACTIONS_AT_ONCE: usize = 1_024;
@@ -45,6 +46,7 @@ pub async fn handle(
     for partition in topics.iter_mut().flat_map(|topic| &mut topic.results_by_partition) {
         partition.partition_error_code = known_to_client(call, partition.partition_error_code);
     }
+    amend_added(call, broker, &mut topics);
     response.with_results_by_topic_v3_and_below(topics)
 }
 

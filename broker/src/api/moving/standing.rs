@@ -1,0 +1,93 @@
+//! PURE: whether the clients of a mirror belong to this cluster (ADR 69).
+
+use common::metadata::MetadataImage;
+use common::metadata::fences::{Fence, FenceStage};
+use common::metadata::image::TopicImage;
+use common::metadata::operations::Kind;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The bootstrap listener is open.
+    TakesWrites,
+    /// New clients do not find this cluster. Those that are here may stay.
+    StandsBy,
+    /// All clients are sent away.
+    GaveUp,
+}
+
+/// What the metadata does not tell.
+#[derive(Clone, Copy, Debug)]
+pub struct Past {
+    pub is_first_cluster: bool,
+    /// This process has seen `TakesWrites`. An undo leaves no epoch in the chain of writers, and level 2 has no chain.
+    pub took_writes: bool,
+}
+
+pub fn standing(image: &MetadataImage, mirror: &str, past: Past) -> Standing {
+    if image.mirrors.get(mirror).is_some_and(|known| known.mode.drill.is_some()) {
+        return Standing::StandsBy;
+    }
+    let own = || {
+        let topics = image.topics.by_id.values();
+        topics.filter_map(|topic| Some((topic, topic.mirror.as_ref().filter(|of| *of.mirror == *mirror)?)))
+    };
+    // No change of sides takes a topic that the source has deleted.
+    let copies = || own().filter(|(_, of)| !of.removed && of.source_gone.is_none());
+    let taken_over = || own().filter(|(_, of)| of.removed).map(|(topic, _)| topic);
+    if copies().next().is_some() {
+        let went_back = past.took_writes && taken_over().next().is_none();
+        let gave_up = copies().any(|(topic, of)| {
+            went_back && topic.created_at.0 < of.association.0
+                || image.writer_chain(topic).iter().any(|epoch| image.is_own_epoch(epoch))
+        });
+        return if gave_up { Standing::GaveUp } else { Standing::StandsBy };
+    }
+    let takes_writes = match own().next() {
+        // One partition that cannot be released must not keep all clients out.
+        Some(_) => taken_over().any(|topic| has_writable_partition(topic)),
+        None => past.is_first_cluster || has_outlived_its_mirror(image),
+    };
+    if takes_writes && !is_handed_over(image, mirror) { Standing::TakesWrites } else { Standing::StandsBy }
+}
+
+fn has_writable_partition(topic: &TopicImage) -> bool {
+    (0..topic.partitions.len() as i32).any(|index| topic.is_writable(index))
+}
+
+/// The operator has deleted the mirror after a failover, and the cluster is the copy of nothing.
+fn has_outlived_its_mirror(image: &MetadataImage) -> bool {
+    let topics = || image.topics.by_id.values();
+    topics().all(|topic| topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror)))
+        && topics().any(|topic| topic.partitions.front().is_some_and(|first| first.mirror.release.is_some()))
+}
+
+/// Behind a permanent fence the other cluster may have taken over. A fence does not name the mirror back.
+fn is_handed_over(image: &MetadataImage, mirror: &str) -> bool {
+    let peer = image.mirrors.get(mirror).and_then(|known| known.source_cluster_id.as_deref());
+    let is_sealed =
+        |fence: &Fence| fence.stage == FenceStage::Permanent && Some(&*fence.peer_cluster_id) == peer;
+    let halves = || image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
+    image.fences.values().any(is_sealed)
+        && (halves().next().is_none() || halves().any(|half| *half.mirror == *mirror))
+}
+
+/// Whether a refusal as read-only may be over in a moment. Without a bootstrap listener only `--move-clients` counts.
+pub fn is_changing_sides(image: &MetadataImage, topic: &TopicImage, has_listener: bool) -> bool {
+    let Some(copy) = topic.mirror.as_ref().filter(|of| !of.removed) else {
+        // The partition is ahead of the image, or waits for its release.
+        let moves_clients = |fence: &Fence| fence.stage == FenceStage::Permanent && fence.until_ms.is_some();
+        return has_listener
+            || image.fences.get(&topic.id).is_some_and(moves_clients)
+            || topic.mirror.as_ref().is_some_and(|of| awaits_clients(image, &of.mirror, false));
+    };
+    awaits_clients(image, &copy.mirror, has_listener)
+}
+
+fn awaits_clients(image: &MetadataImage, mirror: &str, has_listener: bool) -> bool {
+    image.operations.running().any(|half| {
+        half.kind == Kind::SwitchoverCopy
+            && !half.validate_only
+            && *half.mirror == *mirror
+            && (has_listener || half.options.move_clients)
+    })
+}
