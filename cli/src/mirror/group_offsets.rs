@@ -1,6 +1,8 @@
 //! What `describe` and a failover say of the group offsets of one mirror.
 
+use common::config::mirror::GROUPS_WAIT_EXCLUDE;
 use protocol::mirror::describe_mirrors::GroupOffsets;
+use protocol::mirror::transactions::AwaitedTransaction;
 use serde_json::{Value, json};
 
 use super::change::plural;
@@ -24,6 +26,7 @@ pub fn lines(mirror: &str, told: Option<&GroupOffsets>) -> Vec<String> {
         None => format!("{head}: no sync has been complete yet."),
     }];
     lines.extend(told.obstacle.as_deref().map(|obstacle| format!("  held up by: {}", printable(obstacle))));
+    lines.extend(told.open_transaction.as_ref().map(|open| format!("  {}", open_transaction(open))));
     if let Ok(copied) = usize::try_from(told.groups_copied) {
         lines.push(format!("  copied: {copied} group{}", plural(copied)));
     }
@@ -53,6 +56,23 @@ pub fn lines(mirror: &str, told: Option<&GroupOffsets>) -> Vec<String> {
             .push(format!("  lagging, so offsets may be ahead of their records: {}{more}", named.join(", ")));
     }
     lines
+}
+
+pub fn open_transaction(open: &AwaitedTransaction) -> String {
+    let topic = printable(&open.topic);
+    let id = open
+        .transactional_id
+        .as_deref()
+        .map(|id| format!("transactional id {}, ", words::quoted(&printable(id))));
+    let producer = not_negative(open.producer_id).map(|id| format!("producer {id}, "));
+    format!(
+        "All groups wait for a transaction that is open at the source in {topic}-{} ({}{}from offset {}). If they \
+         need not wait for this topic, add {topic} to {GROUPS_WAIT_EXCLUDE}.",
+        open.partition_index,
+        id.unwrap_or_default(),
+        producer.unwrap_or_default(),
+        open.first_offset
+    )
 }
 
 /// Where the consumers go on after a failover.
@@ -111,10 +131,17 @@ pub fn as_value(told: &GroupOffsets) -> Value {
         .left_alone
         .iter()
         .map(|group| json!({ "group": &*group.group_id, "cause": &*group.cause, "reason": &*group.reason }));
+    let open_transaction = told.open_transaction.as_ref().map(|open| {
+        json!({
+            "topic": &*open.topic, "partition": open.partition_index, "first_offset": open.first_offset,
+            "producer_id": not_negative(open.producer_id), "transactional_id": open.transactional_id.as_deref(),
+        })
+    });
     json!({
         "full_round_began_ms_ago": not_negative(told.full_round_began_ms_ago),
         "full_round_ended_ms_ago": not_negative(told.full_round_ended_ms_ago),
         "obstacle": told.obstacle.as_deref(),
+        "open_transaction": open_transaction,
         "groups_copied": not_negative(told.groups_copied.into()),
         "groups_in_turn": told.groups_in_turn,
         "raised_to_log_start": not_negative(told.raised_to_log_start.into()),

@@ -7,6 +7,7 @@ use common::mirror::reason::ReasonCode;
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
+use crate::mirror::group_offsets::open_transaction;
 use crate::verdict::code;
 use crate::words::{clock, count, duration_ms, number, quoted, some_of};
 
@@ -107,6 +108,8 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
         lines.push(format!("What {source} took later is not known. Clients may still reach {source}."));
     }
     lines.extend(group_offsets(mirror));
+    let offsets = described.group_offsets.as_ref().filter(|_| mirror.hears_source());
+    lines.extend(offsets.and_then(|told| told.open_transaction.as_ref()).map(open_transaction));
     if let hidden @ 1.. = described.hidden_topics {
         lines.push(format!("You lack the right DESCRIBE on {} of this mirror.", count(hidden, "topic")));
     }

@@ -39,7 +39,16 @@ const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const TRUSTED: &str = "ssl.truststore.certificates";
 const GROUPS_EXCLUDE: &str = "mirror.groups.exclude";
 const GROUPS_INCLUDE: &str = "mirror.groups.include";
+pub const GROUPS_WAIT_EXCLUDE: &str = "mirror.groups.wait.exclude";
 const TOPIC_PROPERTIES_EXCLUDE: &str = "mirror.topic.properties.exclude";
+const LISTS_OF_EXPRESSIONS: [&str; 6] = [
+    TOPIC_PROPERTIES_EXCLUDE,
+    GROUPS_INCLUDE,
+    GROUPS_EXCLUDE,
+    GROUPS_WAIT_EXCLUDE,
+    topics::INCLUDE,
+    topics::EXCLUDE,
+];
 
 /// All keys that a mirror can have.
 pub static MIRROR_CONFIGS: &[ConfigDef] = &[
@@ -107,6 +116,13 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         Some("1000"),
         "Greatest age of the copied group offsets, while the rounds are full and keep their pace. Each round begins \
          early, so that it ends within this time.",
+    ),
+    ConfigDef::new(
+        GROUPS_WAIT_EXCLUDE,
+        ValueType::List,
+        Some(""),
+        "Topics for which group offsets do not wait: regular expressions that must match a whole name. A failover \
+         can lose results in these topics whose input counts as read.",
     ),
     ConfigDef::new(
         "mirror.groups.wait.max.ms",
@@ -245,6 +261,7 @@ pub const COPIES_NO_GROUPS: &str = "mirror.groups.include is empty";
 pub struct MirrorGroups {
     include: Patterns,
     exclude: Patterns,
+    wait_exclude: Patterns,
     pub idle_ms: i64,
     pub sync_interval_ms: i32,
     pub wait_max_ms: i64,
@@ -253,6 +270,14 @@ pub struct MirrorGroups {
 impl MirrorGroups {
     pub fn is_chosen(&self, group: &str) -> bool {
         self.include.is_match(group) && !self.exclude.is_match(group)
+    }
+
+    pub fn waits_for(&self, topic: &str) -> bool {
+        !self.wait_exclude.is_match(topic)
+    }
+
+    pub fn waits_for_all_topics(&self) -> bool {
+        self.wait_exclude.0.is_none()
     }
 
     /// An empty `mirror.groups.include` turns the copying off.
@@ -324,6 +349,7 @@ impl MirrorConfig {
             groups: MirrorGroups {
                 include: patterns(GROUPS_INCLUDE)?,
                 exclude: patterns(GROUPS_EXCLUDE)?,
+                wait_exclude: patterns(GROUPS_WAIT_EXCLUDE)?,
                 idle_ms: int("mirror.groups.idle.ms")?.into(),
                 sync_interval_ms: int("mirror.groups.sync.interval.ms")?,
                 wait_max_ms: int("mirror.groups.wait.max.ms")?.into(),
@@ -339,9 +365,7 @@ pub fn mirror_config_def(key: &str) -> Option<&'static ConfigDef> {
 /// The items of a list, for a key of any kind of resource.
 pub fn list_items<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
     match key {
-        TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE | topics::INCLUDE | topics::EXCLUDE => {
-            split_expressions(value).collect()
-        }
+        _ if LISTS_OF_EXPRESSIONS.contains(&key) => split_expressions(value).collect(),
         acls::INCLUDE => crate::security::acl::Include::items(value),
         _ => split_list(value).collect(),
     }
@@ -349,7 +373,9 @@ pub fn list_items<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
 
 /// What a broker of metadata level 2 would refuse in this valid value.
 pub fn beyond_level_2(key: &str, value: &str) -> Option<&'static str> {
-    if [failback::TRUNCATION_ENABLE, start::START_OFFSET, start::SKIP_OLD_FORMAT].contains(&key) {
+    if [failback::TRUNCATION_ENABLE, start::START_OFFSET, start::SKIP_OLD_FORMAT, GROUPS_WAIT_EXCLUDE]
+        .contains(&key)
+    {
         return Some("this key");
     }
     if issued::needs_issued_logins(key, value) {
@@ -366,7 +392,7 @@ pub fn programs_to_compile(key: &str, value: &str) -> usize {
     match key {
         // The check refuses these values before it compiles.
         _ if value.len() > MAX_VALUE_BYTES => 0,
-        TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE | topics::INCLUDE | topics::EXCLUDE => 1,
+        _ if LISTS_OF_EXPRESSIONS.contains(&key) => 1,
         acls::INCLUDE => crate::security::acl::Include::programs_to_compile(value),
         _ => 0,
     }
@@ -402,8 +428,7 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
         BOOTSTRAP_SERVERS => bootstrap_servers(plain).map(drop),
         acls::INCLUDE => acls::include(plain).map(drop),
         start::START_OFFSET | start::SKIP_OLD_FORMAT => start::validate(key, plain),
-        TOPIC_PROPERTIES_EXCLUDE | GROUPS_INCLUDE | GROUPS_EXCLUDE => Patterns::parse(key, plain).map(drop),
-        topics::INCLUDE | topics::EXCLUDE => Patterns::parse(key, plain).map(drop),
+        _ if LISTS_OF_EXPRESSIONS.contains(&key) => Patterns::parse(key, plain).map(drop),
         "sasl.jaas.config" => issued::check_jaas(value).or_else(refused),
         "ssl.truststore.certificates" | "ssl.keystore.certificate.chain" | "ssl.keystore.key"
             if !value.trim_start().starts_with("-----BEGIN ") =>

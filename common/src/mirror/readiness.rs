@@ -13,7 +13,7 @@ use protocol::mirror::reason::DescribedReason;
 
 use super::reason::{BOOTSTRAP, Reason, ReasonCode, codes_of};
 use crate::config::mirror::topics::{has_active_patterns, stopped_patterns};
-use crate::config::mirror::{MirrorGroups, acls};
+use crate::config::mirror::{GROUPS_WAIT_EXCLUDE, MirrorGroups, acls};
 use crate::ids::BrokerId;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
@@ -163,6 +163,9 @@ fn of_group_offsets(told: &GroupOffsets, groups: Option<&MirrorGroups>) -> Vec<R
         (lagging, _) => {
             reasons.push(Reason::new(GroupOffsetsAhead, format!("partitions that lag too far: {lagging}")));
         }
+    }
+    if !groups.waits_for_all_topics() {
+        reasons.push(Reason::new(GroupOffsetsDiffer, format!("{GROUPS_WAIT_EXCLUDE} lets them run ahead")));
     }
     let keeps_own = |cause: &str| matches!(cause, "in_use" | "only_here" | "other_type");
     if let own @ 1.. = told.left_alone.iter().filter(|group| keeps_own(&group.cause)).count() {

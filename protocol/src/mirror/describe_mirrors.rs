@@ -165,6 +165,8 @@ structure! {
         /// Idle groups that the newest round has not asked for, and whose commits the mirror would not have noticed.
         /// `full_round_began_ms_ago` is then the age of the oldest of them.
         2 => groups_in_turn: i32,
+        /// What the present round waits for. Null: no transaction, or not known.
+        51 => open_transaction: Option<super::transactions::AwaitedTransaction>,
     }
 
     pub struct GroupLeftAlone {

@@ -23,6 +23,17 @@ structure! {
         last_offset: i64,
     }
 
+    /// A transaction that is open at the source, and holds the group offsets back.
+    pub struct AwaitedTransaction {
+        topic: StrBytes,
+        partition_index: i32,
+        first_offset: i64,
+        /// -1: the source does not tell.
+        producer_id: i64 = -1,
+        /// Null: the source does not tell, or the client may not see the id.
+        transactional_id: Option<StrBytes>,
+    }
+
     pub struct RefusedCommits {
         named: Vec<NamedCommit>,
         /// Those beyond the limit of the list, and those that the client may not see.

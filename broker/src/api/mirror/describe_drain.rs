@@ -68,7 +68,7 @@ fn rounds(call: &Call, broker: &BrokerContext, request: &DescribeDrainRequest) -
         // The client may lack the right to see the names of groups. DescribeMirrors checks that right.
         told.left_alone.iter_mut().for_each(|group| (group.group_id, group.reason) = Default::default());
         told.not_waited_for.clear();
-        told.obstacle = None;
+        (told.obstacle, told.open_transaction) = (None, None);
     }
     if request.hurry_acls {
         mirrors.hurry_acls(&request.mirror_name);

@@ -158,6 +158,10 @@ fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {
         offsets.left_alone.extract_if(.., |group| hidden > 0 || !call.sees(Resource::Group(&group.group_id)));
     let groups = i32::try_from(groups.count()).unwrap_or(i32::MAX);
     offsets.more_left_alone = offsets.more_left_alone.saturating_add(groups);
+    offsets.open_transaction.take_if(|open| !call.sees(Resource::Topic(&open.topic)));
+    if let Some(open) = &mut offsets.open_transaction {
+        open.transactional_id.take_if(|id| !call.sees(Resource::TransactionalId(id)));
+    }
     if hidden > 0 {
         let texts = offsets.not_waited_for.iter_mut().chain(&mut offsets.obstacle);
         texts.for_each(|text| *text = "(needs DESCRIBE on all topics of the mirror)".into());

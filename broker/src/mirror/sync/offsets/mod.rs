@@ -10,6 +10,7 @@ mod ledger;
 mod leftovers;
 mod log_starts;
 mod node;
+mod open_transaction;
 mod pace;
 mod plan;
 mod renewals;
@@ -31,11 +32,12 @@ use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use self::barrier::{Barrier, Verdict};
+use self::barrier::{Barrier, Ends, Verdict};
 use self::coordinators::Coordinators;
 use self::here::Here;
 use self::ledger::Ledger;
 use self::log_starts::LogStarts;
+use self::open_transaction::Inquiry;
 use self::pace::Pace;
 use self::plan::{Difference, Group, Plan, Positions, Topics, left_by_undo};
 use self::renewals::Renewals;
@@ -233,6 +235,19 @@ impl OffsetSync {
         strict.flat_map(|operation| &operation.topics).map(|topic| topic.name.as_str().into()).collect()
     }
 
+    /// Takes out the partitions for which no offset waits. A switchover waits for all topics that it moves.
+    fn take_excluded(&self, ends: &mut Ends, awaited: &Topics) -> Ends {
+        let image = self.metadata.image();
+        let moving = self.switchovers(&image).flat_map(|operation| &operation.topics);
+        let moving: BTreeSet<&str> = moving.map(|topic| topic.name.as_str()).collect();
+        let excluded = awaited
+            .by_id
+            .iter()
+            .filter(|(_, topic)| !self.config.waits_for(&topic.name) && !moving.contains(&*topic.name));
+        let excluded: BTreeSet<_> = excluded.map(|(id, _)| *id).collect();
+        ends.extract_if(.., |id, _| excluded.contains(&id.topic_id)).collect()
+    }
+
     /// Gives the groups that are due.
     async fn read_source(
         &self,
@@ -341,14 +356,18 @@ impl OffsetSync {
         let mut ends = source::ends(&self.client, awaited, coordinators).await?;
         // An empty partition holds no results, so its topic may come later.
         ends.retain(|id, end| topics.by_id.contains_key(&id.topic_id) || *end != Some(Offset::ZERO));
+        let excluded = self.take_excluded(&mut ends, awaited);
         let (began_ms, mut pause) = (self.clock.steady_ms(), FIRST_PAUSE);
+        let mut inquiry = Inquiry::new(began_ms);
         loop {
             let image = self.metadata.image();
             let present = Topics::of(&image, &self.client.mirror);
             if !present.includes(topics) {
                 return Ok(None);
             }
-            let copies = self.here(&image, &present).copies(&self.client.mirror).await;
+            let mut copies = self.here(&image, &present).copies(&self.client.mirror).await;
+            // A partition without an end may belong to another topic of the same name, so it gets no offset.
+            copies.retain(|id, _| excluded.get(id) != Some(&None));
             let now_ms = self.clock.steady_ms();
             match barrier.look(&ends, copies, now_ms, self.config.wait_max_ms) {
                 Verdict::Passed => return Ok(Some(image)),
@@ -360,8 +379,10 @@ impl OffsetSync {
                 }
                 Verdict::WaitsFor(id) if pause == LONGEST_PAUSE => {
                     let why = format!("{} {}", ReasonCode::WaitsForRecords.text(), awaited.shown(id));
+                    let open = Box::pin(inquiry.about(&self.client, awaited, &ends, id, now_ms)).await;
                     let mut report = self.report.lock();
                     (report.obstacle, report.is_waiting) = (Some(why.clone()), true);
+                    report.open_transaction = open;
                     let has_coming = ends.keys().any(|id| !present.by_id.contains_key(&id.topic_id));
                     if has_coming && now_ms - began_ms >= COMING_TOPIC_MS {
                         return Err(why);

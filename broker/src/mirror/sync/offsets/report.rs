@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::mirror::reason::{Reason, ReasonCode};
 use protocol::StrBytes;
 use protocol::mirror::describe_mirrors::{GroupLeftAlone, GroupOffsets};
+use protocol::mirror::transactions::AwaitedTransaction;
 use thiserror::Error;
 
 use super::plan::Group;
@@ -103,6 +104,8 @@ pub struct Report {
     pub obstacle: Option<String>,
     /// The obstacle is a wait for records.
     pub is_waiting: bool,
+    /// Counts only while `is_waiting`.
+    pub open_transaction: Option<AwaitedTransaction>,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
     /// The topics of the newest round that has ended.
@@ -149,6 +152,7 @@ impl Report {
         let obstacle_code = obstacle.is_some().then(|| code.name().into());
         let mut told =
             GroupOffsets { obstacle, obstacle_code, without_full_round_ms, ..GroupOffsets::default() };
+        told.open_transaction = self.open_transaction.clone().filter(|_| self.is_waiting);
         if let Some((began_ms, ended_ms)) = self.full_round_ms {
             told.full_round_began_ms_ago = (now_ms - began_ms).max(0);
             told.full_round_ended_ms_ago = (now_ms - ended_ms).max(0);

@@ -20,7 +20,7 @@ use crate::mirror::source::metadata::{by_leader, newest_leader};
 use crate::mirror::source::{SourceClient, SourceMetadata, ends, sight};
 use crate::mirror::sync;
 
-fn address((host, port): &(Arc<str>, u16)) -> Arc<str> {
+pub fn address((host, port): &(Arc<str>, u16)) -> Arc<str> {
     format!("{host}:{port}").into()
 }
 

@@ -40,6 +40,7 @@ default.replication.factor=3
 
 const MIRROR: &str = "bootstrap.servers=a:9092,b:9092
 mirror.fetch.backoff.ms=1000
+mirror.groups.wait.exclude=audit-.*,x{1,2}
 mirror.start.offset=2026-01-31T00:00:00.5+01:00
 mirror.start.skip.old.format=a,b.c
 mirror.topic.properties.exclude=min\\\\.insync.*,unclean[.]leader.*
