@@ -52,8 +52,9 @@ pub enum GroupCommand {
 pub struct Sides {
     #[command(flatten)]
     target: ServerTarget,
-    #[command(flatten)]
-    choice: MirrorChoice,
+    /// The mirror; may be left out if the cluster has only one.
+    #[arg(long, value_name = "NAME")]
+    mirror: Option<String>,
     /// The source [default: the cluster whose file names a broker of the mirror's source].
     #[arg(long, value_name = "NAME|HOST:PORT")]
     from: Option<String>,
@@ -131,10 +132,10 @@ impl Sides {
             Err(_) if session.lacks(ApiKey::ListMirrors) => true,
             listed => listed?.is_empty(),
         };
-        if has_none && self.choice.mirror.is_none() {
+        if has_none && self.mirror.is_none() {
             return Ok(None);
         }
-        let name = self.choice.name(session).await?;
+        let name = MirrorChoice::of(self.mirror.clone()).name(session).await?;
         Mirrored::look(session, &name).await.map(Some)
     }
 

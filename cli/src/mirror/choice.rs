@@ -1,6 +1,8 @@
-//! `--mirror`, which may be left out where the cluster has only one mirror.
+//! The mirror's name, as an argument or as `--mirror`. It may be left out where the cluster has only one mirror.
 
 use clap::Args;
+use common::config::names_a_secret;
+use common::names::has_legal_characters;
 use protocol::mirror::list_mirrors::ListedMirror;
 use serde_json::json;
 
@@ -12,15 +14,40 @@ use crate::{output, words};
 
 #[derive(Args, Clone, Debug)]
 pub struct MirrorChoice {
+    #[command(flatten)]
+    argument: NameArgument,
     /// The mirror; may be left out if the cluster has only one.
     #[arg(long, value_name = "NAME")]
-    pub mirror: Option<String>,
+    mirror: Option<String>,
+}
+
+// Stands beside a flag `--mirror`. A doc comment would become the text of a verb.
+#[derive(Args, Clone, Debug, Default)]
+pub struct NameArgument {
+    /// The same as --mirror.
+    #[arg(id = "name", value_name = "NAME", conflicts_with = "mirror", value_parser = plain_name)]
+    pub name: Option<String>,
+}
+
+/// A secret with a space and without quotes falls apart into words. Such a word must not be shown or sent as a name.
+fn plain_name(word: &str) -> Result<String, &'static str> {
+    let mut before = std::env::args_os()
+        .map(|other| other.to_string_lossy().into_owned())
+        .take_while(|other| other != word);
+    if !has_legal_characters(word) || before.any(|other| names_a_secret(&other)) {
+        return Err("this is no name of a mirror");
+    }
+    Ok(word.to_owned())
 }
 
 impl MirrorChoice {
+    pub fn of(mirror: Option<String>) -> MirrorChoice {
+        MirrorChoice { argument: NameArgument::default(), mirror }
+    }
+
     /// The mirror's name. It also becomes the field `mirror` of the JSON output.
     pub async fn name(&self, session: &mut Session) -> Result<String, Failure> {
-        let name = match &self.mirror {
+        let name = match self.argument.name.as_ref().or(self.mirror.as_ref()) {
             Some(name) => name.clone(),
             None => the_only(&list_mirrors(session).await?, session.site().name())?,
         };

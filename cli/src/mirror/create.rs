@@ -19,6 +19,7 @@ use crate::admin::gather::settled_verdict;
 use crate::admin::{text, was_found};
 use crate::command_config::{self, BOOTSTRAP_SERVERS};
 use crate::failure::Failure;
+use crate::mirror::choice::NameArgument;
 use crate::session::Session;
 use crate::site::Site;
 use crate::status::advice::{PATTERNS_STOPPED, start_patterns};
@@ -35,9 +36,11 @@ use crate::{dry_run, output, words};
 pub struct CreateArguments {
     #[command(flatten)]
     target: AnyTarget,
+    #[command(flatten)]
+    argument: NameArgument,
     /// The name of the new mirror.
-    #[arg(long, value_name = "NAME")]
-    mirror: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "name")]
+    mirror: Option<String>,
     /// The source's brokers as HOST:PORT[,HOST:PORT], or a name as for --cluster.
     #[arg(long, value_name = "HOST:PORT|NAME")]
     source: String,
@@ -76,12 +79,17 @@ impl CreateArguments {
             (Some(site), None) => site.mirror_configs_with(given)?,
             (None, None) => given,
         };
-        Wish::new(self.mirror.clone(), configs, self.topic.clone())
+        Wish::new(
+            self.argument.name.clone().or_else(|| self.mirror.clone()).unwrap_or_default(),
+            configs,
+            self.topic.clone(),
+        )
     }
 }
 
 pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
-    let (wish, mirror) = (arguments.wish()?, &arguments.mirror);
+    let wish = arguments.wish()?;
+    let mirror = &wish.mirror;
     output::fields(json!({ "mirror": mirror, "created": false }));
     let mut session = arguments.target.session()?;
     let stored = visible_configs(&mut session, mirror).await?;

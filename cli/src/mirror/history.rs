@@ -5,6 +5,7 @@ use common::metadata::commands::CommandResult;
 
 use crate::admin::history::{COLUMNS, Entry, read};
 use crate::failure::Failure;
+use crate::mirror::choice::NameArgument;
 use crate::output;
 use crate::target::AnyTarget;
 
@@ -17,6 +18,8 @@ use crate::target::AnyTarget;
 pub struct HistoryArguments {
     #[command(flatten)]
     target: AnyTarget,
+    #[command(flatten)]
+    argument: NameArgument,
     /// Only this mirror, which may be deleted.
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
@@ -26,7 +29,11 @@ pub struct HistoryArguments {
 }
 
 pub async fn run(arguments: HistoryArguments) -> Result<(), Failure> {
-    let entries = read(&mut arguments.target.session()?, arguments.mirror.as_deref()).await?;
+    let entries = read(
+        &mut arguments.target.session()?,
+        arguments.argument.name.as_deref().or(arguments.mirror.as_deref()),
+    )
+    .await?;
     if output::is_json() {
         return output::print_json(&entries.iter().map(Entry::as_value).collect());
     }

@@ -12,7 +12,7 @@ use super::direction::Sides;
 use super::{MayCut, Rejoin};
 use crate::admin::metadata::all_topics;
 use crate::failure::Failure;
-use crate::mirror::choice::{copies_from, list_mirrors};
+use crate::mirror::choice::{NameArgument, copies_from, list_mirrors};
 use crate::mirror::level2::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
@@ -34,6 +34,8 @@ pub struct FailbackArguments {
     target: ServerTarget,
     #[command(flatten)]
     from: FromTarget,
+    #[command(flatten)]
+    argument: NameArgument,
     /// The mirror here [default: the mirror that copies from the other cluster, or a new mirror from-NAME].
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
@@ -72,8 +74,18 @@ async fn contents(session: &mut Session) -> Result<Contents, Failure> {
 }
 
 pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
-    let FailbackArguments { target, from, mirror, topic, configs, no_salvage, older, force, consent } =
-        arguments;
+    let FailbackArguments {
+        target,
+        from,
+        argument,
+        mirror,
+        topic,
+        configs,
+        no_salvage,
+        older,
+        force,
+        consent,
+    } = arguments;
     let (site, from, configs) = (target.site()?, from.site()?, key_values(&configs)?);
     let selection = (!topic.is_empty()).then(|| Selection::new(&topic)).transpose()?;
     consent.require()?;
@@ -109,7 +121,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     if topics.is_empty() && selection.is_none() {
         topics = their_past.reopened(&Box::pin(Past::read(&mut here, &theirs.cluster_id, force)).await?);
     }
-    let name = mirror_name(mirror, &mirrors, &from, &theirs.cluster_id)?;
+    let name = mirror_name(argument.name.or(mirror), &mirrors, &from, &theirs.cluster_id)?;
     let exists = mirrors.iter().any(|mirror| *mirror.mirror_name == *name);
     let new_configs: BTreeMap<String, String> = if exists {
         BTreeMap::new()

@@ -20,6 +20,7 @@ use crate::admin::history::Command;
 use crate::admin::metadata::listing;
 use crate::admin::text;
 use crate::failure::Failure;
+use crate::mirror::choice::NameArgument;
 use crate::session::Session;
 use crate::site::Site;
 use crate::stakes::{AtStake, Stakes};
@@ -35,6 +36,8 @@ use crate::{output, words};
 pub struct UnfenceArguments {
     #[command(flatten)]
     target: AnyTarget,
+    #[command(flatten)]
+    argument: NameArgument,
     /// Only the fence of this mirror, as the other cluster calls the mirror.
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
@@ -316,7 +319,8 @@ fn undo_command(ListedFence { fence, topics }: &ListedFence, peer: &Peer) -> Opt
 }
 
 pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
-    let UnfenceArguments { target, mirror, force, consent } = arguments;
+    let UnfenceArguments { target, argument, mirror, force, consent } = arguments;
+    let mirror = argument.name.or(mirror);
     consent
         .require()
         .map_err(|_| Failure::usage("unfence can leave two writable clusters. Confirm with --yes"))?;

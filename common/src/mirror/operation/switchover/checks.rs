@@ -46,7 +46,7 @@ pub fn differing_key(
     copy.plan(source, is_excluded, MayKeepLess::OwnValues).changes.into_keys().next()
 }
 
-pub const NO_ROUND_OF_OFFSETS: &str = "no full round of group offsets has ended";
+pub const NO_ROUND_OF_OFFSETS: &str = "no sync of group offsets has been complete";
 
 pub fn has_round_of_offsets(told: &GroupOffsets, within_ms: i64) -> bool {
     (0..within_ms).contains(&told.full_round_began_ms_ago)
