@@ -17,7 +17,7 @@ use protocol::ApiKey;
 use protocol::api::CLIENT_SOFTWARE_NAME;
 
 pub use self::standing::Standing;
-use self::standing::{Past, is_changing_sides, standing};
+use self::standing::{Past, is_changing_sides, mirror_in_force, standing};
 
 /// Clients send these requests to any address that they know. An idempotent producer may ask for its id there.
 const BOOTSTRAP_APIS: [ApiKey; 4] =
@@ -30,6 +30,8 @@ pub struct Moving(Vec<Arc<ListenerPair>>);
 /// A bootstrap listener, and the ordinary listener that it hands out.
 pub struct ListenerPair {
     pub config: BootstrapListener,
+    /// Of all bootstrap listeners of this broker.
+    mirrors: Vec<String>,
     /// A standing takes a look at each topic, so each image is judged once.
     judged: RwLock<Judged>,
     /// The connections of applications to the ordinary listener.
@@ -62,6 +64,7 @@ impl Moving {
             let judged = Judged { newest: None, past: Past { is_first_cluster, took_writes: false } };
             Arc::new(ListenerPair {
                 config: listener.clone(),
+                mirrors: config.bootstrap_listeners.iter().map(|one| one.mirror.clone()).collect(),
                 judged: RwLock::new(judged),
                 sessions: Mutex::default(),
             })
@@ -118,7 +121,7 @@ impl ListenerPair {
             Judged { newest: Some((offset, known)), .. } if offset == image.offset => return known,
             Judged { past, .. } => past,
         };
-        let found = standing(image, &self.config.mirror, past);
+        let found = standing(image, mirror_in_force(image, &self.config.mirror, &self.mirrors), past);
         let mut judged = self.judged.write();
         if judged.newest.is_none_or(|(offset, _)| offset < image.offset) {
             judged.newest = Some((image.offset, found));

@@ -23,6 +23,23 @@ pub struct Past {
     pub took_writes: bool,
 }
 
+/// The command chooses the name of a mirror back. If the listener's mirror does not exist, a mirror that takes this
+/// cluster's writes away stands for it. Else both sites would be open. `others` have their own listeners.
+pub fn mirror_in_force<'a>(image: &'a MetadataImage, named: &'a str, others: &[String]) -> &'a str {
+    if image.mirrors.contains_key(named) {
+        return named;
+    }
+    let halves = image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
+    let given_up = image.topics.by_id.values().filter_map(|topic| {
+        let copy = topic.mirror.as_ref().filter(|of| !of.removed)?;
+        let chain = image.writer_chain(topic);
+        let (_, earlier) = chain.split_last()?;
+        earlier.iter().any(|epoch| image.is_own_epoch(epoch)).then_some(&*copy.mirror)
+    });
+    let mut mirrors = halves.map(|half| &*half.mirror).chain(given_up);
+    mirrors.find(|mirror| others.iter().all(|other| other != mirror)).unwrap_or(named)
+}
+
 pub fn standing(image: &MetadataImage, mirror: &str, past: Past) -> Standing {
     if image.mirrors.get(mirror).is_some_and(|known| known.mode.drill.is_some()) {
         return Standing::StandsBy;
