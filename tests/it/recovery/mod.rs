@@ -6,6 +6,7 @@ mod cuts;
 mod groups;
 mod mistakes;
 mod monitoring;
+mod moving_clients;
 mod operations;
 mod restore;
 mod runbooks;
