@@ -1,5 +1,6 @@
 //! Producers that go on at the copy after a failover, and the transactions that a failover may tear (ADR 68).
 
+mod long_transaction;
 mod sequences;
 mod torn;
 mod transactions;
