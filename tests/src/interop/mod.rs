@@ -6,10 +6,11 @@ mod broker_defaults;
 mod chain;
 mod compare;
 mod console;
-mod consumer_moves;
 mod dump_tool;
+mod frameworks;
 mod idle_groups;
 mod logins;
+mod matrix;
 mod mirror_kafka;
 mod mirror_kagami;
 pub(crate) mod mirroring;
@@ -17,7 +18,6 @@ mod monitoring;
 mod nearest_replica;
 mod old_format;
 mod old_sites;
-mod producer_moves;
 mod released_verbs;
 mod security;
 mod streams;
@@ -92,8 +92,8 @@ pub fn scenarios() -> Vec<Scenario> {
         "idle-groups-2.8.2", 180, Shared, idle_groups::kafka_2_8, "plain commits with the old coordinator, which tells one group at a time";
         "mirror-kagami", 120, Shared, mirror_kagami::run, "Kagami as the source";
         "transactions", 120, Shared, transactions::run, "open transactions of Kafka 4.4 while it is mirrored, and at a failover";
-        "consumer-moves", 300, Whole, consumer_moves::run, "stock consumers of each kind go on after a failover from Kafka 4.4, and between two Kagami clusters";
-        "producer-moves", 300, Shared, producer_moves::run, "running idempotent and transactional producers of Java and librdkafka go on after a failover from a killed Kafka 4.4";
+        "clients-failover", 420, Whole, matrix::failover, "running consumers and producers of Java, librdkafka and franz-go follow a failover from a killed Kafka 4.4; restarted, they follow two more";
+        "clients-switchover", 300, Shared, matrix::switchover, "the same clients follow a switchover and the way back by the bootstrap listeners";
         "switchover", 300, Whole, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
         "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
@@ -131,6 +131,7 @@ pub fn scenarios() -> Vec<Scenario> {
 pub fn slow_scenarios() -> Vec<Scenario> {
     scenarios! {
         "mirror-kafka-3.9.1", 420, Whole, mirror_kafka::kafka_3_9, "a topic of Kafka 3.9 mirrored, through an undo and kills, to a failover";
+        "frameworks", 1200, Whole, frameworks::run, "Flink, Kafka Streams and distributed Connect go on at the copy of a killed Kafka 4.4; Maven fetches them";
         "security-sasl-kafka", 300, Whole, security::sasl::beside_kafka, "Kafka 4.4 and Kagami answer the same scripted logins";
         "security-sasl-renewals", 300, Whole, security::sasl::long_renewals, "three stock clients renew their logins for a minute";
         "security-strict", 500, Whole, security::beside_kafka::strict, "Java and openssl at Kafka 4.4 and at Kagami, with an authorizer and no ACL";
@@ -139,6 +140,8 @@ pub fn slow_scenarios() -> Vec<Scenario> {
         "rolling-upgrade", 900, Whole, upgrade::case_39_two_clusters_are_upgraded_under_load, "two clusters that mirror each other leave the previous version; scripts/upgrade.sh runs this";
         "released-verbs", 600, Shared, released_verbs::each_verb_of_the_last_release_works, "the previous version's command and metadata level with these daemons; scripts/upgrade.sh runs this";
         "switchover-pause", 400, Whole, switchover::case_22_the_pause_is_below_a_second, "six switchovers between three brokers each, under 2,000 records/s";
+        "clients-times", 400, Whole, matrix::times, "how soon every client works after a failover and a switchover; scripts/bench/clients.sh runs this";
+        "clients-defaults", 400, Whole, matrix::times_with_default_settings, "the same with the clients' default settings";
         "status-times", 400, Whole, console::cases_04_05_07_12_15_24_26_36_commands_are_in_time, "how fast and how exact a pattern, a drill, a failover, a fence and `kagami status` are";
         "console-times", 420, Whole, console::cases_32_35_the_console_is_in_time, "the scenario `console` with limits of time";
         "tls-storm", 400, Whole, security::tls::case_60_ten_thousand_clients_reconnect, "10,000 TLS clients connect at once, beside 2,000 silent connections";
