@@ -1,12 +1,14 @@
 //! PURE: the brokers' verdict on readiness, joined and put into words. The command judges nothing by itself.
 
+use common::config::mirror::GROUPS_WAIT_EXCLUDE;
 use common::mirror::readiness::shortened;
 use common::mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 use common::mirror_summary::NAMED;
 use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::transactions::AwaitedTransaction;
 use serde_json::{Value, json};
 
-use crate::words::number;
+use crate::words::{number, quoted};
 
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
@@ -101,6 +103,23 @@ impl Verdict {
         });
         json!({ "ready": self.is_ready(), "reasons": reasons.collect::<Value>() })
     }
+}
+
+pub fn open_transaction(open: &AwaitedTransaction) -> String {
+    let topic = open.topic.as_str();
+    let id = open
+        .transactional_id
+        .as_deref()
+        .map(|id| format!("transactional id {}, ", quoted(&id.escape_debug().to_string())));
+    let producer = (open.producer_id >= 0).then(|| format!("producer {}, ", open.producer_id));
+    format!(
+        "All groups wait for a transaction that is open at the source in {topic}-{} ({}{}from offset {}). If they \
+         need not wait for this topic, add {topic} to {GROUPS_WAIT_EXCLUDE}.",
+        open.partition_index,
+        id.unwrap_or_default(),
+        producer.unwrap_or_default(),
+        open.first_offset
+    )
 }
 
 #[cfg(test)]

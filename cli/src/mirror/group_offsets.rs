@@ -1,14 +1,12 @@
 //! What `describe` and a failover say of the group offsets of one mirror.
 
-use common::config::mirror::GROUPS_WAIT_EXCLUDE;
 use protocol::mirror::describe_mirrors::GroupOffsets;
-use protocol::mirror::transactions::AwaitedTransaction;
 use serde_json::{Value, json};
 
 use super::change::plural;
 use crate::admin::gather::not_negative;
 use crate::admin::printable;
-use crate::words;
+use crate::{verdict, words};
 
 /// Groups and partitions that the text names. JSON has all that the broker has told.
 const MOST_NAMED: usize = 20;
@@ -26,7 +24,7 @@ pub fn lines(mirror: &str, told: Option<&GroupOffsets>) -> Vec<String> {
         None => format!("{head}: no sync has been complete yet."),
     }];
     lines.extend(told.obstacle.as_deref().map(|obstacle| format!("  held up by: {}", printable(obstacle))));
-    lines.extend(told.open_transaction.as_ref().map(|open| format!("  {}", open_transaction(open))));
+    lines.extend(told.open_transaction.as_ref().map(|open| format!("  {}", verdict::open_transaction(open))));
     if let Ok(copied) = usize::try_from(told.groups_copied) {
         lines.push(format!("  copied: {copied} group{}", plural(copied)));
     }
@@ -56,23 +54,6 @@ pub fn lines(mirror: &str, told: Option<&GroupOffsets>) -> Vec<String> {
             .push(format!("  lagging, so offsets may be ahead of their records: {}{more}", named.join(", ")));
     }
     lines
-}
-
-pub fn open_transaction(open: &AwaitedTransaction) -> String {
-    let topic = printable(&open.topic);
-    let id = open
-        .transactional_id
-        .as_deref()
-        .map(|id| format!("transactional id {}, ", words::quoted(&printable(id))));
-    let producer = not_negative(open.producer_id).map(|id| format!("producer {id}, "));
-    format!(
-        "All groups wait for a transaction that is open at the source in {topic}-{} ({}{}from offset {}). If they \
-         need not wait for this topic, add {topic} to {GROUPS_WAIT_EXCLUDE}.",
-        open.partition_index,
-        id.unwrap_or_default(),
-        producer.unwrap_or_default(),
-        open.first_offset
-    )
 }
 
 /// Where the consumers go on after a failover.

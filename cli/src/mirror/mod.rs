@@ -12,7 +12,7 @@ mod describe;
 mod drill;
 mod exclusion;
 pub mod failover;
-pub mod group_offsets;
+mod group_offsets;
 mod history;
 pub mod level2;
 pub mod missing;

@@ -7,8 +7,7 @@ use common::mirror::reason::ReasonCode;
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
-use crate::mirror::group_offsets::open_transaction;
-use crate::verdict::code;
+use crate::verdict::{code, open_transaction};
 use crate::words::{clock, count, duration_ms, number, quoted, some_of};
 
 /// So many groups of partitions are shown with their reasons.
