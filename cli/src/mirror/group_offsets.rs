@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::change::plural;
 use crate::admin::gather::not_negative;
 use crate::admin::printable;
-use crate::words;
+use crate::{verdict, words};
 
 /// Groups and partitions that the text names. JSON has all that the broker has told.
 const MOST_NAMED: usize = 20;
@@ -24,6 +24,7 @@ pub fn lines(mirror: &str, told: Option<&GroupOffsets>) -> Vec<String> {
         None => format!("{head}: no sync has been complete yet."),
     }];
     lines.extend(told.obstacle.as_deref().map(|obstacle| format!("  held up by: {}", printable(obstacle))));
+    lines.extend(told.open_transaction.as_ref().map(|open| format!("  {}", verdict::open_transaction(open))));
     if let Ok(copied) = usize::try_from(told.groups_copied) {
         lines.push(format!("  copied: {copied} group{}", plural(copied)));
     }
@@ -111,10 +112,17 @@ pub fn as_value(told: &GroupOffsets) -> Value {
         .left_alone
         .iter()
         .map(|group| json!({ "group": &*group.group_id, "cause": &*group.cause, "reason": &*group.reason }));
+    let open_transaction = told.open_transaction.as_ref().map(|open| {
+        json!({
+            "topic": &*open.topic, "partition": open.partition_index, "first_offset": open.first_offset,
+            "producer_id": not_negative(open.producer_id), "transactional_id": open.transactional_id.as_deref(),
+        })
+    });
     json!({
         "full_round_began_ms_ago": not_negative(told.full_round_began_ms_ago),
         "full_round_ended_ms_ago": not_negative(told.full_round_ended_ms_ago),
         "obstacle": told.obstacle.as_deref(),
+        "open_transaction": open_transaction,
         "groups_copied": not_negative(told.groups_copied.into()),
         "groups_in_turn": told.groups_in_turn,
         "raised_to_log_start": not_negative(told.raised_to_log_start.into()),

@@ -8,7 +8,7 @@ use protocol::mirror::borrowed::{BorrowStage, Purpose};
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
-use crate::verdict::code;
+use crate::verdict::{code, open_transaction};
 use crate::words::{clock, count, duration_ms, number, quoted, some_of};
 
 /// So many groups of partitions are shown with their reasons.
@@ -115,6 +115,8 @@ pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
     let fenced = described.borrowed.iter().filter(|topic| topic.purpose != Purpose::Push);
     let fenced = some_of(fenced.filter(|topic| topic.stage == BorrowStage::Held).map(|it| it.topic.as_str()));
     lines.extend((!fenced.is_empty()).then(|| format!("A fence at {source} refuses writes to {fenced}.")));
+    let offsets = described.group_offsets.as_ref().filter(|_| mirror.hears_source());
+    lines.extend(offsets.and_then(|told| told.open_transaction.as_ref()).map(open_transaction));
     if let hidden @ 1.. = described.hidden_topics {
         lines.push(format!("You lack the right DESCRIBE on {} of this mirror.", count(hidden, "topic")));
     }

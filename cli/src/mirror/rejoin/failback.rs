@@ -12,7 +12,7 @@ use super::direction::Sides;
 use super::{MayCut, Rejoin};
 use crate::admin::metadata::all_topics;
 use crate::failure::Failure;
-use crate::mirror::choice::{copies_from, list_mirrors};
+use crate::mirror::choice::{NameArgument, copies_from, list_mirrors};
 use crate::mirror::level2::direction::Past;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::reverse::Filters;
@@ -35,6 +35,8 @@ pub struct FailbackArguments {
     target: ServerTarget,
     #[command(flatten)]
     from: FromTarget,
+    #[command(flatten)]
+    argument: NameArgument,
     /// The mirror here [default: the mirror that copies from the other cluster, or a new mirror from-NAME].
     #[arg(long, value_name = "NAME")]
     mirror: Option<String>,
@@ -83,6 +85,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     let FailbackArguments {
         target,
         from,
+        argument,
         mirror,
         topic,
         configs,
@@ -93,6 +96,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         cancel,
         consent,
     } = arguments;
+    let mirror = argument.name.or(mirror);
     let (site, from, configs) = (target.site()?, from.site()?, key_values(&configs)?);
     let selection = (!topic.is_empty()).then(|| Selection::new(&topic)).transpose()?;
     let (mut here, mut there) = (target.session()?, from.session(target.common.timeout())?);
