@@ -1,6 +1,7 @@
 //! The deterministic simulation: a short run of seeds, and traces that are known to have broken others.
 
 mod direction;
+mod push;
 mod readiness;
 mod t01_seeds;
 mod t02_replication;

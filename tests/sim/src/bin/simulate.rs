@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, direction, readiness, verbs};
+use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, direction, push, readiness, verbs};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -63,6 +63,15 @@ struct Options {
     /// Only this one of the direction of a failback.
     #[arg(long)]
     direction_seed: Option<u64>,
+    /// How many seeds of a push to Apache Kafka.
+    #[arg(long, default_value_t = 500)]
+    push_seeds: u64,
+    /// Only this one of a push.
+    #[arg(long)]
+    push_seed: Option<u64>,
+    /// Only the seeds of a push.
+    #[arg(long)]
+    only_push: bool,
     /// How many seeds of the quorum, after the others.
     #[arg(long, default_value_t = 500)]
     quorum_seeds: u64,
@@ -83,6 +92,10 @@ impl Options {
 
     fn of_direction(&self) -> Options {
         Options { seeds: self.direction_seeds, minutes: None, ..self.clone() }
+    }
+
+    fn of_push(&self) -> Options {
+        Options { seeds: self.push_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_readiness(&self) -> Options {
@@ -119,6 +132,13 @@ fn main() -> anyhow::Result<()> {
     }
     if of_direction.is_some() {
         return check_direction(&options, of_direction);
+    }
+    let of_push = options.mutation.as_deref().and_then(push::Mutation::named);
+    if let Some(seed) = options.push_seed {
+        return show(&push::run(seed, of_push, options.trace));
+    }
+    if of_push.is_some() || options.only_push {
+        return check_push(&options, of_push);
     }
     let of_coordinators = options.mutation.as_deref().and_then(coordinators::Mutation::named);
     let of_readiness = options.mutation.as_deref().and_then(readiness::Mutation::named);
@@ -161,6 +181,7 @@ fn main() -> anyhow::Result<()> {
     }
     check_readiness(&options, None)?;
     check_direction(&options, None)?;
+    check_push(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
 }
 
@@ -168,6 +189,12 @@ fn main() -> anyhow::Result<()> {
 fn check_direction(options: &Options, mutation: Option<direction::Mutation>) -> anyhow::Result<()> {
     print!("direction: ");
     check_seeds(&options.of_direction(), &|seed| direction::run(seed, mutation, false), "--direction-seed")
+}
+
+#[allow(clippy::print_stdout)]
+fn check_push(options: &Options, mutation: Option<push::Mutation>) -> anyhow::Result<()> {
+    print!("push: ");
+    check_seeds(&options.of_push(), &|seed| push::run(seed, mutation, false), "--push-seed")
 }
 
 #[allow(clippy::print_stdout)]
@@ -236,6 +263,10 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| direction::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_direction(), &run, mutation.name(), mutation.rule())?);
     }
+    for &mutation in push::Mutation::ALL {
+        let run = |seed| push::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_push(), &run, mutation.name(), mutation.rule())?);
+    }
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     println!(
@@ -244,6 +275,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
             + coordinators::Mutation::ALL.len()
             + readiness::Mutation::ALL.len()
             + direction::Mutation::ALL.len()
+            + push::Mutation::ALL.len()
             + quorum::mutations()
     );
     Ok(())

@@ -23,6 +23,7 @@ pub mod node;
 pub mod operator;
 pub mod oracle;
 pub mod profile;
+pub mod push;
 pub mod queue;
 pub mod quorum;
 // A type of this crate, so that it can implement the controller's trait.

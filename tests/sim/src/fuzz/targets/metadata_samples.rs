@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::borrowed::{BorrowStage, BorrowedConfigs, BorrowedKey, Purpose};
 use common::metadata::features::known_levels;
+use common::metadata::pushes::{PushStart, TopicPush};
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
 use common::metadata::scram::ScramCredential;
@@ -263,6 +265,12 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::WriterChain { topic_id: COPIES, chain: vec![WriterEpoch::first("source")] }],
         vec![MetadataRecord::CutLimit { topic_id: COPIES, partition: 0, limit: None }],
         vec![MetadataRecord::FirstListing { name: "m1".into(), topics: [(COPIES, 1)].into() }],
+        vec![MetadataRecord::BorrowedConfigs {
+            mirror: "m1".into(),
+            topic: "copies".into(),
+            borrowed: Some(borrowed_configs()),
+        }],
+        vec![MetadataRecord::TopicPush { topic_id: ORDERS, push: Some(Arc::new(topic_push())) }],
         vec![MetadataRecord::StartPoint {
             topic_id: COPIES,
             partition: 0,
@@ -307,6 +315,24 @@ pub fn batches() -> Vec<MetadataBatch> {
         history().concat().into_iter().take(4).collect(),
     ];
     requests.into_iter().map(|records| batch(next, records)).collect()
+}
+
+fn borrowed_configs() -> BorrowedConfigs {
+    let key = BorrowedKey { name: "max.message.bytes".into(), value: "78".into(), ..Default::default() };
+    BorrowedConfigs {
+        purpose: Purpose::Fence,
+        stage: BorrowStage::Held,
+        keys: vec![key],
+        version: MetadataOffset(5),
+        since_ms: 1,
+        trouble: String::new(),
+        sum_of_ends: 9,
+    }
+}
+
+fn topic_push() -> TopicPush {
+    let start = PushStart { id: 5, shared_offset: 20, first_offset: 20, kafka_end: 25, ..Default::default() };
+    TopicPush { mirror: "m1".into(), id: 5, producer_id: 7, starts: vec![start], ..Default::default() }
 }
 
 fn mirror_image() -> CreatedMirror {
