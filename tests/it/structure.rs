@@ -64,10 +64,10 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         "broker",
         &["mirror"],
         &[
-            &["driver"],
+            &["driver", "borrowed"],
             &["plan"],
             &["subsystem", "manager", "leaders", "readiness", "source_role", "stalled"],
-            &["sync", "verify", "fetcher", "source"],
+            &["sync", "verify", "fetcher", "source", "push", "tail"],
             &["context"],
         ],
     ),
