@@ -354,3 +354,16 @@ async fn a_bootstrap_listener_asks_for_tls_and_a_login() -> Result<()> {
     assert!(matches!(stranger, Err(ClientError::Login { .. })));
     Ok(())
 }
+
+#[tokio::test]
+async fn clients_are_sent_away_also_if_an_empty_mirror_has_the_name_of_the_mirror_back() -> Result<()> {
+    let mut stage = stage().await?;
+    stage.mirror(&[(ORDERS, 1)]).await?;
+    let elsewhere = boot(&stage.berlin);
+    stage.sites.kagami(&format!("mirror create dr --cluster paris --source {elsewhere} --force")).await?;
+    stage.sites.run_until(&format!("{TO_BERLIN} --dry-run"), |told| told.code == 0).await?;
+    stage.sites.kagami(TO_BERLIN).await?;
+    assert!(stage.sites.kagami("mirror list --cluster paris").await?.contains("dr-back"));
+    await_listener(&boot(&stage.paris), false).await?;
+    await_sent_away(&apps(&stage.paris)).await
+}

@@ -26,7 +26,10 @@ pub struct Past {
 /// The command chooses the name of a mirror back. If the listener's mirror does not exist, a mirror that takes this
 /// cluster's writes away stands for it. Else both sites would be open. `others` have their own listeners.
 pub fn mirror_in_force<'a>(image: &'a MetadataImage, named: &'a str, others: &[String]) -> &'a str {
-    if image.mirrors.contains_key(named) {
+    // Beside a mirror of that name with other addresses, a switchover makes NAME-back.
+    let may_stand_in =
+        |mirror: &str| !image.mirrors.contains_key(named) || mirror.strip_prefix(named) == Some("-back");
+    if !image.mirrors.keys().any(|mirror| may_stand_in(mirror)) {
         return named;
     }
     let halves = image.operations.running().filter(|half| half.kind == Kind::SwitchoverSource);
@@ -37,7 +40,7 @@ pub fn mirror_in_force<'a>(image: &'a MetadataImage, named: &'a str, others: &[S
         earlier.iter().any(|epoch| image.is_own_epoch(epoch)).then_some(&*copy.mirror)
     });
     let mut mirrors = halves.map(|half| &*half.mirror).chain(given_up);
-    mirrors.find(|mirror| others.iter().all(|other| other != mirror)).unwrap_or(named)
+    mirrors.find(|mirror| may_stand_in(mirror) && others.iter().all(|other| other != mirror)).unwrap_or(named)
 }
 
 pub fn standing(image: &MetadataImage, mirror: &str, past: Past) -> Standing {
