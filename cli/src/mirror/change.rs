@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use protocol::mirror::DeleteMirrorRequest;
+use common::mirror::borrowing::lift_command;
+use protocol::mirror::{DeleteMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
 
 use super::check::require_same_source;
@@ -110,10 +111,12 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
 pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
     let mut session = arguments.target.session()?;
     let mirror = arguments.mirror.name(&mut session).await?;
+    let lifts = Box::pin(lift_commands(&mut session, &mirror)).await?;
     if arguments.dry_run {
         if !check_delete(&mut session, &mirror).await? {
             return nothing_to_delete(&mut session, &mirror).await;
         }
+        warn_of_borrowed_configs(&lifts);
         let line = format!("Mirror {mirror} would be deleted. Its topics would stay.");
         return dry_run::done(&line, json!({ "deleted": false }));
     }
@@ -126,8 +129,30 @@ pub async fn delete(arguments: DeleteArguments) -> Result<(), Failure> {
     if !existed && !answer.after_lost_answer {
         return nothing_to_delete(&mut session, &mirror).await;
     }
+    warn_of_borrowed_configs(&lifts);
     let line = format!("Deleted mirror {mirror}. Its topics stay, and take writes.");
     output::done(&line, json!({ "mirror": mirror, "deleted": true }))
+}
+
+/// One line for each topic whose configs the mirror has changed at Apache Kafka. The old values end with the mirror.
+async fn lift_commands(session: &mut Session, mirror: &str) -> Result<Vec<String>, Failure> {
+    let mirror_names = Some(vec![text(mirror)]);
+    let request = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
+    let Some(described) = session.call(request).await?.mirrors.pop() else { return Ok(Vec::new()) };
+    let bootstrap = described.source_bootstrap.as_deref().unwrap_or_default();
+    Ok(described.borrowed.iter().map(|one| lift_command(bootstrap, &one.topic, &one.keys)).collect())
+}
+
+fn warn_of_borrowed_configs(lifts: &[String]) {
+    if lifts.is_empty() {
+        return;
+    }
+    output::fields(json!({ "lift_commands": lifts }));
+    eprintln!(
+        "warning: Kafka keeps the fence or the configs that this mirror has set, and without the mirror no failback \
+         or undo gives them back. To do that by hand:\n  {}",
+        lifts.join("\n  ")
+    );
 }
 
 /// A repeated command has nothing left to do. The names of the other mirrors show a typing error.

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use common::mirror::operation::switchover::peer_name;
+use common::mirror::reason::ReasonCode;
 use protocol::mirror::StartMirrorOperationRequest;
 use protocol::mirror::cut_detail::PREPARING_CUTS;
-use protocol::mirror::operations::{Kind, State, Step};
+use protocol::mirror::operations::{Kind, Progress, State, Step};
 use serde_json::json;
 
 use super::failback::ALWAYS;
@@ -194,7 +195,7 @@ impl Switchover {
 
     async fn show_steps(&mut self, watched: &Watched) {
         let preview = watched.preview(&self.kagami);
-        while self.steps_done < steps_done(self.kind, watched.step(), watched.told.progress.state) {
+        while self.steps_done < steps_done(self.kind, &watched.told.progress) {
             self.steps_done += 1;
             step_done(self.steps_done, &self.step_text(watched.topics().len(), &preview)).await;
         }
@@ -275,9 +276,12 @@ impl Switchover {
 }
 
 /// Of the steps check, fence, drain and hand over.
-fn steps_done(kind: Kind, step: Step, state: State) -> usize {
-    match (step, kind) {
-        _ if state == State::Done => 4,
+fn steps_done(kind: Kind, progress: &Progress) -> usize {
+    let drains = progress.reason.as_ref().is_some_and(|reason| *reason.code == *ReasonCode::Draining.name());
+    match (progress.step, kind) {
+        _ if progress.state == State::Done => 4,
+        // The fence is recorded, but Kafka may not have it yet.
+        (Step::Fenced, Kind::SwitchoverFromKafka) if !drains => 1,
         (Step::Sealed | Step::Preparing, Kind::SwitchoverToKafka) => 4,
         (Step::Sealed | Step::Releasing, _) => 3,
         (Step::Fenced | Step::Confirmed, _) => 2,

@@ -6,19 +6,22 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use common::process::clock::{Clock as _, SystemClock};
-use protocol::messages::ProduceRequest;
+use common::security::acl::{Acl, Filter, Operation, Resource};
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{DeleteAclsRequest, ProduceRequest};
 use protocol::record_batch::BatchBuilder;
 use protocol::{ErrorCode, Response};
 use serde_json::Value;
 use tokio::time::sleep;
 
+use super::operations::{change_acls, create_acls};
 use super::trip::{GO_HOME, LEAVE};
 use super::{Kafka, LIMIT, Side, Trip};
 use crate::client::topic_name;
 use crate::cluster::ClusterSpec;
 use crate::eventually::eventually;
 use crate::group_offset::GroupOffset;
+use crate::secured::{SecuredKafka, SecuredSpec};
 use crate::sites::Running;
 use crate::transactional::{Producer, Version, batch_of, read_to_end};
 
@@ -45,6 +48,8 @@ pub(super) fn cases() -> Vec<super::Case> {
         a_fence_that_somebody_lifts_stops_the_take_over_and_later_fails_the_status,
         a_record_after_writers_stopped_fails_the_status,
         a_hand_made_fence_is_not_copied,
+        a_partition_that_comes_behind_the_fence_is_taken_over_too,
+        leaving_names_missing_rights_and_lifts_its_fence_when_they_return,
     ]
 }
 
@@ -385,7 +390,7 @@ async fn the_late_fence_of_a_frozen_broker_is_lifted(kafka: Kafka) -> Result<()>
     brokers.iter().try_for_each(|broker| trip.cluster.faults(*broker).release(BEFORE_WRITE))?;
     // The operation ends only when another broker has given the configs back.
     let outcome = running.finish().await?;
-    ensure!(outcome.code == 1, "{outcome:?}");
+    ensure!(outcome.errors.contains("pause_over"), "{outcome:?}");
     trip.cluster.resume(frozen)?;
     eventually("the broker finds its late fence", LIMIT, || async {
         Ok(trip.cluster.log(frozen).contains("a late request has changed configs").then_some(()))
@@ -445,4 +450,59 @@ async fn a_hand_made_fence_is_not_copied(kafka: Kafka) -> Result<()> {
     ensure!(trip.berlin.configs(topic).await?["max.message.bytes"] == "500000");
     trip.berlin.write(topic, 0, "new", 9).await?;
     trip.berlin.write(fenced_before, 0, "new", 9).await.map(drop)
+}
+
+async fn a_partition_that_comes_behind_the_fence_is_taken_over_too(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let topic = mirrored(&trip).await?;
+    let running = held_at(&trip, COMPARED, "--max-pause 2m").await?;
+    trip.paris.grow(topic, 3).await?;
+    release(&trip, COMPARED)?;
+    let outcome = running.finish().await?;
+    ensure!(outcome.code == 0 && trip.partitions(topic).await?.len() == 3, "{outcome:?}");
+    // Config sync has run behind the fence, when it added that partition.
+    ensure!(trip.berlin.configs(topic).await?["max.message.bytes"] == "500000");
+    trip.berlin.write(topic, 2, "new", 1).await?;
+
+    let deleted = trip.succeed("mirror delete --cluster berlin --mirror dr").await?;
+    ensure!(deleted["lift_commands"].as_array().map(Vec::len) == Some(1), "{deleted:#}");
+    ensure_berlin_writes(&trip, topic).await
+}
+
+/// The mirror has no login, so it is the anonymous user.
+async fn leaving_names_missing_rights_and_lifts_its_fence_when_they_return(kafka: Kafka) -> Result<()> {
+    const USER: &str = "User:ANONYMOUS";
+    let secured =
+        SecuredKafka::start_version(kafka.version, SecuredSpec::new(0, 1).with_authorizer()).await?;
+    let everything = [Resource::Cluster, Resource::Topic("*"), Resource::Group("*")];
+    create_acls(&secured, &everything.map(|resource| Acl::allow(USER, Operation::All, resource))).await?;
+    let trip = Trip::start(&Kafka { bootstrap: secured.kafka.bootstrap(), ..kafka }).await?;
+    let topic = mirrored(&trip).await?;
+    let denied =
+        [Operation::Write, Operation::AlterConfigs].map(|it| Acl::deny(USER, it, Resource::Topic(topic)));
+    let filters = denied.iter().map(|acl| Filter::exactly(acl).deletion());
+    let allow_again = DeleteAclsRequest::default().with_filters(filters.collect());
+    // This Kagami has no authorizer, so it copies no ACLs.
+    let (flags, dry_run) = ("--accept-differences", forced("--accept-differences --dry-run"));
+    let names_both = |outcome: &crate::process::Outcome| {
+        let told = outcome.output.clone() + &outcome.errors;
+        outcome.code == 1
+            && told.contains("WRITE on the topic")
+            && told.contains("ALTER_CONFIGS on the topic")
+    };
+    create_acls(&secured, &denied).await?;
+    trip.sites.run_until(&dry_run, names_both).await?;
+    change_acls(&secured, allow_again.clone().into()).await?;
+    trip.sites.run_until(&dry_run, |outcome| outcome.code == 0).await?;
+
+    let running = held_at(&trip, COMPARED, flags).await?;
+    create_acls(&secured, &denied).await?;
+    eventually("the denial holds", LIMIT, || async {
+        Ok((empty_write(&trip.paris, topic).await? == ErrorCode::TopicAuthorizationFailed).then_some(()))
+    })
+    .await?;
+    running.signal("INT")?;
+    await_status(&trip, 1, "lacks ALTER_CONFIGS").await?;
+    change_acls(&secured, allow_again.into()).await?;
+    ensure_kafka_writes(&trip, topic).await
 }
