@@ -262,12 +262,14 @@ impl SecuredKafka {
     pub async fn start_version(version: &str, spec: SecuredSpec) -> Result<SecuredKafka> {
         let host = spec.cluster.host.clone().unwrap_or_else(ports::cluster_host);
         let access = Access::new(host, spec.cluster.brokers, kafka::PORT)?;
-        let listeners =
-            format!("{},CONTROLLER://@HOST@:@CONTROLLER_PORT@", listeners(&access, "@HOST@:@PORT@"));
+        let of_broker = listeners(&access, "@HOST@:@PORT@");
+        let listeners = format!("{of_broker},CONTROLLER://@HOST@:@CONTROLLER_PORT@");
+        // Kafka 3.6 refuses to advertise the listener of a controller.
+        let advertised = if version.starts_with("3.6") { &of_broker } else { &listeners };
         let mut own = spec.broker_lines(&listeners);
         own.extend(spec.controller_lines());
         own.extend(lines([
-            ("advertised.listeners", &listeners),
+            ("advertised.listeners", advertised),
             ("sasl.mechanism.controller.protocol", "PLAIN"),
         ]));
         let properties = spec.all_lines(own, &access);

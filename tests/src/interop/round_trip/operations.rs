@@ -25,7 +25,7 @@ use crate::ports;
 use crate::process::{Outcome, run};
 use crate::secured::mirror::admin;
 use crate::secured::{SecuredKafka, SecuredSpec};
-use crate::sites::{PARIS, salvage_directory};
+use crate::sites::PARIS;
 
 pub(super) fn cases() -> Vec<super::Case> {
     cases![
@@ -39,6 +39,7 @@ pub(super) fn cases() -> Vec<super::Case> {
         nothing_is_cut_if_kafka_loses_the_pushed_records,
         a_kafka_with_a_new_cluster_id_gets_whole_topics,
         the_http_api_goes_there_and_back,
+        a_switchover_writes_the_groups_of_all_brokers,
     ]
 }
 
@@ -251,7 +252,7 @@ async fn a_dry_run_names_each_change_and_makes_none(kafka: Kafka) -> Result<()> 
     Ok(())
 }
 
-async fn change_acls(kafka: &SecuredKafka, request: Request) -> Result<()> {
+pub(super) async fn change_acls(kafka: &SecuredKafka, request: Request) -> Result<()> {
     eventually(request.key().name(), LIMIT, || async {
         let answer = admin(kafka)?.call_any(request.clone(), 3).await?;
         ensure!(first_error(&answer).is_none(), "{answer:?}");
@@ -260,7 +261,7 @@ async fn change_acls(kafka: &SecuredKafka, request: Request) -> Result<()> {
     .await
 }
 
-async fn create_acls(kafka: &SecuredKafka, acls: &[Acl]) -> Result<()> {
+pub(super) async fn create_acls(kafka: &SecuredKafka, acls: &[Acl]) -> Result<()> {
     let request = CreateAclsRequest::default().with_creations(acls.iter().map(Acl::creation).collect());
     change_acls(kafka, request.into()).await
 }
@@ -317,6 +318,7 @@ async fn a_dry_run_names_each_missing_right(kafka: Kafka) -> Result<()> {
     trip.fail_back("--no-padding").await?;
     let told = trip.go_home().await?;
     ensure!(told["preview"]["notes"].to_string().contains("only Kafka has"), "{told:#}");
+    trip.await_equal().await?;
     ensure_same_values(&trip, topic, 0, 8).await
 }
 
@@ -338,7 +340,9 @@ async fn a_cancelled_push_goes_on_without_a_duplicate(kafka: Kafka) -> Result<()
     ensure!(refusal.contains("not_pushing") || refusal.contains("does not run"), "{refusal}");
     ensure!(trip.paris.end(topic, 0).await? == 8);
 
-    trip.fail_back("").await?;
+    trip.fail_back("--no-padding").await?;
+    let refusal = trip.refused(FAIL_BACK).await?;
+    ensure!(refusal.contains("--no-padding"), "{refusal}");
     trip.await_pushed(topic).await?;
     ensure!(trip.paris.records(topic, 0, 0).await? == trip.berlin.records(topic, 0, 0).await?);
     ensure_same_values(&trip, topic, 0, 10).await?;
@@ -370,8 +374,14 @@ async fn a_switchover_that_goes_back_borrows_the_configs_again(kafka: Kafka) -> 
     ensure!(outcome.code != 0 && outcome.errors.contains("pause"), "{outcome:?}");
     trip.await_pushed(topic).await?;
     trip.paris.await_configs(topic, &[("message.timestamp.type", "CreateTime")]).await?;
+
+    trip.paris.set_configs(topic, &[("message.timestamp.type", Some("LogAppendTime"))]).await?;
+    let is_refused = |outcome: &Outcome| outcome.code == 1 && outcome.errors.contains("somebody has changed");
+    trip.sites.run_until(&format!("{GO_HOME} --dry-run"), is_refused).await?;
+    trip.fail_back("").await?;
     trip.go_home().await?;
     trip.paris.await_configs(topic, &own).await?;
+    trip.await_equal().await?;
     ensure_same_values(&trip, topic, 0, 9).await
 }
 
@@ -396,7 +406,7 @@ async fn nothing_is_cut_if_kafka_loses_the_pushed_records(kafka: Kafka) -> Resul
     trip.refused(GO_HOME).await?;
     ensure!(values(&trip.berlin, new, 0).await?.len() == 4 && values(&trip.berlin, old, 0).await?.len() == 8);
 
-    trip.succeed("mirror unfence --cluster berlin --mirror dr --force").await?;
+    trip.succeed("mirror unfence --cluster berlin --mirror dr --force --yes").await?;
     trip.fail_back("").await?;
     trip.go_home().await?;
     eventually("the copy", LIMIT, || async { ensure_same_values(&trip, new, 0, 4).await.map(Some) }).await
@@ -425,7 +435,7 @@ async fn a_kafka_with_a_new_cluster_id_gets_whole_topics(kafka: Kafka) -> Result
     trip.paris.write(topic, 0, "home", 1).await?;
     eventually("the copy", LIMIT, || async { ensure_same_values(&trip, topic, 0, 9).await.map(Some) })
         .await?;
-    let saved = salvage_directory(&trip.cluster, trip.cluster.brokers()[0]);
+    let saved = trip.cluster.data_directory(trip.cluster.brokers()[0]).join(format!("salvage/{topic}-0"));
     ensure!(std::fs::read_dir(&saved)?.next().is_some(), "{} is empty", saved.display());
     trip.succeed("mirror verify --cluster berlin --mirror from-paris").await.map(drop)
 }
@@ -469,4 +479,31 @@ async fn the_http_api_goes_there_and_back(kafka: Kafka) -> Result<()> {
     note(&format!("the writes have paused for {} ms", told["at_kafka"]["pause_ms"]));
     trip.await_equal().await?;
     ensure_same_values(&trip, topic, 0, 8).await
+}
+
+/// So many groups need several connections to Kafka's coordinator.
+async fn a_switchover_writes_the_groups_of_all_brokers(kafka: Kafka) -> Result<()> {
+    const PARTITIONS: i32 = 6;
+    let trip =
+        Trip::start_as(&kafka, ClusterSpec::new(1, 3).with("broker.session.timeout.ms", "9000")).await?;
+    let topic = trip.topic("orders", PARTITIONS, &[]).await?;
+    trip.mirror().await?;
+    trip.leave().await?;
+    // Only the last round of the switchover can bring the offsets.
+    trip.succeed("mirror alter --cluster berlin --mirror dr --config mirror.groups.sync.interval.ms=600000")
+        .await?;
+    trip.fail_back("").await?;
+    for partition in 0..PARTITIONS {
+        trip.berlin.write(topic, partition, "here", 40).await?;
+    }
+    let groups = Vec::from_iter((0..40).map(|offset| (trip.name(&format!("group-{offset}")), offset)));
+    for (group, offset) in groups.iter().copied() {
+        GroupOffset { group, topic }.commit(&trip.berlin, offset, -1).await?;
+    }
+    let told = trip.go_home().await?;
+    note(&format!("the writes have paused for {} ms", told["pause_ms"]));
+    for (group, offset) in groups {
+        ensure!(GroupOffset { group, topic }.read(&trip.paris).await? == (offset, -1), "{group}");
+    }
+    trip.await_equal().await
 }

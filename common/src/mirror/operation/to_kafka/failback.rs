@@ -22,8 +22,8 @@ use crate::mirror::borrowing::is_fence_size;
 use crate::mirror::reason::{Reason, ReasonCode, Refusal};
 use crate::security::acl::Operation;
 
-const NAMED_KEYS: usize = 10;
-const NAMED_KEY_BYTES: usize = 100;
+/// Of the keys that get a tombstone, in all topics together.
+const KEY_BYTES: usize = 1 << 20;
 /// Of the topics that stay here.
 const NAMED_TOPICS: usize = 1_000;
 
@@ -251,10 +251,14 @@ impl Homeward<'_> {
             preview.change(ChangeKind::Repairs, name, text);
         }
         if tombstones > 0 {
-            let keys = all.iter().flat_map(|one| &one.tombstone_keys).take(NAMED_KEYS);
-            let keys = Vec::from_iter(
-                keys.map(|key| key[..key.len().min(NAMED_KEY_BYTES)].escape_ascii().to_string()),
-            );
+            // The other topics must have room too.
+            let mut room = KEY_BYTES / self.operation.topics.len().max(1);
+            let keys =
+                all.iter().flat_map(|one| &one.tombstone_keys).map(|key| key.escape_ascii().to_string());
+            let keys = Vec::from_iter(keys.map_while(|key| {
+                room = room.checked_sub(key.len() + 2)?;
+                Some(key)
+            }));
             let more =
                 if tombstones > keys.len() as i64 { ", and more. The salvage files name all" } else { "" };
             let text = format!("gets {}, for {}{more}", counted(tombstones, "tombstone"), keys.join(", "));
@@ -352,8 +356,13 @@ impl Homeward<'_> {
         };
         require_none(self.survey_refusals(survey, told))?;
         let surveyed = by_partition(survey);
-        for topic in self.topics().filter(|topic| !partitions(topic).all(|id| self.goes_on(id, told))) {
+        // A push that goes on takes the options of this failback.
+        for topic in self.topics() {
             let recorded = self.image.pushes.get(&topic.id);
+            let kafka_topic_id = match partitions(topic).all(|id| self.goes_on(id, told)) {
+                true => recorded.map(|push| push.kafka_topic_id),
+                false => kafka.get(&topic.name).map(|there| there.id),
+            };
             let start = |id: TopicIdPartition| {
                 let new = if self.goes_on(id, told) { None } else { surveyed.get(&id)?.start.clone() };
                 new.map(|start| PushStart { id: -1, ..start })
@@ -367,7 +376,7 @@ impl Homeward<'_> {
                 topic_id: topic.id.0,
                 stage: PushStage::Pushing,
                 starts: Some(starts),
-                kafka_topic_id: kafka.get(&topic.name).map(|there| there.id).unwrap_or_default(),
+                kafka_topic_id: kafka_topic_id.unwrap_or_default(),
             });
         }
         proposal.progress.step = Step::Starting;

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::ids::{TopicId, TopicIdPartition};
 use crate::metadata::MetadataImage;
+use crate::metadata::borrowed::BorrowStage;
 use crate::metadata::fences::Fence;
 use crate::metadata::image::TopicImage;
 use crate::metadata::operations::{Kind, State, Step};
@@ -73,10 +74,20 @@ impl Homeward<'_> {
                 Some(_) => {
                     self.not_pushing(topic, told).into_iter().for_each(|refusal| preview.refuse(refusal))
                 }
-                None if choice.joins(topic) => {
-                    preview.wait(absent("fits the patterns, and has not joined the push"))
-                }
+                None if choice.joins(topic) => preview
+                    .wait(absent("fits the patterns, and has not joined the push. A failback tells why")),
                 None => preview.refuse(absent("needs a failback first").into()),
+            }
+        }
+        for topic in self.topics() {
+            let borrowed = self.image.borrowed.get(&self.operation.mirror, &topic.name);
+            if borrowed.is_some_and(|borrowed| borrowed.stage == BorrowStage::Lost) {
+                let why = format!(
+                    "somebody has changed a config of {} that the push needs, so Kafka may have changed batches. A \
+                     repeated failback sets it again",
+                    topic.name
+                );
+                preview.refuse(Reason::new(ReasonCode::Refused, why).of_topic(topic.name.clone()).into());
             }
         }
         let groups = answer(&answers.groups, || Question::Groups)?;

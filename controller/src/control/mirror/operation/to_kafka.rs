@@ -49,6 +49,12 @@ fn obstacle(image: &MetadataImage, operation: &MirrorOperation, topic: &TopicIma
         _ if !every_partition_writable(topic) => {
             (ReasonCode::Refused, "is a read-only copy here, so it has nothing to give back")
         }
+        // Pads would make up for all holes since the push began, and no preview has counted them.
+        Kind::FailbackToKafka
+            if is_own && !operation.options.no_padding && push.is_some_and(|push| !push.padding) =>
+        {
+            (ReasonCode::Refused, "has been pushed without pads, so it needs --no-padding again")
+        }
         Kind::SwitchoverToKafka if is_own && is_sealed(image, &operation.mirror, topic.id) => return None,
         _ if image.fences.contains_key(&topic.id) => (
             ReasonCode::OperationConflict,
@@ -210,7 +216,7 @@ fn changed(
                 producer_id: old.map_or_else(|| fresh_producer_id(random), |old| old.producer_id),
                 kafka_topic_id: change.kafka_topic_id,
                 padding: !operation.options.no_padding,
-                force: operation.options.force != 0,
+                force: operation.options.force != 0 || old.is_some_and(|old| old.is_running() && old.force),
                 takes_new_topics: operation.is_all
                     || old.is_some_and(|old| old.is_running() && old.takes_new_topics),
                 stage: PushStage::Pushing,
