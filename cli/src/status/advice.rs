@@ -62,6 +62,7 @@ pub fn figure(mirror: &MirrorStatus) -> Option<String> {
             Some(format!("for {}", duration_ms(mirror.at_ms - mirror.silent_since_ms()?)))
         }
         Condition::FirstCopy => Some(format!("{} to go", count(mirror.missing_records()?, "record"))),
+        Condition::Pushing => Some(format!("up to {} behind", count(mirror.push_lag()?, "offset"))),
         Condition::NotReady
         | Condition::NotCopied
         | Condition::PatternsStopped

@@ -95,6 +95,8 @@ pub struct Group {
     pub attempt: i32,
     pub next_retry_ms: Option<i64>,
     pub missing_records: Option<i64>,
+    /// The largest lag of a push.
+    pub push_lag: Option<i64>,
     pub complete_ms: Option<i64>,
     /// As the broker measured it. The wait for other brokers must not look like lag.
     pub behind_ms: Option<i64>,
@@ -125,6 +127,7 @@ impl Group {
             attempt: like.attempt,
             next_retry_ms: not_negative(like.next_retry_ms),
             missing_records: not_negative(group.missing_records),
+            push_lag: like.push.as_ref().and_then(|push| not_negative(push.lag)),
             complete_ms: at(like.complete_ms_ago),
             behind_ms: not_negative(like.complete_ms_ago),
             oldest_answer_ms: at(like.source_answered_ms_ago),
@@ -289,6 +292,11 @@ impl MirrorStatus {
     /// Only of what the source has reported.
     pub fn missing_records(&self) -> Option<i64> {
         self.all_of(|group| group.missing_records, false)?.into_iter().reduce(i64::saturating_add)
+    }
+
+    /// Of the partition whose push lags most.
+    pub fn push_lag(&self) -> Option<i64> {
+        self.of_kind(Kind::Pushing).map(|group| group.push_lag).collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
     /// What the source took after this time is not known.

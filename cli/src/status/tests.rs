@@ -10,6 +10,7 @@ use protocol::mirror::alter_fence::{DescribedFence, FenceStage, ListedFence};
 use protocol::mirror::describe_mirrors::{
     DescribedMirror, GroupOffsets, PartitionDetail, SkippedTopic, TopicPartitions,
 };
+use protocol::mirror::push_state::{DescribedPush, PUSHING};
 
 use super::cluster::{ClusterFacts, Disk, Node, Partitions, Program, QuorumError, Role};
 use super::mirror::{Condition, Kind, MirrorStatus, Told};
@@ -193,6 +194,22 @@ fn a_topic_that_the_source_has_deleted_needs_a_person_until_its_failover() {
     let reason = Some(SourceGone::MadeAnew.reason("dr", "orders").into());
     let failed_over = PartitionDetail { state: "STOPPED".into(), writable: true, reason, ..elsewhere(1) };
     assert!(status(vec![failed_over], |_| {}).is_healthy());
+}
+
+#[test]
+fn a_push_is_healthy_until_a_partition_fails() {
+    let pushed = |state: &'static str, lag| {
+        let push = Some(DescribedPush { lag, ..Default::default() });
+        PartitionDetail { state: state.into(), writable: true, push, ..elsewhere(1) }
+    };
+    let running = status(vec![pushed(PUSHING, 3), pushed(PUSHING, 1_200)], |_| {});
+    let page = page::text(&running);
+    assert!(running.is_healthy() && page.contains("pushed to paris, up to 1,200 offsets behind"), "{page}");
+    let stray = PartitionDetail { reason: Some("a stray".into()), ..pushed("FAILED", 0) };
+    let failed = status(vec![pushed(PUSHING, 0), stray], |_| {});
+    let page = page::text(&failed);
+    assert!(!failed.is_healthy() && page.contains("orders-1   push FAILED: a stray"), "{page}");
+    assert!(page.contains("mirror failback --cluster paris --from berlin --dry-run"), "{page}");
 }
 
 #[test]

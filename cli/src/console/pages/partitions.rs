@@ -81,7 +81,10 @@ fn row(cluster: &str, row: &DescribedPartition, reason: &str, now_ms: i64) -> Ma
             td { (row.mirror) " at " (cluster) }
             td { (marked(tone, state)) }
             td { (or_not_known(row.since_ms.map(|since| clock(since, now_ms)))) }
-            @if row.writable { td colspan="2" { "writable here" } } @else {
+            @if let Some(push) = &row.push {
+                td { (or_not_known(not_negative(push.lag).map(number))) }
+                td { "writable here" }
+            } @else if row.writable { td colspan="2" { "writable here" } } @else {
                 td { (or_not_known(not_negative(row.lag).map(number))) }
                 td { (or_not_known(row.complete_ms_ago.map(duration_ms))) }
             }
