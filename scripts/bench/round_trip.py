@@ -41,6 +41,8 @@ TUNED = [
     "B.session.timeout.ms=60000", "B.scheduled.rebalance.max.delay.ms=0", "B.offset.flush.interval.ms=5000",
     "A->B.sync.topic.acls.enabled=false",
 ]
+# A producer would report each kill.
+QUIET = {"log_level": 0}
 EXACTLY_ONCE = ["B.exactly.once.source.support=enabled", "dedicated.mode.enable.internal.rest=true"]
 
 
@@ -223,7 +225,7 @@ def read(bootstrap, topic, starts, isolation="read_committed"):
 
 
 def transactional(bootstrap, name):
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "compression.type": "lz4"})
+    producer = Producer({**QUIET, "bootstrap.servers": bootstrap, "transactional.id": name, "compression.type": "lz4"})
     producer.init_transactions(60)
     return producer
 
@@ -375,7 +377,7 @@ def gain(options):
 def pause(options):
     with sites(options) as trip:
         trip.release("wide", options.partitions)
-        producer, pauses = Producer({"bootstrap.servers": trip.berlin.bootstrap}), []
+        producer, pauses = Producer({**QUIET, "bootstrap.servers": trip.berlin.bootstrap}), []
         for run in range(1, options.runs + 1):
             trip.paris.kagami("mirror failback --from berlin --yes --timeout 300")
             for index in range(options.partitions):

@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use common::process::clock::{Clock as _, SystemClock};
-use protocol::record_batch::{BatchBuilder, Compression, RecordHeader, batches, set_base_offset};
+use protocol::record_batch::{
+    BatchBuilder, Compression, RecordHeader, TimestampType, batches, set_base_offset,
+};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -66,18 +68,19 @@ fn dated_batch(age_ms: i64, codec: Compression) -> Result<Bytes> {
 /// The first and the last offset, the first and the latest time, and the codec.
 type Head = (i64, i64, i64, i64, Compression);
 
-/// Each batch with data, and its body.
-async fn batches_at(side: &Side, topic: &str) -> Result<Vec<(Head, Vec<u8>)>> {
+/// The heads and the bodies of the batches with data.
+async fn batches_at(side: &Side, topic: &str) -> Result<(Vec<Head>, Vec<Vec<u8>>)> {
     let mut found = Vec::new();
     for fetched in side.fetch(topic, 0, 0, false).await? {
         for batch in batches(&fetched.records).map_while(Result::ok).filter(|it| !it.header.is_control()) {
             let it = &batch.header;
-            let head =
-                (it.base_offset, it.last_offset(), it.base_timestamp, it.max_timestamp, it.compression()?);
+            let is_stamped = it.timestamp_type() == TimestampType::LogAppendTime;
+            let first_ms = if is_stamped { it.max_timestamp } else { it.base_timestamp };
+            let head = (it.base_offset, it.last_offset(), first_ms, it.max_timestamp, it.compression()?);
             found.push((head, batch.body().to_vec()));
         }
     }
-    Ok(found)
+    Ok(found.into_iter().unzip())
 }
 
 /// Even a consumer that would read aborted records finds at Kafka exactly the committed records of berlin.
@@ -104,26 +107,30 @@ async fn batches_keep_their_offsets_times_and_bytes_and_configs_return(kafka: Ka
     let (coded, stamped) = (trip.topic("coded", 1, &zstd).await?, trip.topic("stamped", 1, &stamping).await?);
     trip.mirror().await?;
     trip.fail_over().await?;
-    // Kafka would compress these batches again.
-    trip.berlin.set_configs(coded, &[("compression.type", Some("producer"))]).await?;
+    // Kafka would compress the batches of `coded` again, and would stamp those of `stamped` again.
+    for (topic, key, value) in [(coded, zstd[0].0, "producer"), (stamped, stamping[0].0, stamping[0].1)] {
+        trip.berlin.set_configs(topic, &[(key, Some(value))]).await?;
+        eventually(key, LIMIT, || async {
+            Ok(trip.berlin.configs(topic).await?.remove(key).filter(|found| found == value))
+        })
+        .await?;
+    }
     for codec in [Compression::None, Gzip, Snappy, Lz4, Zstd] {
         for topic in [plain, coded, stamped] {
             trip.berlin.write_batch(topic, 0, dated_batch(5 * HOUR_MS, codec)?).await?;
         }
     }
-    let stamps: Vec<_> = batches_at(&trip.berlin, stamped).await?.into_iter().map(|(head, _)| head).collect();
 
     let told = trip.fail_back("").await?.to_string();
     ensure!(told.contains("compression.type") && told.contains("message.timestamp.type"), "{told}");
-    for topic in [plain, coded] {
+    for topic in [plain, coded, stamped] {
         trip.await_pushed(topic).await?;
-        let (here, there) = (batches_at(&trip.berlin, topic).await?, batches_at(&trip.paris, topic).await?);
+        let (here, bodies_here) = batches_at(&trip.berlin, topic).await?;
+        let (there, bodies_there) = batches_at(&trip.paris, topic).await?;
         ensure!(here.len() == 5 && here == there, "{topic}: {here:?} here, {there:?} at Kafka");
+        // A stamp moves into the records, so those batches are built anew.
+        ensure!((bodies_here == bodies_there) == (topic != stamped), "the bytes of {topic}");
     }
-    trip.await_pushed(stamped).await?;
-    let wanted = stamps.into_iter().map(|(first, last, _, stamp, codec)| (first, last, stamp, stamp, codec));
-    let (wanted, found) = (Vec::from_iter(wanted), batches_at(&trip.paris, stamped).await?);
-    ensure!(found.iter().map(|(head, _)| head).eq(&wanted), "{found:?} in place of {wanted:?}");
 
     trip.go_home().await?;
     for (topic, configs) in [(plain, &[][..]), (coded, &zstd[..]), (stamped, &stamping[..])] {

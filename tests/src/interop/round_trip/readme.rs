@@ -1,22 +1,19 @@
 //! Types the README's example on a terminal: a topic of Kafka goes over to Kagami, and comes home.
 
-use std::net::TcpListener;
-use std::ops::Range;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use common::network::ports::unused_ports;
 use protocol::ErrorCode;
 use protocol::record_batch::BatchBuilder;
 
 use super::{LIMIT, NEWEST, Side, shared_kafka};
 use crate::group_offset::GroupOffset;
-use crate::interop::note;
 use crate::json_schema;
 use crate::sites::Sites;
 use crate::transactional::{Producer, Version, batch_of, read_to_end};
 
 const HEADING: &str = "## Mirror your own Kafka";
-const DEV_PORTS: Range<u16> = 27_300..27_600;
 const QUESTION: &str = "to go on (";
 
 pub async fn run() -> Result<()> {
@@ -27,7 +24,7 @@ pub async fn run() -> Result<()> {
     paris.write(topic, 0, "first", 10).await?;
     group.commit(&paris, 4, -1).await?;
 
-    let (sites, port) = (Sites::without_clusters()?, free_port()?);
+    let (sites, port) = (Sites::without_clusters()?, unused_ports(3)?);
     let berlin = Side::new(&format!("127.0.0.1:{port}"));
     let lines = example()?.into_iter().map(|line| {
         line.replace("$kafka", &paris.bootstrap).replace("$here", &berlin.bootstrap).replace("orders", topic)
@@ -90,12 +87,6 @@ fn example() -> Result<Vec<String>> {
     Ok(commands.map(|(_, arguments)| arguments.trim().to_owned()).collect())
 }
 
-/// `kagami dev` listens on the address that all tests share, and takes three ports.
-fn free_port() -> Result<u16> {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    DEV_PORTS.step_by(3).find(|first| (*first..first + 3).all(is_free)).context("no free port")
-}
-
 /// Runs a command that asks for a name, and types that name. Returns all that the terminal has shown.
 async fn answer(sites: &Sites, line: &str) -> Result<String> {
     let mut running = sites.spawn_on_terminal(line)?;
@@ -103,9 +94,7 @@ async fn answer(sites: &Sites, line: &str) -> Result<String> {
     let shown = running.await_text("): ").await?;
     let name = shown.split_once(QUESTION).and_then(|(_, rest)| rest.split_once("): "));
     running.type_keys(&format!("{}\n", name.context("no name to type")?.0)).await?;
-    let outcome = running.finish().await?;
-    note(&format!("kagami {line}\n{}", outcome.output));
-    outcome.success(line)
+    running.finish().await?.success(line)
 }
 
 async fn refusal(side: &Side, topic: &str) -> Result<i16> {
