@@ -55,7 +55,9 @@ fn refusal(request: &Request) -> Option<ErrorCode> {
     Some(match request {
         R::Metadata(_) => ErrorCode::RebootstrapRequired,
         R::FindCoordinator(_) => ErrorCode::CoordinatorNotAvailable,
-        R::ListOffsets(_) | R::OffsetForLeaderEpoch(_) => ErrorCode::NotLeaderOrFollower,
+        R::ListOffsets(_) | R::OffsetForLeaderEpoch(_) | R::ShareFetch(_) | R::ShareAcknowledge(_) => {
+            ErrorCode::NotLeaderOrFollower
+        }
         // Only this coordinator knows whether the transaction has committed.
         R::EndTxn(end) if end.committed => return None,
         R::InitProducerId(init) if init.transactional_id.is_none() => return None,
@@ -111,6 +113,7 @@ fn names_moved_topic(call: &Call, request: &Request) -> bool {
         Request::OffsetCommit(request) => {
             request.topics.iter().any(|topic| has_moved(Some(&topic.name), topic.topic_id))
         }
+        Request::ShareFetch(request) => request.topics.iter().any(|topic| has_moved(None, topic.topic_id)),
         Request::TxnOffsetCommit(request) => {
             request.topics.iter().any(|topic| has_moved(Some(&topic.name), Uuid::nil()))
         }

@@ -154,7 +154,11 @@ impl Errors<'_> {
         let code = error.code();
         self.broker.node.metrics.observe_error(self.call.spec.name, code.name());
         if leads_elsewhere(code) {
-            let known = self.leaders.of(&self.broker.replicas.image(), id, self.call.listener());
+            let image = self.broker.replicas.image();
+            // The sides can change while a fetch waits. The client must not take a leader epoch of this cluster along.
+            let departure = self.broker.moving.departure(self.call, &image);
+            let stays = !departure.is_some_and(|departure| departure.takes(&image, id.topic_id));
+            let known = stays.then(|| self.leaders.of(&image, id, self.call.listener())).flatten();
             (leader.leader_id, leader.leader_epoch) = known.map_or((-1, -1), |(id, epoch)| (id.0, epoch));
         }
         (code.code(), Some(error.to_string().into()))
