@@ -4,11 +4,13 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -42,6 +44,13 @@ func note(event, name string, detail any) {
 	events = append(events, event+":"+name+":"+strings.Join(strings.Fields(fmt.Sprint(detail)), "_"))
 }
 
+// One bootstrap listener is always closed, and franz-go hands the refused connection to the application.
+func noteFailure(name string, err error) {
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		note("failed", name, err)
+	}
+}
+
 func news() string {
 	eventsLock.Lock()
 	defer eventsLock.Unlock()
@@ -60,7 +69,7 @@ func consume(group string) error {
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 	for ; ; time.Sleep(pause) {
 		fetches := client.PollFetches(forever)
-		fetches.EachError(func(_ string, _ int32, err error) { note("failed", group, err) })
+		fetches.EachError(func(_ string, _ int32, err error) { noteFailure(group, err) })
 		fetches.EachRecord(func(one *kgo.Record) {
 			note("read", group, fmt.Sprintf("%d:%d:%s", one.Partition, one.Offset, one.Value))
 		})
@@ -68,7 +77,7 @@ func consume(group string) error {
 			continue
 		}
 		if err := client.CommitUncommittedOffsets(forever); err != nil {
-			note("failed", group, err)
+			noteFailure(group, err)
 		} else {
 			note("committed", group, "")
 		}
@@ -111,7 +120,7 @@ func transact(name string) error {
 		}
 		outcome := "stored"
 		if err := client.ProduceSync(forever, records...).FirstErr(); err != nil {
-			note("failed", name, err)
+			noteFailure(name, err)
 			outcome = "aborted"
 			if err := client.EndTransaction(forever, kgo.TryAbort); err != nil {
 				return err

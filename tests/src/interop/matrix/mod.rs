@@ -196,11 +196,7 @@ async fn restart_at(
 async fn switch(settings: Settings, rounds: usize) -> Result<()> {
     let (sites, paris, berlin) = start_sites(settings).await?;
     Client::new(&paris.bootstrap()).create_topic(TOPIC, PARTITIONS, 1, &[]).await?;
-    for (site, source) in [(BERLIN, PARIS), (PARIS, BERLIN)] {
-        // The way back follows at once, so the mirror must not spare the groups that were just in use.
-        let create = format!("mirror create --cluster {site} --mirror {MIRROR} --source {source}");
-        sites.kagami(&format!("{create} --config mirror.groups.idle.ms=0")).await?;
-    }
+    sites.kagami(&format!("mirror create --cluster berlin --mirror {MIRROR} --source paris")).await?;
     let add = format!("mirror add --cluster berlin --mirror {MIRROR} --topic {TOPIC} --wait");
     sites.run_until(&add, |outcome| outcome.code == 0).await?;
     let mut applications = Applications::default();
@@ -209,6 +205,8 @@ async fn switch(settings: Settings, rounds: usize) -> Result<()> {
 
     let (mut old, mut new) = ((PARIS, paris.bootstrap()), (BERLIN, berlin.bootstrap()));
     for _ in 0..rounds {
+        // The way back follows at once, so the mirror must not spare the groups that were just in use.
+        sites.kagami(&format!("mirror alter --cluster {} --config mirror.groups.idle.ms=0", new.0)).await?;
         let switch = format!("mirror switchover --cluster {} --from {}", new.0, old.0);
         sites.run_until(&format!("{switch} --dry-run"), |outcome| outcome.code == 0).await?;
         applications.go_on().await?;
