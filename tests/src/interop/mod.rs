@@ -93,7 +93,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "mirror-kagami", 120, Shared, mirror_kagami::run, "Kagami as the source";
         "transactions", 120, Shared, transactions::run, "open transactions of Kafka 4.4 while it is mirrored, and at a failover";
         "clients-failover", 420, Whole, matrix::failover, "running consumers and producers of Java, librdkafka and franz-go follow a failover from a killed Kafka 4.4; restarted, they follow two more";
-        "clients-switchover", 300, Shared, matrix::switchover, "the same clients follow a switchover and the way back by the bootstrap listeners";
+        "clients-switchover", 300, Whole, matrix::switchover, "the same clients follow a switchover and the way back by the bootstrap listeners";
         "switchover", 300, Whole, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
         "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
