@@ -352,6 +352,7 @@ mod tests {
                 image: &image,
                 listener_name: "PLAINTEXT",
                 is_follower,
+                is_sent_away: false,
                 leaders: CurrentLeaders::default(),
                 topics: Vec::new(),
                 slices: Vec::new(),
