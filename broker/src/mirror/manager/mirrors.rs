@@ -178,6 +178,10 @@ impl Mirrors {
             .knowing(self.copies())
     }
 
+    pub fn note_first_contact(&self, mirror: &Arc<str>, cluster_id: String) {
+        self.answers(mirror)(Answer::FirstContact(cluster_id));
+    }
+
     pub(super) fn answers(&self, mirror: &Arc<str>) -> Answers {
         let (messages, mirror) = (self.messages.clone(), mirror.clone());
         Arc::new(move |answer| {

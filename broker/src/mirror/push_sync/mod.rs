@@ -69,7 +69,7 @@ fn silent(why: impl ToString) -> Refusal {
     Reason::new(ReasonCode::SourceSilent, printable(&why.to_string())).into()
 }
 
-fn not_known(why: impl ToString) -> Refusal {
+pub fn not_known(why: impl ToString) -> Refusal {
     passing(Reason::new(ReasonCode::NotKnown, printable(&why.to_string())))
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::metadata::image::ConfigMap;
-use common::mirror::operation::to_kafka::{Creation, KafkaTopic, KafkaTopics, keys_at_kafka};
+use common::mirror::operation::to_kafka::{Creation, KafkaTopic, KafkaTopics};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Acl, Filter, Operation, wire};
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -14,7 +14,6 @@ use protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, TopicName
 use protocol::{ErrorCode, StrBytes};
 
 use super::{ask, not_known, refusal};
-use crate::mirror::borrowed::read_configs;
 use crate::mirror::source::{SourceClient, metadata};
 use crate::mirror::sync::findings::printable;
 
@@ -56,24 +55,6 @@ pub async fn list(client: &SourceClient, names: &[Arc<str>]) -> Result<KafkaTopi
             error => return Err(not_known(format!("{name} at Kafka: {}", error.name())).of_topic(name)),
         };
         topics.insert(name.clone(), topic);
-    }
-    Ok(topics)
-}
-
-pub async fn describe(client: &SourceClient, names: &[Arc<str>]) -> Result<KafkaTopics, Refusal> {
-    let mut topics = list(client, names).await?;
-    let is_readable =
-        |topic: &KafkaTopic| topic.partitions > 0 && !topic.lacks.contains(&Operation::DescribeConfigs);
-    let readable =
-        Vec::from_iter(topics.iter().filter(|(_, topic)| is_readable(topic)).map(|(name, _)| name.clone()));
-    if readable.is_empty() {
-        return Ok(topics);
-    }
-    for (name, shown) in read_configs(client, &readable, &keys_at_kafka()).await.map_err(refusal)? {
-        let unread =
-            |error: ErrorCode| not_known(format!("the configs of {name} at Kafka: {}", error.name()));
-        let shown = shown.map_err(|error| unread(error).of_topic(&name))?;
-        topics.entry(name).and_modify(|topic| topic.configs = Some(shown));
     }
     Ok(topics)
 }

@@ -6,17 +6,21 @@ use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::operations::MirrorOperation;
-use common::mirror::operation::to_kafka::{Answers, Creation, Groups, KafkaTopics, Question, passing};
+use common::mirror::operation::to_kafka::{
+    Answers, Creation, Groups, KafkaTopic, KafkaTopics, Question, keys_at_kafka, passing,
+};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use protocol::ApiKey;
+use common::security::acl::Operation;
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::plan_mirror::PlannedTopic;
+use protocol::{ApiKey, ErrorCode};
 
+use crate::mirror::borrowed::read_configs;
 use crate::mirror::driver::Driver;
 use crate::mirror::driver::switchover::questions::Questions as OfSwitchover;
 use crate::mirror::plan::source_of;
 use crate::mirror::push_sync::groups::{Ledger, Round};
-use crate::mirror::push_sync::{refusal, standings, topics};
+use crate::mirror::push_sync::{not_known, refusal, standings, topics};
 use crate::mirror::source::SourceClient;
 
 #[derive(Clone, Copy)]
@@ -82,7 +86,7 @@ impl Questions<'_> {
             }
         }
         let names = Vec::from_iter(self.operation.topics.iter().map(|topic| Arc::from(topic.name.as_str())));
-        topics::describe(&client, &names).await
+        with_configs(&client, &names).await
     }
 
     async fn create(
@@ -136,4 +140,22 @@ impl Questions<'_> {
     async fn plan(self, request: PlanMirrorRequest) -> Result<Vec<PlannedTopic>, Refusal> {
         self.driver.plan(request).await.map_err(|(code, why)| Refusal::new(code, why))
     }
+}
+
+async fn with_configs(client: &SourceClient, names: &[Arc<str>]) -> Result<KafkaTopics, Refusal> {
+    let mut listed = topics::list(client, names).await?;
+    let is_readable =
+        |topic: &KafkaTopic| topic.partitions > 0 && !topic.lacks.contains(&Operation::DescribeConfigs);
+    let readable =
+        Vec::from_iter(listed.iter().filter(|(_, topic)| is_readable(topic)).map(|(name, _)| name.clone()));
+    if readable.is_empty() {
+        return Ok(listed);
+    }
+    for (name, shown) in read_configs(client, &readable, &keys_at_kafka()).await.map_err(refusal)? {
+        let unread =
+            |error: ErrorCode| not_known(format!("the configs of {name} at Kafka: {}", error.name()));
+        let shown = shown.map_err(|error| unread(error).of_topic(&name))?;
+        listed.entry(name).and_modify(|topic| topic.configs = Some(shown));
+    }
+    Ok(listed)
 }
