@@ -10,6 +10,7 @@ macro_rules! cases {
 }
 
 mod leaving;
+mod limits;
 mod operations;
 mod pushing;
 pub mod readme;
@@ -76,7 +77,7 @@ async fn shared_kafka(version: &'static str) -> Result<(Option<RealKafka>, Kafka
 
 async fn run_cases(version: &'static str) -> Result<()> {
     let chosen = Regex::new(&std::env::var("KAGAMI_CASES").unwrap_or_default())?;
-    let all = [leaving::cases(), pushing::cases(), tails::cases(), operations::cases()];
+    let all = [leaving::cases(), pushing::cases(), limits::cases(), tails::cases(), operations::cases()];
     let cases: Vec<Case> = all.into_iter().flatten().filter(|case| chosen.is_match(case.name)).collect();
     ensure!(!cases.is_empty(), "no case is named like {chosen}");
     let (_running, kafka) = shared_kafka(version).await?;
