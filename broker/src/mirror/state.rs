@@ -78,8 +78,8 @@ pub struct MirrorPartition {
     has_met_old_format: bool,
     /// A write beside a fetch has had no good answer, so the durable record may have another `heard` than `record`.
     heard_is_doubtful: bool,
-    /// What the source told last, if a failover stops the first copy before its end.
-    unfinished: Option<Heard>,
+    /// What the source has told last before a failover.
+    last_heard: Option<Heard>,
     shown: MirrorReport,
 }
 
@@ -202,7 +202,7 @@ impl MirrorPartition {
             source_starts: ChosenStarts::default(),
             has_met_old_format: false,
             heard_is_doubtful: false,
-            unfinished: None,
+            last_heard: None,
             shown,
         };
         let mut out = Effects::new();

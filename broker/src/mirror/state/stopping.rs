@@ -23,7 +23,7 @@ impl MirrorPartition {
 
     /// STOPPED will tell whether the first copy had ended. An incomplete copy must not repair its source.
     pub fn note_last_heard(&mut self, heard: Option<Heard>) {
-        self.unfinished = heard.filter(|heard| heard.complete_ms.is_none());
+        self.last_heard = heard;
     }
 
     pub(super) fn resume_stopping(&mut self, out: &mut Effects) {
@@ -58,7 +58,7 @@ impl MirrorPartition {
         }
         let record = StateRecord {
             last_mirrored_offset: Some(log_end),
-            heard: self.heard().or(self.unfinished.filter(|heard| heard.source_end > log_end)),
+            heard: self.heard().or(self.last_heard),
             ..self.record_of(MirrorState::Stopped, at)
         };
         let standing = self.own_record().is_some_and(|own| {

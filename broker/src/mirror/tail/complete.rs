@@ -1,23 +1,40 @@
 //! Whether a copy was complete at its release. A key that an incomplete copy lacks is not deleted, so such a copy must
 //! not repair Kafka.
 
+use common::metadata::record::Release;
 use common::mirror::reason::{ReasonCode, Refusal};
 
 use super::position::Here;
+use super::read::Kafka;
 use super::{not_known, refusal};
 use crate::mirror::coordinator::MirrorStateService;
 use crate::mirror::coordinator::record::StateKey;
 
-pub async fn require(states: &MirrorStateService, here: &Here, kafka_start: i64) -> Result<(), Refusal> {
+pub async fn require(
+    states: &MirrorStateService,
+    here: &Here,
+    kafka: Kafka<'_>,
+    kafka_start: i64,
+) -> Result<(), Refusal> {
+    // Another topic has nothing that the copy could have missed.
+    if !here.is_same_topic(kafka) {
+        return Ok(());
+    }
     let why = match lack_in_log(here, kafka_start) {
-        None if had_not_caught_up(states, here).await? => {
-            "the failover came before the first copy had ended".into()
-        }
-        None => return Ok(()),
         Some(why) => why,
+        None => match had_caught_up(states, here).await? {
+            Some(true) => return Ok(()),
+            Some(false) => "the failover came before the first copy had ended".to_owned(),
+            None if here.force => return Ok(()),
+            None => {
+                "it is not known whether the copy had ever caught up. If it had, --force goes on, and its \
+                     dry run names the keys that get a tombstone"
+                    .to_owned()
+            }
+        },
     };
     let detail = format!(
-        "{why}. Leave the topic out with --topic. If Kafka shall have only the records that are here, delete the \
+        "{why}. You can leave the topic out with --topic. If Kafka shall have only the records that are here, delete the \
          topic at Kafka first"
     );
     Err(refusal(ReasonCode::CopyIncomplete, detail))
@@ -28,10 +45,10 @@ fn lack_in_log(here: &Here, kafka_start: i64) -> Option<String> {
         &here.topic.partitions.get(here.partition.id().partition as usize)?.mirror,
         here.partition.shared_log(),
     );
-    let has_copied_nothing = |release: &&common::metadata::record::Release| {
+    let has_copied_nothing = |release: &Release| {
         release.offset.is_none() && !release.source_cluster_id.is_empty() && mirror.history.is_empty()
     };
-    if mirror.release.as_ref().filter(has_copied_nothing).is_some() {
+    if mirror.release.as_ref().is_some_and(has_copied_nothing) {
         return Some("the failover came before the copying had begun".to_owned());
     }
     let (config, log_start) = (here.partition.cleaning().0, here.partition.log_range().log_start.0);
@@ -48,17 +65,22 @@ fn lack_in_log(here: &Here, kafka_start: i64) -> Option<String> {
     differs.then(|| "the copy differed from Kafka before the failover".to_owned())
 }
 
-async fn had_not_caught_up(states: &MirrorStateService, here: &Here) -> Result<bool, Refusal> {
-    let Some(copy) = &here.topic.mirror else { return Ok(false) };
-    let key = StateKey {
-        mirror: copy.mirror.clone(),
-        topic_id: here.topic.id,
-        partition: here.partition.id().partition,
+/// `None`: no leader has recorded what Kafka told last.
+async fn had_caught_up(states: &MirrorStateService, here: &Here) -> Result<Option<bool>, Refusal> {
+    let (Some(copy), partition) = (&here.topic.mirror, here.partition.id().partition) else {
+        return Ok(None);
     };
+    let release = here.topic.partitions.get(partition as usize).and_then(|one| one.mirror.release.as_ref());
+    // A partition that was added after the failover had nothing to copy.
+    if release.is_some_and(|release| here.topic.source_before_added(release).is_some()) {
+        return Ok(Some(true));
+    }
+    let key = StateKey { mirror: copy.mirror.clone(), topic_id: here.topic.id, partition };
     let Some(Ok(record)) = states.read(vec![key]).await.pop() else {
         return Err(not_known("the coordinator does not tell how far the copy had come"));
     };
-    let heard =
-        record.filter(|record| record.association == copy.association).and_then(|record| record.heard);
-    Ok(heard.is_some_and(|heard| heard.complete_ms.is_none() && heard.source_end.0 > here.released))
+    Ok(record.filter(|record| record.association == copy.association).and_then(|record| {
+        let heard = record.heard?;
+        Some(heard.complete_ms.is_some() || Some(heard.source_end) <= record.last_mirrored_offset)
+    }))
 }

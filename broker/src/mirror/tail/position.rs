@@ -66,7 +66,7 @@ impl Position {
 }
 
 impl Here {
-    fn is_same_topic(&self, kafka: Kafka<'_>) -> bool {
+    pub fn is_same_topic(&self, kafka: Kafka<'_>) -> bool {
         kafka.place.topic_id.is_zero() || kafka.place.topic_id == self.topic.id
     }
 

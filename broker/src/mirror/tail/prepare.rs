@@ -96,7 +96,7 @@ impl Preparing<'_> {
                     "a cleaner has worked since the preview, so other keys can differ. Repeat the failback";
                 return Err(refusal(ReasonCode::RepairRefused, detail));
             }
-            complete::require(&self.deps.states, &here, position.there.start).await?;
+            complete::require(&self.deps.states, &here, kafka, position.there.start).await?;
             Box::pin(self.append(kafka, &here, &position, &repairs)).await?;
             position = checked_position(kafka, &here, &start).await?;
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use common::ids::*;
 use common::mirror::reason::{ReasonCode, Refusal};
 use protocol::messages::BrokerId as WireBroker;
-use protocol::{Request, Response};
+use protocol::{ErrorCode, Request, Response};
 use tokio::task::spawn_blocking;
 
 use super::chunk::{Aborted, Chunk, HIGHEST_OFFSET};
@@ -17,7 +17,6 @@ use crate::mirror::source::client::unexpected;
 use crate::mirror::source::comparing::fetch_request;
 use crate::mirror::source::lineage::At;
 use crate::mirror::source::{SourceClient, SourceMetadata, ends};
-use protocol::ErrorCode;
 
 const CHUNK_BYTES: i32 = 1 << 20;
 

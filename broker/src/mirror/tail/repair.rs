@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use common::mirror::reason::{ReasonCode, Refusal};
 use protocol::mirror::operations::Repair;
-use protocol::record_batch::Batch;
+use protocol::record_batch::{Batch, BatchHeader};
 use tokio::sync::Semaphore;
 
 use super::backlog;
@@ -138,7 +138,7 @@ pub struct Picking<'a> {
     /// No batch reaches across it.
     end: i64,
     /// The last comes first.
-    batches: Vec<(protocol::record_batch::BatchHeader, Bytes)>,
+    batches: Vec<(BatchHeader, Bytes)>,
 }
 
 impl<'a> Picking<'a> {

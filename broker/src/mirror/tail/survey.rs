@@ -246,6 +246,8 @@ impl Survey<'_> {
         let (id, ask, here) = (asked.here.partition.id(), self.question.ask, &asked.here);
         let facts = vec![
             ask as i64,
+            // Retention at Kafka must not start a long comparison again and again.
+            if ask == PushAsk::Survey { 0 } else { asked.there.start },
             asked.there.end,
             asked.place.as_ref().map_or(0, |place| place.topic_id.0.as_u128() as i64),
             here.partition.status().leader_epoch.0.into(),
@@ -298,7 +300,8 @@ impl Survey<'_> {
                 Ok(Some(offset)) => {
                     let detail = format!("offset {offset} has just arrived. Stop the client first");
                     // One such partition is enough to refuse.
-                    return answers[index].1 = Err(refusal(ReasonCode::KafkaHasWriters, detail));
+                    answers[index].1 = Err(refusal(ReasonCode::KafkaHasWriters, detail));
+                    return;
                 }
                 Err(refusal) => answers[index].1 = Err(refusal),
             }
@@ -435,7 +438,7 @@ impl Asked {
             scope = repair::needed(kafka, here, position).await?;
             repairs = repair::find(kafka, here, position, scope).await?;
             if repairs.count() > 0 {
-                complete::require(&self.states, here, position.there.start).await?;
+                complete::require(&self.states, here, kafka, position.there.start).await?;
             }
             tombstone_keys = first_keys(kafka, &repairs.tombstones, end).await?;
         }

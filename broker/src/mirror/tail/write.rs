@@ -1,7 +1,7 @@
 //! What a leader writes before its first window: salvage files here, and a pad and the repairs at Kafka.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use common::ids::Offset;
@@ -14,14 +14,14 @@ use protocol::record_batch::{
 };
 use protocol::{ErrorCode, Request, Response, StrBytes};
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::info;
 
 use super::chunk::Placed;
 use super::read::{Kafka, Log};
 use super::repair::Picking;
 use super::{error_name, later, not_answered, not_known, refusal};
-use crate::log::{compress, save_fetched};
+use crate::log::{TailError, compress, save_fetched};
 use crate::mirror::deps::SourceConnection;
 use crate::mirror::source::client::unexpected;
 
@@ -37,7 +37,7 @@ const RECORD_OVERHEAD_BYTES: usize = 32;
 struct Saving {
     /// `None` completes the file.
     parts: mpsc::Sender<Option<Bytes>>,
-    writer: tokio::task::JoinHandle<Result<std::path::PathBuf, crate::log::TailError>>,
+    writer: JoinHandle<Result<PathBuf, TailError>>,
     label: &'static str,
 }
 
@@ -145,9 +145,10 @@ impl Packer {
             && compress(Compression::Zstd, &batch[HEADER_BYTES..], &mut packed).is_ok()
         {
             set_compression(&mut packed, Compression::Zstd);
-            return self.full.push(packed.into());
+            self.full.push(packed.into());
+        } else {
+            self.full.push(batch);
         }
-        self.full.push(batch);
     }
 
     pub fn take_full(&mut self) -> Vec<Bytes> {

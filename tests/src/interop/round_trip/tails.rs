@@ -28,6 +28,7 @@ pub(super) fn cases() -> Vec<Case> {
         a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka,
         a_transaction_that_only_kafka_has_committed_is_repaired,
         an_incomplete_copy_repairs_nothing,
+        a_copy_that_may_be_incomplete_repairs_only_by_force,
         a_repeated_failback_repairs_a_stray_write_in_the_middle_of_a_window,
         an_empty_topic_at_kafka_gets_the_log_from_its_start,
         no_switchover_cuts_pushed_records_that_kafka_has_deleted,
@@ -268,6 +269,26 @@ async fn an_incomplete_copy_repairs_nothing(kafka: Kafka) -> Result<()> {
     ensure_refused(&trip, &format!("{FAIL_BACK} --force"), "copy_incomplete").await?;
     ensure!(trip.paris.end(topic, 0).await? == 12);
     Ok(())
+}
+
+async fn a_copy_that_may_be_incomplete_repairs_only_by_force(kafka: Kafka) -> Result<()> {
+    let mut trip = Trip::start(&kafka).await?;
+    let topic = trip.topic("table", 1, COMPACTED).await?;
+    trip.paris.write_keys(topic, 0, &[("copied", Some("old"))]).await?;
+    trip.mirror().await?;
+    // After its restart, the leader never hears how far Kafka is.
+    let broker = trip.cluster.brokers()[0];
+    trip.cluster.kill(broker)?;
+    trip.paris.write_keys(topic, 0, &[("missed", Some("tail"))]).await?;
+    trip.cluster.faults(broker).hold("mirror.fetch")?;
+    trip.cluster.start_node(broker)?;
+    trip.cluster.faults(broker).reached("mirror.fetch").await?;
+    trip.fail_over().await?;
+    trip.cluster.faults(broker).release("mirror.fetch")?;
+
+    ensure_refused(&trip, FAIL_BACK, "it is not known whether").await?;
+    trip.fail_back("--force").await?;
+    ensure_tables(&trip, topic, &[("copied", "old")]).await
 }
 
 async fn a_repeated_failback_repairs_a_stray_write_in_the_middle_of_a_window(kafka: Kafka) -> Result<()> {
