@@ -30,6 +30,7 @@ use crate::sites::PARIS;
 pub(super) fn cases() -> Vec<super::Case> {
     cases![
         topics_and_partitions_made_here_arrive_and_are_copied_afterwards,
+        a_new_topic_that_cannot_join_the_push_fails_the_status,
         a_stray_record_stops_the_switchover_until_a_repeated_failback,
         a_group_member_at_kafka_stops_failback_and_switchover,
         a_dry_run_names_each_change_and_makes_none,
@@ -125,6 +126,16 @@ async fn topics_and_partitions_made_here_arrive_and_are_copied_afterwards(kafka:
     ensure!(trip.paris.client().topic_id(during).await? == trip.berlin.client().topic_id(during).await?);
     reader.becomes(&trip.berlin, 4).await?;
     trip.go_home().await.context("a repetition").map(drop)
+}
+
+async fn a_new_topic_that_cannot_join_the_push_fails_the_status(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    failed_over(&trip, &[]).await?;
+    trip.fail_back("").await?;
+    let clash = trip.topic("clash", 1, &[]).await?;
+    trip.paris.write(clash, 0, "foreign", 1).await?;
+    trip.berlin.client().create_topic(clash, 1, 1, &[]).await?;
+    await_in_status(&trip, &["the push does not run", clash]).await
 }
 
 async fn a_stray_record_stops_the_switchover_until_a_repeated_failback(kafka: Kafka) -> Result<()> {

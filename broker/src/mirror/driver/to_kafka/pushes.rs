@@ -111,7 +111,7 @@ impl PushSync {
             let names = BTreeSet::from_iter(waiting.topics.iter().map(|topic| topic.name.to_string()));
             refused.retain(|name, _| names.contains(&**name));
             let finding = |(name, (_, why)): (&Arc<str>, &(Instant, String))| {
-                (Reason::new(ReasonCode::TopicNotPushed, why.clone()).of_topic(name.clone()), None)
+                (Reason::new(ReasonCode::NotPushing, why.clone()).of_topic(name.clone()), None)
             };
             self.note(Job::Topics, refused.iter().map(finding).collect());
             waiting.topics.retain(|topic| {
