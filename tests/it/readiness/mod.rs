@@ -60,6 +60,18 @@ async fn an_old_source_that_takes_writes_fails_the_verdict_until_it_is_a_copy() 
 }
 
 #[tokio::test]
+async fn a_site_whose_old_source_has_taken_over_again_is_told_to_fail_back() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.mirror(&[("orders", 1)]).await?;
+    let switchover = "mirror switchover --cluster berlin --from paris";
+    stage.sites.run_until(&format!("{switchover} --dry-run"), |told| told.code == 0).await?;
+    stage.sites.kagami(switchover).await?;
+    stage.sites.kagami("mirror failover --cluster paris --all").await?;
+    stage.paris.write("orders", 0, batch(&values("production", 3))).await?;
+    await_failure(&stage.berlin, ReasonCode::SourceTakesWrites, "fail back here").await
+}
+
+#[tokio::test]
 async fn the_end_of_a_chain_is_not_ready_while_the_middle_is_paused_or_skips_a_topic() -> Result<()> {
     let spec = || ClusterSpec::new(1, 1);
     let _room = slots::take(&[&spec(), &spec(), &spec()]).await?;

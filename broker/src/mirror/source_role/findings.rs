@@ -20,6 +20,8 @@ const QUIET_MS: i64 = 60_000;
 /// For so long after a switchover without a fence, one record at the old source is a loss that stays in the verdict.
 const AFTER_SWITCHOVER_MS: i64 = 600_000;
 
+const TAKEN_BACK: &str = "it has taken over again. Keep the clients away from here, and fail back here";
+
 /// A finding holds only for the association under which the source was asked.
 type Key = (TopicId, Option<Association>);
 
@@ -34,6 +36,8 @@ pub struct Findings {
     /// The topics that fit a pattern here, and that the middle of a chain does not copy.
     skipped_before: Vec<Reason>,
     beyond_release: HashMap<Key, BeyondRelease>,
+    /// The old source has taken these topics over again, so its writers are production.
+    pub(super) taken_back: HashSet<TopicId>,
     /// By partition and the offset of its release: up to here the old source has only markers behind that offset.
     pub(super) markers_until: HashMap<(TopicIdPartition, Offset), Offset>,
 }
@@ -113,7 +117,11 @@ impl Findings {
         let writes = self.beyond_release.iter();
         let writes = writes.filter_map(|(of, beyond)| {
             let topic = current(of).filter(|topic| !is_pushed(image, topic))?;
-            Some(beyond.reason(now_ms).of_topic(topic.name.clone()))
+            let reason = match self.taken_back.contains(&topic.id) {
+                true => Reason::new(ReasonCode::SourceTakesWrites, TAKEN_BACK),
+                false => beyond.reason(now_ms),
+            };
+            Some(reason.of_topic(topic.name.clone()))
         });
         let skipped = self.skipped_before.iter().filter(|_| has_active_patterns(image, mirror));
         chain

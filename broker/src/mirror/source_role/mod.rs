@@ -11,6 +11,7 @@ use std::time::Duration;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::mirror::direction::{Direction, direction};
 use common::process::clock::Clock;
 use common::process::fault;
 use futures::future::{join_all, try_join_all};
@@ -23,7 +24,7 @@ pub use self::findings::Findings;
 use super::source::client::unexpected;
 use super::source::metadata::by_leader;
 use super::source::position::{self, Asked};
-use super::source::{SourceClient, ends};
+use super::source::{SourceClient, ends, writer_epochs};
 use super::state::{LastMirrored, SourceFailure};
 use super::sync::checked::Checked;
 use super::sync::runner::SyncJob;
@@ -110,6 +111,11 @@ impl RoleWatch {
         chained.retain(|topic| copies.contains(&topic.id));
         let verdicts = if chained.is_empty() { None } else { verdicts(client).await.ok() };
         let mut ends = if released.is_empty() { HashMap::new() } else { ends_of(client, &released).await? };
+        let chains = Box::pin(writer_epochs::ask(client, &released)).await;
+        let has_taken_back = |topic: &&Arc<TopicImage>| {
+            chains.get(&topic.id).is_some_and(|theirs| direction(image, topic, theirs) == Direction::Onward)
+        };
+        let taken_back = released.iter().filter(has_taken_back).map(|topic| topic.id).collect();
         let switched = findings::switched_topics(image, &client.mirror, self.clock.now_ms());
         let (unspoiled, known) = {
             let found = self.findings.lock();
@@ -123,6 +129,7 @@ impl RoleWatch {
         found.note_skipped(image, &client.mirror, verdicts.as_deref().unwrap_or_default());
         found.note_ends(&released, &ends, &switched, self.clock.steady_ms());
         found.markers_until = markers_until;
+        found.taken_back = taken_back;
         found.checked = checked;
         Ok(())
     }
