@@ -269,7 +269,10 @@ impl Homeward<'_> {
             let tail = counted(kept_there, "offset");
             warn(
                 ReasonCode::LeftAtSource,
-                format!("{tail} of {name} stay there. The leaders save them in {directory}"),
+                format!(
+                    "{tail} of {name} stay there. Groups that go on here never read them. The leaders \
+                     save them in {directory}"
+                ),
             );
         }
         if let expired @ 1.. = total(|one| one.expired) {
@@ -296,7 +299,8 @@ impl Homeward<'_> {
         };
         for group in &groups.copied {
             if let count @ 1.. = group.offsets.iter().filter(reads_tail).count() {
-                let words = format!(", in {}", counted(count as i64, "partition"));
+                let words =
+                    format!(", in {}, unless it moves on here first", counted(count as i64, "partition"));
                 preview.warn_of_group(ReasonCode::ReadsTail, &group.id, &words);
             }
         }
