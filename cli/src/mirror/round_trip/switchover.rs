@@ -48,8 +48,7 @@ pub async fn go_home(
         return Err(Failure::usage("--writers-stopped and --force are not for a switchover to Apache Kafka"));
     }
     let mirrors = Box::pin(mirrors_of(&mut kagami)).await?;
-    let (mirror, true) = Box::pin(mirror_to(&mut kafka, &mirrors, arguments.choice.given())).await?
-    else {
+    let (mirror, true) = Box::pin(mirror_to(&mut kafka, &mirrors, arguments.choice.given())).await? else {
         let (flags, from) = (kafka.site().flags(), kagami.site().as_from());
         let failback = output::next(format!("kagami mirror failback {flags} {from} --dry-run"));
         return Err(Failure::refused(format!("{}. Begin with: {failback}", no_mirror(&kagami, &kafka))));

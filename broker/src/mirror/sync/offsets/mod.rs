@@ -245,7 +245,10 @@ impl OffsetSync {
             .iter()
             .filter(|(_, topic)| !self.config.waits_for(&topic.name) && !moving.contains(&*topic.name));
         let excluded: BTreeSet<_> = excluded.map(|(id, _)| *id).collect();
-        ends.extract_if(.., |id, _| excluded.contains(&id.topic_id)).collect()
+        let (taken, kept) =
+            std::mem::take(ends).into_iter().partition(|(id, _)| excluded.contains(&id.topic_id));
+        *ends = kept;
+        taken
     }
 
     /// Gives the groups that are due.
