@@ -98,6 +98,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "switchover", 300, Whole, switchover::cases_22_23_java_producers_move_without_a_restart, "Java producers follow a switchover and the way back by one DNS name";
         "switchover-kafka", 300, Shared, switchover::from_kafka, "a switchover from Kafka 4.4, whose writers are stopped";
         "round-trip", 240, Shared, round_trip::readme::run, "the README's example: over from Kafka 4.4, and home again";
+        "round-trip-guards", 600, Shared, round_trip::guards, "the cases of the round trip that guard records at Kafka";
         "chain", 180, Shared, chain::run, "Kafka to Kagami to Kagami, transactions carried along";
         "suite-clients", 420, Whole, tools::clients, "five stock clients: codecs, groups, transactions";
         "suite-franz-go", 600, Whole, tools::franz_go, "the tests of the Go client";

@@ -58,11 +58,34 @@ struct Case {
 }
 
 pub async fn kafka_4_4() -> Result<()> {
-    run_cases(NEWEST).await
+    run_cases(NEWEST, |_| true).await
 }
 
 pub async fn kafka_3_6() -> Result<()> {
-    run_cases(OLDEST).await
+    run_cases(OLDEST, |_| true).await
+}
+
+/// One quick case for each step at which a mistake would lose or double records at Kafka.
+pub async fn guards() -> Result<()> {
+    const GUARDS: &[&str] = &[
+        "a_commit_behind_the_fence_is_not_copied",
+        "a_fence_that_somebody_lifts_stops_the_take_over_and_later_fails_the_status",
+        "a_frozen_leader_with_an_uncleaned_log_doubles_no_record",
+        "a_tail_is_saved_and_stays_at_kafka_and_groups_skip_it",
+        "repairs_make_the_tables_equal_also_after_a_crash",
+        "an_incomplete_copy_repairs_nothing",
+        "no_switchover_cuts_pushed_records_that_kafka_has_deleted",
+        "a_new_topic_that_cannot_join_the_push_fails_the_status",
+    ];
+    let known: Vec<&str> = all_cases().map(|case| case.name).collect();
+    ensure!(GUARDS.iter().all(|name| known.contains(name)), "a guard names no case");
+    run_cases(NEWEST, |name| GUARDS.contains(&name)).await
+}
+
+fn all_cases() -> impl Iterator<Item = Case> {
+    [leaving::cases(), pushing::cases(), limits::cases(), tails::cases(), operations::cases()]
+        .into_iter()
+        .flatten()
 }
 
 /// The first value keeps Kafka alive, unless that Kafka ran before.
@@ -75,10 +98,10 @@ async fn shared_kafka(version: &'static str) -> Result<(Option<RealKafka>, Kafka
     Ok((Some(real), kafka))
 }
 
-async fn run_cases(version: &'static str) -> Result<()> {
+async fn run_cases(version: &'static str, is_meant: fn(&str) -> bool) -> Result<()> {
     let chosen = Regex::new(&std::env::var("KAGAMI_CASES").unwrap_or_default())?;
-    let all = [leaving::cases(), pushing::cases(), limits::cases(), tails::cases(), operations::cases()];
-    let cases: Vec<Case> = all.into_iter().flatten().filter(|case| chosen.is_match(case.name)).collect();
+    let cases: Vec<Case> =
+        all_cases().filter(|case| is_meant(case.name) && chosen.is_match(case.name)).collect();
     ensure!(!cases.is_empty(), "no case is named like {chosen}");
     let (_running, kafka) = shared_kafka(version).await?;
     let mut failed = Vec::new();
