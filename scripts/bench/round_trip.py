@@ -23,7 +23,9 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import bench
 import dr
@@ -46,7 +48,7 @@ QUIET = {"log_level": 0}
 EXACTLY_ONCE = ["B.exactly.once.source.support=enabled", "dedicated.mode.enable.internal.rest=true"]
 
 
-def script(name, *words, **variables):
+def script(name: str, *words: object, **variables: str) -> None:
     subprocess.run([KAFKA / name, *map(str, words)], check=True, stdout=subprocess.DEVNULL,
                    env=dict(os.environ, **variables))
 
@@ -54,25 +56,25 @@ def script(name, *words, **variables):
 class Trip:
     """Kafka is paris, and Kagami is berlin."""
 
-    def __init__(self, work, port):
+    def __init__(self, work: Path, port: int) -> None:
         self.work, self.port = work, port
         self.paris, self.berlin = dr.Site(work, "paris", port, 1), dr.Site(work, "berlin", port + 10, 1)
 
-    def release(self, topic, partitions=PARTITIONS):
+    def release(self, topic: str, partitions: int = PARTITIONS) -> None:
         """The topic comes from Kafka, and takes writes at Kagami."""
         bench.fresh_topic(self.paris.bootstrap, topic, partitions, -1)
         self.berlin.kagami(f"mirror add --topic {topic} --wait")
         self.berlin.kagami(f"mirror failover --topic {topic}")
 
-    def at_kafka(self, topic):
+    def at_kafka(self, topic: str) -> int:
         return bench.ends(self.paris.bootstrap, topic)
 
-    def lag(self, topic):
+    def lag(self, topic: str) -> int:
         return bench.ends(self.berlin.bootstrap, topic) - self.at_kafka(topic)
 
 
 @contextlib.contextmanager
-def sites(options, brokers=1, properties=""):
+def sites(options: argparse.Namespace, brokers: int = 1, properties: str = "") -> Iterator[Trip]:
     with tempfile.TemporaryDirectory() as work:
         trip = Trip(Path(work).resolve(), options.port)
         try:
@@ -89,40 +91,40 @@ def sites(options, brokers=1, properties=""):
 class Push:
     name = "push"
 
-    def __init__(self, trip, topic):
+    def __init__(self, trip: Trip, topic: str) -> None:
         self.trip, self.topic = trip, topic
         self.failback = threading.Thread()
         trip.release(topic)
 
-    def processes(self):
+    def processes(self) -> dict[str, int]:
         return {}
 
-    def go(self):
+    def go(self) -> None:
         """The first records arrive before the command ends."""
         self.failback = threading.Thread(target=self.fail_back)
         self.failback.start()
 
-    def fail_back(self):
+    def fail_back(self) -> None:
         try:
             self.trip.paris.kagami(f"mirror failback --from berlin --topic {self.topic} --yes")
         except SystemExit as refusal:
             print(refusal, file=sys.stderr)
             os.kill(os.getpid(), signal.SIGTERM)
 
-    def rest(self):
+    def rest(self) -> None:
         self.failback.join()
         self.trip.paris.kagami("mirror failback --from berlin --cancel")
 
-    def crash(self):
+    def crash(self) -> None:
         self.trip.berlin.kill("broker-1")
         self.trip.berlin.cluster("start", "broker-1")
 
-    def close(self):
+    def close(self) -> None:
         pass
 
 
 class MirrorMaker:
-    def __init__(self, trip, topic, is_exactly_once):
+    def __init__(self, trip: Trip, topic: str, is_exactly_once: bool) -> None:
         self.trip, self.topic, self.directory = trip, topic, trip.work / topic
         self.name = "MirrorMaker 2" + (", exactly-once" if is_exactly_once else "")
         own_topics = [f"B.{kind}.storage.topic={topic}-{kind}" for kind in ("config", "offset", "status")]
@@ -133,40 +135,43 @@ class MirrorMaker:
         self.start()
         self.rest()
 
-    def start(self):
+    def start(self) -> None:
         script("mm2-up.sh", self.directory, self.trip.berlin.bootstrap, self.trip.paris.bootstrap, self.topic,
                MM2_TASKS="2", MM2_HEAP="-Xms2G -Xmx2G", MM2_PROPS=self.properties, MM2_UP_TIMEOUT="300")
 
-    def processes(self):
+    def processes(self) -> dict[str, int]:
         return {"mirror-maker": int((self.directory / "pid").read_text())}
 
-    def signal(self, number):
+    def signal(self, number: int) -> None:
         os.kill(self.processes()["mirror-maker"], number)
 
-    def go(self):
+    def go(self) -> None:
         self.signal(signal.SIGCONT)
 
-    def rest(self):
+    def rest(self) -> None:
         # Its offsets are stored by then.
         time.sleep(6)
         self.signal(signal.SIGSTOP)
 
-    def crash(self):
+    def crash(self) -> None:
         self.close()
         self.start()
 
-    def close(self):
+    def close(self) -> None:
         pid = self.processes()["mirror-maker"]
         self.signal(signal.SIGKILL)
         dr.until("MirrorMaker 2 has ended", lambda: not bench.runs(pid))
 
 
-def fill(bootstrap, topic, records):
+Mover = Push | MirrorMaker
+
+
+def fill(bootstrap: str, topic: str, records: int) -> dict[str, Any]:
     return bench.run_json([bench.rkperf(), "produce", "-b", bootstrap, "-t", topic, "-n", str(records),
                            "-s", str(RECORD_BYTES), "-z", "-X", "acks=all", "-X", "compression.type=lz4"])
 
 
-def await_end(trip, topic, least):
+def await_end(trip: Trip, topic: str, least: int) -> tuple[float, int, float]:
     """Returns when Kafka's logs first grew and their sum then, and when they last grew. Markers count as growth."""
     seen, first, grew_at, deadline = trip.at_kafka(topic), None, 0.0, time.monotonic() + 900
     while seen < least or time.monotonic() - grew_at < 1:
@@ -179,7 +184,7 @@ def await_end(trip, topic, least):
     return *(first or (grew_at, seen)), grew_at
 
 
-def move_backlog(trip, mover, records):
+def move_backlog(trip: Trip, mover: Mover, records: int) -> tuple[float, float, float, float, float]:
     fill(trip.berlin.bootstrap, mover.topic, records)
     os.sync()
     end = trip.at_kafka(mover.topic) + records
@@ -195,19 +200,21 @@ def move_backlog(trip, mover, records):
     return rate, own / gigabytes, (sum(cpu.values()) - own) / gigabytes, memory, meter.r["foreign_cores"]
 
 
-def consumer(bootstrap, group="bench", isolation="read_committed"):
+def consumer(bootstrap: str, group: str = "bench",
+             isolation: str = "read_committed") -> contextlib.AbstractContextManager[Consumer]:
     return contextlib.closing(Consumer({
         "bootstrap.servers": bootstrap, "group.id": group, "isolation.level": isolation,
         "enable.auto.commit": False, "enable.partition.eof": True,
     }))
 
 
-def ends(bootstrap, topic):
+def ends(bootstrap: str, topic: str) -> list[int]:
     with consumer(bootstrap) as client:
         return [client.get_watermark_offsets(TopicPartition(topic, index), 30)[1] for index in range(PARTITIONS)]
 
 
-def read(bootstrap, topic, starts, isolation="read_committed"):
+def read(bootstrap: str, topic: str, starts: list[int],
+         isolation: str = "read_committed") -> list[tuple[int, int, int]]:
     """Partition, offset and number of each record from these offsets on."""
     with consumer(bootstrap, isolation=isolation) as client:
         client.assign([TopicPartition(topic, index, offset) for index, offset in enumerate(starts)])
@@ -224,23 +231,23 @@ def read(bootstrap, topic, starts, isolation="read_committed"):
     return records
 
 
-def transactional(bootstrap, name):
+def transactional(bootstrap: str, name: str) -> Producer:
     producer = Producer({**QUIET, "bootstrap.servers": bootstrap, "transactional.id": name, "compression.type": "lz4"})
     producer.init_transactions(60)
     return producer
 
 
-def commit(bootstrap, group, topic, offsets):
+def commit(bootstrap: str, group: str, topic: str, offsets: dict[int, int]) -> None:
     with consumer(bootstrap, group) as client:
         client.commit(offsets=[TopicPartition(topic, *pair) for pair in offsets.items()], asynchronous=False)
 
 
-def committed(bootstrap, group, topic):
+def committed(bootstrap: str, group: str, topic: str) -> list[int]:
     with consumer(bootstrap, group) as client:
         return [it.offset for it in client.committed([TopicPartition(topic, i) for i in range(PARTITIONS)], 30)]
 
 
-def survive_kill(trip, mover, records):
+def survive_kill(trip: Trip, mover: Mover, records: int) -> None:
     here, there, topic = trip.berlin.bootstrap, trip.paris.bootstrap, mover.topic
     starts_here, starts_there = ends(here, topic), ends(there, topic)
     producer = transactional(here, topic)
@@ -277,7 +284,7 @@ def survive_kill(trip, mover, records):
           f"records again and skips {skipped:,}", flush=True)
 
 
-def fill_hole(trip, push, pads):
+def fill_hole(trip: Trip, push: Mover, pads: int) -> None:
     producer = transactional(trip.berlin.bootstrap, "aborting")
     producer.begin_transaction()
     for number in range(pads):
@@ -291,7 +298,7 @@ def fill_hole(trip, push, pads):
     print(f"  {(end - had) / max(ended - began, 0.02):,.0f} pads/s", flush=True)
 
 
-def backlog(options):
+def backlog(options: argparse.Namespace) -> None:
     records = options.mib * 1024
     with sites(options) as trip:
         bench.fresh_topic(trip.paris.bootstrap, "direct", PARTITIONS, 1)
@@ -299,7 +306,7 @@ def backlog(options):
         bench.drop_topic(trip.paris.bootstrap, "direct")
         print(f"a stock producer at Kafka: {statistics.median(rates[1:]):.0f} MB/s", flush=True)
         for way in options.movers.split(","):
-            mover = Push(trip, way) if way == "push" else MirrorMaker(trip, way, way == "exactly-once")
+            mover: Mover = Push(trip, way) if way == "push" else MirrorMaker(trip, way, way == "exactly-once")
             with contextlib.closing(mover):
                 runs = [move_backlog(trip, mover, records) for _ in range(options.runs + 1)][1:]
                 rate, own, kafka, memory, foreign = map(statistics.median, zip(*runs))
@@ -313,32 +320,32 @@ def backlog(options):
                 bench.drop_topic(site.bootstrap, way)
 
 
-def start_long_line(ports, one_way_s):
+def start_long_line(ports: list[tuple[int, int]], one_way_s: float) -> None:
     """Listens on the first port of each pair, and delivers each byte so much later."""
-    def deliver(writer, chunk):
+    def deliver(writer: asyncio.StreamWriter, chunk: bytes) -> None:
         if not writer.is_closing():
             writer.write(chunk)
 
-    async def carry(reader, writer):
+    async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         loop = asyncio.get_running_loop()
         with contextlib.suppress(OSError):
             while chunk := await reader.read(1 << 20):
                 loop.call_later(one_way_s, deliver, writer, chunk)
         loop.call_later(one_way_s, writer.close)
 
-    async def listen(front, back):
-        async def connect(reader, writer):
+    async def listen(front: int, back: int) -> None:
+        async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.suppress(OSError), contextlib.closing(writer):
                 far_reader, far_writer = await asyncio.open_connection("127.0.0.1", back)
                 await asyncio.gather(carry(reader, far_writer), carry(far_reader, writer))
         await (await asyncio.start_server(connect, "127.0.0.1", front)).serve_forever()
 
-    async def serve():
+    async def serve() -> None:
         await asyncio.gather(*(listen(*pair) for pair in ports))
     threading.Thread(target=asyncio.run, args=[serve()], daemon=True).start()
 
 
-def write_transactions(bootstrap, stop):
+def write_transactions(bootstrap: str, stop: threading.Event) -> None:
     producer, due = transactional(bootstrap, "steady"), time.monotonic()
     while not stop.wait(max(0, due - time.monotonic())):
         producer.begin_transaction()
@@ -348,7 +355,7 @@ def write_transactions(bootstrap, stop):
         due += 1 / 50
 
 
-def gain(options):
+def gain(options: argparse.Namespace) -> None:
     # Node N has the ports that end with N. The brokers of Kafka reach each other without the line.
     far, inner = options.port // 10 + 2, options.port // 10 + 4
     start_long_line([(far * 10 + node, options.port + node - 1) for node in (1, 2, 3)], 0.05)
@@ -374,7 +381,7 @@ def gain(options):
               f"offsets that Kafka lacks, every {options.seconds / 6:.0f} s: {', '.join(map(str, lags))}", flush=True)
 
 
-def pause(options):
+def pause(options: argparse.Namespace) -> None:
     with sites(options) as trip:
         trip.release("wide", options.partitions)
         producer, pauses = Producer({**QUIET, "bootstrap.servers": trip.berlin.bootstrap}), []
@@ -391,7 +398,7 @@ def pause(options):
         print(f"switchover to Kafka, {options.partitions:,} partitions, 100 groups: pauses of {pauses} ms", flush=True)
 
 
-def main():
+def main() -> None:
     parts = {part.__name__: part for part in (backlog, gain, pause)}
     parser = argparse.ArgumentParser("round-trip.sh", description=__doc__,
                                      formatter_class=argparse.RawTextHelpFormatter)
