@@ -11,13 +11,13 @@ use common::names::TRANSACTION_TOPIC;
 use common::process::clock::Clock;
 use common::process::task::TaskGroup;
 use parking_lot::Mutex;
-use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, TransactionalId};
 use protocol::outcome::added_partitions;
 use protocol::transaction_state::RefusedCommit;
+use protocol::{ErrorCode, StrBytes};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
@@ -174,6 +174,32 @@ impl TransactionCoordinator {
             Ok(added)
         })
         .await
+    }
+
+    /// Runs `action` if the transaction that is open now is still open after `patience`.
+    pub fn if_still_open(
+        &self,
+        id: &TransactionalId,
+        patience: Duration,
+        action: impl FnOnce() + Send + 'static,
+    ) {
+        let Ok(partition) = self.partition_of(id) else { return };
+        // A copy, so that the task does not keep the request's buffer.
+        let id = TransactionalId(StrBytes::from_string(id.as_str().to_owned()));
+        let (runtime, shutdown) = (self.runtime.clone(), self.tasks.shutdown_token());
+        let open = move || {
+            let open_in = |shard: &TransactionShard| {
+                let known = shard.get(&id).filter(|known| known.status == Status::Ongoing)?;
+                Some((known.producer, known.started_ms))
+            };
+            runtime.read(partition, open_in).ok().flatten()
+        };
+        let Some(watched) = open() else { return };
+        self.tasks.spawn("open transaction", async move {
+            if timeout(patience, shutdown.cancelled()).await.is_err() && open() == Some(watched) {
+                action();
+            }
+        });
     }
 
     /// Whether a transaction may still write records or markers to one of the topics.

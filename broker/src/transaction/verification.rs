@@ -40,6 +40,9 @@ pub enum Unverified {
     Unknown(String),
     #[error("the transaction coordinator does not allow this write: {}", .0.message())]
     Refused(ErrorCode),
+    /// The client has to abort, and does not understand TRANSACTION_ABORTABLE. Each request has its own error for that.
+    #[error("the producer has its id from another cluster, and has to abort")]
+    Moved,
 }
 
 /// Asks for one request of a client.
@@ -129,9 +132,7 @@ fn verdict(code: Option<ErrorCode>, ability: ClientAbility) -> Result<(), Unveri
         // After this error the producer aborts, and then learns whether another producer has taken its place.
         E::ProducerFenced => Unverified::Refused(E::InvalidProducerEpoch),
         // Java would repeat its batch after this error, and would end if its offsets got this error.
-        E::UnknownProducerId if ability == ClientAbility::Basic => {
-            Unverified::Refused(E::InvalidProducerIdMapping)
-        }
+        E::UnknownProducerId if ability == ClientAbility::Basic => Unverified::Moved,
         E::UnknownProducerId => Unverified::Refused(E::TransactionAbortable),
         E::TransactionAbortable if ability == ClientAbility::Basic => Unverified::Refused(E::InvalidTxnState),
         E::ConcurrentTransactions if ability != ClientAbility::AddsByWriting => unknown(),

@@ -1,9 +1,13 @@
 use anyhow::Result;
+use kagami_tests::client::{text, topic_name};
 use kagami_tests::eventually::eventually;
 use kagami_tests::transactional::{Producer, Refused, Version};
 use protocol::ErrorCode::{
     self, InvalidProducerEpoch, ProducerFenced, TransactionAbortable, UnknownProducerId,
 };
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::{GroupId, TxnOffsetCommitRequest};
+use protocol::outcome::first_error;
 
 use super::{TOPIC, committed, fail_over, pair};
 use crate::support::{LIMIT, MIRROR, Side, Wanted};
@@ -89,6 +93,38 @@ async fn a_producer_aborts_once_and_goes_on_at_the_copy_and_after_the_way_back()
         commit(producer, "home").await?;
     }
     assert_eq!(committed(&mut pair.source).await?, ["source", "source", "copy", "copy", "home", "home"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn offsets_of_a_transaction_that_began_at_the_source_get_an_error_that_allows_an_abort() -> Result<()> {
+    let mut pair = pair(1).await?;
+    let mut producer = start(&pair.source, "job", Version::One).await?;
+    producer.send_offset(TOPIC, 0, 0).await?;
+    fail_over(&mut pair.here).await?;
+    producer.move_to(&pair.here.bootstrap());
+
+    let partitions = vec![OffsetCommitRequestPartition::default()];
+    let request = TxnOffsetCommitRequest {
+        transactional_id: text("job"),
+        group_id: GroupId(text("job")),
+        producer_id: producer.identity.id,
+        producer_epoch: producer.identity.epoch,
+        topics: vec![
+            OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(partitions),
+        ],
+        ..TxnOffsetCommitRequest::default()
+    };
+    // These two wait until both coordinators are there.
+    assert_eq!(refusal(producer.send_offset(TOPIC, 0, 0).await), Some(UnknownProducerId));
+    assert_eq!(producer.stable_offset(TOPIC, 0).await?, None);
+    let answer = producer.client.call_at(&pair.here.bootstrap(), request.into(), 3).await?;
+    assert_eq!(first_error(&answer).map(|(code, _)| code), Some(ErrorCode::UnknownMemberId.code()));
+
+    abort_once(&mut producer, Version::One, &pair.here).await?;
+    producer.send_offset(TOPIC, 0, 0).await?;
+    commit(&mut producer, "copy").await?;
+    assert_eq!(producer.stable_offset(TOPIC, 0).await?, Some(0));
     Ok(())
 }
 

@@ -165,6 +165,33 @@ async fn finish(stage: &Stage, running: Running) -> Result<()> {
 }
 
 #[tokio::test]
+async fn librdkafka_loses_its_connection_if_no_commit_follows_its_offsets() -> Result<()> {
+    let stage = stage().await?;
+    let (guided, plain) = (apps(&stage.paris), stage.paris.bootstrap());
+    let mut connections = Vec::new();
+    for (name, address, version) in
+        [("commits", &guided, 0), ("java", &guided, 3), ("plain", &plain, 0), ("stuck", &guided, 0)]
+    {
+        let mut producer = Producer::start(&plain, name, Version::One, 600_000).await?;
+        let mut connection = application("librdkafka").connect(address).await?;
+        let answer = connection.call(producer.add_offsets_request().into(), version).await?;
+        assert!(first_error(&answer).is_none(), "{answer:?}");
+        if name == "commits" {
+            producer.end(true).await?;
+            producer.await_state("CompleteCommit").await?;
+            // The next transaction is no reason to close.
+            assert_eq!(error_at(&plain, producer.add_offsets_request(), 3).await?, ErrorCode::None);
+        }
+        connections.push((producer, connection));
+    }
+    let (mut stuck, connection) = connections.pop().context("the last producer")?;
+    await_closed(&connection).await?;
+    stuck.end(true).await?;
+    assert!(connections.iter().all(|(_, connection)| connection.is_usable()));
+    Ok(())
+}
+
+#[tokio::test]
 async fn clients_follow_a_switchover_there_and_back() -> Result<()> {
     let mut stage = stage().await?;
     let [paris, berlin] = [&stage.paris, &stage.berlin].map(apps);

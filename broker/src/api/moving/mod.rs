@@ -81,6 +81,11 @@ impl Moving {
         self.0.iter().find(|pair| *pair.config.hands_out == *call.session.caller.listener)
     }
 
+    /// Whether a bootstrap listener hands out the listener that the client is connected to.
+    pub(super) fn guides(&self, call: &Call) -> bool {
+        self.pair_of(call).is_some()
+    }
+
     /// Sees each request first. `false`: a bootstrap listener does not serve this request.
     pub(super) fn admits(&self, call: &Call) -> bool {
         if let Some(pair) = self.with_bootstrap_listener(&call.session.caller.listener) {
@@ -108,7 +113,7 @@ impl Moving {
     /// Whether a producer gets an error that it retries, in place of READ_ONLY_TOPIC. `newest` is the image after the
     /// refusal.
     pub(super) fn asks_to_retry(&self, call: &Call, newest: &MetadataImage, topic: TopicId) -> bool {
-        let has_listener = self.pair_of(call).is_some();
+        let has_listener = self.guides(call);
         [&*call.image, newest].into_iter().any(|image| {
             image.topic_by_id(topic).is_some_and(|topic| is_changing_sides(image, topic, has_listener))
         })

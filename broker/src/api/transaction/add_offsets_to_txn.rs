@@ -1,5 +1,8 @@
 //! AddOffsetsToTxn: adds to a transaction the partition of `__consumer_offsets` that keeps a group.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use common::ids::BrokerId;
 use common::names::OFFSETS_TOPIC;
 use common::service::Call;
@@ -12,13 +15,31 @@ use crate::api::admin::coordinator_topics::CoordinatorTopic;
 use crate::coordinator::locator::Locator;
 use crate::transaction::Producer;
 
+const VERSION_OF_LIBRDKAFKA: i16 = 0;
+/// A commit usually follows the offsets within milliseconds.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(2);
+
 pub async fn handle(
     call: &Call,
     broker: &BrokerContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
     let code = add(call, broker, &request).await.err().unwrap_or(ErrorCode::None);
+    if code == ErrorCode::None && call.version() == VERSION_OF_LIBRDKAFKA && broker.moving.guides(call) {
+        wake_if_stuck(call, broker, &request);
+    }
     AddOffsetsToTxnResponse::default().with_error_code(known_to_client(call, code.code()))
+}
+
+/// librdkafka now waits for the group coordinator that it remembers, even if that broker is gone. It looks for another
+/// only when one of its connections opens or closes (ADR 69).
+fn wake_if_stuck(call: &Call, broker: &BrokerContext, request: &AddOffsetsToTxnRequest) {
+    let session = Arc::downgrade(&call.session);
+    broker.transactions.if_still_open(&request.transactional_id, COMMIT_PATIENCE, move || {
+        if let Some(session) = session.upgrade() {
+            session.dismiss();
+        }
+    });
 }
 
 async fn add(call: &Call, broker: &BrokerContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {

@@ -71,6 +71,8 @@ async fn commit(
             result.map_err(|why| match why {
                 Unverified::Unknown(_) => ErrorCode::CoordinatorLoadInProgress,
                 Unverified::Refused(code) => code,
+                // Clients abort after this error. An error about the producer id would end librdkafka or Java.
+                Unverified::Moved => ErrorCode::UnknownMemberId,
             })?;
         }
     }

@@ -80,6 +80,7 @@ pub async fn verify(
             // After this error every client repeats its batch, and does not look for another leader.
             Unverified::Unknown(_) => ErrorCode::NotEnoughReplicas,
             Unverified::Refused(code) => code,
+            Unverified::Moved => ErrorCode::InvalidProducerIdMapping,
         };
         verified.insert(partition.id(), Err(ApiError::new(code, why.to_string())));
     }
