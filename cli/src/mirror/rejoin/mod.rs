@@ -3,6 +3,7 @@
 
 pub(super) mod direction;
 pub mod failback;
+mod kafka_fence;
 mod obstacles;
 mod plan;
 mod tombstones;
@@ -169,6 +170,9 @@ impl Rejoin {
             watch(session, &self.mirror, &self.topics, Wanted::Mirroring, PREPARING_CUTS, progress).await?;
         if partitions.is_empty() {
             standing.check()?;
+        }
+        if kind == Kind::Undo && standing.check().is_ok() {
+            Box::pin(kafka_fence::await_lifted(session, &self.mirror, &self.topics)).await?;
         }
         Ok(Rejoined {
             topics: self.topics,
