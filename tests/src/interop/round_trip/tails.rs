@@ -350,7 +350,10 @@ async fn an_empty_topic_at_kafka_gets_the_log_from_its_start(kafka: Kafka) -> Re
             ensure_refused(&trip, FAIL_BACK, "topic_id_mismatch").await?;
             trip.paris.delete_topic(topic).await?;
         }
-        ensure_row(&trip.fail_back(flags).await?, topic, json!({"to_push": 11, "shifts": [-305]}))?;
+        // The failback itself tells the newest shift, which falls as soon as the push has passed the marker.
+        let planned = trip.succeed(&format!("{FAIL_BACK} --dry-run {flags}")).await?;
+        ensure_row(&planned, topic, json!({"to_push": 11, "shifts": [-305]}))?;
+        trip.fail_back(flags).await?;
         trip.await_pushed(topic).await?;
         ensure!(values(&trip.paris, topic, 0).await? == values(&trip.berlin, topic, 305).await?);
         for (group, _, there) in groups {
