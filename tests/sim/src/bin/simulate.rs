@@ -191,7 +191,7 @@ fn check_direction(options: &Options, mutation: Option<direction::Mutation>) -> 
     check_seeds(&options.of_direction(), &|seed| direction::run(seed, mutation, false), "--direction-seed")
 }
 
-#[allow(clippy::print_stdout)]
+#[allow(clippy::print_stdout)] // what it finds is its output
 fn check_push(options: &Options, mutation: Option<push::Mutation>) -> anyhow::Result<()> {
     print!("push: ");
     check_seeds(&options.of_push(), &|seed| push::run(seed, mutation, false), "--push-seed")
