@@ -293,6 +293,9 @@ apis! {
     StartMirrorOperation = 12814, flexible 0, 0..=0, both forwarded;
     DescribeMirrorOperations = 12815, flexible 0, 0..=0, both forwarded;
     CancelMirrorOperation = 12816, flexible 0, 0..=0, both forwarded;
+    // Ours: the source of a synchronous mirror waits for its copy.
+    AlterSyncHold = 12817, flexible 0, 0..=0, both forwarded;
+    ConfirmCopies = 12818, flexible 0, 0..=0, broker answered;
 }
 
 #[cfg(test)]

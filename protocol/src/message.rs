@@ -298,6 +298,8 @@ messages! {
     StartMirrorOperation: StartMirrorOperationRequest by Own, StartMirrorOperationResponse by Own;
     DescribeMirrorOperations: DescribeMirrorOperationsRequest by Own, DescribeMirrorOperationsResponse by Own;
     CancelMirrorOperation: CancelMirrorOperationRequest by Own, CancelMirrorOperationResponse by Own;
+    AlterSyncHold: AlterSyncHoldRequest by Own, AlterSyncHoldResponse by Own;
+    ConfirmCopies: ConfirmCopiesRequest by Own, ConfirmCopiesResponse by Own;
     DescribeDrain: DescribeDrainRequest by Own, DescribeDrainResponse by Own;
     PlanMirror: PlanMirrorRequest by Own, PlanMirrorResponse by Own;
     DescribeBatches: DescribeBatchesRequest by Own, DescribeBatchesResponse by Own;

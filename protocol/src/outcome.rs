@@ -57,6 +57,7 @@ top_level_errors! {
         DescribeUserScramCredentials SaslAuthenticate
         DescribeClientQuotas DescribeAcls
         AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
+        AlterSyncHold ConfirmCopies
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat

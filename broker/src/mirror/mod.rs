@@ -27,6 +27,7 @@ mod stalled;
 pub mod state;
 pub mod subsystem;
 pub mod sync;
+pub mod synchronous;
 pub mod tail;
 #[cfg(test)]
 pub(crate) mod testing;

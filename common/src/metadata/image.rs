@@ -22,6 +22,7 @@ use super::operations::Operations;
 use super::pushes::Pushes;
 use super::quotas::QuotaLimits;
 use super::scram::ScramUsers;
+use super::synchronous::Synchronous;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
 use super::writer_epochs::WriterChains;
 
@@ -50,6 +51,7 @@ pub struct MetadataImage {
     pub fences: Fences,
     pub borrowed: Borrowed,
     pub pushes: Pushes,
+    pub synchronous: Synchronous,
     pub commands: Commands,
     pub operations: Operations,
     pub deleted_topics: DeletedTopics,

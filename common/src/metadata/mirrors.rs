@@ -325,6 +325,8 @@ impl MetadataImage {
         self.remove_configs(ConfigResourceType::Mirror, name, delta);
         self.adopt_acls_of(name);
         delta.mirrors.insert(name.clone());
+        self.set_sync_request(name, None, delta);
+        self.set_in_sync(name, None, delta);
         self.end_pushes_of(name, delta)
     }
 

@@ -32,6 +32,7 @@ pub mod scram;
 pub mod snapshot;
 pub mod source_ids;
 pub mod start_points;
+pub mod synchronous;
 mod topics;
 pub mod writer_epochs;
 

@@ -14,6 +14,7 @@ pub use protocol::mirror::operations::{
 };
 use protocol::mirror::plan_mirror::StricterConfig;
 use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::synchronous::FailoverClaim;
 use uuid::Uuid;
 
 use super::fields::{Field, FieldError, Reader, Writer, codes, fields};
@@ -83,7 +84,8 @@ fields!(OperationOptions {
     no_padding
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
-fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview });
+fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync });
+fields!(FailoverClaim { nothing_lost, sync_topics });
 fields!(KafkaPreview { topics, changes, notes, pause_ms });
 fields!(PreviewedTopic { name, partitions, to_push, kept_there, repairs, pads, shifts, is_copied_whole });
 fields!(KafkaChange { kind, name, text });
@@ -113,16 +115,6 @@ impl Field for StrBytes {
 
     fn take(input: &mut Reader<'_>) -> Result<StrBytes, FieldError> {
         <String as Field>::take(input).map(StrBytes::from_string)
-    }
-}
-
-impl Field for Arc<MirrorOperation> {
-    fn put(&self, out: &mut Writer) {
-        (**self).put(out);
-    }
-
-    fn take(input: &mut Reader<'_>) -> Result<Self, FieldError> {
-        MirrorOperation::take(input).map(Arc::new)
     }
 }
 

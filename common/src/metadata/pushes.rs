@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub use protocol::mirror::operations::{PushStage, PushStart, Repair};
 
 use super::delta::MetadataDelta;
-use super::fields::{Field, FieldError, Reader, Writer, codes, fields};
+use super::fields::{codes, fields};
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use crate::ids::{TopicId, TopicIdPartition};
@@ -46,16 +46,6 @@ fields!(TopicPush {
 fields!(PushStart { id, shared_offset, first_offset, tail_from, kafka_end, producer_epoch, repair });
 codes!(PushStage { 0 Pushing, 1 Draining, 2 Stopped });
 codes!(Repair { 0 Nothing, 1 TailKeys, 2 AllKeys });
-
-impl Field for Arc<TopicPush> {
-    fn put(&self, out: &mut Writer) {
-        (**self).put(out);
-    }
-
-    fn take(input: &mut Reader<'_>) -> Result<Self, FieldError> {
-        TopicPush::take(input).map(Arc::new)
-    }
-}
 
 impl TopicPush {
     pub fn is_running(&self) -> bool {

@@ -28,6 +28,7 @@ use super::pushes::TopicPush;
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
 use super::start_points::{FirstListing, StartPoint};
+use super::synchronous::{InSync, SyncHold, SyncRequest};
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
 use super::writer_epochs::WriterChain;
 
@@ -284,6 +285,15 @@ records! {
 
     /// The push of a topic to Apache Kafka has begun or changed (ADR 71). `None`: it has ended.
     72 @3 TopicPush { topic_id: TopicId, push: Option<Arc<TopicPush>> },
+
+    /// A mirror asks its source to wait for this cluster (ADR 74), or the source has accepted that.
+    74 @3 SyncRequest { mirror: Arc<str>, request: Option<Arc<SyncRequest>> },
+
+    /// The source is known to wait for these topics. `None`: that is no longer known.
+    75 @3 InSync { mirror: Arc<str>, in_sync: Option<Arc<InSync>> },
+
+    /// This cluster has accepted the request of a copy, or has lifted that hold.
+    76 @3 SyncHold { hold: Arc<SyncHold> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

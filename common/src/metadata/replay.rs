@@ -220,6 +220,9 @@ impl MetadataImage {
                 delta.mirrors.insert(mirror.clone());
             }
             R::TopicPush { topic_id, push } => self.set_push(*topic_id, push.as_ref(), delta)?,
+            R::SyncRequest { mirror, request } => self.set_sync_request(mirror, request.as_ref(), delta),
+            R::InSync { mirror, in_sync } => self.set_in_sync(mirror, in_sync.as_ref(), delta),
+            R::SyncHold { hold } => self.set_sync_hold(hold, delta),
             R::MirrorSnapshot { mirror } => self.restore_mirror(mirror.clone(), delta),
             R::TopicMirror { topic_id, mirror } => self.restore_topic_mirror(*topic_id, mirror, delta)?,
             R::PartitionMirror { topic_id, partition, mirror } => {

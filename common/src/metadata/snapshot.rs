@@ -142,6 +142,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         fences,
         borrowed,
         pushes,
+        synchronous,
         commands,
         operations,
         deleted_topics,
@@ -165,5 +166,6 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     fences::restate(fences, &mut out);
     borrowed.restate(&mut out);
     pushes::restate(pushes, &mut out);
+    synchronous.restate(&mut out);
     producer_ids::restate(*next_producer_id, &mut out);
 }

@@ -7,3 +7,4 @@ pub mod operation;
 pub mod readiness;
 pub mod reason;
 pub mod stand_in;
+pub mod synchronous;

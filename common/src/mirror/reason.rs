@@ -128,6 +128,16 @@ reason_codes! {
     PushRefused "push_refused" Fails "Kafka refuses the push",
     KafkaStaysFenced "kafka_stays_fenced" Warns "Kafka refuses writers until a failback or an undo",
 
+    // Of synchronous mirroring.
+    SyncJoining "sync_joining" Lags "the source is not known to wait for the copy yet",
+    SyncRefused "sync_refused" Fails "the source cannot wait for the copy",
+    SyncUnknown "sync_unknown" Fails "it is not known whether the source still waits for the copy",
+    SyncLeaving "sync_leaving" Fails "the source may still wait for the copy",
+    SyncBlocked "sync_blocked" Fails "producers wait for a copy that does not confirm",
+    SyncLifted "sync_lifted" Fails "this cluster no longer waits for its synchronous copy",
+    NoSyncTopic "no_sync_topic" Warns "no topic of the mirror is synchronous",
+    TopicIsSynchronous "topic_is_synchronous" Fails "the source waits for the topic",
+
     // Of the records.
     LogDamaged "log_damaged" Fails "a replica has lost records",
     StartsAboveSource "starts_above_source" Fails "the source has older records than the copy",

@@ -34,11 +34,12 @@ structure! {
         /// Why the fields below are not known.
         trouble: Option<StrBytes>,
         version: Option<StrBytes>,
-        /// This field and the next three are the broker's answer to DescribeMirrors.
+        /// This field and the next four are the broker's answer to DescribeMirrors.
         mirrors: Vec<DescribedMirror>,
         failing_coordinator_partitions: Option<Vec<StrBytes>>,
         log_damage: Vec<DescribedReason>,
         login_trouble: Option<StrBytes>,
+        holds: Vec<super::synchronous::DescribedHold>,
         /// Empty: the client lacks DESCRIBE on the cluster.
         disks: Vec<DiskReport>,
     }

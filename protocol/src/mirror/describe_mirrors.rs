@@ -32,6 +32,8 @@ structure! {
         50 => ask_brokers: bool,
         /// Each `push` has its map of offsets.
         60 => include_push_maps: bool,
+        /// Each `sync` has its `progress`.
+        70 => include_sync_progress: bool,
     }
 
     pub struct DescribeMirrorsResponse {
@@ -50,6 +52,8 @@ structure! {
         35 => refused_commits: Option<super::transactions::RefusedCommits>,
         /// Null: not asked for, refused, or the node is older or a broker.
         50 => cluster: Option<super::cluster_report::ClusterReport>,
+        /// The synchronous copies for which this cluster waits. Only for a request that names no mirror.
+        70 => holds: Vec<super::synchronous::DescribedHold>,
     }
 
     pub struct DescribedMirror {
@@ -93,6 +97,8 @@ structure! {
         16 => readiness: Option<Vec<DescribedReason>>,
         /// The topic configs that the mirror has changed at Apache Kafka.
         60 => borrowed: Vec<super::borrowed::DescribedBorrowed>,
+        /// Null: the mirror has never been synchronous, or the node is older.
+        70 => sync: Option<super::synchronous::DescribedSync>,
     }
 
     /// A topic of the source that fits the mirror's patterns, and that the mirror does not copy.

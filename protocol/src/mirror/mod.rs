@@ -25,6 +25,7 @@ pub mod push_state;
 pub mod read_mirror_states;
 pub mod reason;
 pub mod remove_topics_from_mirror;
+pub mod synchronous;
 pub mod transactions;
 pub mod verify_mirror;
 pub mod write_mirror_states;
@@ -51,6 +52,7 @@ pub use operations::{
 pub use plan_mirror::{PlanMirrorRequest, PlanMirrorResponse};
 pub use read_mirror_states::{ReadMirrorStatesRequest, ReadMirrorStatesResponse};
 pub use remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse};
+pub use synchronous::{AlterSyncHoldRequest, AlterSyncHoldResponse, ConfirmCopiesRequest, ConfirmCopiesResponse};
 pub use verify_mirror::{VerifyMirrorRequest, VerifyMirrorResponse};
 pub use write_mirror_states::{WriteMirrorStatesRequest, WriteMirrorStatesResponse};
 

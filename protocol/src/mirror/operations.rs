@@ -30,6 +30,8 @@ macro_rules! named {
     )*};
 }
 
+pub(super) use named;
+
 named! {
     Kind {
         #[default]
@@ -190,6 +192,8 @@ structure! {
         ticket: i64 = -1,
         /// Of an operation with Apache Kafka. Null: the check has not come so far.
         preview: Option<KafkaPreview>,
+        /// Of a failover that moves synchronous topics. Before the end it tells what the end would.
+        sync: Option<super::synchronous::FailoverClaim>,
     }
 
     pub struct KafkaPreview {

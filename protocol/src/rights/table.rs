@@ -170,6 +170,11 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("for the other cluster of a switchover, only READ on the topic (whole, or left out)"),
         ],
         Api::AlterFence => &[Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
+        Api::AlterSyncHold => &[
+            Handler("for the copy: READ and ALTER on the topic (whole)"),
+            Handler("for an operator: ALTER on the mirror and ALTER_CONFIGS on the topic (whole)"),
+        ],
+        Api::ConfirmCopies => &[Handler("READ and ALTER on the topic (item)")],
         Api::PlanMirror => &[
             BrokerSuffices,
             Whole(Alter, Mirror),

@@ -131,6 +131,16 @@ impl Field for Arc<str> {
     }
 }
 
+impl<T: Field> Field for Arc<T> {
+    fn put(&self, out: &mut Writer) {
+        (**self).put(out);
+    }
+
+    fn take(input: &mut Reader<'_>) -> Result<Arc<T>, FieldError> {
+        T::take(input).map(Arc::new)
+    }
+}
+
 impl<T: Field> Field for Option<T> {
     fn put(&self, out: &mut Writer) {
         out.raw(&[u8::from(self.is_some())]);

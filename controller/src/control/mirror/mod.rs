@@ -22,6 +22,7 @@ pub mod release;
 pub mod repeated;
 pub mod source;
 pub mod start_points;
+pub mod synchronous;
 pub mod topics;
 pub mod writer_epochs;
 

@@ -1,0 +1,186 @@
+//! PURE: what a copy has asked its source to wait for, what the source has accepted, and what is proven (ADR 74).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use protocol::mirror::synchronous::SyncMode;
+
+use super::delta::MetadataDelta;
+use super::fields::{codes, fields};
+use super::image::{MetadataImage, TopicImage};
+use super::record::MetadataRecord;
+use crate::ids::{Association, MetadataOffset, TopicId, TopicIdPartition};
+
+/// The first level of `kagami.metadata.version` that has these records.
+pub const SYNCHRONOUS_LEVEL: i16 = 3;
+
+/// At the copy. A failover leaves it as it is, so the source goes on to wait.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SyncRequest {
+    /// The metadata offset at which it was made.
+    pub id: i64,
+    pub mode: SyncMode,
+    pub timeout_ms: i32,
+    /// The id of the source's newest lift that this cluster knows.
+    pub lift_seen: Option<i64>,
+    pub topics: BTreeMap<TopicId, Association>,
+    /// Topics of earlier requests, which the source may hold until it accepts this request.
+    pub leaving: BTreeMap<TopicId, Association>,
+    pub is_accepted: bool,
+}
+
+/// At the copy: every leader of the source has acted on that request, and the copy had all that came before.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct InSync {
+    pub request_id: i64,
+    pub mode: SyncMode,
+    pub topics: BTreeMap<TopicId, Association>,
+}
+
+/// At the source: an accepted request. It outlives its topics, so that a late request finds a higher id.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SyncHold {
+    pub copy_cluster_id: Arc<str>,
+    /// The mirror at the copy.
+    pub mirror: Arc<str>,
+    /// Of the request.
+    pub id: i64,
+    pub mode: SyncMode,
+    pub timeout_ms: i32,
+    pub topics: BTreeMap<TopicId, HeldTopic>,
+    pub lift: Option<Lift>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeldTopic {
+    /// When the hold took the topic. A later PREPARING cut ends the hold of its partition.
+    pub since: MetadataOffset,
+    /// When the source accepted the request with this id.
+    pub partitions: i32,
+}
+
+/// The source goes on without the copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lift {
+    /// The metadata offset at which it was made.
+    pub id: i64,
+    /// An operator has asked for it.
+    pub is_forced: bool,
+}
+
+fields!(SyncRequest { id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted });
+fields!(InSync { request_id, mode, topics });
+fields!(SyncHold { copy_cluster_id, mirror, id, mode, timeout_ms, topics, lift });
+fields!(HeldTopic { since, partitions });
+fields!(Lift { id, is_forced });
+codes!(SyncMode { 0 Off, 1 Strict, 2 Fallback });
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Synchronous {
+    /// By mirror.
+    pub requests: imbl::OrdMap<Arc<str>, Arc<SyncRequest>>,
+    pub in_sync: imbl::OrdMap<Arc<str>, Arc<InSync>>,
+    /// By the copy's cluster id and its mirror.
+    pub holds: imbl::OrdMap<(Arc<str>, Arc<str>), Arc<SyncHold>>,
+}
+
+impl SyncRequest {
+    /// The source may wait for this association of the topic.
+    pub fn covers(&self, topic: TopicId, association: Association) -> bool {
+        [&self.topics, &self.leaving].iter().any(|topics| topics.get(&topic) == Some(&association))
+    }
+
+    fn topic_ids(&self) -> impl Iterator<Item = TopicId> + '_ {
+        self.topics.keys().chain(self.leaving.keys()).copied()
+    }
+}
+
+impl SyncHold {
+    /// A topic that was deleted and came back with its id is not the topic that the hold took.
+    pub fn has_partition(&self, topic: &TopicImage, partition: i32) -> bool {
+        let Some(held) = self.topics.get(&topic.id).filter(|held| topic.created_at <= held.since) else {
+            return false;
+        };
+        let image = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
+        image.is_some_and(|image| image.mirror.preparing_cut.as_ref().is_none_or(|cut| cut.id.0 < held.since.0))
+    }
+}
+
+impl MetadataImage {
+    /// At the copy: the request under which the source may wait for this topic. A failover does not end that.
+    pub fn sync_request_of(&self, topic: &TopicImage) -> Option<&Arc<SyncRequest>> {
+        let of = topic.mirror.as_ref()?;
+        self.synchronous.requests.get(&of.mirror).filter(|request| request.covers(topic.id, of.association))
+    }
+
+    /// At the source: the hold of a partition, lifted or not.
+    pub fn sync_hold_of(&self, topic: &TopicImage, partition: i32) -> Option<&Arc<SyncHold>> {
+        self.synchronous.holds.values().find(|hold| hold.has_partition(topic, partition))
+    }
+
+    pub fn sync_hold(&self, copy_cluster_id: &str, mirror: &str) -> Option<&Arc<SyncHold>> {
+        let mut holds = self.synchronous.holds.values();
+        holds.find(|hold| *hold.copy_cluster_id == *copy_cluster_id && *hold.mirror == *mirror)
+    }
+
+    pub(super) fn set_sync_request(
+        &mut self,
+        mirror: &Arc<str>,
+        request: Option<&Arc<SyncRequest>>,
+        delta: &mut MetadataDelta,
+    ) {
+        let before = match request {
+            Some(request) => self.synchronous.requests.insert(mirror.clone(), request.clone()),
+            None => self.synchronous.requests.remove(mirror),
+        };
+        for (one, other) in [(before.as_ref(), request), (request, before.as_ref())] {
+            let is_in_other = |id: &TopicId| {
+                other.is_some_and(|other| other.topics.contains_key(id) || other.leaving.contains_key(id))
+            };
+            for id in one.iter().flat_map(|one| one.topic_ids()).filter(|id| !is_in_other(id)) {
+                if self.touch_partitions(id, delta) {
+                    delta.topics_mirror.insert(id);
+                }
+            }
+        }
+        delta.mirrors.insert(mirror.clone());
+    }
+
+    pub(super) fn set_in_sync(&mut self, mirror: &Arc<str>, in_sync: Option<&Arc<InSync>>, delta: &mut MetadataDelta) {
+        match in_sync {
+            Some(in_sync) => self.synchronous.in_sync.insert(mirror.clone(), in_sync.clone()),
+            None => self.synchronous.in_sync.remove(mirror),
+        };
+        delta.mirrors.insert(mirror.clone());
+    }
+
+    pub(super) fn set_sync_hold(&mut self, hold: &Arc<SyncHold>, delta: &mut MetadataDelta) {
+        let key = (hold.copy_cluster_id.clone(), hold.mirror.clone());
+        let before = self.synchronous.holds.insert(key, hold.clone());
+        for id in before.iter().chain([hold]).flat_map(|hold| hold.topics.keys()) {
+            self.touch_partitions(*id, delta);
+        }
+    }
+
+    /// Returns whether the topic exists.
+    fn touch_partitions(&self, id: TopicId, delta: &mut MetadataDelta) -> bool {
+        let Some(topic) = self.topic_by_id(id) else { return false };
+        delta.partitions.extend((0..topic.partitions.len() as i32).map(|index| TopicIdPartition::new(id, index)));
+        true
+    }
+}
+
+impl Synchronous {
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
+        let Synchronous { requests, in_sync, holds } = self;
+        out.extend(requests.iter().map(|(mirror, request)| MetadataRecord::SyncRequest {
+            mirror: mirror.clone(),
+            request: Some(request.clone()),
+        }));
+        out.extend(in_sync.iter().map(|(mirror, in_sync)| MetadataRecord::InSync {
+            mirror: mirror.clone(),
+            in_sync: Some(in_sync.clone()),
+        }));
+        out.extend(holds.values().map(|hold| MetadataRecord::SyncHold { hold: hold.clone() }));
+    }
+}

@@ -1,0 +1,183 @@
+//! AlterSyncHold and ConfirmCopies (ours), and what other answers tell of synchronous mirroring (ADR 74).
+
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use super::CommandNote;
+use super::alter_fence::coded;
+use super::operations::named;
+use super::reason::DescribedReason;
+use crate::error::{DecodeError, EncodeError};
+use crate::wire::{Field, Reader, Writer, structure};
+
+/// In a Fetch or a ListOffsets, with an empty value: a copy reads all that the ISR has, also in open transactions.
+pub const READS_REPLICATED_TAG: i32 = 10_002;
+
+named! {
+    SyncMode {
+        #[default]
+        Off = 0 "off",
+        Strict = 1 "strict",
+        Fallback = 2 "fallback",
+    }
+    SyncState {
+        #[default]
+        Off = 0 "off",
+        Joining = 1 "joining",
+        InSync = 2 "in_sync",
+        Unknown = 3 "unknown",
+        Leaving = 4 "leaving",
+    }
+    HoldState {
+        #[default]
+        Holding = 0 "holding",
+        Blocked = 1 "blocked",
+        Lifted = 2 "lifted",
+    }
+}
+
+coded! {
+    HoldAction {
+        /// Changes nothing.
+        #[default]
+        Look = 0,
+        /// The copy asks for `hold`.
+        Request = 1,
+        /// An operator lets the source go on alone.
+        Lift = 2,
+        /// As `Lift`, and the hold gives up its topics.
+        Delete = 3,
+    }
+
+    Confirmation {
+        /// The leader has no hold of this mirror, or a newer hold than the copy knows.
+        #[default]
+        NotCounted = 0,
+        Counted = 1,
+        /// The copy has all that the leader had when it began to hold.
+        CaughtUp = 2,
+        /// Counted, but a transaction from before the hold has not ended.
+        OpenTransaction = 3,
+    }
+}
+
+structure! {
+    pub struct AlterSyncHoldRequest {
+        action: HoldAction,
+        /// An operator may leave it empty if only one cluster has a mirror of that name.
+        copy_cluster_id: StrBytes,
+        /// The mirror at the copy.
+        mirror_name: StrBytes,
+        hold: Option<WantedHold>,
+        validate_only: bool,
+        command: CommandNote,
+    }
+
+    pub struct WantedHold {
+        id: i64 = -1,
+        mode: SyncMode,
+        timeout_ms: i32,
+        /// The newest lift that the copy knows. -1: none.
+        lift_seen: i64 = -1,
+        topics: Vec<Uuid>,
+        /// The copy has taken these topics over. They stay in the hold if they are in it, and never join it.
+        failed_over: Vec<Uuid>,
+    }
+
+    pub struct AlterSyncHoldResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        cluster_id: StrBytes,
+        /// After the action, also after a refused `Request`. Null: there is none, or a right is missing.
+        hold: Option<DescribedHold>,
+    }
+
+    pub struct DescribedHold {
+        copy_cluster_id: StrBytes,
+        mirror_name: StrBytes,
+        id: i64 = -1,
+        mode: SyncMode,
+        timeout_ms: i32,
+        /// -1: the hold is not lifted.
+        lift: i64 = -1,
+        is_lifted_by_force: bool,
+        /// Those that the client may see.
+        topics: Vec<DescribedHeldTopic>,
+        hidden_topics: i32,
+        /// Of the partitions that the broker leads which answers. -1: a controller answers.
+        blocked_partitions: i32 = -1,
+    }
+
+    pub struct DescribedHeldTopic {
+        name: StrBytes,
+        topic_id: Uuid,
+        /// At the hold's record. Later partitions are held from their beginning.
+        partitions_at_start: i32,
+        partitions: i32,
+    }
+
+    pub struct ConfirmCopiesRequest {
+        copy_cluster_id: StrBytes,
+        mirror_name: StrBytes,
+        /// The newest request that the copy's broker knew before it read the offsets.
+        request_id: i64 = -1,
+        partitions: Vec<CopiedPartition>,
+    }
+
+    pub struct CopiedPartition {
+        topic_id: Uuid,
+        partition_index: i32,
+        /// The source's epoch under which the copy has checked its log.
+        leader_epoch: i32 = -1,
+        /// Of the copy.
+        high_watermark: i64 = -1,
+    }
+
+    pub struct ConfirmCopiesResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        /// In the order of the request.
+        partitions: Vec<ConfirmedPartition>,
+    }
+
+    pub struct ConfirmedPartition {
+        error_code: i16,
+        /// The hold that the leader has applied. -1: none of this mirror.
+        hold_id: i64 = -1,
+        confirmation: Confirmation,
+    }
+
+    /// One node's part of `sync` in the status of a mirror.
+    pub struct DescribedSync {
+        mode: SyncMode,
+        /// By the metadata alone, so never `Unknown`.
+        state: SyncState,
+        request_id: i64 = -1,
+        /// The synchronous topics that the client may see.
+        topics: Vec<StrBytes>,
+        /// Null: a failover would move no synchronous topic, and none has done so.
+        failover: Option<FailoverClaim>,
+        /// What this broker's leaders or its coordinator wait for, or cannot hear.
+        reason: Option<DescribedReason>,
+        /// Only for `include_sync_progress`.
+        progress: Vec<TopicProgress>,
+    }
+
+    /// The partitions of one synchronous topic that a broker of the copy leads.
+    pub struct TopicProgress {
+        topic_id: Uuid,
+        /// Those that are near enough to the source for the source to begin to wait.
+        close_behind: Vec<i32>,
+        /// Those whose leader at the source has answered `CaughtUp` under `request_id`.
+        caught_up: Vec<i32>,
+    }
+
+    pub struct FailoverClaim {
+        /// False: not proven.
+        nothing_lost: bool,
+        /// The topics that `nothing_lost` speaks of.
+        sync_topics: Vec<StrBytes>,
+    }
+}
