@@ -79,7 +79,7 @@ structure! {
         map: Vec<Stretch>,
         /// By the wall clock. No record that waits for its push was written earlier.
         level_ms: i64,
-        /// The repairs have made up for the tombstones that had expired below this offset.
+        /// The leader's cleaner had passed this offset before the repairs, so a gap below it needs no tombstone.
         repaired_below: i64,
         failure: Option<PushFailure>,
     }

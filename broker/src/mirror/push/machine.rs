@@ -15,9 +15,6 @@ use super::{map, window};
 
 /// After so long without a batch, Kafka may have forgotten the producer.
 const REMEMBERED_MS: i64 = 60_000;
-/// So long after the repairs, a gap below them counts as one that they have dealt with. Else a topic with a tiny
-/// `delete.retention.ms` could never be pushed.
-const REPAIR_HOLDS_MS: i64 = 60_000;
 const FIRST_RETRY_MS: u64 = 25;
 const LONGEST_RETRY_MS: u64 = 2_000;
 
@@ -244,6 +241,10 @@ impl Push {
         self.level_ms = self.level_ms.max(record.level_ms);
         self.stored = Some(Arc::new(record.clone()));
         self.record = record;
+        if leader_epoch < self.terms.leader_epoch.0 {
+            // This replica's cleaner may not have come so far, and its log may have values that are deleted later.
+            self.record.repaired_below = 0;
+        }
         match self.record.failure {
             Some(_) => Action::Stop,
             None => self.enter(Phase::Settling { log_end: i64::MAX }, Action::Ends),
@@ -338,7 +339,7 @@ impl Push {
         let lag_ms = now_ms.saturating_sub(self.level_ms);
         if let Some((offset, retention_ms)) = self.read.cleaned.zip(self.read.delete_retention_ms)
             && lag_ms >= retention_ms
-            && (offset >= self.record.repaired_below || lag_ms >= REPAIR_HOLDS_MS)
+            && offset >= self.record.repaired_below
         {
             let detail = format!("the cleaner has emptied offset {offset}, which may have had a tombstone");
             return self.fail(failure(ReasonCode::PushTooLate, offset, detail));
