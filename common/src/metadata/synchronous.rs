@@ -102,7 +102,9 @@ impl SyncHold {
             return false;
         };
         let image = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
-        image.is_some_and(|image| image.mirror.preparing_cut.as_ref().is_none_or(|cut| cut.id.0 < held.since.0))
+        image.is_some_and(|image| {
+            image.mirror.preparing_cut.as_ref().is_none_or(|cut| cut.id.0 < held.since.0)
+        })
     }
 }
 
@@ -146,7 +148,12 @@ impl MetadataImage {
         delta.mirrors.insert(mirror.clone());
     }
 
-    pub(super) fn set_in_sync(&mut self, mirror: &Arc<str>, in_sync: Option<&Arc<InSync>>, delta: &mut MetadataDelta) {
+    pub(super) fn set_in_sync(
+        &mut self,
+        mirror: &Arc<str>,
+        in_sync: Option<&Arc<InSync>>,
+        delta: &mut MetadataDelta,
+    ) {
         match in_sync {
             Some(in_sync) => self.synchronous.in_sync.insert(mirror.clone(), in_sync.clone()),
             None => self.synchronous.in_sync.remove(mirror),
@@ -165,7 +172,9 @@ impl MetadataImage {
     /// Returns whether the topic exists.
     fn touch_partitions(&self, id: TopicId, delta: &mut MetadataDelta) -> bool {
         let Some(topic) = self.topic_by_id(id) else { return false };
-        delta.partitions.extend((0..topic.partitions.len() as i32).map(|index| TopicIdPartition::new(id, index)));
+        delta
+            .partitions
+            .extend((0..topic.partitions.len() as i32).map(|index| TopicIdPartition::new(id, index)));
         true
     }
 }

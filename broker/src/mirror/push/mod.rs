@@ -16,8 +16,10 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod window;
+mod writers;
 
 pub use super::coordinator::pushes::admit;
 pub use event::{Action, Event, Header, LocalRead, Piece, Prepared, Step, Terms, Wait};
 pub use machine::Push;
 pub use pushers::Pushers;
+pub use writers::QUIET_MS;

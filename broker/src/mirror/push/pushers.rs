@@ -97,7 +97,7 @@ impl Standing {
         let (stopped, failed) = (MirrorState::Stopped.name(), MirrorState::Failed.name());
         let trouble = if mode == Mode::Paused { Some(Reason::new(Paused, "")) } else { self.trouble.clone() };
         match (self.failure(), trouble) {
-            _ if mode == Mode::Stopped => (stopped, None),
+            (_, writers) if mode == Mode::Stopped => (stopped, writers),
             (Some(failure), _) => (failed, Some(failure)),
             (None, trouble) if self.record.is_some() => (PUSHING, trouble),
             (None, None) => (stopped, Some(Reason::new(NotKnown, "the push has not begun yet"))),
@@ -167,7 +167,8 @@ impl Pushers {
                 };
                 let task = match mode {
                     Mode::Sends => spawn_on(&self.runtime, "mirror-push", task.run()),
-                    Mode::Paused | Mode::Stopped => spawn_on(&self.runtime, "mirror-push", task.only_show()),
+                    Mode::Paused => spawn_on(&self.runtime, "mirror-push", task.run_paused()),
+                    Mode::Stopped => spawn_on(&self.runtime, "mirror-push", task.run_stopped()),
                 };
                 let (topic, task) = (topic.name.clone(), task.abort_handle());
                 running.insert(id, Running { topic, wanted, draining, standing, task });

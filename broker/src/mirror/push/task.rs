@@ -22,6 +22,7 @@ use super::line::{Kafka, Line};
 use super::machine::Push;
 use super::pushers::{Shared, Standing};
 use super::requests::{HEADERS_BYTES, Job, Load, Target, Want};
+use super::writers::Writers;
 use crate::mirror::coordinator::StateKey;
 use crate::mirror::fetcher::throttle::Turn;
 use crate::mirror::metrics::MirrorCounters;
@@ -37,6 +38,8 @@ const MOST_ROOM_BYTES: usize = 2 << 20;
 const PACE_MS: u64 = 250;
 /// An idle partition asks so often whether somebody else has written at Kafka.
 const WATCH_MS: u64 = 1_000;
+/// The same after a stop, when Kafka may be gone for good.
+const STOPPED_WATCH_MS: u64 = 5_000;
 
 pub(super) struct Task {
     pub shared: Arc<Shared>,
@@ -82,8 +85,41 @@ impl Task {
         }
     }
 
-    /// For a push that is stopped or paused.
-    pub async fn only_show(self) {
+    pub async fn run_paused(self) {
+        self.show_stored().await;
+    }
+
+    /// After an error the earlier finding stays.
+    pub async fn run_stopped(self) {
+        self.show_stored().await;
+        let pushed_end = self.standing.lock().record.as_ref().map(|record| record.window.kafka_end);
+        let kafka_end = pushed_end.unwrap_or_else(|| self.push.start_of(self.key.partition).kafka_end);
+        let (mut writers, mut kept) = (Writers::new(self.terms.producer_id, kafka_end), Kept::default());
+        loop {
+            sleep(self.until_tick(STOPPED_WATCH_MS)).await;
+            if self.look_for_writers(&mut writers, &mut kept).await.is_err() {
+                kept.route = None;
+            }
+            self.standing.lock().trouble = writers.reason(self.shared.deps.clock.steady_ms());
+        }
+    }
+
+    async fn look_for_writers(&self, writers: &mut Writers, kept: &mut Kept) -> Result<(), Reason> {
+        let now_ms = self.shared.deps.clock.steady_ms();
+        let Event::Ends { log_start, high_watermark, .. } = self.ask(Want::Ends, kept).await? else {
+            return Ok(());
+        };
+        while let Some(from) = writers.take_ends(log_start, high_watermark, now_ms) {
+            let _room = self.reserve(HEADERS_BYTES).await?;
+            match self.ask(Want::Headers { from }, kept).await? {
+                Event::Headers(headers) if writers.take_headers(&headers, now_ms) => {}
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
+    async fn show_stored(&self) {
         loop {
             if let Ok(stored) = self.access(PushAccess::default()).await {
                 let record =
@@ -182,7 +218,7 @@ impl Task {
 
     async fn prepare(&self, earlier: Option<PushRecord>) -> Result<Prepared, Reason> {
         let (deps, partition) = (&self.shared.deps, self.partition()?);
-        let (began_ms, log_end) = (deps.clock.now_ms(), partition.status().last_stable_offset);
+        let (began_ms, cleaned_to) = (deps.clock.now_ms(), partition.shared_log().read().cleaned_to());
         let (client, id, push) = (&*self.kafka.client, self.key.id(), &*self.push);
         let preparing = Preparing { deps, client, id, push, earlier: earlier.as_ref() };
         let prepared = Box::pin(tail::prepare(preparing)).await.map_err(|why| match why {
@@ -203,7 +239,7 @@ impl Task {
             producer_epoch: prepared.epoch,
             map: prepared.kept,
             level_ms,
-            repaired_below: if has_all_keys { log_end.0 } else { prepared.first.0 },
+            repaired_below: cleaned_to.filter(|_| has_all_keys).unwrap_or(prepared.first).0,
         })
     }
 

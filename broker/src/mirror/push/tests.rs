@@ -12,6 +12,7 @@ use protocol::{ErrorCode, Request};
 use super::held::Held;
 use super::requests::{Job, Load, Row, Target, Want};
 use super::scan::Scan;
+use super::writers::Writers;
 use super::*;
 use crate::log::AbortedTransaction;
 
@@ -202,6 +203,38 @@ fn a_push_fails_if_a_tombstone_can_have_expired_or_retention_has_overtaken_it() 
     assert_eq!(failure(cleaned.clone(), 999), None);
     assert_eq!(failure(cleaned, 1_000), Some(ReasonCode::PushTooLate));
     assert_eq!(failure(LocalRead { log_start: 11, ..whole }, 0), Some(ReasonCode::PushRecordsGone));
+}
+
+#[test]
+fn only_gaps_that_this_leader_had_before_the_repairs_are_excused() {
+    let fails = |leader_epoch, gap| {
+        let window = Window { kafka_end: 10, from: 10, to: 10, ..Default::default() };
+        let record = PushRecord { window, repaired_below: 11, ..stored(0) };
+        let mut push = Push::new(TERMS);
+        push.step(Event::Loaded(Some(StoredPush { record, leader_epoch, ..Default::default() })), 0);
+        push.step(Event::Ends { log_start: 0, log_end: 10, high_watermark: 10 }, 0);
+        push.step(Event::Stored { held_offsets: Vec::new() }, 0);
+        let read =
+            LocalRead { delete_retention_ms: Some(1), cleaned: Some(gap), ..read(&[piece(12, 1)], 13) };
+        matches!(push.step(Event::Read(read), 100_000), Action::Store(write) if write.record.failure.is_some())
+    };
+    let own = TERMS.leader_epoch.0;
+    assert_eq!([fails(own, 10), fails(own, 11), fails(own - 1, 10)], [false, true, true]);
+}
+
+#[test]
+fn after_a_stop_only_records_of_others_count_as_writes() {
+    let mut writers = Writers::new(PRODUCER, 10);
+    let code = |writers: &Writers, now_ms| writers.reason(now_ms).map(|reason| reason.code);
+    assert_eq!(writers.take_ends(0, 14, 0), Some(10));
+    writers.take_headers(&[ours(10, 0), Header { producer_id: 1, is_marker: true, ..ours(12, 0) }], 0);
+    assert_eq!((writers.take_ends(0, 14, 0), code(&writers, 0)), (None, None));
+    assert_eq!(writers.take_ends(0, 16, 1), Some(14));
+    writers.take_headers(&[Header { producer_id: -1, ..ours(14, -1) }], 1);
+    assert_eq!(code(&writers, QUIET_MS), Some(ReasonCode::SourceTakesWrites));
+    assert_eq!(code(&writers, QUIET_MS + 1), Some(ReasonCode::LeftAtSource));
+    assert_eq!(writers.take_ends(0, 17, QUIET_MS + 2), None);
+    assert_eq!(code(&writers, QUIET_MS + 2), Some(ReasonCode::SourceTakesWrites));
 }
 
 #[test]

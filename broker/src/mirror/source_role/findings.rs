@@ -12,11 +12,10 @@ use common::mirror::reason::{Reason, ReasonCode};
 use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 
+use crate::mirror::push::QUIET_MS;
 use crate::mirror::sync::checked::Checked;
 use crate::mirror::sync::findings::bounded;
 
-/// An old source whose logs have not grown for so long takes no writes.
-const QUIET_MS: i64 = 60_000;
 /// For so long after a switchover without a fence, one record at the old source is a loss that stays in the verdict.
 const AFTER_SWITCHOVER_MS: i64 = 600_000;
 

@@ -36,6 +36,7 @@ pub(super) fn cases() -> Vec<super::Case> {
         a_dry_run_names_each_change_and_makes_none,
         a_dry_run_names_each_missing_right,
         a_cancelled_push_goes_on_without_a_duplicate,
+        a_writer_at_kafka_fails_the_status_after_a_cancel,
         a_switchover_that_goes_back_borrows_the_configs_again,
         nothing_is_cut_if_kafka_loses_the_pushed_records,
         a_kafka_with_a_new_cluster_id_gets_whole_topics,
@@ -360,6 +361,16 @@ async fn a_cancelled_push_goes_on_without_a_duplicate(kafka: Kafka) -> Result<()
     trip.go_home().await?;
     trip.paris.await_configs(topic, &own).await?;
     trip.await_equal().await
+}
+
+async fn a_writer_at_kafka_fails_the_status_after_a_cancel(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let topic = failed_over(&trip, &[]).await?;
+    trip.fail_back("").await?;
+    trip.await_pushed(topic).await?;
+    trip.succeed(CANCEL_PUSH).await?;
+    trip.paris.write(topic, 0, "stray", 1).await?;
+    await_in_status(&trip, &["the old source takes writes", "from offset 8 on"]).await
 }
 
 async fn a_switchover_that_goes_back_borrows_the_configs_again(kafka: Kafka) -> Result<()> {
