@@ -67,7 +67,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
             &["driver", "borrowed"],
             &["plan"],
             &["subsystem", "manager", "leaders", "readiness", "source_role", "stalled"],
-            &["sync", "verify", "fetcher", "source", "push", "push_sync", "tail"],
+            &["sync", "verify", "fetcher", "source", "push", "push_sync", "tail", "synchronous"],
             &["context"],
         ],
     ),
