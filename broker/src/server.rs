@@ -9,6 +9,7 @@ mod cleaning;
 mod coordinator_metrics;
 mod directory_watch;
 mod endpoints;
+mod hold_metrics;
 mod metrics;
 mod mirror_metrics;
 mod mirroring;

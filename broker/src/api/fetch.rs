@@ -3,10 +3,12 @@
 //!
 //! The answer is a few header bytes and ranges of segment files: batches are neither decoded nor copied.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
@@ -22,6 +24,7 @@ use protocol::messages::fetch_response::{
 use protocol::messages::{
     BrokerId as WireBrokerId, FetchRequest, FetchResponse, ProducerId as WireProducerId, TopicName,
 };
+use protocol::mirror::synchronous::READS_REPLICATED_TAG;
 
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
@@ -138,11 +141,10 @@ fn params<'a>(call: &'a Call, request: &FetchRequest, request_bytes: usize) -> F
     } else {
         (request.replica_id.0, -1)
     };
-    let isolation = if request.isolation_level == READ_COMMITTED {
-        Isolation::ReadCommitted
-    } else {
-        Isolation::ReadUncommitted
-    };
+    let isolation = isolation(request.isolation_level, &request.unknown_tagged_fields);
+    // Before racks were known a consumer would not understand that a follower answers.
+    let may_read_followers =
+        replica_id < 0 && version >= FIRST_VERSION_WITH_RACK && isolation != Isolation::Replicated;
     FetchParams {
         call,
         is_refill: replica_id == ANY_REPLICA_READER
@@ -156,12 +158,19 @@ fn params<'a>(call: &'a Call, request: &FetchRequest, request_bytes: usize) -> F
         } else {
             FetchReader::Consumer(isolation)
         },
-        // Before racks were known a consumer would not understand that a follower answers.
-        rack: (replica_id < 0 && version >= FIRST_VERSION_WITH_RACK).then(|| request.rack_id.clone()),
+        rack: may_read_followers.then(|| request.rack_id.clone()),
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         request_bytes,
+    }
+}
+
+pub(super) fn isolation(level: i8, tagged_fields: &BTreeMap<i32, Bytes>) -> Isolation {
+    match level {
+        _ if tagged_fields.contains_key(&READS_REPLICATED_TAG) => Isolation::Replicated,
+        READ_COMMITTED => Isolation::ReadCommitted,
+        _ => Isolation::ReadUncommitted,
     }
 }
 

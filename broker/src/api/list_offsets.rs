@@ -25,18 +25,13 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-const READ_COMMITTED: i8 = 1;
 const FIRST_VERSION_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 const FIRST_VERSION_WITH_LEADER_EPOCH: i16 = 4;
 const NOT_FOUND: i64 = -1;
 
 pub async fn handle(call: &Call, broker: &BrokerContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (replicas, version) = (&broker.replicas, call.version());
-    let isolation = if request.isolation_level == READ_COMMITTED {
-        Isolation::ReadCommitted
-    } else {
-        Isolation::ReadUncommitted
-    };
+    let isolation = super::fetch::isolation(request.isolation_level, &request.unknown_tagged_fields);
     let mut seen = HashSet::new();
     let mut twice = HashSet::new();
     for topic in &request.topics {

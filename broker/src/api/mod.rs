@@ -167,7 +167,7 @@ fn or_close(response: Option<Response>) -> Answer {
     response.map_or_else(|| Answer::Close("no handler for this API".to_owned()), Answer::Response)
 }
 
-/// The future of `answer` is as large as the largest handler. Consumers send the first three requests all the time, so
+/// The future of `answer` is as large as the largest handler. Clients send the requests below all the time, so
 /// these requests allocate and move only what their own handler needs.
 fn handler<'a>(
     call: &'a Call,
@@ -182,6 +182,7 @@ fn handler<'a>(
     match request {
         Request::OffsetCommit(request) => boxed(group::offset_commit::handle(call, broker, request)),
         Request::Heartbeat(request) => boxed(group::heartbeat::handle(call, broker, request)),
+        Request::ConfirmCopies(request) => boxed(mirror::confirm_copies::handle(call, broker, request)),
         Request::ConsumerGroupHeartbeat(request) => {
             boxed(group::consumer_group_heartbeat::handle(call, broker, request))
         }

@@ -62,7 +62,7 @@ impl ReplicaManager {
         let local: Vec<LocalReplica> = changes.leaders.into_iter().chain(changes.followers).collect();
         let mut settings = SettingsByTopic::new();
         let hosted = self.host(&local, after, &mut settings);
-        self.update_mirror_facts(delta, after);
+        let touched = self.update_mirror_facts(delta, after);
         self.apply_cuts(&hosted);
         self.context.image.store(after.clone());
         self.leaving.write().clear();
@@ -71,6 +71,9 @@ impl ReplicaManager {
         // Settings come before roles. If a replica left the ISR under a raised `min.insync.replicas`, it is still
         // eligible. So the high watermark must not pass that replica under the old value.
         self.update_settings(delta, after, &mut settings);
+        // After the cuts, because the end of a hold frees what a cut would take. Before the roles, so that a new leader
+        // knows its hold before its high watermark moves.
+        touched.iter().for_each(|partition| partition.take_hold(after));
         self.report_directories(&hosted);
         self.take_roles(hosted);
     }
@@ -210,8 +213,9 @@ impl ReplicaManager {
         Ok(Arc::new(partition))
     }
 
-    /// Before any role: whether clients may write, and whether the epoch cache follows the batches.
-    fn update_mirror_facts(&self, delta: &MetadataDelta, image: &MetadataImage) {
+    /// Before any role: whether clients may write, and whether the epoch cache follows the batches. Returns the
+    /// replicas here that the change touches.
+    fn update_mirror_facts(&self, delta: &MetadataDelta, image: &MetadataImage) -> Vec<Arc<Partition>> {
         let mut touched: BTreeSet<TopicIdPartition> = delta.partitions.clone();
         for topic in delta.topics_mirror.iter().filter_map(|id| image.topic_by_id(*id)) {
             let count = topic.partitions.len() as i32;
@@ -222,13 +226,16 @@ impl ReplicaManager {
         if delta.everything {
             touched.extend(self.partitions.read().keys());
         }
+        let mut updated = Vec::new();
         for id in touched {
             let Some(partition) = self.partition(id) else { continue };
             let Some(topic) = image.topic_by_id(id.topic_id) else { continue };
             let writable = topic.is_writable(id.partition);
             partition.set_writable(writable, image.fence_stage(topic.id));
             partition.set_mirroring(!writable);
+            updated.push(partition);
         }
+        updated
     }
 
     /// rules.md#cut-before-fetch.

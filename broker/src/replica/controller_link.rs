@@ -1,4 +1,4 @@
-//! What replicas ask of the controller: new ISRs, and LOSS cuts after unclean elections.
+//! What replicas ask of the controller: new ISRs, LOSS cuts after unclean elections, and lifts of holds.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -10,7 +10,7 @@ use common::process::fault;
 use common::process::task::TaskGroup;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
-use protocol::proto::controller::propose_mirror_request::Cut;
+use protocol::proto::controller::propose_mirror_request::{Cut, SyncLift};
 use protocol::proto::controller::{self as wire, AlterPartitionRequest, ProposeMirrorRequest};
 use tokio::sync::Notify;
 use tracing::{debug, warn};
@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use crate::metadata::ControllerChannel;
 use crate::replica::manager::IsrAnswer;
+use crate::replica::state::Hold;
 use crate::replica::{IsrProposalItem, LossCut, ReplicaDeps, ReplicaLogEnd, ReplicaManager};
 
 /// A failed call is repeated with the next tick of the replicas, so it need not wait for long.
@@ -46,6 +47,9 @@ pub struct ControllerLink {
     /// What was told last of replicas without a leader, until it is sent.
     log_ends: Mutex<BTreeMap<TopicIdPartition, ReplicaLogEnd>>,
     log_end_wanted: Notify,
+    /// What the last tick wanted, until it is sent.
+    lifts: Mutex<Vec<Hold>>,
+    lift_wanted: Notify,
 }
 
 impl ControllerLink {
@@ -60,6 +64,13 @@ impl ControllerLink {
             directory_wanted: Notify::new(),
             log_ends: Mutex::default(),
             log_end_wanted: Notify::new(),
+            lifts: Mutex::default(),
+            lift_wanted: Notify::new(),
+        });
+        let lifter = this.clone();
+        let shutdown = this.tasks.shutdown_token();
+        this.tasks.spawn("hold-lifts", async move {
+            shutdown.run_until_cancelled(lifter.propose_lifts()).await;
         });
         let reporter = this.clone();
         let shutdown = this.tasks.shutdown_token();
@@ -107,6 +118,23 @@ impl ControllerLink {
 }
 
 impl ControllerLink {
+    async fn propose_lifts(&self) {
+        loop {
+            self.lift_wanted.notified().await;
+            let holds = std::mem::take(&mut *self.lifts.lock());
+            if holds.is_empty() {
+                continue;
+            }
+            let request = ProposeMirrorRequest {
+                sync_lifts: holds.iter().map(sync_lift).collect(),
+                ..Default::default()
+            };
+            if let Err(error) = self.controller.propose_mirror(request, CALL_TIMEOUT).await {
+                warn!(%error, "cannot ask the controller to go on without a synchronous copy");
+            }
+        }
+    }
+
     async fn report_ends(&self) {
         loop {
             self.log_end_wanted.notified().await;
@@ -183,6 +211,11 @@ impl ReplicaDeps for ControllerLink {
     fn propose_loss_cut(&self, cut: LossCut) {
         self.cuts.lock().insert(cut.id, cut);
         self.cut_wanted.notify_one();
+    }
+
+    fn lift_holds(&self, holds: Vec<Hold>) {
+        *self.lifts.lock() = holds;
+        self.lift_wanted.notify_one();
     }
 
     fn report_log_ends(&self, replicas: Vec<ReplicaLogEnd>) {
@@ -267,6 +300,14 @@ fn loss_cut(cut: &LossCut) -> Cut {
         source_cut_id: 0,
         has_open_transaction: false,
         log_end: cut.log_end.0,
+    }
+}
+
+fn sync_lift(hold: &Hold) -> SyncLift {
+    SyncLift {
+        copy_cluster_id: hold.copy_cluster_id.to_string(),
+        mirror: hold.mirror.to_string(),
+        hold_id: hold.id,
     }
 }
 

@@ -2,6 +2,8 @@
 
 use common::ids::*;
 
+use super::state::Hold;
+
 /// An ISR that a leader proposes. Answered through `ReplicaManager::alter_partition_done`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposalItem {
@@ -50,6 +52,10 @@ pub trait ReplicaDeps: Send + Sync + 'static {
     /// Proposes a LOSS cut, without blocking. No answer is needed: the committed cut arrives as
     /// metadata, and what got lost is proposed again every second.
     fn propose_loss_cut(&self, cut: LossCut);
+
+    /// Asks the controller to lift these holds, without blocking. Asked again every second until the metadata has the
+    /// lift.
+    fn lift_holds(&self, holds: Vec<Hold>);
 
     /// `false`: the controller may have given this broker's partitions to other leaders, and the metadata here may not
     /// show that.

@@ -1,5 +1,7 @@
 //! Why a partition refused something, each reason with Kafka's code.
 
+use std::sync::Arc;
+
 use common::ids::*;
 use protocol::ErrorCode;
 
@@ -60,6 +62,10 @@ pub enum AppendFailure {
     LateMarker,
     #[error("a batch would skip an earlier batch of its connection")]
     Overtakes,
+    #[error("the synchronous copy (mirror {mirror}) has not confirmed earlier records in time")]
+    WaitsForCopy { mirror: Arc<str> },
+    #[error("the topic has a synchronous copy (mirror {mirror}), and such a topic takes no transactions")]
+    SynchronousTopic { mirror: Arc<str> },
     #[error(transparent)]
     Log(#[from] AppendError),
 }
@@ -69,7 +75,11 @@ impl AppendFailure {
         match self {
             AppendFailure::Partition(error) => error.code(),
             AppendFailure::ReadOnlyTopic => ErrorCode::ReadOnlyTopic,
-            AppendFailure::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            AppendFailure::NotEnoughReplicas { .. } | AppendFailure::WaitsForCopy { .. } => {
+                ErrorCode::NotEnoughReplicas
+            }
+            // No client repeats its request after this error.
+            AppendFailure::SynchronousTopic { .. } => ErrorCode::PolicyViolation,
             // Every client repeats its request after this error.
             AppendFailure::PermitEnded | AppendFailure::Fenced | AppendFailure::Overtakes => {
                 ErrorCode::NotEnoughReplicas

@@ -291,6 +291,9 @@ impl ReplicaManager {
             if state.next_epoch != session_epoch {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }
+            if !state.set.suits(params.reader) {
+                return Err(ErrorCode::FetchSessionIdNotFound);
+            }
             let uses_topic_ids = state.uses_topic_ids;
             let mixes = |key: &PartitionKey| key.topic.is_none() != uses_topic_ids;
             if partitions.iter().map(|partition| &partition.key).chain(forgotten).any(mixes) {

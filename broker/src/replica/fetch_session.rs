@@ -59,6 +59,7 @@ pub enum FetchReader {
 impl FetchReader {
     pub(super) fn interest(self) -> Interest {
         match self {
+            FetchReader::Consumer(Isolation::Replicated) => Interest::Replicated,
             FetchReader::Consumer(_) => Interest::Committed,
             FetchReader::Follower { .. } => Interest::LogEnd,
         }
@@ -138,6 +139,11 @@ impl FetchSet {
 
     pub(super) fn len(&self) -> usize {
         self.index.len()
+    }
+
+    /// Whether the partitions wake this set for all that the reader waits for.
+    pub(super) fn suits(&self, reader: FetchReader) -> bool {
+        (self.interest == Interest::Replicated) == (reader.interest() == Interest::Replicated)
     }
 
     /// Sets what is asked of a partition, and queues it.

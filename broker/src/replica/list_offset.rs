@@ -86,9 +86,12 @@ impl Partition {
         Partition::check_leader(&inner, listing.current_leader_epoch)?;
         let shared = inner.log.clone();
         let log = shared.read();
-        let high_watermark = inner.state.high_watermark();
+        let high_watermark = match listing.isolation {
+            Isolation::Replicated => inner.state.replicated_mark(),
+            Isolation::ReadUncommitted | Isolation::ReadCommitted => inner.state.high_watermark(),
+        };
         let last_fetchable = match listing.isolation {
-            Isolation::ReadUncommitted => high_watermark,
+            Isolation::ReadUncommitted | Isolation::Replicated => high_watermark,
             Isolation::ReadCommitted => log.last_stable_offset(high_watermark),
         };
         // A new leader's high watermark may be behind what an earlier one showed to consumers; until it

@@ -10,6 +10,7 @@ use common::metadata::MetadataImage;
 use common::process::clock::Clock;
 use common::process::task::TaskGroup;
 use parking_lot::{Mutex, RwLock};
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use protocol::ErrorCode;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -105,6 +106,7 @@ pub(super) struct Context {
     pub(super) follower_throttle: Mutex<Throttle>,
     /// Of moves between log directories.
     pub(super) move_throttle: Mutex<Throttle>,
+    pub(super) copy_waits: Histogram,
     /// Fetch sessions of followers, to be woken when one should ask again.
     followers: Mutex<HashMap<BrokerId, Vec<Weak<FetchWatch>>>>,
 }
@@ -288,6 +290,8 @@ impl ReplicaManager {
             leader_throttle: Mutex::default(),
             follower_throttle: Mutex::default(),
             move_throttle: Mutex::default(),
+            // From 1 ms to 33 s.
+            copy_waits: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
             followers: Mutex::new(HashMap::new()),
         });
         Arc::new(ReplicaManager {

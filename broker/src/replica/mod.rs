@@ -18,6 +18,7 @@ pub mod fetch_session;
 pub mod fetcher;
 pub mod follower;
 mod gathered;
+pub mod holding;
 pub mod list_offset;
 mod log_dir_moves;
 pub mod manager;

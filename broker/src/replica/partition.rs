@@ -225,6 +225,12 @@ impl Partition {
                     inner.watchers.high_watermark_moved();
                     self.changed.notify_waiters();
                 }
+                ReplicaEffect::ReplicatedMarkMoved(_) => {
+                    inner.version += 1;
+                    inner.watchers.replicated_mark_moved();
+                    self.changed.notify_waiters();
+                }
+                ReplicaEffect::WaitedForCopy { ms } => self.context.copy_waits.observe(*ms as f64 / 1_000.0),
                 ReplicaEffect::WaitersCut { log_end_offset } => {
                     inner.log.set_high_watermark(inner.state.high_watermark());
                     inner.waiters.cut(*log_end_offset, WaitFailure::NotLeader);

@@ -17,6 +17,8 @@ pub enum Interest {
     LogEnd,
     /// Consumers read what is committed.
     Committed,
+    /// A synchronous copy reads what the ISR has.
+    Replicated,
 }
 
 /// The partitions of one fetch, or of one fetch session, that have something new. Partitions are
@@ -167,10 +169,14 @@ impl Watchers {
     pub(super) fn high_watermark_moved(&self) {
         for entry in &self.entries {
             match entry.interest {
-                Interest::Committed => entry.watch.mark(entry.slot),
+                Interest::Committed | Interest::Replicated => entry.watch.mark(entry.slot),
                 Interest::LogEnd => entry.watch.mark_news(entry.slot),
             }
         }
+    }
+
+    pub(super) fn replicated_mark_moved(&self) {
+        self.mark(|entry| entry.interest == Interest::Replicated);
     }
 
     /// The log start or the leadership moved: everybody cares.

@@ -19,6 +19,9 @@ pub enum Isolation {
     ReadUncommitted,
     /// Up to the last stable offset, with the list of aborted transactions.
     ReadCommitted,
+    /// A synchronous copy reads all that the ISR has, also in open transactions. Its answers give the replicated mark
+    /// as the high watermark and as the last stable offset.
+    Replicated,
 }
 
 /// The consumer or follower that reads.
@@ -129,24 +132,29 @@ impl Partition {
             ReadFrom::Nearest { rack } => {
                 Partition::check_readable(inner, request.leader_epoch)?;
                 if let Some(nearest) = self.nearest_replica(inner, rack, request.fetch_offset) {
-                    return Ok(ReadResult { preferred_read_replica: Some(nearest), ..position(inner) });
+                    return Ok(ReadResult {
+                        preferred_read_replica: Some(nearest),
+                        ..position(inner, request)
+                    });
                 }
             }
         }
         if let Some(diverging) = self.reader_position(inner, request)? {
-            return Ok(ReadResult { diverging: Some(diverging), ..position(inner) });
+            return Ok(ReadResult { diverging: Some(diverging), ..position(inner, request) });
         }
         if let Some(wait_ms) = self.leader_throttle_wait_ms(inner, request) {
-            return Ok(ReadResult { throttled_ms: Some(wait_ms), ..position(inner) });
+            return Ok(ReadResult { throttled_ms: Some(wait_ms), ..position(inner, request) });
         }
-        let mut result = position(inner);
+        let mut result = position(inner, request);
         let upper = match request.reader {
             Reader::Consumer(Isolation::ReadUncommitted) => result.high_watermark,
             // A later marker may have decided a transaction whose own marker was missed.
-            Reader::Consumer(Isolation::ReadCommitted) if inner.mirroring && inner.repair.is_stale() => {
+            Reader::Consumer(Isolation::ReadCommitted | Isolation::Replicated)
+                if inner.mirroring && inner.repair.is_stale() =>
+            {
                 result.log_start_offset
             }
-            Reader::Consumer(Isolation::ReadCommitted) => result.last_stable_offset,
+            Reader::Consumer(Isolation::ReadCommitted | Isolation::Replicated) => result.last_stable_offset,
             Reader::Follower { .. } => inner.state.log_end_offset(),
         };
         let log = inner.log.read();
@@ -292,14 +300,19 @@ fn diverging(inner: &Inner, request: &ReadRequest<'_>) -> Result<Option<Divergin
     }
 }
 
-fn position(inner: &Inner) -> ReadResult {
+fn position(inner: &Inner, request: &ReadRequest<'_>) -> ReadResult {
     let log = inner.log.read();
-    let high_watermark = inner.state.high_watermark();
+    let (high_watermark, last_stable_offset) = match request.reader {
+        Reader::Consumer(Isolation::Replicated) => {
+            (inner.state.replicated_mark(), inner.state.replicated_mark())
+        }
+        _ => (inner.state.high_watermark(), log.last_stable_offset(inner.state.high_watermark())),
+    };
     ReadResult {
         records: None,
         diverging: None,
         high_watermark,
-        last_stable_offset: log.last_stable_offset(high_watermark),
+        last_stable_offset,
         log_start_offset: log.log_start_offset(),
         aborted: None,
         preferred_read_replica: None,

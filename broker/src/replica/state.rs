@@ -5,6 +5,7 @@
 
 mod event;
 mod leader;
+mod remote;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use super::error::PartitionError;
 
 pub use event::{Assignment, Ignored, IsrOutcome, ReplicaEffect, ReplicaEvent};
 pub use leader::{DAMAGED_LOG_START, FollowerFetch, IsrMember, IsrProposal, LeaderState};
+pub use remote::{CopyReport, Hold, HoldStage};
 
 /// Configs that the rules depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +50,7 @@ pub struct ReplicaState {
     high_watermark: Offset,
     role: Role,
     is_damaged: bool,
+    held: Option<Box<remote::Held>>,
 }
 
 impl ReplicaState {
@@ -69,6 +72,7 @@ impl ReplicaState {
             high_watermark: high_watermark.min(log_end_offset).max(log_start_offset),
             role: Role::None,
             is_damaged: false,
+            held: None,
         }
     }
 
@@ -175,6 +179,8 @@ impl ReplicaState {
             }
             ReplicaEvent::LagCheck { now_ms, active } => self.lag_check(now_ms, &active),
             ReplicaEvent::LogChecked { is_damaged } => self.log_checked(is_damaged),
+            ReplicaEvent::HoldChanged { hold, now_ms } => self.hold_changed(hold, now_ms),
+            ReplicaEvent::CopyReported { report, now_ms } => self.copy_reported(&report, now_ms),
             ReplicaEvent::SettingsChanged(settings) => {
                 self.settings = settings;
                 Vec::new()
@@ -228,6 +234,7 @@ impl ReplicaState {
                 let leader =
                     LeaderState::new(&assignment, self.local, self.log_end_offset, before.as_ref(), now_ms);
                 self.role = Role::Leader(leader);
+                self.hold_anew();
                 effects.push(ReplicaEffect::Lead { leader_epoch: assignment.leader_epoch, anew: !led });
                 if assignment.recovering {
                     effects.push(ReplicaEffect::ProposeLossCut {
@@ -280,19 +287,24 @@ impl ReplicaState {
     fn truncated(&mut self, log_end_offset: Offset) -> Vec<ReplicaEffect> {
         self.log_end_offset = log_end_offset;
         self.high_watermark = self.high_watermark.min(log_end_offset);
-        if let Role::Leader(leader) = &mut self.role {
-            leader.forget_positions();
-        }
+        self.forget_beyond_log_end();
         vec![ReplicaEffect::WaitersCut { log_end_offset }]
     }
 
     fn restarted(&mut self, offset: Offset) -> Vec<ReplicaEffect> {
         self.log_end_offset = offset;
         self.high_watermark = offset;
+        self.forget_beyond_log_end();
+        vec![ReplicaEffect::WaitersCut { log_end_offset: offset }, ReplicaEffect::HighWatermarkMoved(offset)]
+    }
+
+    fn forget_beyond_log_end(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             leader.forget_positions();
         }
-        vec![ReplicaEffect::WaitersCut { log_end_offset: offset }, ReplicaEffect::HighWatermarkMoved(offset)]
+        if let Some(held) = &mut self.held {
+            held.cut(self.log_end_offset);
+        }
     }
 
     fn log_start_raised(&mut self, log_start_offset: Offset) -> Vec<ReplicaEffect> {

@@ -82,10 +82,10 @@ impl ReplicaManager {
         });
     }
 
-    /// Leaders look at their followers and at copied transactions. Replicas without a leader tell their log ends.
+    /// Leaders look at followers, holds and copied transactions. Replicas without a leader tell their log ends.
     pub(super) fn tick(&self) {
         let now_ms = self.context.steady_ms();
-        let mut leaderless = Vec::new();
+        let (mut leaderless, mut to_lift) = (Vec::new(), Vec::new());
         for partition in self.partitions() {
             let mut inner = partition.lock();
             let Some(leader) = inner.state.leader() else {
@@ -99,12 +99,18 @@ impl ReplicaManager {
                     absent.filter_map(|broker| self.context.active_broker(partition.id, broker)).collect();
                 partition.apply(&mut inner, ReplicaEvent::LagCheck { now_ms, active });
             }
+            if let Some(hold) = inner.state.hold_to_lift(now_ms).filter(|hold| !to_lift.contains(*hold)) {
+                to_lift.push(hold.clone());
+            }
             if !inner.was_never_cut {
                 partition.abort_copied_transactions(&mut inner);
             }
         }
         if !leaderless.is_empty() {
             self.context.deps.report_log_ends(leaderless);
+        }
+        if !to_lift.is_empty() {
+            self.context.deps.lift_holds(to_lift);
         }
         if let Some(batch) = self.context.isr_queue.tick() {
             self.context.deps.alter_partition(batch);

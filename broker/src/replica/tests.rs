@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 mod copied_transactions;
 mod cuts;
 mod fetching;
+mod holds;
 mod holes;
 mod hostile;
 mod identity;

@@ -20,6 +20,7 @@ impl Partition {
         if !inner.writable {
             return Err(AppendFailure::ReadOnlyTopic);
         }
+        check_may_transact(inner, intent.producer.id)?;
         let log = inner.log.read();
         Ok(inner.permits.give(intent, log.producer(intent.producer.id), inner.state.leader_epoch())?)
     }
@@ -100,7 +101,18 @@ impl Partition {
         if !inner.state.is_leader() || inner.state.leader_epoch() != leader_epoch {
             return Err(PartitionError::NotLeader);
         }
-        Ok(inner.state.high_watermark() >= end)
+        // A marker that waited for a synchronous copy would hold up the markers of other topics. Readers still wait.
+        Ok(inner.state.replicated_mark() >= end)
+    }
+}
+
+/// A failover could tear a transaction, so a partition under a hold opens none. An open transaction may go on.
+pub(super) fn check_may_transact(inner: &Inner, producer: ProducerId) -> Result<(), AppendFailure> {
+    match inner.state.hold() {
+        Some(hold) if !has_open_transaction(inner, producer) => {
+            Err(AppendFailure::SynchronousTopic { mirror: hold.mirror.clone() })
+        }
+        _ => Ok(()),
     }
 }
 

@@ -9,13 +9,14 @@ use common::metadata::MetadataImage;
 use common::names::OFFSETS_TOPIC;
 use common::process::telemetry::{Metrics, Page};
 
-use super::{coordinator_metrics, mirror_metrics};
+use super::{coordinator_metrics, hold_metrics, mirror_metrics};
 use crate::api::BrokerContext;
 use crate::api::describe_log_dirs::volume;
 use crate::replica::ReplicaManager;
 
 pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerContext>) {
     metrics.name_node(&broker.node.cluster_id, broker.node.id, "broker");
+    hold_metrics::register(metrics, &broker.replicas);
     let (broker, log_dirs) = (Arc::downgrade(broker), config.log_dirs.clone());
     metrics.on_scrape(move |page| {
         let Some(broker) = broker.upgrade() else { return };
@@ -24,6 +25,7 @@ pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerCon
         directories(page, &broker.replicas, &log_dirs);
         topics(page, &broker, &image);
         mirror_metrics::write(page, &broker.mirroring, &image);
+        hold_metrics::write(page, &broker.replicas, &image);
         coordinator_metrics::write(page, &broker);
     });
 }

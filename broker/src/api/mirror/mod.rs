@@ -3,6 +3,7 @@
 
 pub mod add_topics;
 pub mod check_mirror_source;
+pub mod confirm_copies;
 pub mod controller_questions;
 mod cuts;
 pub mod describe_drain;

@@ -4,6 +4,7 @@ use common::ids::*;
 
 use super::ReplicaSettings;
 use super::leader::{FollowerFetch, IsrProposal};
+use super::remote::{CopyReport, Hold};
 
 /// A partition's registration, as the image gives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +70,15 @@ pub enum ReplicaEvent {
     LogChecked {
         is_damaged: bool,
     },
+    /// What the image says of the partition's hold. Told after the cuts of that image, and before its assignment.
+    HoldChanged {
+        hold: Option<Hold>,
+        now_ms: i64,
+    },
+    CopyReported {
+        report: CopyReport,
+        now_ms: i64,
+    },
     SettingsChanged(ReplicaSettings),
 }
 
@@ -102,6 +112,12 @@ pub enum ReplicaEffect {
     /// The broker tells each request that waits at this replica to look for another leader.
     LeadershipLost,
     HighWatermarkMoved(Offset),
+    /// Only under a hold. Elsewhere the mark is the high watermark.
+    ReplicatedMarkMoved(Offset),
+    /// The copy has confirmed a record so long after the ISR had it. Under load these are samples.
+    WaitedForCopy {
+        ms: i64,
+    },
     /// Those who wait for an offset above this wait for something that is no more.
     WaitersCut {
         log_end_offset: Offset,
@@ -130,4 +146,6 @@ pub enum Ignored {
     StaleBrokerEpoch,
     /// The answer to a proposal that is no longer pending.
     NotPending,
+    /// The report of a copy that does not fit the hold, the leader epoch or the log.
+    NotCounted,
 }

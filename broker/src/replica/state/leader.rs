@@ -269,7 +269,8 @@ impl ReplicaState {
         effects
     }
 
-    /// A follower joins once it has passed the high watermark and the start of this epoch.
+    /// A follower joins once it has passed the replicated mark and the start of this epoch. A synchronous copy may have
+    /// all below that mark, so the next leader needs it too.
     fn propose_expansion(&mut self, follower: BrokerId, effects: &mut Vec<ReplicaEffect>) {
         let Role::Leader(leader) = &self.role else { return };
         if leader.recovering || leader.pending.is_some() || self.isr.contains(&follower) {
@@ -278,7 +279,7 @@ impl ReplicaState {
         let Some(progress) = leader.followers.get(&follower) else { return };
         let caught_up = progress
             .log_end_offset
-            .is_some_and(|end| end >= self.high_watermark && end >= leader.epoch_start_offset);
+            .is_some_and(|end| end >= self.replicated_mark() && end >= leader.epoch_start_offset);
         // Under a damaged leader nobody may be whole. Then the replicas join, and fill each other's holes.
         let is_whole_enough = self.is_damaged || progress.log_start_offset != Some(DAMAGED_LOG_START);
         if caught_up && progress.eligible && is_whole_enough {
@@ -436,6 +437,6 @@ impl ReplicaState {
                 lowest = lowest.min(end);
             }
         }
-        self.raise_high_watermark(lowest, effects);
+        self.isr_reached(lowest, now_ms, effects);
     }
 }

@@ -1,6 +1,7 @@
 //! Tables, named interleavings, and properties of the replica's state. Whole effect lists are compared.
 
 mod damage;
+mod holds;
 mod interleavings;
 mod properties;
 mod tables;

@@ -27,6 +27,7 @@ use crate::replica::fetcher::FetcherConfig;
 use crate::replica::fetcher::leader_endpoint::BrokerConnector;
 use crate::replica::manager::{IsrAnswer, ReplicationRates, TopicSettings};
 use crate::replica::salvage::FollowerSalvage;
+use crate::replica::state::Hold;
 use crate::replica::throttle::{ThrottledReplicas, UNLIMITED};
 use crate::replica::*;
 use common::client::{Connection, Dialer};
@@ -87,6 +88,7 @@ pub struct Cluster {
     image: Mutex<Arc<MetadataImage>>,
     deltas: Mutex<Vec<(Arc<MetadataImage>, MetadataDelta)>>,
     pub loss_cuts: Mutex<Vec<LossCut>>,
+    pub lifts: Mutex<Vec<Hold>>,
     pub sessions_have_lapsed: Mutex<bool>,
 }
 
@@ -105,6 +107,12 @@ impl ReplicaDeps for Controller {
         let (cluster, broker) = (self.cluster.lock().upgrade(), self.broker);
         let Some(cluster) = cluster else { return };
         tokio::spawn(async move { cluster.alter_partition(broker, proposals) });
+    }
+
+    fn lift_holds(&self, holds: Vec<Hold>) {
+        if let Some(cluster) = self.cluster.lock().upgrade() {
+            *cluster.lifts.lock() = holds;
+        }
     }
 
     fn propose_loss_cut(&self, cut: LossCut) {
@@ -136,6 +144,7 @@ impl Cluster {
             image: Mutex::default(),
             deltas: Mutex::default(),
             loss_cuts: Mutex::default(),
+            lifts: Mutex::default(),
             sessions_have_lapsed: Mutex::default(),
         });
         *weak.lock() = Arc::downgrade(&cluster);

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[derive(Clone, Debug)]
-enum Step {
+pub(super) enum Step {
     Assign { leader: Option<i32>, raise: i32, isr: Vec<i32>, recovering: bool },
     Append(i64),
     Fetch { broker: i32, stale: bool, back: i64, eligible: bool },
@@ -16,7 +16,7 @@ enum Step {
     Wait(i64),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+pub(super) fn step() -> impl Strategy<Value = Step> {
     let isr = proptest::sample::subsequence(vec![1, 2, 3], 0..=3);
     prop_oneof![
         1 => (proptest::option::of(1..=3), 0..2, isr, proptest::bool::weighted(0.1)).prop_map(
@@ -36,16 +36,20 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// What the controller would hold, and what was last proposed to it.
-struct World {
-    state: ReplicaState,
-    now_ms: i64,
+pub(super) struct World {
+    pub(super) state: ReplicaState,
+    pub(super) now_ms: i64,
     leader_epoch: i32,
     partition_epoch: i32,
-    proposal: Option<IsrProposal>,
+    pub(super) proposal: Option<IsrProposal>,
 }
 
 impl World {
-    fn events(&mut self, step: Step) -> Vec<ReplicaEvent> {
+    pub(super) fn new() -> World {
+        World { state: fresh(), now_ms: 0, leader_epoch: 5, partition_epoch: 1, proposal: None }
+    }
+
+    pub(super) fn events(&mut self, step: Step) -> Vec<ReplicaEvent> {
         let end = self.state.log_end_offset().0;
         match step {
             Step::Assign { leader, raise, isr, recovering } => {
@@ -120,13 +124,7 @@ impl World {
 proptest! {
     #[test]
     fn invariants(steps in proptest::collection::vec(step(), 1..80)) {
-        let mut world = World {
-            state: fresh(),
-            now_ms: 0,
-            leader_epoch: 5,
-            partition_epoch: 1,
-            proposal: None,
-        };
+        let mut world = World::new();
         for step in steps {
             for event in world.events(step) {
                 let before = world.state.clone();

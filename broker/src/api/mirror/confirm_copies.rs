@@ -1,0 +1,55 @@
+//! ConfirmCopies (ours): the leaders of a synchronous copy tell how far their ISR has the records (ADR 74).
+
+use std::sync::Arc;
+
+use common::ids::*;
+use common::security::acl::{Operation, Resource};
+use common::service::Call;
+use protocol::ErrorCode;
+use protocol::mirror::synchronous::{
+    ConfirmCopiesRequest, ConfirmCopiesResponse, ConfirmedPartition, CopiedPartition,
+};
+
+use crate::api::BrokerContext;
+use crate::replica::holding::Confirmed;
+use crate::replica::state::CopyReport;
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: ConfirmCopiesRequest,
+) -> ConfirmCopiesResponse {
+    let copy_cluster_id: Arc<str> = request.copy_cluster_id.as_str().into();
+    let mirror: Arc<str> = request.mirror_name.as_str().into();
+    let confirm = |copied: &CopiedPartition| -> Result<Confirmed, ErrorCode> {
+        let id = TopicIdPartition::new(TopicId(copied.topic_id), copied.partition_index);
+        authorize(call, id.topic_id)?;
+        let report = CopyReport {
+            copy_cluster_id: copy_cluster_id.clone(),
+            mirror: mirror.clone(),
+            request_id: request.request_id,
+            leader_epoch: LeaderEpoch(copied.leader_epoch),
+            high_watermark: Offset(copied.high_watermark),
+        };
+        let partition = broker.replicas.local_partition(id);
+        partition.and_then(|partition| partition.confirm(report)).map_err(|error| error.code())
+    };
+    let partitions = request.partitions.iter().map(|copied| match confirm(copied) {
+        Ok(Confirmed { hold_id, confirmation }) => {
+            ConfirmedPartition { hold_id: hold_id.unwrap_or(-1), confirmation, ..Default::default() }
+        }
+        Err(code) => ConfirmedPartition { error_code: code.code(), ..Default::default() },
+    });
+    ConfirmCopiesResponse { partitions: partitions.collect(), ..Default::default() }
+}
+
+/// A confirmation lets the source acknowledge records, so the right to read them is not enough.
+fn authorize(call: &Call, topic_id: TopicId) -> Result<(), ErrorCode> {
+    let topic = call.image.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+    let may = |operation| call.may(operation, Resource::Topic(&topic.name));
+    if may(Operation::Read) && may(Operation::Alter) {
+        Ok(())
+    } else {
+        Err(ErrorCode::TopicAuthorizationFailed)
+    }
+}

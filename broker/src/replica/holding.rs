@@ -1,0 +1,82 @@
+//! Partitions under a `SyncHold`: the hold from the image, the reports of the copy, and the time-out.
+//! `state/remote.rs` has the rules.
+
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::metadata::synchronous::SyncHold;
+use prometheus_client::metrics::histogram::Histogram;
+use protocol::mirror::synchronous::Confirmation;
+use tracing::info;
+
+use super::error::{AppendFailure, PartitionError};
+use super::manager::ReplicaManager;
+use super::partition::{Inner, Partition};
+use super::state::{CopyReport, Hold, ReplicaEvent};
+
+/// A leader's answer to the report of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmed {
+    /// `None`: the leader has no hold of that mirror.
+    pub hold_id: Option<i64>,
+    pub confirmation: Confirmation,
+}
+
+impl Partition {
+    pub fn confirm(&self, report: CopyReport) -> Result<Confirmed, PartitionError> {
+        let inner = &mut *self.lock();
+        Partition::check_leader(inner, Some(report.leader_epoch))?;
+        let now_ms = self.context.steady_ms();
+        self.apply(inner, ReplicaEvent::CopyReported { report: report.clone(), now_ms });
+        let hold = inner.state.hold().filter(|hold| hold.is_for(&report.copy_cluster_id, &report.mirror));
+        let last_stable_offset = |offset| inner.log.read().last_stable_offset(offset);
+        Ok(Confirmed {
+            hold_id: hold.map(|hold| hold.id),
+            confirmation: inner.state.confirmation(&report, last_stable_offset),
+        })
+    }
+
+    pub(super) fn take_hold(&self, image: &MetadataImage) {
+        let hold = Hold::of(image, self.id);
+        let inner = &mut *self.lock();
+        if inner.state.hold() != hold.as_ref() {
+            if inner.state.is_leader() {
+                info!(partition = %self, ?hold, "the hold of a synchronous mirror has changed");
+            }
+            self.apply(inner, ReplicaEvent::HoldChanged { hold, now_ms: self.context.steady_ms() });
+        }
+    }
+
+    /// Before the append of a client's batch.
+    pub(super) fn check_not_blocked(&self, inner: &Inner) -> Result<(), AppendFailure> {
+        match inner.state.hold() {
+            Some(hold) if inner.state.refuses_produces(self.context.steady_ms()) => {
+                Err(AppendFailure::WaitsForCopy { mirror: hold.mirror.clone() })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl ReplicaManager {
+    /// The partitions of the hold that this broker leads, and in which a record has waited longer than the time-out.
+    pub fn blocked_partitions(&self, hold: &SyncHold) -> usize {
+        let (image, now_ms) = (self.image(), self.context.steady_ms());
+        let is_blocked = |partition: &Partition| {
+            let inner = partition.lock();
+            inner
+                .state
+                .overdue_hold(now_ms)
+                .is_some_and(|own| own.is_for(&hold.copy_cluster_id, &hold.mirror))
+        };
+        let topics = hold.topics.keys().filter_map(|id| image.topic_by_id(*id));
+        let ids = topics.flat_map(|topic| {
+            (0..topic.partitions.len() as i32).map(move |index| TopicIdPartition::new(topic.id, index))
+        });
+        ids.filter_map(|id| self.partition(id)).filter(|partition| is_blocked(partition)).count()
+    }
+
+    /// Seconds that replicated records have waited for their copy.
+    pub fn copy_waits(&self) -> &Histogram {
+        &self.context.copy_waits
+    }
+}

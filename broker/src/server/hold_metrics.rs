@@ -1,0 +1,26 @@
+//! The metrics of the source of a synchronous mirror.
+
+use common::metadata::MetadataImage;
+use common::metadata::synchronous::SyncHold;
+use common::process::telemetry::{Metrics, Page};
+
+use crate::replica::ReplicaManager;
+
+pub(super) fn register(metrics: &Metrics, replicas: &ReplicaManager) {
+    let help = "Seconds that replicated records have waited here for their synchronous copy";
+    metrics.register("mirror_sync_wait_seconds", help, replicas.copy_waits());
+}
+
+pub(super) fn write(page: &mut Page<'_>, replicas: &ReplicaManager, image: &MetadataImage) {
+    let holds = || image.synchronous.holds.values().filter(|hold| !hold.topics.is_empty());
+    let help = "Partitions led here in which a record has waited for its copy longer than the time-out";
+    let mut samples = page.gauge("mirror_sync_blocked_partitions", help);
+    holds().for_each(|hold| samples.add(&labels(hold), replicas.blocked_partitions(hold) as f64));
+    let help = "1 while this cluster goes on without its synchronous copy, else 0";
+    let mut samples = page.gauge("mirror_sync_lifted", help);
+    holds().for_each(|hold| samples.add(&labels(hold), f64::from(hold.lift.is_some())));
+}
+
+fn labels(hold: &SyncHold) -> [(&str, &str); 2] {
+    [("mirror", &hold.mirror), ("copy_cluster_id", &hold.copy_cluster_id)]
+}
