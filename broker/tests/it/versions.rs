@@ -236,6 +236,8 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
             protocol::mirror::DescribeMirrorOperationsRequest::default().into()
         }
         ApiKey::CancelMirrorOperation => protocol::mirror::CancelMirrorOperationRequest::default().into(),
+        ApiKey::AlterSyncHold => protocol::mirror::AlterSyncHoldRequest::default().into(),
+        ApiKey::ConfirmCopies => protocol::mirror::ConfirmCopiesRequest::default().into(),
         ApiKey::PlanMirror => PlanMirrorRequest::default().into(),
         ApiKey::CheckMirrorSource => CheckMirrorSourceRequest::default().into(),
         ApiKey::DescribeBatches => protocol::replica::DescribeBatchesRequest::default().into(),

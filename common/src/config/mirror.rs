@@ -27,6 +27,7 @@ pub mod failback;
 pub mod issued;
 pub mod login;
 pub mod start;
+pub mod synchronous;
 pub mod topics;
 
 /// The longest value, except for the trusted certificates.
@@ -41,13 +42,14 @@ const GROUPS_EXCLUDE: &str = "mirror.groups.exclude";
 const GROUPS_INCLUDE: &str = "mirror.groups.include";
 pub const GROUPS_WAIT_EXCLUDE: &str = "mirror.groups.wait.exclude";
 const TOPIC_PROPERTIES_EXCLUDE: &str = "mirror.topic.properties.exclude";
-const LISTS_OF_EXPRESSIONS: [&str; 6] = [
+const LISTS_OF_EXPRESSIONS: [&str; 7] = [
     TOPIC_PROPERTIES_EXCLUDE,
     GROUPS_INCLUDE,
     GROUPS_EXCLUDE,
     GROUPS_WAIT_EXCLUDE,
     topics::INCLUDE,
     topics::EXCLUDE,
+    synchronous::TOPICS,
 ];
 
 /// All keys that a mirror can have.
@@ -133,6 +135,9 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     ),
     start::OFFSET_KEY,
     start::SKIP_OLD_FORMAT_KEY,
+    synchronous::MODE_KEY,
+    synchronous::TIMEOUT_KEY,
+    synchronous::TOPICS_KEY,
     ConfigDef::new(
         TOPIC_PROPERTIES_EXCLUDE,
         ValueType::List,
@@ -375,6 +380,7 @@ pub fn list_items<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
 pub fn beyond_level_2(key: &str, value: &str) -> Option<&'static str> {
     if [failback::TRUNCATION_ENABLE, start::START_OFFSET, start::SKIP_OLD_FORMAT, GROUPS_WAIT_EXCLUDE]
         .contains(&key)
+        || synchronous::KEYS.contains(&key)
     {
         return Some("this key");
     }

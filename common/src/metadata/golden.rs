@@ -21,6 +21,7 @@ use super::mirror_mode::{Drill, Overdue, Pause};
 use super::quotas::{Entity, Name, Quota};
 use super::record::*;
 use super::scram::ScramCredential;
+use super::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
 use super::writer_epochs::WriterEpoch;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
 
@@ -237,6 +238,37 @@ fn samples() -> Vec<MetadataRecord> {
         R::FirstListing { name: mirror.clone(), topics: [(topic_id, 3)].into() },
         R::BorrowedConfigs { mirror: mirror.clone(), topic: "t".into(), borrowed: Some(borrowed()) },
         R::TopicPush { topic_id, push: Some(Arc::new(push())) },
+        R::SyncRequest {
+            mirror: mirror.clone(),
+            request: Some(Arc::new(SyncRequest {
+                id: 5,
+                mode: SyncMode::Strict,
+                timeout_ms: 6,
+                lift_seen: Some(7),
+                topics: [(topic_id, Association(8))].into(),
+                leaving: [(topic_id, Association(9))].into(),
+                is_accepted: true,
+            })),
+        },
+        R::InSync {
+            mirror: mirror.clone(),
+            in_sync: Some(Arc::new(InSync {
+                request_id: 5,
+                mode: SyncMode::Fallback,
+                topics: [(topic_id, Association(8))].into(),
+            })),
+        },
+        R::SyncHold {
+            hold: Arc::new(SyncHold {
+                copy_cluster_id: "id".into(),
+                mirror: mirror.clone(),
+                id: 5,
+                mode: SyncMode::Off,
+                timeout_ms: 6,
+                topics: [(topic_id, HeldTopic { since: MetadataOffset(7), partitions: 3 })].into(),
+                lift: Some(Lift { id: 8, is_forced: true }),
+            }),
+        },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {
@@ -424,6 +456,10 @@ fn operation() -> super::operations::MirrorOperation {
             fence_version: 12,
             ticket: 13,
             preview,
+            sync: Some(protocol::mirror::synchronous::FailoverClaim {
+                nothing_lost: true,
+                sync_topics: vec!["t".into()],
+            }),
         },
         has_stopped_patterns: true,
     }

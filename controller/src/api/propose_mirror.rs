@@ -4,6 +4,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use common::metadata::start_points::{FirstListing, StartChoice, StartFrom, StartPoint};
 use common::mirror::direction::chain_of;
+use common::mirror::synchronous::report::SyncReport;
 use common::mirror_state::SourceGone;
 use common::security::acl::Acl;
 use protocol::proto::controller as wire;
@@ -142,6 +143,18 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
         let topics = listing.topics.iter().map(|topic| Ok((topic_id(&topic.topic_id)?, topic.partitions)));
         let topics = topics.collect::<Result<FirstListing, Status>>()?;
         proposals.push(Proposal::FirstListing { mirror: listing.mirror, topics });
+    }
+    for told in request.sync_reports {
+        let report =
+            SyncReport::of_proposal(&told).ok_or_else(|| Status::invalid_argument("unknown report"))?;
+        proposals.push(Proposal::SyncReport { mirror: told.mirror, report });
+    }
+    for lift in request.sync_lifts {
+        proposals.push(Proposal::SyncLift {
+            copy_cluster_id: lift.copy_cluster_id,
+            mirror: lift.mirror,
+            hold_id: lift.hold_id,
+        });
     }
     Ok(proposals)
 }

@@ -27,6 +27,7 @@ const RELAYED: &[ApiKey] = &[
     ApiKey::StartMirrorOperation,
     ApiKey::DescribeMirrorOperations,
     ApiKey::CancelMirrorOperation,
+    ApiKey::AlterSyncHold,
 ];
 const CLIENT_ID: &str = "kagami-http";
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@ use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 pub use common::names::{MAX_TOPIC_NAME_LENGTH, has_legal_characters};
 use protocol::error_code::ErrorCode;
 
+use super::mirror::synchronous::refusals::require_not_waited_for;
 use super::placement::{PlacementSeed, PlacementSpec, place};
 use super::result::{ControllerResult, refuse};
 use super::settings::{ControlSettings, is_active};
@@ -418,6 +419,7 @@ pub fn delete_topics(
                 return refuse(ErrorCode::InvalidRequest, format!("Topic {} is named twice.", topic.name));
             }
             super::internal_topics::check_deletion(image, &topic.name)?;
+            require_not_waited_for(image, [&**topic], "the deletion")?;
             records.extend(removal(image, topic));
             Ok((topic.name.clone(), topic.id))
         })

@@ -386,6 +386,7 @@ impl Writer {
             }
             return;
         }
+        records.extend(mirror::synchronous::follow(draft.image(), &records));
         match secrets::seal(&mut records, &self.settings, new_salt) {
             Ok(0) => {}
             Ok(credentials) => tracing::warn!(

@@ -163,6 +163,30 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
         }
         R::Fence { topic_id, fence: None } => format!("the fence of topic {} is lifted", name(*topic_id)),
         R::MirrorCommand { command } => format!("mirror command: {} {}", command.verb, command.detail),
+        R::SyncRequest { mirror, request: Some(request) } => format!(
+            "mirror {mirror} asks its source for the mode {} with {} topics, request {}{}",
+            request.mode.name(),
+            request.topics.len(),
+            request.id,
+            if request.is_accepted { ", accepted" } else { "" }
+        ),
+        R::InSync { mirror, in_sync: Some(in_sync) } => {
+            format!(
+                "mirror {mirror} is in sync for {} topics, request {}",
+                in_sync.topics.len(),
+                in_sync.request_id
+            )
+        }
+        R::InSync { mirror, in_sync: None } => format!("mirror {mirror} is no longer known to be in sync"),
+        R::SyncHold { hold } => format!(
+            "the hold for mirror {} of cluster {} has the mode {} and {} topics, request {}{}",
+            hold.mirror,
+            hold.copy_cluster_id,
+            hold.mode.name(),
+            hold.topics.len(),
+            hold.id,
+            if hold.lift.is_some() { ", lifted" } else { "" }
+        ),
         R::Mirror { name } => format!("mirror {name} created"),
         R::RemoveMirror { name } => format!("mirror {name} deleted"),
         R::MirrorSource { name, source_cluster_id } => {

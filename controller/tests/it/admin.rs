@@ -261,6 +261,7 @@ async fn every_version_of_every_api_is_answered() {
         DescribeMirrorHistoryRequest::default().into(),
         DeleteMirrorRequest::default().into(),
         protocol::mirror::AlterFenceRequest::default().into(),
+        protocol::mirror::AlterSyncHoldRequest::default().into(),
         AddTopicsToMirrorRequest::default().into(),
         RemoveTopicsFromMirrorRequest::default().into(),
         LastMirroredOffsetsRequest::default().into(),

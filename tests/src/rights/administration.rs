@@ -207,6 +207,29 @@ fn mirrors() -> Vec<Row> {
             message!(DescribeMirrorOperationsRequest { mirror_name: name(SPARE) })
         }),
         row(&[(Alter, mirror)], |_| message!(CancelMirrorOperationRequest { mirror_name: name(SPARE) })),
+        row(&[(Read, topic), (Alter, topic)], |form| AlterSyncHoldRequest {
+            action: synchronous::HoldAction::Request,
+            copy_cluster_id: name(SPARE),
+            mirror_name: name(SPARE),
+            hold: Some(synchronous::WantedHold {
+                id: 1,
+                mode: synchronous::SyncMode::Strict,
+                timeout_ms: 1000,
+                topics: vec![form.topic_id],
+                ..Default::default()
+            }),
+            validate_only: true,
+            ..Default::default()
+        }),
+        row(&[(Alter, mirror)], |_| AlterSyncHoldRequest {
+            action: synchronous::HoldAction::Lift,
+            mirror_name: name(SPARE),
+            ..Default::default()
+        }),
+        row(
+            &[(Read, topic), (Alter, topic)],
+            |form| message!(ConfirmCopiesRequest { mirror_name: name(SPARE), partitions: [topic_id: form.topic_id] }),
+        ),
         row(&[(Read, topic)], |_| DescribeDrainRequest {
             topics: vec![name(ORDERS)],
             switchover: Some(Default::default()),

@@ -5,6 +5,7 @@
 mod acls;
 mod alter_client_quotas;
 mod alter_fence;
+mod alter_sync_hold;
 mod alter_user_scram_credentials;
 mod back_up_metadata;
 mod commands;
@@ -115,6 +116,7 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::UpdateFeatures(request) => update_features::handle(call, context, request).await.into(),
         R::CreateMirror(request) => create_mirror::handle(call, context, request).await.into(),
         R::AlterFence(request) => alter_fence::handle(call, context, request).await.into(),
+        R::AlterSyncHold(request) => alter_sync_hold::handle(call, context, request).await.into(),
         R::DeleteMirror(request) => delete_mirror::handle(call, context, request).await.into(),
         R::ControlMirror(request) => commands::control(call, context, request).await.into(),
         R::DescribeMirrorHistory(request) => commands::describe(call, context, &request).into(),

@@ -7,6 +7,7 @@ use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::mirror::operation::{settled, unprepared, unreleased};
 use common::mirror::reason::{ReasonCode, Refusal};
+use common::mirror::synchronous::claim::claim_of_operation;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
@@ -203,6 +204,11 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
         };
         progress.reason = progress.reason.or(waits_for.map(|reason| reason.described()));
         progress = settled(operation, image).unwrap_or(progress);
+        // The proof may have ended since the start.
+        progress.sync = claim_of_operation(image, operation, progress.state);
+    }
+    if let Some(claim) = &mut progress.sync {
+        claim.sync_topics.retain(|topic| call.sees(Resource::Topic(topic)));
     }
     // A sentence about the whole operation can name any of its topics.
     if let Some(reason) = progress.reason.as_mut().filter(|reason| reason.topic.is_none()) {

@@ -12,6 +12,9 @@ use common::mirror::reason::{Reason, ReasonCode, Refusal};
 
 use super::every_partition_writable;
 use super::mode::{require_no_drill, require_no_pause};
+use super::synchronous::refusals::{
+    require_held_only_for, require_held_only_for_source, require_not_waited_for, require_together,
+};
 use crate::control::result::ControlError;
 
 enum Conflict {
@@ -75,6 +78,23 @@ fn follows_drill(image: &MetadataImage, mirror: &MirrorImage) -> bool {
     let mut own = image.commands.iter().filter(|entry| *entry.mirror == *mirror.name);
     let last = own.rfind(|entry| is_release(&entry.verb, entry.released.as_deref()));
     mirror.mode.drill.is_none() && last.is_some_and(|entry| entry.verb == Kind::Drill.name())
+}
+
+/// Gives the refusals of synchronous topics their code, and comes before any step at another cluster.
+pub fn require_fitting_sync(image: &MetadataImage, new: &MirrorOperation) -> Result<(), Refusal> {
+    let names = || new.topics.iter().map(|topic| topic.name.as_str());
+    let mut topics = names().filter_map(|name| image.topic(name)).map(Arc::as_ref);
+    let checked = match new.kind {
+        Kind::Drill => require_not_waited_for(image, topics, "a drill"),
+        Kind::Failover | Kind::SwitchoverCopy => require_together(image, &new.mirror, names()),
+        Kind::SwitchoverToKafka => topics.try_for_each(|topic| require_held_only_for(image, topic, None)),
+        // For "all", the copy still has to name the topics.
+        Kind::SwitchoverSource if !new.is_all || new.progress.step == Step::Ready => {
+            topics.try_for_each(|topic| require_held_only_for_source(image, topic, &new.mirror))
+        }
+        _ => Ok(()),
+    };
+    checked.map_err(|error| Reason::new(ReasonCode::TopicIsSynchronous, error.message).into())
 }
 
 /// Gives the refusals of a pause and of a drill their codes.

@@ -7,6 +7,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
 use super::is_released;
+use super::synchronous::refusals::require_held_only_for_source;
 use crate::control::partition::led_partition;
 use crate::control::result::{ControlError, refuse};
 
@@ -58,7 +59,7 @@ pub fn cut(
         CutKind::Preparing | CutKind::Stopping | CutKind::Source if recovering => {
             return refuse(ErrorCode::InvalidRequest, "the recovering leader's own cut comes first");
         }
-        CutKind::Preparing => Some(check_preparing(topic, partition, request)?),
+        CutKind::Preparing => Some(check_preparing(image, topic, partition, request)?),
         CutKind::Source => Some(check_source(topic, partition, request)?),
         CutKind::Stopping => {
             let association = check_stopping(topic, partition, request)?;
@@ -131,6 +132,7 @@ fn copying_association(
 }
 
 fn check_preparing(
+    image: &MetadataImage,
     topic: &TopicImage,
     partition: &PartitionImage,
     request: &CutRequest,
@@ -138,6 +140,9 @@ fn check_preparing(
     let association = copying_association(topic, partition, request)?;
     if partition.mirror.preparing_cut.is_some() {
         return refuse(ErrorCode::InvalidRequest, "the association has made its PREPARING cut");
+    }
+    if let Some(of) = &topic.mirror {
+        require_held_only_for_source(image, topic, &of.mirror)?;
     }
     Ok(association)
 }

@@ -6,6 +6,7 @@ use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::operation::{switchover, to_kafka};
 use protocol::error_code::ErrorCode;
 
+use super::synchronous::refusals::require_not_waited_for;
 use super::{every_partition_writable, validate_mirror_name};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
@@ -32,6 +33,7 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         );
         return refuse(ErrorCode::InvalidRequest, why);
     }
+    require_not_waited_for(image, super::mode::copied(image, name), "the deletion")?;
     let held = held_topics(image, name);
     if !held.is_empty() {
         let more = held.len().saturating_sub(NAMED);

@@ -18,6 +18,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::history::{self, Asker};
 use super::mode::{after_removal, require_no_drill};
+use super::synchronous::refusals::{require_held_only_for, require_together};
 use super::topics::{INTERNAL_TOPICS, TopicState, removed};
 use super::{every_partition_writable, validate_mirror_name};
 use crate::control::result::{ControlError, ControllerResult, refuse};
@@ -199,6 +200,10 @@ impl Change<'_> {
         {
             return invalid(why);
         }
+        if request.action == A::Set {
+            let peer = Some(request.peer_cluster_id.as_str());
+            self.topics.iter().try_for_each(|topic| require_held_only_for(image, topic, peer))?;
+        }
         let until_ms = Some(self.wall_ms.saturating_add(request.duration_ms));
         let fence = match (self.shared_fence()?, request.action) {
             (None, A::Set) => return Ok(Some(self.new_fence(S::Closing, until_ms))),
@@ -247,6 +252,14 @@ impl Change<'_> {
                 let (name, peer) = (&topic.name, &self.request.peer_name);
                 return outdated(&format!("topic '{name}' is not a read-only copy of {peer} any more"));
             }
+        }
+        // A synchronous topic that comes during the switchover must not hold up its end.
+        if self.request.action == FenceAction::Expect && self.ticket().is_none() {
+            require_together(
+                self.image,
+                &self.request.mirror_name,
+                self.topics.iter().map(|topic| &*topic.name),
+            )?;
         }
         let ticket = || self.ticket().cloned().unwrap_or_else(|| self.new_fence(FenceStage::Expected, None));
         Ok((self.request.action == FenceAction::Expect).then(ticket))

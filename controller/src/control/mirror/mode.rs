@@ -14,6 +14,7 @@ use protocol::ErrorCode;
 
 use super::history::{self, Accepted, Asker, require_level};
 use super::late::{Change, require_unopposed};
+use super::synchronous::refusals::require_not_waited_for;
 use super::topics::{TopicResults, TopicState};
 use super::validate_mirror_name;
 use crate::control::result::{ControlError, ControllerResult, refuse};
@@ -103,6 +104,7 @@ pub fn pause(
     let mirror = known(image, name)?;
     require_level(image, "a pause")?;
     require_no_drill(mirror)?;
+    require_not_waited_for(image, copied(image, name), "a pause")?;
     require_unopposed(image, asker, Change::Pause(name))?;
     let pause = Pause {
         since_ms: mirror.mode.pause.map_or(now_ms, |pause| pause.since_ms.min(now_ms)),
@@ -229,6 +231,7 @@ pub fn after_removal(
         }
         check_drill(image, name)?;
         require_no_drill(mirror)?;
+        require_not_waited_for(image, existing().map(|topic| &**topic), "a drill")?;
         // Otherwise the end of the drill would undo a real failover.
         let drilled: Vec<TopicId> =
             existing().filter(|topic| topic.is_copy_in(name)).map(|topic| topic.id).collect();
@@ -283,7 +286,7 @@ pub fn after_removal(
     Ok(decided)
 }
 
-fn is_retry(image: &MetadataImage, asker: &Asker) -> bool {
+pub(super) fn is_retry(image: &MetadataImage, asker: &Asker) -> bool {
     !asker.note.id.is_nil() && image.commands.iter().any(|entry| entry.id == asker.note.id)
 }
 

@@ -23,13 +23,14 @@ use common::mirror::operation::switchover::runs as is_switchover;
 use common::mirror::operation::to_kafka::runs as leads_to_kafka;
 use common::mirror::operation::{Next, Observed, next, settled};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::mirror::synchronous::claim::claim_of_operation;
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 use uuid::Uuid;
 
 pub use self::request::{requested, require_rights};
 use super::before_add::needed_state_topic;
-use super::conflicts::{replaced_by, require_fitting_mode};
+use super::conflicts::{replaced_by, require_fitting_mode, require_fitting_sync};
 use super::history::{self, Asker};
 use super::mode::known;
 use super::patterns::May;
@@ -163,6 +164,7 @@ fn begin(
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let image = deciding.image;
     require_fitting_mode(image, known(image, &operation.mirror)?, operation)?;
+    require_fitting_sync(image, operation)?;
     replaced_by(image, operation)?;
     if is_switchover(operation.kind) {
         return switchover::begin(deciding, operation, may);
@@ -211,6 +213,14 @@ pub fn take_step(
     let mut operation = MirrorOperation { progress: proposal.progress, ..MirrorOperation::clone(current) };
     if let Some(topics) = proposal.topics {
         operation.topics = topics;
+    }
+    if (operation.kind, operation.progress.step) == (Kind::SwitchoverSource, Step::Ready)
+        && operation.is_running()
+        && let Err(refusal) = require_fitting_sync(image, &operation)
+    {
+        let progress = &mut operation.progress;
+        progress.state = State::Failed;
+        (progress.error_code, progress.reason) = (refusal.code.code(), Some(refusal.reason.described()));
     }
     let mut records = Vec::new();
     if let Some(fence) = &proposal.fence {
@@ -300,6 +310,7 @@ pub fn settle(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
 pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i64) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     operation.revision = image.offset.next().0;
+    operation.progress.sync = claim_of_operation(image, operation, operation.progress.state);
     if !operation.is_running() {
         operation.ended_ms = Some(wall_ms);
         operation.consent.up_to = None;

@@ -16,6 +16,7 @@ use protocol::ErrorCode;
 use super::acls::change_of;
 use super::history::require_level;
 use super::mode;
+use super::synchronous::refusals::require_able_to_confirm;
 use crate::control::config::{AlterResource, AlterResults};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 
@@ -105,6 +106,7 @@ pub fn check(
             format!("{key}: {what} needs `kagami quorum upgrade` first"),
         );
     }
+    require_able_to_confirm(image, mirror, &before, &after)?;
     let changes = [INCLUDE, EXCLUDE].into_iter().any(|key| before.get(key) != after.get(key));
     let redirects = redirecting_key(&before, &after).filter(|_| image.mirrors.contains_key(mirror));
     let Some(key) = redirects.or(changes.then_some(INCLUDE)) else { return Ok(false) };

@@ -7,6 +7,7 @@ use common::ids::*;
 use common::metadata::record::CutKind;
 use common::metadata::start_points::FirstListing;
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::synchronous::report::SyncReport;
 use common::mirror_state::SourceGone;
 use protocol::error_code::ErrorCode;
 
@@ -15,6 +16,7 @@ use super::cut::{CutRequest, RaiseRequest, cut, raise};
 use super::release::{ReleaseRequest, release};
 use super::source::{self, SourceTopic};
 use super::start_points::{self, StartRequest};
+use super::synchronous;
 use crate::control::broker::{Sender, check_broker_epoch};
 use crate::control::heartbeat::Heartbeats;
 use crate::control::reassignment::complete_after_loss;
@@ -65,6 +67,15 @@ pub enum Proposal {
         mirror: String,
         topics: FirstListing,
     },
+    SyncReport {
+        mirror: String,
+        report: SyncReport,
+    },
+    SyncLift {
+        copy_cluster_id: String,
+        mirror: String,
+        hold_id: i64,
+    },
 }
 
 /// What an item touches. Two items of one batch cannot touch the same: both would be decided on the
@@ -76,6 +87,7 @@ enum Subject<'a> {
     NewTopic(&'a str),
     Mirror(&'a str),
     Acls,
+    Hold(&'a str, &'a str),
 }
 
 impl Proposal {
@@ -98,9 +110,10 @@ impl Proposal {
             | Proposal::SourceId { topic_id, .. }
             | Proposal::Grow { topic_id, .. }
             | Proposal::Configs { topic_id, .. } => Subject::Topic(*topic_id),
-            Proposal::Source { mirror, .. } | Proposal::FirstListing { mirror, .. } => {
-                Subject::Mirror(mirror)
-            }
+            Proposal::Source { mirror, .. }
+            | Proposal::FirstListing { mirror, .. }
+            | Proposal::SyncReport { mirror, .. } => Subject::Mirror(mirror),
+            Proposal::SyncLift { copy_cluster_id, mirror, .. } => Subject::Hold(copy_cluster_id, mirror),
             Proposal::Create(topic) => Subject::NewTopic(&topic.name),
             Proposal::Acls(_) => Subject::Acls,
         }
@@ -154,6 +167,10 @@ pub fn propose(
                 Proposal::Raise(request) => (raise(image, broker, request)?, None),
                 Proposal::StartPoint(request) => (start_points::start_point(image, broker, request)?, None),
                 Proposal::FirstListing { mirror, topics } => (start_points::first_listing(image, mirror, topics), None),
+                Proposal::SyncReport { mirror, report } => (synchronous::report(image, mirror, *report), None),
+                Proposal::SyncLift { copy_cluster_id, mirror, hold_id } => {
+                    (synchronous::lift_after_timeout(image, copy_cluster_id, mirror, *hold_id), None)
+                }
                 Proposal::SourceDeleted { topic_id, association, gone } => {
                     source::source_deleted(image, *topic_id, *association, *gone)?
                 }

@@ -12,6 +12,7 @@ use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC, REMOVED_SUFFI
 use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::error_code::ErrorCode;
 
+use super::synchronous::refusals::{require_held_only_for_source, require_together};
 use super::{every_partition_writable, validate_mirror_name};
 use crate::control::result::{ControlError, ControllerResult, refuse};
 use crate::control::topic::{topic_config, validate_topic_name};
@@ -66,7 +67,11 @@ pub fn remove_topics(
     topics: &[TopicState],
 ) -> Result<ControllerResult<TopicResults>, ControlError> {
     let mirror = known_mirror(image, Some(mirror))?;
-    Ok(all_or_nothing(topics, |topic| remove_topic(image, &mirror, topic)))
+    let decided = all_or_nothing(topics, |topic| remove_topic(image, &mirror, topic));
+    if !decided.records.is_empty() {
+        require_together(image, &mirror, topics.iter().map(|topic| topic.name.as_str()))?;
+    }
+    Ok(decided)
 }
 
 type Outcome = Result<(TopicId, Vec<MetadataRecord>), ControlError>;
@@ -177,6 +182,7 @@ fn add_topic(image: &MetadataImage, asked: &TopicState, allowed: AddPermissions)
         );
         return refuse(ErrorCode::InvalidRequest, why);
     }
+    require_held_only_for_source(image, topic, &mirror)?;
     let mut records = vec![topic_config(&topic.name, MIRROR_NAME_CONFIG, Some(&mirror))];
     let association = Association(image.offset.next().0);
     // Nobody has been told yet how many records a copy made anew deletes here. A partition that waits tells it,

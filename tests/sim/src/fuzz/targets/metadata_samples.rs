@@ -9,6 +9,7 @@ use common::metadata::pushes::{PushStart, TopicPush};
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
 use common::metadata::scram::ScramCredential;
+use common::metadata::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
 use common::metadata::writer_epochs::WriterEpoch;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
@@ -271,6 +272,7 @@ pub fn batches() -> Vec<MetadataBatch> {
             borrowed: Some(borrowed_configs()),
         }],
         vec![MetadataRecord::TopicPush { topic_id: ORDERS, push: Some(Arc::new(topic_push())) }],
+        synchronous(),
         vec![MetadataRecord::StartPoint {
             topic_id: COPIES,
             partition: 0,
@@ -333,6 +335,29 @@ fn borrowed_configs() -> BorrowedConfigs {
 fn topic_push() -> TopicPush {
     let start = PushStart { id: 5, shared_offset: 20, first_offset: 20, kafka_end: 25, ..Default::default() };
     TopicPush { mirror: "m1".into(), id: 5, producer_id: 7, starts: vec![start], ..Default::default() }
+}
+
+fn synchronous() -> Vec<MetadataRecord> {
+    let (id, mode, timeout_ms) = (5, SyncMode::Strict, 1000);
+    let topics = std::collections::BTreeMap::from([(COPIES, Association(5))]);
+    let request = SyncRequest { id, mode, timeout_ms, topics: topics.clone(), ..Default::default() };
+    let hold = SyncHold {
+        copy_cluster_id: "copy".into(),
+        mirror: "dr".into(),
+        id,
+        mode,
+        timeout_ms,
+        topics: [(ORDERS, HeldTopic { since: MetadataOffset(5), partitions: 1 })].into(),
+        lift: Some(Lift { id: 6, is_forced: true }),
+    };
+    vec![
+        MetadataRecord::SyncRequest { mirror: "m1".into(), request: Some(Arc::new(request)) },
+        MetadataRecord::InSync {
+            mirror: "m1".into(),
+            in_sync: Some(Arc::new(InSync { request_id: id, mode, topics })),
+        },
+        MetadataRecord::SyncHold { hold: Arc::new(hold) },
+    ]
 }
 
 fn mirror_image() -> CreatedMirror {

@@ -1,0 +1,63 @@
+//! PURE: what the coordinator of a synchronous mirror tells its own controller.
+
+use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
+
+/// `request_id` names the request that the coordinator knew before it asked. Late and repeated reports do no harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncReport {
+    /// The source holds under this id. A source that cannot hold has accepted `off`.
+    Accepted { request_id: i64 },
+    /// Each partition that the source had at its hold has caught up, in all topics that the request still copies.
+    InSync { request_id: i64 },
+    /// The source shows a lift that the request does not name.
+    Lifted { request_id: i64, lift: i64 },
+    /// The source's hold is missing, or is not the hold that this cluster has asked for. Without `request_id`, the
+    /// mirror has no request and the source holds topics for it.
+    HoldLost { request_id: Option<i64>, hold_id: Option<i64> },
+}
+
+impl SyncReport {
+    /// The answer has one result.
+    pub fn proposal(self, mirror: &str) -> ProposeMirrorRequest {
+        let (kind, request_id, at_source) = match self {
+            SyncReport::Accepted { request_id } => (0, request_id, -1),
+            SyncReport::InSync { request_id } => (1, request_id, -1),
+            SyncReport::Lifted { request_id, lift } => (2, request_id, lift),
+            SyncReport::HoldLost { request_id, hold_id } => {
+                (3, request_id.unwrap_or(-1), hold_id.unwrap_or(-1))
+            }
+        };
+        let report = wire::SyncReport { mirror: mirror.to_owned(), kind, request_id, at_source };
+        ProposeMirrorRequest { sync_reports: vec![report], ..Default::default() }
+    }
+
+    pub fn of_proposal(report: &wire::SyncReport) -> Option<SyncReport> {
+        let (request_id, known) = (report.request_id, |id: i64| (id >= 0).then_some(id));
+        Some(match report.kind {
+            0 => SyncReport::Accepted { request_id },
+            1 => SyncReport::InSync { request_id },
+            2 => SyncReport::Lifted { request_id, lift: known(report.at_source)? },
+            3 => SyncReport::HoldLost { request_id: known(request_id), hold_id: known(report.at_source) },
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_report_reaches_the_controller_as_it_was_made() {
+        for report in [
+            SyncReport::Accepted { request_id: 7 },
+            SyncReport::InSync { request_id: 7 },
+            SyncReport::Lifted { request_id: 7, lift: 9 },
+            SyncReport::HoldLost { request_id: Some(7), hold_id: None },
+            SyncReport::HoldLost { request_id: None, hold_id: Some(5) },
+        ] {
+            assert_eq!(SyncReport::of_proposal(&report.proposal("m").sync_reports[0]), Some(report));
+        }
+        assert_eq!(SyncReport::of_proposal(&wire::SyncReport { kind: 4, ..Default::default() }), None);
+    }
+}

@@ -1,0 +1,40 @@
+//! AlterSyncHold.
+
+use common::security::acl::{Operation, Resource};
+use common::service::Call;
+use protocol::mirror::synchronous::HoldAction;
+use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
+
+use super::{commands, failure};
+use crate::api::ApiContext;
+use crate::control::mirror::synchronous::alter_hold;
+use crate::quorum::WriteError;
+
+pub async fn handle(
+    call: &Call,
+    context: &ApiContext,
+    request: AlterSyncHoldRequest,
+) -> AlterSyncHoldResponse {
+    let (asker, client) = (commands::noted_asker(call, &request.command), call.clone());
+    // DESCRIBE only filters the answer, so its denial is no line of the audit log.
+    let may = move |operation: Operation, resource: Resource<'_>| match operation {
+        Operation::Describe => client.sees(resource),
+        _ => client.may(operation, resource),
+    };
+    let answered = if request.action != HoldAction::Look {
+        let written = context
+            .controller
+            .write("AlterSyncHold", move |op| alter_hold(op.image, &request, &asker, op.wall_ms, &may));
+        written.await.map(|committed| committed.response)
+    } else if context.controller.is_active() {
+        // Each copy looks once a second, and must not keep the writer busy.
+        let looked = alter_hold(&context.image(), &request, &asker, 0, &may);
+        looked.map(|decided| decided.response).map_err(WriteError::Refused)
+    } else {
+        Err(WriteError::NotController)
+    };
+    answered.unwrap_or_else(|error| {
+        let (error_code, error_message) = failure(&error);
+        AlterSyncHoldResponse { error_code, error_message, ..Default::default() }
+    })
+}

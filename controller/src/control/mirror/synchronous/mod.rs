@@ -1,0 +1,13 @@
+//! PURE: synchronous mirroring (ADR 74). At the copy the controller keeps the request and its proof, and at the source
+//! the hold.
+
+mod follow;
+mod hold;
+pub mod refusals;
+mod request;
+#[cfg(test)]
+mod tests;
+
+pub use follow::follow;
+pub use hold::{alter_hold, lift_after_timeout};
+pub use request::report;

@@ -1,0 +1,123 @@
+//! At the copy: each new request, and the reports of the mirror's coordinator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use common::config::mirror::synchronous::SyncSettings;
+use common::metadata::image::TopicImage;
+use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::synchronous::copies;
+use common::mirror::synchronous::report::SyncReport;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proof {
+    /// For the topics that stay, if the mode stays.
+    Stays,
+    Ends,
+}
+
+/// Brings the request up to date for these topics. A topic that was failed over stays until the mode is `off`, whatever
+/// becomes of it here: its source must not go on alone. Returns whether a topic of the request is copied anew.
+pub(super) fn wanted_topics<'a>(
+    request: &mut SyncRequest,
+    mirror: &str,
+    settings: &SyncSettings,
+    changed: impl Iterator<Item = &'a TopicImage>,
+) -> bool {
+    if settings.mode == SyncMode::Off {
+        request.leaving.append(&mut request.topics);
+    }
+    let mut is_undone = false;
+    for topic in changed.filter(|topic| topic.is_copy_in(mirror)) {
+        let Some(of) = &topic.mirror else { continue };
+        let before = request.topics.remove(&topic.id).or_else(|| request.leaving.remove(&topic.id));
+        is_undone |= before.is_some_and(|association| association != of.association);
+        if of.source_gone.is_none() && settings.fits(&topic.name) {
+            request.topics.insert(topic.id, of.association);
+        } else if before.is_some() {
+            request.leaving.insert(topic.id, of.association);
+        }
+    }
+    is_undone
+}
+
+/// Gives the request a new id, which is at least `least_id`. No answer to an older request counts for it.
+pub(super) fn renewed(
+    image: &MetadataImage,
+    mirror: &Arc<str>,
+    request: SyncRequest,
+    least_id: i64,
+    proof: Proof,
+) -> Vec<MetadataRecord> {
+    let id = least_id.max(request.id.saturating_add(1));
+    let request = SyncRequest { id, is_accepted: false, ..request };
+    let old = image.synchronous.in_sync.get(mirror);
+    let kept = old.filter(|old| proof == Proof::Stays && old.mode == request.mode).and_then(|old| {
+        let mut kept = InSync::clone(old);
+        kept.topics.retain(|id, association| request.topics.get(id) == Some(&*association));
+        (!kept.topics.is_empty()).then(|| Arc::new(kept))
+    });
+    let mut records = vec![stored(mirror, request)];
+    if kept.as_ref() != old {
+        records.push(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: kept });
+    }
+    records
+}
+
+fn stored(mirror: &Arc<str>, request: SyncRequest) -> MetadataRecord {
+    MetadataRecord::SyncRequest { mirror: mirror.clone(), request: Some(Arc::new(request)) }
+}
+
+/// A report on an older request changes nothing, unless it tells of a newer lift.
+pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport) -> Vec<MetadataRecord> {
+    let known = image.mirrors.get(mirror).filter(|_| image.metadata_level() >= SYNCHRONOUS_LEVEL);
+    let Some(mirror) = known.map(|known| &known.name) else { return Vec::new() };
+    let next_id = image.offset.next().0;
+    match (report, image.synchronous.requests.get(mirror).map(Arc::as_ref)) {
+        (SyncReport::Accepted { request_id }, Some(newest)) if request_id == newest.id => {
+            Vec::from_iter(accepted(mirror, newest))
+        }
+        (SyncReport::InSync { request_id }, Some(newest)) if request_id == newest.id => {
+            accepted(mirror, newest).into_iter().chain(proven(image, mirror, newest)).collect()
+        }
+        (SyncReport::Lifted { request_id, lift }, Some(newest)) if is_new_lift(newest, request_id, lift) => {
+            let request = SyncRequest { lift_seen: Some(lift), ..newest.clone() };
+            renewed(image, mirror, request, next_id, Proof::Ends)
+        }
+        (SyncReport::HoldLost { request_id, hold_id }, newest) if request_id == newest.map(|one| one.id) => {
+            // After a restore the source may know higher ids than this log does.
+            let least_id = hold_id.map_or(next_id, |id| next_id.max(id.saturating_add(1)));
+            renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends)
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// A restored source can show an older lift again, also the lift that an accepted request has ended.
+fn is_new_lift(newest: &SyncRequest, request_id: i64, lift: i64) -> bool {
+    Some(lift) > newest.lift_seen
+        || (request_id == newest.id && (newest.is_accepted || Some(lift) != newest.lift_seen))
+}
+
+fn accepted(mirror: &Arc<str>, request: &SyncRequest) -> Option<MetadataRecord> {
+    let accepted = || SyncRequest { is_accepted: true, leaving: BTreeMap::new(), ..request.clone() };
+    (!request.is_accepted).then(|| stored(mirror, accepted()))
+}
+
+/// The coordinator proves only topics that are copied. A topic that was failed over keeps the proof that it had.
+fn proven(image: &MetadataImage, mirror: &Arc<str>, request: &SyncRequest) -> Option<MetadataRecord> {
+    let old = image.synchronous.in_sync.get(mirror);
+    if old.is_some_and(|old| old.request_id == request.id) {
+        return None;
+    }
+    let copied = copies(image, &request.topics)
+        .filter_map(|topic| Some((topic.id, topic.mirror.as_ref()?.association)));
+    let mut topics = BTreeMap::from_iter(copied);
+    if topics.is_empty() {
+        return None;
+    }
+    topics.extend(old.iter().flat_map(|old| old.topics.clone()));
+    let in_sync = InSync { request_id: request.id, mode: request.mode, topics };
+    Some(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: Some(Arc::new(in_sync)) })
+}
