@@ -75,6 +75,13 @@ impl Tail {
         Ok(Tail::of(shared, &log, cut, log.last_stable_offset(end).min(log.removed_from(cut))))
     }
 
+    /// As `of_failover`, with the cut at the log end.
+    pub fn of_synchronous_failover(shared: &Arc<SharedLog>) -> Tail {
+        let log = shared.read();
+        let end = log.log_end_offset();
+        Tail::of(shared, &log, end, log.last_stable_offset(end))
+    }
+
     /// What a cut at `cut` leaves below the log start of a source that holds the offsets `source`. `None`: retention
     /// here would keep none of these records, so they may go at any moment anyway. Blocks.
     pub fn older(

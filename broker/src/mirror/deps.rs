@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use protocol::api::ApiKey;
 use protocol::{Request, Response};
 use thiserror::Error;
+use tokio::sync::mpsc;
 
 use super::coordinator::record::{StateEpoch, StateKey, StateRecord};
 use super::state::FailureReason;
@@ -160,6 +161,20 @@ pub trait SourceConnection: Send + Sync {
                 answers.push(self.call(request, version, timeout).await?);
             }
             Ok(answers)
+        })
+    }
+    /// As `call_all`, for requests that come over time. Ends when `requests` is closed.
+    fn call_each(
+        &mut self,
+        mut requests: mpsc::UnboundedReceiver<(Request, i16)>,
+        answers: mpsc::UnboundedSender<Response>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<(), SourceCallError>> {
+        Box::pin(async move {
+            while let Some((request, version)) = requests.recv().await {
+                let _ = answers.send(self.call(request, version, timeout).await?);
+            }
+            Ok(())
         })
     }
 }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use protocol::api::ApiKey;
 use protocol::proto::controller::{ProposeMirrorRequest, ProposeMirrorResponse, ReportMirrorRequest};
 use protocol::{Request, Response};
+use tokio::sync::mpsc;
 
 use crate::log::refill::MissedCleaning;
 use crate::log::{BatchMark, LogRange, Unended};
@@ -243,6 +244,18 @@ impl SourceConnection for Connection {
         Box::pin(async move {
             let answers = Connection::call_all(self, requests, timeout).await;
             answers.map_err(|error| SourceCallError(error.to_string()))
+        })
+    }
+
+    fn call_each(
+        &mut self,
+        requests: mpsc::UnboundedReceiver<(Request, i16)>,
+        answers: mpsc::UnboundedSender<Response>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<(), SourceCallError>> {
+        Box::pin(async move {
+            let ended = Connection::call_each(self, requests, answers, timeout).await;
+            ended.map_err(|error| SourceCallError(error.to_string()))
         })
     }
 

@@ -48,6 +48,7 @@ use super::salvage::SalvageConfig;
 use super::source::SourceClient;
 use super::stalled::watch_stalled;
 use super::state::{MirrorEffect, MirrorEvent, MirrorFacts, MirrorPartition, Moment, RetryPolicy};
+use super::synchronous::progress::{self, LeaderProgress};
 use super::view::{MirrorView, Now};
 use crate::coordinator::Timers;
 
@@ -259,6 +260,11 @@ impl MirrorManager {
         Some(format!("{}, since {}", trouble.why, utc(self.clock.now_ms().saturating_sub(ago_ms))))
     }
 
+    /// How far this broker's leaders have come with the mirror's request in that image.
+    pub fn sync_progress(&self, image: &MetadataImage, mirror: &str) -> LeaderProgress {
+        progress::of(image, mirror, self.config.broker, &self.fetchers, self.clock.steady_ms())
+    }
+
     /// By the clocks of the fetchers.
     pub fn now(&self) -> Now {
         Now::of(&*self.clock)
@@ -438,6 +444,9 @@ impl ManagerTask {
                 None => self.drop_machine(id),
                 Some(facts) if self.machines.contains_key(&id) => {
                     self.event(id, MirrorEvent::FactsChanged(facts));
+                    if self.fetchers.has_changed_mode(&image, id) {
+                        self.event(id, MirrorEvent::SettingsChanged);
+                    }
                 }
                 Some(facts) => self.lead(id, facts),
             }

@@ -49,7 +49,8 @@ fn cut_of(
     which: i8,
     until: Instant,
 ) -> Option<CutDetail> {
-    let association = image.topic_by_id(id.topic_id)?.mirror.as_ref()?.association;
+    let topic = image.topic_by_id(id.topic_id)?;
+    let association = topic.mirror.as_ref()?.association;
     let cuts = &image.partition(id)?.mirror;
     let made = |cut: &Option<Cut>| {
         let own = cut.as_ref().filter(|cut| cut.broker_id == mirroring.broker)?;
@@ -61,7 +62,11 @@ fn cut_of(
         _ if cuts.preparing_cut.is_none() => Some(CutDetail::default()),
         _ if cuts.stopping_cut.is_some() => made(&cuts.stopping_cut),
         cut_detail::FAILOVER_PREVIEW => {
-            let tail = Tail::of_failover(&mirroring.replicas.partition(id)?.shared_log(), None).ok()?;
+            let log = mirroring.replicas.partition(id)?.shared_log();
+            let tail = match image.sync_request_of(topic) {
+                Some(_) => Tail::of_synchronous_failover(&log),
+                None => Tail::of_failover(&log, None).ok()?,
+            };
             Some(mirroring.salvage.preview(&tail, until))
         }
         _ => None,

@@ -13,6 +13,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const UNIT_BYTES: usize = 1024;
 /// Answers smaller than this would make a fetcher crawl.
 const LEAST_ANSWER_BYTES: usize = 64 * 1024;
+/// What one answer for synchronous partitions may take beyond a budget that is used up.
+const OVERDRAFT_BYTES: usize = 1 << 20;
 
 pub struct FetchBudget {
     total_bytes: usize,
@@ -24,7 +26,7 @@ pub struct FetchBudget {
 /// Room for one answer.
 pub struct Reserved {
     pub bytes: usize,
-    _share: OwnedSemaphorePermit,
+    _share: Option<OwnedSemaphorePermit>,
     _spare: Option<OwnedSemaphorePermit>,
 }
 
@@ -68,14 +70,32 @@ impl FetchBudget {
     pub async fn reserve(&self, wanted_bytes: usize) -> Option<Reserved> {
         let share = self.share_bytes(wanted_bytes);
         let permit = self.shared.clone().acquire_many_owned(units(share)).await.ok()?;
+        Some(self.with_spare(wanted_bytes, share, Some(permit)))
+    }
+
+    /// Producers at the source wait for this answer, so it does not queue behind the backlog of other partitions.
+    pub fn reserve_at_once(&self, wanted_bytes: usize) -> Reserved {
+        let share = self.share_bytes(wanted_bytes);
+        match self.shared.clone().try_acquire_many_owned(units(share)) {
+            Ok(permit) => self.with_spare(wanted_bytes, share, Some(permit)),
+            Err(_) => self.with_spare(wanted_bytes, share.min(OVERDRAFT_BYTES), None),
+        }
+    }
+
+    fn with_spare(
+        &self,
+        wanted_bytes: usize,
+        share: usize,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Reserved {
         let mut more = wanted_bytes.saturating_sub(share);
         while more >= LEAST_ANSWER_BYTES {
             if let Ok(spare) = self.spare.clone().try_acquire_many_owned(units(more)) {
-                return Some(Reserved { bytes: share + more, _share: permit, _spare: Some(spare) });
+                return Reserved { bytes: share + more, _share: permit, _spare: Some(spare) };
             }
             more /= 2;
         }
-        Some(Reserved { bytes: share, _share: permit, _spare: None })
+        Reserved { bytes: share, _share: permit, _spare: None }
     }
 }
 
@@ -112,6 +132,13 @@ mod tests {
             assert!(appended.is_some_and(|room| room.bytes >= MIB));
             assert!(fetched.is_some_and(|room| room.bytes >= MIB));
         }
+    }
+
+    #[test]
+    fn synchronous_partitions_get_a_small_answer_from_a_budget_that_is_used_up() {
+        let budget = FetchBudget::new(64 * MIB);
+        let held = [(); 3].map(|()| budget.reserve_at_once(48 * MIB));
+        assert_eq!(held.each_ref().map(|room| room.bytes), [48 * MIB, 16 * MIB, MIB]);
     }
 
     #[test]

@@ -63,6 +63,7 @@ impl SourceDonor {
             let (slot, client) = self.fetching()?;
             let at = At { topic: slot.topic.clone(), partition: slot.id.partition, epoch: slot.source_epoch };
             let request = fetch_request(&at, slot.id.topic_id, from, max_bytes).with_max_wait_ms(0);
+            let request = client.as_far_as_copied(&slot.topic, request);
             let answered = client.call_at(&self.address, Request::Fetch(request)).await;
             let (Response::Fetch(response), _) = answered.map_err(|failure| failure.to_string())? else {
                 return Err(unexpected("Fetch").to_string());

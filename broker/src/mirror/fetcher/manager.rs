@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::MetadataImage;
 use common::process::clock::Clock;
 use common::process::task::spawn_on;
 use parking_lot::Mutex;
@@ -19,8 +20,9 @@ use crate::coordinator::locator::java_hash;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::lag::Lag;
 use crate::mirror::metrics::MirrorMetrics;
-use crate::mirror::source::{SourceClient, start_point};
+use crate::mirror::source::{SourceClient, replicated, start_point};
 use crate::mirror::state::{FetchStop, SourceLeader, Token};
+use crate::mirror::synchronous::confirming::{ConfirmTask, Confirming, LineState};
 use crate::replica::repair::MirrorSource;
 
 use super::budget::FetchBudget;
@@ -39,12 +41,22 @@ struct FetcherKey {
     throttled: bool,
     /// Copies with a stand-in id are fetched by name, and a connection has one version.
     stands_in: bool,
+    /// Producers at the source wait for these partitions. So no throttle holds them, and no backlog of other topics.
+    synchronous: bool,
 }
 
 struct Fetcher {
     added: mpsc::UnboundedSender<Arc<FetchSlot>>,
     task: AbortHandle,
     partitions: usize,
+    /// Only a fetcher of synchronous partitions has it.
+    confirmations: Option<Confirmations>,
+}
+
+struct Confirmations {
+    added: mpsc::UnboundedSender<Arc<FetchSlot>>,
+    task: AbortHandle,
+    line: Arc<LineState>,
 }
 
 #[derive(Clone, Debug)]
@@ -131,13 +143,23 @@ impl FetcherManager {
         lag: Arc<Lag>,
     ) {
         self.stop(id);
+        let synchronous = client.reads_replicated(&topic);
         let key = FetcherKey {
             slot: self.slot_of(&topic, id.partition),
             host: source.host.clone(),
             port: source.port,
             mirror: client.mirror.clone(),
-            throttled: self.state.lock().throttled.contains(&topic, id.partition, self.broker),
+            throttled: !synchronous
+                && self.state.lock().throttled.contains(&topic, id.partition, self.broker),
             stands_in: client.stands_in(&topic, id.topic_id),
+            synchronous,
+        };
+        let (added, confirmations) = {
+            let mut state = self.state.lock();
+            let fetcher = state.fetchers.entry(key.clone()).or_insert_with(|| self.spawn(&key, client));
+            fetcher.partitions += 1;
+            let confirmations = fetcher.confirmations.as_ref();
+            (fetcher.added.clone(), confirmations.map(|task| (task.added.clone(), task.line.clone())))
         };
         let slot = Arc::new(FetchSlot::new(
             id,
@@ -147,6 +169,7 @@ impl FetcherManager {
             leader_epoch,
             source_compacts,
             key.stands_in,
+            confirmations.as_ref().map(|(_, line)| Confirming::new(source.epoch, line.clone())),
             partition.clone(),
             lag,
             self.events.clone(),
@@ -160,19 +183,19 @@ impl FetcherManager {
         });
         let has_own_retention = start_point::has_own_retention(client);
         partition.set_source(MirrorSource { donor, has_own_retention });
-        let mut state = self.state.lock();
-        let fetcher = state.fetchers.entry(key.clone()).or_insert_with(|| self.spawn(&key, client));
-        fetcher.partitions += 1;
-        // The task lives as long as its sender.
-        let _ = fetcher.added.send(slot.clone());
-        state.running.insert(id, Running { slot, key });
+        // A task lives as long as its sender.
+        for task in confirmations.map(|(added, _)| added).into_iter().chain([added]) {
+            let _ = task.send(slot.clone());
+        }
+        self.state.lock().running.insert(id, Running { slot, key });
     }
 
     fn spawn(&self, key: &FetcherKey, client: &Arc<SourceClient>) -> Fetcher {
         let (added, receiver) = mpsc::unbounded_channel();
+        let role = if key.synchronous { "sync-fetcher" } else { "fetcher" };
         let worker = Worker {
             address: format!("{}:{}", key.host, key.port),
-            client_id: format!("broker-{}-fetcher-{}-mirror-{}", self.broker, key.slot, key.mirror),
+            client_id: format!("broker-{}-{role}-{}-mirror-{}", self.broker, key.slot, key.mirror),
             client: client.clone(),
             budget: self.budget.clone(),
             clock: self.clock.clone(),
@@ -183,6 +206,7 @@ impl FetcherManager {
             last_sweep: Instant::now(),
             touched: Default::default(),
             rate: key.throttled.then(|| self.rate.clone()),
+            is_synchronous: key.synchronous,
             contact: Arc::default(),
         };
         self.budget.joined();
@@ -191,7 +215,35 @@ impl FetcherManager {
             worker.run().await;
             budget.left();
         });
-        Fetcher { added, task: task.abort_handle(), partitions: 0 }
+        let confirmations = key.synchronous.then(|| self.spawn_confirmations(key, client)).flatten();
+        Fetcher { added, task: task.abort_handle(), partitions: 0, confirmations }
+    }
+
+    fn spawn_confirmations(&self, key: &FetcherKey, client: &Arc<SourceClient>) -> Option<Confirmations> {
+        let ((added, receiver), line) = (mpsc::unbounded_channel(), Arc::<LineState>::default());
+        let task = ConfirmTask {
+            broker: self.broker,
+            address: format!("{}:{}", key.host, key.port),
+            client_id: format!("broker-{}-confirmer-{}-mirror-{}", self.broker, key.slot, key.mirror),
+            client: client.clone(),
+            clock: self.clock.clone(),
+            images: client.copies()?.metadata.watch(),
+            line: line.clone(),
+            added: receiver,
+        };
+        let task = spawn_on(&self.runtime, "mirror-confirmer", task.run()).abort_handle();
+        Some(Confirmations { added, task, line })
+    }
+
+    /// Whether the partition has become synchronous since its start, or has ceased to be. The caller starts it again.
+    pub fn has_changed_mode(&self, image: &MetadataImage, id: TopicIdPartition) -> bool {
+        let state = self.state.lock();
+        let running = state.running.get(&id).filter(|running| running.slot.is_open());
+        running.is_some_and(|one| one.key.synchronous != replicated::is_synchronous(image, &one.slot.topic))
+    }
+
+    pub fn slot(&self, id: TopicIdPartition) -> Option<Arc<FetchSlot>> {
+        self.state.lock().running.get(&id).map(|running| running.slot.clone())
     }
 
     /// Returns the partitions that now belong to another fetcher. The caller starts them again.
@@ -203,7 +255,8 @@ impl FetcherManager {
         }
         state.throttled = topics;
         let moved = state.running.iter().filter(|(id, running)| {
-            running.key.throttled != state.throttled.contains(&running.slot.topic, id.partition, self.broker)
+            let is_listed = state.throttled.contains(&running.slot.topic, id.partition, self.broker);
+            !running.key.synchronous && running.key.throttled != is_listed
         });
         moved.map(|(id, _)| *id).collect()
     }
@@ -250,8 +303,7 @@ impl FetcherManager {
 
     /// The source has a later leader than the one fetched from.
     pub fn source_moved(&self, id: TopicIdPartition, epoch: LeaderEpoch) {
-        let slot = self.state.lock().running.get(&id).map(|running| running.slot.clone());
-        if let Some(slot) = slot.filter(|slot| slot.source_epoch < epoch) {
+        if let Some(slot) = self.slot(id).filter(|slot| slot.source_epoch < epoch) {
             slot.stop(FetchStop::SourceMoved { epoch: Some(epoch) });
         }
     }
@@ -262,6 +314,9 @@ impl FetcherManager {
         let fetchers: Vec<Fetcher> = state.fetchers.drain().map(|(_, fetcher)| fetcher).collect();
         drop(state);
         running.iter().for_each(|running| running.slot.close());
-        fetchers.iter().for_each(|fetcher| fetcher.task.abort());
+        for fetcher in fetchers {
+            fetcher.task.abort();
+            fetcher.confirmations.iter().for_each(|confirmations| confirmations.task.abort());
+        }
     }
 }

@@ -16,6 +16,7 @@ use crate::mirror::deps::{LocalPartition, MirrorAppendError};
 use crate::mirror::lag::{Contact, Lag};
 use crate::mirror::source::continuity::USUAL_BATCH_BYTES;
 use crate::mirror::state::{FailureKind, FailureReason, FetchStop, MirrorEvent, Token};
+use crate::mirror::synchronous::confirming::Confirming;
 use crate::mirror::verify::policy::CleaningPolicy;
 
 use super::answer::SourceEnds;
@@ -35,6 +36,8 @@ pub struct FetchSlot {
     pub token: Token,
     /// The source's leader epoch, sent with each fetch.
     pub source_epoch: LeaderEpoch,
+    /// Only a synchronous partition has it.
+    pub confirming: Option<Confirming>,
     /// Ours; raised under a running fetcher.
     leader_epoch: AtomicI32,
     /// A cleaner works at the source.
@@ -71,6 +74,7 @@ impl FetchSlot {
         leader_epoch: LeaderEpoch,
         source_compacts: bool,
         stands_in: bool,
+        confirming: Option<Confirming>,
         partition: Arc<dyn LocalPartition>,
         lag: Arc<Lag>,
         events: EventSink,
@@ -82,6 +86,7 @@ impl FetchSlot {
             topic,
             token,
             source_epoch,
+            confirming,
             leader_epoch: AtomicI32::new(leader_epoch.0),
             source_compacts,
             unproven: stands_in.then(Mutex::default),
@@ -127,8 +132,29 @@ impl FetchSlot {
         self.unproven.is_some()
     }
 
-    pub(super) fn log(&self) -> &dyn LocalPartition {
+    pub fn log(&self) -> &dyn LocalPartition {
         &*self.partition
+    }
+
+    pub fn lag(&self) -> &Lag {
+        &self.lag
+    }
+
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.leader_epoch.load(Ordering::Acquire))
+    }
+
+    /// The source has shown that it has the log here, and has sent what follows up to this offset.
+    pub(super) fn checked(&self, up_to: Offset) {
+        if let Some(confirming) = &self.confirming {
+            confirming.checked(up_to);
+        }
+    }
+
+    fn wake_confirmer(&self) {
+        if let Some(confirming) = &self.confirming {
+            confirming.ring();
+        }
     }
 
     /// A log can end with a gap, and then has no joint.
@@ -157,6 +183,7 @@ impl FetchSlot {
 
     pub fn append_under(&self, leader_epoch: LeaderEpoch) {
         self.leader_epoch.store(leader_epoch.0, Ordering::Release);
+        self.wake_confirmer();
     }
 
     /// Its fetcher takes it; the answers of that connection are news of this partition from now on.
@@ -170,6 +197,7 @@ impl FetchSlot {
     /// Returns when no append is under way and none will come.
     pub fn close(&self) {
         self.open.store(false, Ordering::Release);
+        self.wake_confirmer();
         self.lag.left(self.token.step);
         drop(self.appending.lock());
     }
@@ -177,6 +205,7 @@ impl FetchSlot {
     /// Closes it and tells the state machine why; once.
     pub fn stop(&self, why: FetchStop) {
         if self.open.swap(false, Ordering::AcqRel) {
+            self.wake_confirmer();
             if why == FetchStop::Denied {
                 self.lag.denied(self.token.step);
             }
@@ -228,8 +257,7 @@ impl FetchSlot {
         let guard = self.appending.lock();
         if self.is_open() {
             if self.partition.status().log_start_offset < wanted {
-                let under = LeaderEpoch(self.leader_epoch.load(Ordering::Acquire));
-                self.partition.raise_log_start(under, wanted);
+                self.partition.raise_log_start(self.leader_epoch(), wanted);
             }
             let reached = self.partition.status().log_start_offset;
             self.followed_log_start.fetch_max(reached.0, Ordering::AcqRel);
@@ -320,8 +348,7 @@ impl FetchSlot {
         if !self.is_open() {
             return None;
         }
-        let under = LeaderEpoch(self.leader_epoch.load(Ordering::Acquire));
-        let result = self.partition.append_mirrored(under, records);
+        let result = self.partition.append_mirrored(self.leader_epoch(), records);
         drop(guard);
         match result {
             Ok(appended) => {

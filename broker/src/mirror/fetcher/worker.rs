@@ -86,6 +86,8 @@ pub struct Worker {
     pub touched: HashSet<TopicIdPartition>,
     /// Only a fetcher of throttled partitions has it.
     pub rate: Option<Arc<Mutex<SharedRate>>>,
+    /// Producers at the source wait for each answer.
+    pub is_synchronous: bool,
     /// When the source last answered, for the status of each partition.
     pub contact: Arc<Contact>,
 }
@@ -328,7 +330,8 @@ impl Worker {
         } else if deliver.send(Delivery { parts, _room: room }).await.is_err() {
             return Err(SourceFailure::CouldNotAsk("the appender is gone".to_owned()));
         }
-        let gathering = if (1..TRICKLE_BYTES).contains(&bytes) { GATHERING } else { Duration::ZERO };
+        let gathers = !self.is_synchronous && (1..TRICKLE_BYTES).contains(&bytes);
+        let gathering = if gathers { GATHERING } else { Duration::ZERO };
         let throttle = Duration::from_millis(throttle_ms.into());
         let pause = throttle.min(LONGEST_PAUSE).max(gathering);
         line.still_muted = throttle.saturating_sub(pause);

@@ -144,16 +144,7 @@ impl ManagerTask {
                     starts::proposal(id, leader_epoch, start),
                 ));
             }
-            MirrorEffect::AwaitHighWatermark { token } => self.watch(id, token, |partition, token| {
-                let status = partition.status();
-                if !high_watermark_at_end(&status) {
-                    return None;
-                }
-                // A log that cannot be read keeps the partition waiting: its directory is failing.
-                let cut_point = partition.stopping_cut_point().ok()?;
-                let highest_batch_epoch = status.latest_batch_epoch;
-                Some(MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch })
-            }),
+            MirrorEffect::AwaitHighWatermark { token } => self.find_stopping_cut(id, token),
             MirrorEffect::AwaitReplicas { token, epoch, high_watermark_at_end: at_end } => {
                 self.check_or_watch(id, token, move |partition, token| {
                     let status = partition.status();
@@ -205,6 +196,23 @@ impl ManagerTask {
         };
         partition.fail_waiting_produces_read_only();
         self.check_or_watch(id, token, quiesced);
+    }
+
+    /// rules.md#stopping-cut. The source of a synchronous topic has acknowledged records behind open transactions.
+    fn find_stopping_cut(&mut self, id: TopicIdPartition, token: Token) {
+        let topic = self.image.topic_by_id(id.topic_id);
+        let keeps_all = topic.is_some_and(|topic| self.image.sync_request_of(topic).is_some());
+        self.watch(id, token, move |partition, token| {
+            let status = partition.status();
+            if !high_watermark_at_end(&status) {
+                return None;
+            }
+            // A log that cannot be read keeps the partition waiting: its directory is failing.
+            let cut_point =
+                if keeps_all { status.log_end_offset } else { partition.stopping_cut_point().ok()? };
+            let highest_batch_epoch = status.latest_batch_epoch;
+            Some(MirrorEvent::HighWatermarkAtEnd { token, cut_point, highest_batch_epoch })
+        });
     }
 
     fn ask(

@@ -167,7 +167,8 @@ impl Compared<'_> {
         if from >= end {
             return Ok(Vec::new());
         }
-        let request = Request::Fetch(fetch_request(self.at, self.topic_id, from, HEADERS_BYTES));
+        let request = fetch_request(self.at, self.topic_id, from, HEADERS_BYTES);
+        let request = Request::Fetch(self.client.as_far_as_copied(&self.at.topic, request));
         let answer = match self.client.call_at(self.address, request).await? {
             (Response::Fetch(answer), _) => answer,
             _ => return Err(unexpected("Fetch")),

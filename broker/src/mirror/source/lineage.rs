@@ -15,6 +15,7 @@ use crate::mirror::abilities::FIRST_EPOCH_ENDS_FOR_CLIENTS;
 use crate::mirror::state::{SourceBounds, SourceFailure};
 
 use super::client::{SourceClient, unexpected};
+use super::replicated;
 
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
@@ -48,6 +49,25 @@ async fn list_offsets(
     asked: &[At],
     timestamp: i64,
 ) -> Result<Offsets, SourceFailure> {
+    offsets_in(client.call_at(leader, Request::ListOffsets(request(asked, timestamp))).await?.0, timestamp)
+}
+
+/// Up to where the copy may read each partition.
+async fn readable_ends(client: &SourceClient, leader: &str, asked: &[At]) -> Result<Offsets, SourceFailure> {
+    let (synchronous, others): (Vec<At>, Vec<At>) =
+        asked.iter().cloned().partition(|at| client.reads_replicated(&at.topic));
+    let mut found = Offsets::new();
+    if !others.is_empty() {
+        found = list_offsets(client, leader, &others, LATEST).await?;
+    }
+    if !synchronous.is_empty() {
+        let request = Request::ListOffsets(replicated::list_offsets(request(&synchronous, LATEST)));
+        found.extend(offsets_in(client.call_at(leader, request).await?.0, LATEST)?);
+    }
+    Ok(found)
+}
+
+fn request(asked: &[At], timestamp: i64) -> ListOffsetsRequest {
     let mut topics: HashMap<Arc<str>, ListOffsetsTopic> = HashMap::new();
     for at in asked {
         let topic = topics.entry(at.topic.clone()).or_insert_with(|| {
@@ -66,8 +86,12 @@ async fn list_offsets(
     // The end that counts is the high watermark: an open transaction does not make a log shorter.
     request.isolation_level = 0;
     request.topics = topics.into_values().collect();
-    match client.call_at(leader, Request::ListOffsets(request)).await? {
-        (Response::ListOffsets(answer), _) => {
+    request
+}
+
+fn offsets_in(response: Response, timestamp: i64) -> Result<Offsets, SourceFailure> {
+    match response {
+        Response::ListOffsets(answer) => {
             let mut found = Offsets::new();
             for topic in answer.topics {
                 let name: Arc<str> = Arc::from(topic.name.0.as_str());
@@ -91,7 +115,7 @@ fn pick(found: &Offsets, at: &At) -> Result<Offset, SourceFailure> {
     found.get(&(at.topic.clone(), at.partition)).cloned().unwrap_or_else(|| Err(left_out()))
 }
 
-/// Log start and high watermark of each partition.
+/// Log start and high watermark of each partition. A synchronous topic ends where the source's ISR ends.
 pub async fn bounds(
     client: &SourceClient,
     leader: &str,
@@ -99,7 +123,7 @@ pub async fn bounds(
 ) -> Vec<Result<SourceBounds, SourceFailure>> {
     let (earliest, latest) = match (
         list_offsets(client, leader, asked, EARLIEST).await,
-        list_offsets(client, leader, asked, LATEST).await,
+        readable_ends(client, leader, asked).await,
     ) {
         (Ok(earliest), Ok(latest)) => (earliest, latest),
         (Err(failure), _) | (_, Err(failure)) => return asked.iter().map(|_| Err(failure.clone())).collect(),

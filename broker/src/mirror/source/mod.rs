@@ -13,6 +13,7 @@ pub mod metadata;
 pub mod old_format;
 pub mod position;
 mod remote_bytes;
+pub mod replicated;
 pub mod settings;
 pub mod sight;
 pub mod start_point;

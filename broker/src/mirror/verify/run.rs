@@ -15,9 +15,9 @@ use thiserror::Error;
 use crate::mirror::deps::{LocalPartition, SourceConnection};
 use crate::mirror::fetcher::session::{Limits, SourceSession, Wanted};
 use crate::mirror::fetcher::size::after_misses;
-use crate::mirror::source::SourceClient;
 use crate::mirror::source::comparing::{Compared, Gap};
 use crate::mirror::source::lineage::{self, At};
+use crate::mirror::source::{SourceClient, replicated};
 use crate::mirror::state::{SourceFailure, SourceLeader};
 use crate::unpacking::aside;
 
@@ -134,8 +134,15 @@ pub async fn verify_partition(
     }
     let client_id = format!("broker-mirror-verifier-{}", client.mirror);
     let opened = client.open(&address, &client_id, LARGEST_ANSWER_BYTES).await.map_err(text)?;
-    let mut source =
-        SourceReader { connection: opened.connection, leader, target: target.clone(), next: from, misses: 0 };
+    let mut source = SourceReader {
+        connection: opened.connection,
+        leader,
+        target: target.clone(),
+        next: from,
+        misses: 0,
+        reads_replicated: client.reads_replicated(&target.topic),
+        reads_committed: partition.unended_transactions().is_empty(),
+    };
     let mut local_next = from;
     let mut comparison = Comparison::new(from.0, to.0, compaction);
     let ends = match target.compaction {
@@ -252,6 +259,9 @@ struct SourceReader {
     next: Offset,
     /// Reads that the source has given up, as Kafka does if its remote storage is slow.
     misses: u32,
+    reads_replicated: bool,
+    /// A copy that was synchronous can still hold a transaction that is open at the source.
+    reads_committed: bool,
 }
 
 impl SourceReader {
@@ -287,6 +297,10 @@ impl SourceReader {
         let mut session = SourceSession::default();
         session.want(wanted);
         let request = without_session(session.request(limits, version));
+        let request = match self.reads_replicated {
+            true => replicated::fetch(request),
+            false => request.with_isolation_level(self.reads_committed.into()),
+        };
         let answer = self.connection.call(Request::Fetch(request), version, READ_TIMEOUT).await;
         let answer = match answer.map_err(|error| error.to_string())? {
             Response::Fetch(answer) => answer,

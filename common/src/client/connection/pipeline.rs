@@ -4,9 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use protocol::{Request, Response};
+use futures::FutureExt as _;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use protocol::{ApiKey, Request, Response};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
-use tokio::time::Instant;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use super::{Connection, READ_STEP_BYTES};
 use crate::client::error::ClientError;
@@ -24,37 +27,86 @@ impl Connection {
         requests: Vec<(Request, i16)>,
         timeout: Duration,
     ) -> Result<Vec<Response>, ClientError> {
+        self.renew_login(timeout).await?;
+        let mut answers = Vec::with_capacity(requests.len());
+        self.pipeline(stream::iter(requests).boxed(), &mut |answer| answers.push(answer), timeout).await?;
+        Ok(answers)
+    }
+
+    /// As `call_all`, for requests that come over time: each leaves at once. Ends when `requests` is closed.
+    pub async fn call_each(
+        &mut self,
+        mut requests: mpsc::UnboundedReceiver<(Request, i16)>,
+        answers: mpsc::UnboundedSender<Response>,
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
+        while !(requests.is_closed() && requests.is_empty()) {
+            self.renew_login(timeout).await?;
+            // A new login needs the connection for itself.
+            let login_is_due = match &self.renewal {
+                Some(renewal) => sleep_until(renewal.due).boxed(),
+                None => std::future::pending().boxed(),
+            };
+            let until_login = stream::poll_fn(|context| requests.poll_recv(context)).take_until(login_is_due);
+            let until_login = until_login.boxed();
+            self.pipeline(until_login, &mut |answer| drop(answers.send(answer)), timeout).await?;
+        }
+        Ok(())
+    }
+
+    async fn renew_login(&mut self, timeout: Duration) -> Result<(), ClientError> {
         if let Some(renewal) = self.renewal.take_if(|renewal| renewal.due <= Instant::now()) {
             self.log_in(renewal.applicant, timeout).await?;
         }
+        Ok(())
+    }
+
+    async fn pipeline(
+        &mut self,
+        mut requests: BoxStream<'_, (Request, i16)>,
+        take: &mut (dyn FnMut(Response) + Send),
+        timeout: Duration,
+    ) -> Result<(), ClientError> {
         if self.broken {
             return Err(ClientError::Broken { address: self.address.clone() });
         }
         // Until the last answer is here; a dropped future leaves it set.
         self.broken = true;
-        let first_id = self.next_correlation_id;
-        let id_of = move |index: usize| first_id.wrapping_add(index as i32) & i32::MAX;
-        self.next_correlation_id = id_of(requests.len());
-        let asked = Vec::from_iter(requests.iter().map(|(request, version)| (request.key(), *version)));
         let (address, client_id, allowed) = (&self.address, &self.client_id, self.max_response_bytes);
+        let next_id = &mut self.next_correlation_id;
+        let (sent, mut asked) = mpsc::unbounded_channel::<(ApiKey, i16, i32)>();
         let (reader, writer) = tokio::io::split(&mut self.stream);
-        let write = async {
+        let write = async move {
             let (mut writer, mut api) = (BufWriter::with_capacity(READ_STEP_BYTES, writer), "");
-            for (index, (request, version)) in requests.into_iter().enumerate() {
+            loop {
+                let ready = requests.next().now_or_never();
+                let next = match ready {
+                    Some(next) => next,
+                    None => {
+                        writer.flush().await.map_err(|source| Fault::Io(api, source))?;
+                        requests.next().await
+                    }
+                };
+                let Some((request, version)) = next else { break };
+                let id = *next_id;
+                *next_id = id.wrapping_add(1) & i32::MAX;
                 api = request.key().name();
-                let frame = protocol::encode_request(&request, version, id_of(index), Some(client_id))
-                    .map_err(|error| {
+                let frame =
+                    protocol::encode_request(&request, version, id, Some(client_id)).map_err(|error| {
                         Fault::Other(ClientError::Encode { api, version, reason: error.to_string() })
                     })?;
+                // The reader ends only after this writer, or together with it.
+                let _ = sent.send((request.key(), version, id));
                 writer.write_all(&frame).await.map_err(|source| Fault::Io(api, source))?;
             }
+            drop(sent);
             writer.flush().await.map_err(|source| Fault::Io(api, source))
         };
         // Meanwhile: a node reads no further request while its answer finds no room.
         let read = async {
-            let (mut reader, mut answers) = (BufReader::new(reader), Vec::with_capacity(asked.len()));
-            for (index, (key, version)) in asked.into_iter().enumerate() {
-                let (api, expected) = (key.name(), id_of(index));
+            let mut reader = BufReader::new(reader);
+            while let Some((key, version, expected)) = asked.recv().await {
+                let api = key.name();
                 let late = |_| Fault::Other(ClientError::Timeout { address: address.clone(), api, timeout });
                 let frame = read_frame(&mut reader, address, api, allowed);
                 let body = tokio::time::timeout(timeout, frame).await.map_err(late)??;
@@ -66,14 +118,14 @@ impl Connection {
                     let address = address.clone();
                     return Err(Fault::Other(ClientError::Correlation { address, expected, received }));
                 }
-                answers.push(answer);
+                take(answer);
             }
-            Ok(answers)
+            Ok(())
         };
         let outcome = futures::future::try_join(write, read).await;
         self.broken = outcome.is_err();
         match outcome {
-            Ok(((), answers)) => Ok(answers),
+            Ok(((), ())) => Ok(()),
             Err(Fault::Io(api, source)) => Err(self.failed(api, source)),
             Err(Fault::Other(error)) => Err(error),
         }

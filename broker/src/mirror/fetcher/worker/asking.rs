@@ -10,6 +10,7 @@ use super::{Fetching, LEAST_RESPONSE, Line, SETTLING, SETTLING_WAIT_MS, Worker};
 use crate::mirror::fetcher::budget::Reserved;
 use crate::mirror::fetcher::session::{Limits, SourceSession, Wanted};
 use crate::mirror::fetcher::size::after_misses;
+use crate::mirror::source::replicated;
 
 impl Worker {
     /// Waits for room for the answer. `None` at shutdown.
@@ -21,7 +22,11 @@ impl Worker {
     ) -> Option<(FetchRequest, Reserved)> {
         let settings = self.client.settings();
         let response_max = usize::try_from(settings.fetch_response_max_bytes).unwrap_or(LEAST_RESPONSE);
-        let room = self.budget.reserve(line.size.answer_bytes(response_max.min(allowed_bytes))).await?;
+        let wanted_bytes = line.size.answer_bytes(response_max.min(allowed_bytes));
+        let room = match self.is_synchronous {
+            true => self.budget.reserve_at_once(wanted_bytes),
+            false => self.budget.reserve(wanted_bytes).await?,
+        };
         let partition_max = usize::try_from(settings.fetch_max_bytes).unwrap_or(LEAST_RESPONSE);
         let max_bytes = line.size.partition_bytes(room.bytes, partition_max);
         line.asked_bytes = (room.bytes.min(allowed_bytes), max_bytes);
@@ -32,10 +37,11 @@ impl Worker {
         }
         let limits = Limits {
             max_wait_ms,
-            min_bytes: settings.fetch_min_bytes,
+            min_bytes: if self.is_synchronous { 1 } else { settings.fetch_min_bytes },
             max_bytes: i32::try_from(room.bytes.min(allowed_bytes)).unwrap_or(i32::MAX),
         };
-        Some((line.session.request(limits, line.version), room))
+        let request = line.session.request(limits, line.version);
+        Some((if self.is_synchronous { replicated::fetch(request) } else { request }, room))
     }
 
     /// Tells the session what has changed. A partition that waits stays touched.

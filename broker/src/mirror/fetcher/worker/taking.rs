@@ -100,6 +100,7 @@ impl Worker {
                             taken.largest_behind_bytes = taken.largest_behind_bytes.max(records.len());
                         }
                         fetching.next = next.max(from);
+                        fetching.slot.checked(fetching.next);
                         if !records.is_empty() {
                             taken.parts.push((fetching.slot.clone(), from, records));
                         }
@@ -112,6 +113,10 @@ impl Worker {
                         }
                         (fetching.refusals, fetching.last_stable) = (0, source.last_stable);
                         fetching.slot.succeeded(source, now_ms);
+                        // A new leader of the source may not show our last batch yet, and may have another.
+                        if fetching.joint.is_none() {
+                            fetching.slot.checked(fetching.next);
+                        }
                     }
                     Outcome::Retry(why) => {
                         fetching.refusals += 1;
