@@ -216,8 +216,17 @@ impl ReplicaState {
             self.raise_high_watermark(mark, &mut effects);
             return effects;
         };
-        // The old confirmation may cover records that the copy has lost since.
-        self.held = Some(Box::new(Held::new(hold, mark, self.log_end_offset)));
+        match &mut self.held {
+            // The copy does not learn of a new stage, so it would not confirm again.
+            Some(held)
+                if held.hold.id == hold.id && held.hold.is_for(&hold.copy_cluster_id, &hold.mirror) =>
+            {
+                held.hold = hold;
+                held.waits.clear();
+            }
+            // The old confirmation may cover records that the copy has lost since.
+            held => *held = Some(Box::new(Held::new(hold, mark, self.log_end_offset))),
+        }
         if self.is_leader() {
             self.follow_copy(now_ms, &mut effects);
         }

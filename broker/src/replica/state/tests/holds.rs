@@ -233,11 +233,13 @@ proptest! {
                 let before = world.state.clone();
                 let effects = world.state.apply(event.clone());
                 let state = &world.state;
-                if state.leader_epoch() != before.leader_epoch() || state.hold() != before.hold() {
+                let term = |state: &ReplicaState| (state.leader_epoch(), state.hold().map(|hold| hold.id));
+                if term(state) != term(&before) {
                     confirmed = Offset(-1);
                 }
                 if let ReplicaEvent::CopyReported { report, .. } = &event
-                    && state.hold().is_some_and(|hold| report.request_id >= hold.id)
+                    && let Some(hold) = state.hold().filter(|hold| hold.stage != HoldStage::BeforeCut)
+                    && report.request_id >= hold.id
                     && state.is_serving()
                     && report.leader_epoch == state.leader_epoch()
                     && report.high_watermark <= state.log_end_offset()
