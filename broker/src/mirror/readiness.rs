@@ -1,5 +1,7 @@
 //! Gathers what this broker knows for the verdict on readiness. `common::mirror::readiness` judges.
 
+mod synchronous;
+
 use common::config::mirror::start::{SKIP_OLD_FORMAT, skipping_topics};
 use common::ids::*;
 use common::metadata::MetadataImage;
@@ -66,6 +68,7 @@ impl Mirroring {
             reason.command =
                 topic.and_then(|topic| self.skip_command(image, name, topic, sees)).map(Into::into);
         }
+        reasons.extend(described.sync.as_ref().and_then(|sync| sync.reason.clone()));
         reasons
     }
 

@@ -38,6 +38,7 @@ pub struct Mirroring {
     pub clock: Arc<dyn Clock>,
     pub tail_jobs: super::tail::Jobs,
     pub push_findings: super::push_sync::Findings,
+    pub sync_findings: super::synchronous::findings::Findings,
 }
 
 impl Mirroring {
@@ -90,6 +91,7 @@ impl Mirroring {
             clock,
             tail_jobs: Default::default(),
             push_findings: Default::default(),
+            sync_findings: Default::default(),
         })
     }
 

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use common::metadata::MetadataImage;
 use common::process::telemetry::Page;
+use protocol::mirror::synchronous::SyncState;
 
-use crate::api::mirror::describe_mirrors::is_ready;
+use crate::api::mirror::describe_mirrors::standing;
 use crate::mirror::Mirroring;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::push::Pushers;
@@ -49,8 +50,18 @@ pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &Metadata
     let manager = &mirroring.manager;
     let help = "1 if this broker knows no reason against a move of production to this copy, else 0";
     let mut samples = page.gauge("mirror_ready", help);
-    for mirror in image.mirrors.keys() {
-        samples.add(&[("mirror", &**mirror)], f64::from(is_ready(mirroring, image, mirror)));
+    let standings =
+        Vec::from_iter(image.mirrors.keys().map(|name| (&**name, standing(mirroring, image, name))));
+    for &(mirror, (is_ready, _)) in &standings {
+        samples.add(&[("mirror", mirror)], f64::from(is_ready));
+    }
+    let help =
+        "1 for the state of synchronous mirroring as far as this broker knows, and 0 for the other states";
+    let mut samples = page.gauge("mirror_sync_state", help);
+    for &(mirror, (_, own)) in &standings {
+        for &state in SyncState::ALL {
+            samples.add(&[("mirror", mirror), ("state", state.name())], f64::from(state == own));
+        }
     }
     gauges(page, manager.view(), manager.now());
     push_gauges(page, manager.pushers());

@@ -9,6 +9,7 @@ mod loss;
 mod mirrors;
 mod operations;
 mod status;
+mod synchronous;
 mod verdict;
 
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub fn router(context: Arc<ApiContext>, listener: AdminListener) -> Router {
         )
         .route("/v1/mirrors/{name}/operations", post(operations::start_operation))
         .route("/v1/operations/{id}", get(operations::get_operation).delete(operations::cancel_operation))
+        .route("/v1/holds/{name}/unsync", post(synchronous::unsync))
         .route("/v1/openapi.json", get(get_openapi))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
         .layer(middleware::from_fn_with_state(Arc::new(access::Door { context, listener }), access::guard))
@@ -90,6 +92,7 @@ fn known<N: Default + PartialOrd>(number: N) -> Option<N> {
         operations::start_operation,
         operations::get_operation,
         operations::cancel_operation,
+        synchronous::unsync,
         get_openapi,
     ),
     security((), ("basic" = []), ("bearer" = []))

@@ -107,6 +107,10 @@ pub struct Operation {
     copy: Option<MirrorStatus>,
     /// An operation with Apache Kafka: what it writes or changes there.
     at_kafka: Option<KafkaPreview>,
+    /// A `failover`: the copy has each record of `sync_topics` that the source has acknowledged. False: not proven.
+    nothing_lost: bool,
+    /// The synchronous topics that `nothing_lost` speaks of.
+    sync_topics: Vec<String>,
     principal: String,
     started_ms: i64,
     ended_ms: Option<i64>,
@@ -114,6 +118,7 @@ pub struct Operation {
 
 impl From<wire::DescribedOperation> for Operation {
     fn from(operation: wire::DescribedOperation) -> Operation {
+        let claim = operation.progress.sync.unwrap_or_default();
         Operation {
             id: operation.id,
             state: operation.progress.state.into(),
@@ -126,6 +131,9 @@ impl From<wire::DescribedOperation> for Operation {
             loss: operation.progress.loss.map(|losses| losses.into_iter().map(Into::into).collect()),
             copy: None,
             at_kafka: operation.progress.preview.map(Into::into),
+            // A lift can still become known while the failover runs.
+            nothing_lost: claim.nothing_lost && operation.progress.state == wire::State::Done,
+            sync_topics: claim.sync_topics.iter().map(ToString::to_string).collect(),
             principal: operation.principal.to_string(),
             started_ms: operation.started_ms,
             ended_ms: known(operation.ended_ms),

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::extract::Extension;
+use common::mirror::synchronous::status::join_holds;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::messages::{DescribeQuorumRequest, TopicName};
 use protocol::mirror::alter_fence::ListedFence;
@@ -11,6 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::error::ApiError;
+use super::synchronous::Hold;
 use super::verdict::{MirrorStatus, Verdict, missing_parts, not_known, of_fence};
 use super::{Client, incomplete, known};
 use crate::api::admin::describe_quorum::CLUSTER_METADATA_TOPIC;
@@ -34,6 +36,8 @@ pub struct Status {
     partitions_without_leader: usize,
     partitions_with_small_isr: usize,
     mirrors: Vec<MirrorStatus>,
+    /// Null: no broker has answered.
+    holds: Option<Vec<Hold>>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -61,6 +65,10 @@ impl From<BrokerReport> for Broker {
 impl Status {
     fn of(report: ClusterReport, fences: &[ListedFence], silent_controllers: Option<Vec<i32>>) -> Status {
         let mut reasons = missing_parts(&report.brokers, |broker| broker.trouble.is_none());
+        let answered = report.brokers.iter().filter(|broker| broker.trouble.is_none());
+        let parts = Vec::from_iter(answered.map(|broker| broker.holds.as_slice()));
+        let holds = (!parts.is_empty()).then(|| join_holds(&parts, reasons.is_empty()));
+        reasons.extend(holds.iter().flatten().filter_map(|hold| hold.reason.clone()));
         reasons.extend(fences.iter().filter_map(of_fence));
         for broker in &report.brokers {
             reasons.extend(broker.log_damage.iter().cloned());
@@ -92,6 +100,7 @@ impl Status {
             partitions_without_leader: report.without_leader.len(),
             partitions_with_small_isr: report.small_isr.len(),
             mirrors,
+            holds: holds.map(|holds| holds.into_iter().map(Into::into).collect()),
         }
     }
 }

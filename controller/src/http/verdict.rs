@@ -5,14 +5,17 @@ use std::collections::BTreeSet;
 use common::metadata::operations::STORED_OPERATIONS_LEVEL;
 use common::mirror::readiness::{of_partition, shortened};
 use common::mirror::reason::{self, ReasonCode, codes_of};
+use common::mirror::synchronous::status::join_sync;
 use common::mirror_summary::{NAMED, Spoken};
 use protocol::mirror::alter_fence::{FenceStage, ListedFence};
 use protocol::mirror::cluster_report::BrokerReport;
 use protocol::mirror::describe_mirrors::PartitionGroup;
 use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::synchronous::SyncState;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::synchronous::MirrorSync;
 use super::{advice, known};
 
 #[derive(Serialize, ToSchema)]
@@ -98,6 +101,7 @@ pub struct MirrorStatus {
     missing_records: Option<i64>,
     /// Null: no broker has answered.
     partitions: Option<Vec<Partitions>>,
+    sync: MirrorSync,
 }
 
 /// Partitions with the same leader, state and reason. A number that is null is not known.
@@ -171,18 +175,24 @@ impl MirrorStatus {
         if spoken.by_nobody > 0 {
             reasons.push(not_known("a leader changes at this moment"));
         }
+        let of_sync = Vec::from_iter(parts.iter().map(|(_, mirror)| mirror.sync.as_ref()));
+        let sync = join_sync(&of_sync, reasons.is_empty());
         if parts.iter().any(|(_, mirror)| mirror.hidden_topics > 0) {
             reasons.push(not_known("the client lacks DESCRIBE on topics of the mirror"));
         }
         let copies = spoken.by_broker.iter().flatten().filter(|group| !group.like.writable);
         let missing_records = copies.map(missing_records).sum::<Option<i64>>().filter(|_| reasons.is_empty());
         reasons.extend(parts.iter().flat_map(|(_, mirror)| mirror.readiness.iter().flatten().cloned()));
+        if sync.state != SyncState::Off && reasons.iter().all(|reason| !reason.fails) {
+            reasons.extend(sync.reason.clone());
+        }
         let partitions = spoken.by_broker.into_iter().flatten().map(Partitions::from);
         MirrorStatus {
             name: name.to_owned(),
             verdict: Verdict::of(reasons),
             missing_records,
             partitions: (!parts.is_empty()).then(|| partitions.collect()),
+            sync: sync.into(),
         }
     }
 

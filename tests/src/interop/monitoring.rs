@@ -24,8 +24,12 @@ const LIMIT: Duration = Duration::from_secs(60);
 const PORT: u16 = 9900;
 /// Has data only after the failover.
 const LAST_FAILOVER: &str = "kagami_mirror_last_failover_duration_seconds";
-/// These clusters have no TLS.
-const CERTIFICATES: &str = "kagami_certificate_expiry_timestamp_seconds";
+/// These clusters have no TLS and no synchronous mirror.
+const ABSENT: [&str; 3] = [
+    "kagami_certificate_expiry_timestamp_seconds",
+    "kagami_mirror_sync_blocked_partitions",
+    "kagami_mirror_sync_lifted",
+];
 
 pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {
     promtool(&["test", "rules", &script("monitoring/alerts.test.yml").to_string_lossy()]).await?;
@@ -50,7 +54,7 @@ pub async fn case_37_prometheus_takes_alerts_and_dashboard() -> Result<()> {
         Producer::start(Client::new(&paris.bootstrap()), "open", Version::Two, 600_000).await?;
     producer.send("orders", 0, &values).await?;
     Client::new(&berlin.bootstrap()).produce("orders", 0, batch_of(BatchBuilder::new(), &values)).await?;
-    let with_data = queries.iter().filter(|query| !query.contains(CERTIFICATES));
+    let with_data = queries.iter().filter(|query| !ABSENT.iter().any(|name| query.contains(name)));
     let (later, now): (Vec<_>, Vec<_>) = with_data.partition(|query| query.contains(LAST_FAILOVER));
     for query in now {
         await_data(&address, query).await?;

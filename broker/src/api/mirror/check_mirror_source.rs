@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::config::mirror::synchronous::SyncSettings;
 use common::config::mirror::topics::replication_factor;
 use common::config::mirror::validate_mirror_configs;
 use common::ids::TopicId;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::synchronous::SyncMode;
 use common::mirror::reason::Reason;
 use common::mirror::stand_in::STAND_IN_LEVEL;
+use common::mirror::synchronous::step;
 use common::mirror_state::REMOVED_SUFFIX;
 use common::names::is_valid_topic_name;
 use common::process::task::spawn_on;
@@ -36,6 +39,7 @@ use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
 use crate::mirror::sync::acls::uncopied::{not_checked, source_has_acls};
 use crate::mirror::sync::{coverage, findings, topics};
+use crate::mirror::synchronous::holder;
 
 /// For each step. It is long enough for the second bootstrap server, if the first bootstrap server hangs.
 pub(super) const PATIENCE: Duration = Duration::from_secs(12);
@@ -84,6 +88,13 @@ async fn check(
             .clone()
             .ok_or_else(|| (ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'")))?,
     };
+    let sync = match &filters {
+        Some(values) => SyncSettings::from_values(values),
+        None => SyncSettings::of(&call.image, mirror),
+    };
+    let is_given = filters.is_some();
+    let sync_client =
+        (sync.mode != SyncMode::Off).then(|| mirrors.trial_client(mirror, &call.image, settings.clone()));
     let wanted = if request.with_survey { Some(Wanted::of(&request.patterns, filters).await?) } else { None };
     let login = settings.login();
     let trial = try_source(mirroring.clone(), mirrors.trial_client(mirror, &call.image, settings), wanted);
@@ -113,6 +124,19 @@ async fn check(
             at_source.max().unwrap_or(0),
         );
         survey.replication_factor = here.unwrap_or(0);
+    }
+    if let Some(client) = sync_client.filter(|_| response.source_error_code == 0) {
+        // A topic that exists here may be on its way back, and is then still a copy at the source.
+        let new = response.survey.iter().flat_map(|survey| &survey.topics).filter(|topic| !topic.exists_here);
+        let ids =
+            new.filter_map(|topic| Some((topic.name.as_str(), listing.topics.get(topic.name.as_str())?.id?)));
+        let hold = step::trial(&sync, ids);
+        if is_given || !hold.topics.is_empty() {
+            let asking = async move { holder::refusal(&client, hold).await };
+            if let Ok(Some(reason)) = spawn_on(&mirroring.runtime, "mirror-check", asking).await {
+                return Err((ErrorCode::InvalidConfig, reason.to_string()));
+            }
+        }
     }
     (response.disk_bytes, response.free_bytes) = disks(call, broker).await.unwrap_or((-1, -1));
     Ok(response)

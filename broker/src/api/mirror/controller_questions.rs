@@ -78,6 +78,7 @@ async fn report(broker: &BrokerContext, question: Question) -> Result<BrokerRepo
         failing_coordinator_partitions: described.failing_coordinator_partitions,
         log_damage: described.log_damage,
         login_trouble: described.login_trouble,
+        holds: described.holds,
         disks,
         ..Default::default()
     })

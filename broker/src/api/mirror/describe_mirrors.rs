@@ -10,6 +10,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror::reason::ReasonCode;
+use common::mirror::synchronous::status::{described_holds, join_sync};
 use common::mirror_state::MirrorState;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
@@ -17,6 +18,7 @@ use common::service::gate::mirrors::shown;
 use protocol::ErrorCode;
 use protocol::messages::{BrokerId as WireBroker, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
+use protocol::mirror::synchronous::SyncState;
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
 use crate::api::BrokerContext;
@@ -38,14 +40,24 @@ pub async fn handle(
         Some(names) if !names.is_empty() => names.iter().map(|name| name.to_string()).collect(),
         _ => image.mirrors.keys().map(|name| name.to_string()).collect(),
     };
+    let sees = |resource: Resource<'_>| call.may_quietly(Operation::Describe, resource);
+    let sees_topic = |topic: &str| sees(Resource::Topic(topic));
     let mut response = DescribeMirrorsResponse::default();
+    if request.mirror_names.as_ref().is_none_or(Vec::is_empty) {
+        response.holds = described_holds(&image, &sees_topic);
+        for told in &mut response.holds {
+            let hold = image.sync_hold(&told.copy_cluster_id, &told.mirror_name);
+            let blocked = hold.map(|hold| mirroring.replicas.blocked_partitions(hold));
+            told.blocked_partitions = blocked.map_or(-1, |count| i32::try_from(count).unwrap_or(i32::MAX));
+        }
+    }
     for name in asked {
         let recorded =
             if leaderless(&image, &name) { mirroring.states.recorded_here(&name).await } else { Vec::new() };
         let recorded = recorded.into_iter().map(|(key, record)| (key.id(), record)).collect();
         let mut described = describe(mirroring, &image, &name, &request, &recorded);
+        described.sync = mirroring.sync_part(&image, &described, request.include_sync_progress, &sees_topic);
         if request.include_readiness && described.error_code == ErrorCode::None.code() {
-            let sees = |resource: Resource<'_>| call.may_quietly(Operation::Describe, resource);
             described.readiness = Some(mirroring.readiness(&image, &described, &sees));
         }
         response.mirrors.push(described);
@@ -74,11 +86,13 @@ pub async fn handle(
     Box::pin(super::cuts::with_cuts(mirroring, request.include_cuts, response)).await
 }
 
-/// Whether this broker's part of the verdict has no reason that fails.
-pub fn is_ready(mirroring: &Mirroring, image: &MetadataImage, name: &str) -> bool {
+/// Whether this broker's part of the verdict has no reason that fails, and the state of `sync` by its part alone.
+pub fn standing(mirroring: &Mirroring, image: &MetadataImage, name: &str) -> (bool, SyncState) {
     let request = DescribeMirrorsRequest { include_readiness: true, ..Default::default() };
-    let described = describe(mirroring, image, name, &request, &HashMap::new());
-    mirroring.readiness(image, &described, &|_| true).iter().all(|reason| !reason.fails)
+    let mut described = describe(mirroring, image, name, &request, &HashMap::new());
+    described.sync = mirroring.sync_part(image, &described, false, &|_| true);
+    let is_ready = mirroring.readiness(image, &described, &|_| true).iter().all(|reason| !reason.fails);
+    (is_ready, join_sync(&[described.sync.as_ref()], true).state)
 }
 
 fn describe(

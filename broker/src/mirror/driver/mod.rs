@@ -3,6 +3,7 @@
 
 mod from_kafka;
 mod switchover;
+mod synchronous;
 mod to_kafka;
 
 use std::collections::HashMap;
@@ -32,6 +33,9 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::info;
 use uuid::Uuid;
 
+use self::synchronous::Coordinators;
+use super::local::MirrorController;
+use super::synchronous::holder;
 use super::{Mirroring, plan};
 use crate::metadata::{ControllerChannel, DynamicBrokerConfig};
 
@@ -53,6 +57,7 @@ impl Driver {
         let mut images = driver.mirroring.cache.watch();
         let mut tasks: HashMap<Uuid, AbortOnDropHandle<()>> = HashMap::new();
         let mut pushes = to_kafka::Pushes::default();
+        let mut synchronous = Coordinators::new(MirrorController(driver.controller.clone()));
         loop {
             if !tasks.is_empty() {
                 fault::point("mirror.operation.hear", driver.mirroring.broker).await;
@@ -71,6 +76,7 @@ impl Driver {
                 tasks.insert(id, task);
             }
             pushes.follow(&driver, &image);
+            synchronous.follow(&driver.mirroring, &image);
             drop((before, image));
             if !matches!(shutdown.run_until_cancelled(images.changed()).await, Some(Ok(()))) {
                 return;
@@ -111,6 +117,10 @@ impl Driver {
                 Next::Ask(Question::Plan(request)) => {
                     seen.plan =
                         Some(self.plan(*request).await.map_err(|(code, why)| Refusal::new(code, why)));
+                }
+                Next::Ask(Question::WouldHold(wanted)) => {
+                    let client = self.mirroring.manager.mirrors().own_client(&operation.mirror, &image);
+                    seen.hold_refusal = Some(Box::pin(holder::refusal(&client, *wanted)).await);
                 }
                 Next::Propose(proposal) => {
                     fault::point("mirror.operation.propose", operation.kind.name()).await;

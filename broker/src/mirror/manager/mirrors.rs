@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use common::config::mirror::COPIES_NO_GROUPS;
@@ -164,7 +165,7 @@ impl Mirrors {
         image: &MetadataImage,
     ) -> &'a mut RunningMirror {
         running.entry(name.clone()).or_insert_with(|| {
-            let client = Arc::new(self.new_client(name, image));
+            let client = Arc::new(self.own_client(name, image));
             let stop = self.stop.child_token();
             let asker = Asker::start(&self.runtime, client.clone(), self.answers(name), stop.clone());
             let sealed = image.config(ConfigResourceType::Mirror, name).cloned();
@@ -172,7 +173,8 @@ impl Mirrors {
         })
     }
 
-    fn new_client(&self, name: &Arc<str>, image: &MetadataImage) -> SourceClient {
+    /// With connections of its own, so that its questions hold up no others.
+    pub fn own_client(&self, name: &Arc<str>, image: &MetadataImage) -> SourceClient {
         let (settings, identity) = (self.shared_settings(image, name), self.identity_of(image, name));
         SourceClient::new(name.clone(), self.config.broker, self.deps.connector.clone(), settings, identity)
             .knowing(self.copies())
@@ -284,7 +286,7 @@ impl Mirrors {
             RoleHandle { _job: stop.clone().drop_guard(), wake: Arc::default(), findings: Arc::default() };
         let job = RoleWatch {
             shared: mirror.client.clone(),
-            client: self.new_client(name, image),
+            client: self.own_client(name, image),
             metadata: self.deps.metadata.clone(),
             clock: self.deps.clock.clone(),
             refresh_interval: self.config.refresh_interval,
@@ -363,7 +365,7 @@ impl Mirrors {
         spawn_on(&self.runtime, "mirror-sync", runner.run(refresh));
         let chains = ChainSync {
             shared: mirror.client.clone(),
-            client: self.new_client(name, &self.deps.metadata.image()),
+            client: self.own_client(name, &self.deps.metadata.image()),
             metadata: self.deps.metadata.clone(),
             controller: self.deps.controller.clone(),
         };
@@ -386,12 +388,19 @@ impl Mirrors {
         }
     }
 
+    pub fn hurry_refresh(&self, mirror: &str) {
+        if let Some(sync) = self.running.lock().get(mirror).and_then(|mirror| mirror.sync.as_ref()) {
+            sync.waiting.hurried.fetch_add(1, Ordering::Relaxed);
+            sync.wake.notify_one();
+        }
+    }
+
     fn start_horizon(&self, mirror: &RunningMirror, stop: CancellationToken) {
         let name = &mirror.client.mirror;
         let job = HorizonSync {
             broker: self.config.broker,
             shared: mirror.client.clone(),
-            client: self.new_client(name, &self.deps.metadata.image()),
+            client: self.own_client(name, &self.deps.metadata.image()),
             metadata: self.deps.metadata.clone(),
             peers: self.deps.peers.clone(),
             clock: self.deps.clock.clone(),
@@ -413,7 +422,7 @@ impl Mirrors {
         image: &MetadataImage,
         sync: &SyncHandle,
     ) -> Result<DropGuard, &'static str> {
-        let client = self.new_client(name, image);
+        let client = self.own_client(name, image);
         client.settings().check().map_err(|_| "the mirror's configuration cannot be used")?;
         let config = client.settings().groups.clone().ok_or(COPIES_NO_GROUPS)?;
         if client.identity().source_cluster_id.is_none() {
@@ -462,7 +471,7 @@ impl Mirrors {
         let runner =
             Runner { mirror: name.clone(), interval, wake: sync.acls_wake.clone(), stop: stop.clone() };
         let job = AclSync {
-            client: self.new_client(name, image),
+            client: self.own_client(name, image),
             planner: Arc::new(planner),
             deps: self.deps.clone(),
             metrics: self.metrics.clone(),
@@ -489,7 +498,7 @@ impl Mirrors {
         let runner = Runner { mirror: name.clone(), interval, wake: Arc::default(), stop: stop.clone() };
         sync.acls_report.lock().failure = Some(uncopied::not_known());
         let job =
-            AclWatch { client: self.new_client(name, image), obstacle, report: sync.acls_report.clone() };
+            AclWatch { client: self.own_client(name, image), obstacle, report: sync.acls_report.clone() };
         spawn_on(&self.runtime, "mirror-acls", runner.run(job));
         Some(stop.drop_guard())
     }

@@ -159,6 +159,7 @@ impl SyncJob for Refresh {
             + topics::mirrored(&image, &self.mirror).count()
             + usize::from(has_active_patterns(&image, &self.mirror))
             + usize::from(awaits_first_listing(&image, &self.mirror))
+            + self.waiting.hurried.load(Ordering::Relaxed)
     }
 
     fn has_unchecked_topic(&self) -> bool {

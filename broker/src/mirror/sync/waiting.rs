@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use parking_lot::Mutex;
 use protocol::mirror::describe_mirrors::SkippedTopic;
@@ -16,6 +17,8 @@ const MOST_SKIPPED: usize = 100;
 pub struct WaitingTopics {
     reasons: Mutex<HashMap<Arc<str>, String>>,
     skipped: Mutex<Vec<SkippedTopic>>,
+    /// How often a synchronous mirror has asked for a refresh. Producers wait for a partition that is missing here.
+    pub hurried: AtomicUsize,
 }
 
 impl WaitingTopics {

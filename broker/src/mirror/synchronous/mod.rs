@@ -3,6 +3,5 @@
 pub mod confirmer;
 pub mod confirming;
 pub mod progress;
-pub mod coordinator;
 pub mod holder;
-mod part;
+pub mod findings;

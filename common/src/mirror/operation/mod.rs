@@ -7,6 +7,7 @@ pub mod following;
 pub mod from_kafka;
 mod release;
 pub mod switchover;
+mod synchronous;
 #[cfg(test)]
 mod tests;
 pub mod to_kafka;
@@ -14,10 +15,11 @@ pub mod to_kafka;
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::operations::{PartitionLoss, StepProposal};
 use protocol::mirror::plan_mirror::{PlannedTopic, TopicToPlan};
+use protocol::mirror::synchronous::WantedHold;
 
 pub use self::end::{settled, unprepared, unreleased};
 use super::loss::{LossKind, LossKinds, Losses};
-use super::reason::Refusal;
+use super::reason::{Reason, Refusal};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, Step};
 
@@ -32,6 +34,8 @@ const BYTES_OF_AN_ITEM: usize = 48;
 pub struct Observed {
     pub source_topics: Option<Result<Vec<OperationTopic>, Refusal>>,
     pub plan: Option<Result<Vec<PlannedTopic>, Refusal>>,
+    /// Why the source would refuse the hold. The inner `None`: it would not, or it is silent.
+    pub hold_refusal: Option<Option<Reason>>,
     /// Since this driver has the operation, by a steady clock.
     pub waited_ms: i64,
 }
@@ -40,6 +44,7 @@ pub struct Observed {
 pub enum Question {
     SourceTopics,
     Plan(Box<PlanMirrorRequest>),
+    WouldHold(Box<WantedHold>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -72,9 +77,8 @@ pub fn next(operation: &MirrorOperation, image: &MetadataImage, seen: &Observed)
         (Step::Checking, Kind::Add | Kind::Undo | Kind::Failback) => {
             addition::check(operation, image, seen, &mut proposal)
         }
-        (Step::Checking, Kind::Resume | Kind::Alter) => {
-            following::check(operation, image, seen, &mut proposal)
-        }
+        (Step::Checking, Kind::Resume | Kind::Alter) => synchronous::check(operation, image, seen)
+            .and_then(|()| following::check(operation, image, seen, &mut proposal)),
         (Step::Preparing, _) => addition::check_leaders(operation, image, seen),
         _ => return Next::Wait,
     };

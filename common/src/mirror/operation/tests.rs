@@ -22,3 +22,21 @@ fn a_check_tells_once_what_it_waits_for_and_fails_when_its_patience_is_over() {
     let last = proposed(&operation, &Observed { waited_ms: PATIENCE_MS, ..seen });
     assert_eq!((last.progress.state, last.apply), (State::Failed, false));
 }
+
+#[test]
+fn an_alter_to_a_synchronous_mode_fails_only_if_the_source_refuses() {
+    let alter = |pairs: &[(&str, &str)]| {
+        let configs = pairs.iter().map(|(key, value)| (key.to_string(), Some(value.to_string()))).collect();
+        MirrorOperation { kind: Kind::Alter, configs, ..Default::default() }
+    };
+    let strict = alter(&[("mirror.sync.mode", "strict")]);
+    let first = next(&strict, &MetadataImage::default(), &Observed::default());
+    assert!(matches!(first, Next::Ask(Question::WouldHold(_))));
+    let told = |refusal| Observed { hold_refusal: Some(refusal), ..Default::default() };
+    let refused = told(Some(Reason::new(crate::mirror::reason::ReasonCode::SyncRefused, "")));
+    assert_eq!(proposed(&strict, &refused).progress.state, State::Failed);
+    assert!(proposed(&strict, &told(None)).apply);
+    assert!(proposed(&alter(&[("mirror.sync.mode", "off")]), &refused).apply);
+    let with_login = alter(&[("mirror.sync.mode", "strict"), ("sasl.mechanism", "PLAIN")]);
+    assert!(proposed(&with_login, &refused).apply);
+}

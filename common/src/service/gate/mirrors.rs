@@ -84,6 +84,8 @@ pub fn shown(
 ) -> DescribeMirrorsResponse {
     if request.mirror_names.as_ref().is_none_or(Vec::is_empty) {
         response.mirrors.retain(|mirror| call.sees(Resource::Mirror(&mirror.mirror_name)));
+        // `status` needs DESCRIBE on the cluster, and must miss no hold.
+        response.holds.retain(|hold| !hold.topics.is_empty() || call.sees(Resource::Cluster));
     }
     for mirror in &mut response.mirrors {
         if let Err(denied) = call.require(Verb::Describe, Kind::Mirror, &mirror.mirror_name) {
@@ -153,6 +155,9 @@ fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {
         (topic.name, topic.reason) = ("A topic".into(), "the reason needs DESCRIBE on that topic".into());
     }
     hide_topics(call, mirror.readiness.as_deref_mut().unwrap_or_default());
+    if let Some(sync) = &mut mirror.sync {
+        hide_topics(call, sync.reason.as_mut_slice());
+    }
     let Some(offsets) = &mut mirror.group_offsets else { return };
     // The texts about groups can name any topic of the mirror.
     let groups =

@@ -8,12 +8,16 @@ use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::{ConfigResourceType, TopicMirror};
+use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::synchronous::status::{described_holds, described_sync};
 use common::mirror_state::MirrorState;
+use common::security::acl::Resource;
 use common::service::Call;
 use common::service::gate::mirrors::shown;
 use protocol::error_code::ErrorCode;
 use protocol::messages::{BrokerId, TopicName};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
+use protocol::mirror::synchronous::{DescribedSync, SyncState};
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
 use super::text;
@@ -42,6 +46,8 @@ pub async fn handle(
         request.mirror_names.iter().flatten().map(|name| name.to_string()).collect()
     };
     let active = context.controller.is_active();
+    let sees = |topic: &str| call.sees(Resource::Topic(topic));
+    let holds = if all && active { described_holds(&image, &sees) } else { Vec::new() };
     let mirrors = names
         .into_iter()
         .map(|name| {
@@ -56,10 +62,19 @@ pub async fn handle(
                 let message = format!("there is no mirror '{name}'");
                 return refused(name, ErrorCode::UnknownMirror, message);
             }
-            describe(context, &image, &name)
+            DescribedMirror { sync: sync_part(&image, &name, &sees), ..describe(context, &image, &name) }
         })
         .collect();
-    shown(call, &request, DescribeMirrorsResponse { mirrors, ..Default::default() })
+    shown(call, &request, DescribeMirrorsResponse { mirrors, holds, ..Default::default() })
+}
+
+fn sync_part(image: &MetadataImage, name: &str, sees: &dyn Fn(&str) -> bool) -> Option<DescribedSync> {
+    let mut sync = described_sync(image, name, sees)?;
+    if sync.state == SyncState::InSync {
+        sync.reason =
+            Some(Reason::new(ReasonCode::SyncUnknown, "only the brokers hear the source").described());
+    }
+    Some(sync)
 }
 
 fn refused(name: String, code: ErrorCode, message: String) -> DescribedMirror {

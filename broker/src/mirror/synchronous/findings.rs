@@ -1,0 +1,57 @@
+//! What the coordinator of a synchronous mirror has heard from the source, for the status.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use common::mirror::reason::{Reason, ReasonCode};
+use parking_lot::Mutex;
+
+/// An older answer of the source no longer supports `in_sync`.
+const ANSWER_LASTS_MS: i64 = 5_000;
+
+/// What the newest round of each mirror has found.
+#[derive(Default)]
+pub struct Findings(Mutex<HashMap<Arc<str>, Finding>>);
+
+pub struct Finding {
+    pub request_id: i64,
+    /// By the steady clock.
+    pub began_ms: i64,
+    pub reason: Option<Reason>,
+}
+
+impl Findings {
+    pub fn set(&self, mirror: &Arc<str>, finding: Finding) {
+        self.0.lock().insert(mirror.clone(), finding);
+    }
+
+    pub fn retain(&self, keeps: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|mirror, _| keeps(mirror));
+    }
+
+    /// `None`: the source has just shown that it holds as this request asks.
+    pub fn reason(&self, mirror: &str, request_id: i64, now_ms: i64) -> Option<Reason> {
+        let unknown = |detail: &str| Some(Reason::new(ReasonCode::SyncUnknown, detail));
+        match self.0.lock().get(mirror).filter(|found| found.request_id == request_id) {
+            None => unknown("the source has not answered yet"),
+            Some(Finding { reason: Some(reason), .. }) => Some(reason.clone()),
+            Some(found) if now_ms - found.began_ms > ANSWER_LASTS_MS => unknown("the source does not answer"),
+            Some(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_fresh_answer_about_the_newest_request_supports_in_sync() {
+        let findings = Findings::default();
+        assert!(findings.reason("dr", 7, 0).is_some());
+        findings.set(&"dr".into(), Finding { request_id: 7, began_ms: 100, reason: None });
+        assert_eq!(findings.reason("dr", 7, 100 + ANSWER_LASTS_MS), None);
+        assert!(findings.reason("dr", 7, 101 + ANSWER_LASTS_MS).is_some());
+        assert!(findings.reason("dr", 8, 100).is_some());
+    }
+}

@@ -1,0 +1,227 @@
+//! PURE: what the coordinator of a mirror does next for its newest `SyncRequest`.
+//!
+//! A round reads the image before it asks anybody, so each answer is at least as new as the request. Each report names
+//! its request, so a late report or an old coordinator changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::mirror::synchronous::{DescribedHeldTopic, DescribedHold, TopicProgress, WantedHold};
+
+use super::copies;
+use super::report::SyncReport;
+use crate::config::mirror::synchronous::SyncSettings;
+use crate::ids::TopicId;
+use crate::metadata::MetadataImage;
+use crate::metadata::image::TopicImage;
+use crate::metadata::synchronous::{SyncMode, SyncRequest};
+use crate::mirror::reason::{Reason, ReasonCode};
+
+/// What the source's controller has answered.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Source {
+    Hold(Option<DescribedHold>),
+    /// Apache Kafka, or an old metadata level.
+    CannotHold(String),
+}
+
+#[derive(Clone, Debug)]
+pub struct Seen {
+    /// By a steady clock, after the leaders have answered.
+    pub now_ms: i64,
+    pub source: Source,
+    /// Of this cluster's leaders, each with the request that the leader knew.
+    pub leaders: Vec<(i64, TopicProgress)>,
+    /// The source may have partitions that the copy lacks yet.
+    pub source_partitions: BTreeMap<TopicId, i32>,
+    /// Of the newest full round of group offsets. `i64::MAX`: the mirror copies no groups.
+    pub offsets_round_began_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Next {
+    Send(WantedHold),
+    Report(SyncReport),
+    /// A full round of group offsets must begin.
+    AwaitOffsets,
+    Wait(Reason),
+    /// Both clusters agree.
+    Rest,
+}
+
+/// A new coordinator may begin with nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Coordinator {
+    /// The request under which all partitions have caught up, and when that became known.
+    caught_up: Option<(i64, i64)>,
+}
+
+/// A lift matters until the last release of a failover.
+pub fn needs_source(image: &MetadataImage, request: &SyncRequest) -> bool {
+    !request.is_accepted
+        || request.topics.iter().any(|(id, association)| {
+            image.topic_by_id(*id).is_some_and(|topic| {
+                topic.mirror.as_ref().is_some_and(|of| of.association == *association)
+                    && (0..topic.partitions.len() as i32).any(|index| !topic.is_writable(index))
+            })
+        })
+}
+
+/// Whether `next` needs more than the answer of the source.
+pub fn is_joining(image: &MetadataImage, mirror: &str) -> bool {
+    image.synchronous.requests.get(mirror).is_some_and(|request| {
+        copies(image, &request.topics).next().is_some()
+            && image.synchronous.in_sync.get(mirror).is_none_or(|proven| proven.request_id != request.id)
+    })
+}
+
+impl Coordinator {
+    pub fn next(&mut self, image: &MetadataImage, mirror: &str, seen: &Seen) -> Next {
+        let hold = match &seen.source {
+            Source::Hold(hold) => hold.as_ref(),
+            Source::CannotHold(_) => None,
+        };
+        let (request, hold_id) = (image.synchronous.requests.get(mirror), hold.map(|hold| hold.id));
+        let lost = Next::Report(SyncReport::HoldLost { request_id: request.map(|it| it.id), hold_id });
+        let Some(request) = request.filter(|request| needs_source(image, request)) else {
+            // This cluster may have been restored to a time before it asked.
+            let waits = hold.is_some_and(|hold| !hold.topics.is_empty() || hold.hidden_topics > 0);
+            return if waits && hold_id > request.map(|it| it.id) { lost } else { Next::Rest };
+        };
+        let request_id = request.id;
+        let own = hold.filter(|hold| hold.id == request_id && hold.mode == request.mode);
+        if own.is_none() && (request.is_accepted || hold_id >= Some(request_id)) {
+            return lost;
+        }
+        match hold.map(|hold| hold.lift).filter(|lift| *lift >= 0) {
+            Some(lift) if request.lift_seen != Some(lift) => {
+                return Next::Report(SyncReport::Lifted { request_id, lift });
+            }
+            // After a restore the source can give a new lift the id of an old one.
+            Some(_) if own.is_some() && request.mode != SyncMode::Off => return lost,
+            _ => {}
+        }
+        let held = hold.map(by_id).unwrap_or_default();
+        let unheld = || copies(image, &request.topics).filter(|topic| !held.contains_key(&topic.id));
+        let shows_all = hold.is_none_or(|hold| hold.hidden_topics == 0);
+        // A new request keeps the proof for the topics that stay. So look for a gap before that request closes it.
+        if image.synchronous.in_sync.get(mirror).is_some_and(|proven| {
+            hold_id < Some(proven.request_id)
+                || (shows_all && unheld().any(|topic| proven.topics.contains_key(&topic.id)))
+        }) {
+            return lost;
+        }
+        if own.is_none() {
+            return unsent(image, request, seen);
+        }
+        if !request.is_accepted {
+            return Next::Report(SyncReport::Accepted { request_id });
+        }
+        if let Some(topic) = unheld().next() {
+            let reason = match shows_all {
+                true => Reason::new(ReasonCode::SyncRefused, "it has deleted the topic, or made it a copy"),
+                false => {
+                    Reason::new(ReasonCode::SyncUnknown, "the mirror's login may not see the topic there")
+                }
+            };
+            return Next::Wait(reason.of_topic(topic.name.clone()));
+        }
+        if !is_joining(image, mirror) {
+            return Next::Rest;
+        }
+        self.prove(image, request, &held, seen)
+    }
+
+    /// First the records, and then the group offsets that point into them.
+    fn prove(
+        &mut self,
+        image: &MetadataImage,
+        request: &SyncRequest,
+        held: &BTreeMap<TopicId, &DescribedHeldTopic>,
+        seen: &Seen,
+    ) -> Next {
+        let since_ms = match self.caught_up {
+            Some((id, since_ms)) if id == request.id => since_ms,
+            _ => {
+                let at_start =
+                    |topic: &TopicImage| held.get(&topic.id).map_or(0, |it| it.partitions_at_start);
+                let topics = copies(image, &request.topics).map(|topic| (topic, at_start(topic)));
+                if let missing @ 1.. = count_missing(topics, request, seen, |told| &told.caught_up) {
+                    return joining("have not confirmed all that the source had", missing);
+                }
+                self.caught_up = Some((request.id, seen.now_ms));
+                seen.now_ms
+            }
+        };
+        if seen.offsets_round_began_ms.is_some_and(|began_ms| began_ms > since_ms) {
+            Next::Report(SyncReport::InSync { request_id: request.id })
+        } else {
+            Next::AwaitOffsets
+        }
+    }
+}
+
+/// Producers must not wait behind a backlog. So the copy comes close before the source waits for more.
+fn unsent(image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> Next {
+    let hold = match &seen.source {
+        Source::Hold(hold) => hold.as_ref(),
+        Source::CannotHold(_) if copies(image, &request.topics).next().is_none() => {
+            return Next::Report(SyncReport::Accepted { request_id: request.id });
+        }
+        Source::CannotHold(why) => return Next::Wait(Reason::new(ReasonCode::SyncRefused, why.clone())),
+    };
+    let gets_stricter =
+        |hold: &DescribedHold| hold.mode != SyncMode::Strict && request.mode == SyncMode::Strict;
+    let waiting = hold.filter(|hold| hold.lift < 0 && !gets_stricter(hold)).map(by_id).unwrap_or_default();
+    let new = copies(image, &request.topics).filter(|topic| !waiting.contains_key(&topic.id)).map(|topic| {
+        let there = seen.source_partitions.get(&topic.id).copied().unwrap_or(0);
+        (topic, there.max(topic.partitions.len() as i32))
+    });
+    match count_missing(new, request, seen, |told| &told.close_behind) {
+        missing @ 1.. => joining("are not close behind the source yet", missing),
+        _ => Next::Send(wanted(image, request)),
+    }
+}
+
+pub fn wanted(image: &MetadataImage, request: &SyncRequest) -> WantedHold {
+    let copied = BTreeSet::from_iter(copies(image, &request.topics).map(|topic| topic.id));
+    WantedHold {
+        id: request.id,
+        mode: request.mode,
+        timeout_ms: request.timeout_ms,
+        lift_seen: request.lift_seen.unwrap_or(-1),
+        topics: copied.iter().map(|id| id.0).collect(),
+        failed_over: request.topics.keys().filter(|id| !copied.contains(id)).map(|id| id.0).collect(),
+    }
+}
+
+/// For `validate_only`, which looks at no id.
+pub fn trial<'a>(settings: &SyncSettings, topics: impl Iterator<Item = (&'a str, TopicId)>) -> WantedHold {
+    let topics = topics.filter(|(name, _)| settings.fits(name)).map(|(_, id)| id.0).collect();
+    WantedHold { id: 0, mode: settings.mode, timeout_ms: settings.timeout_ms, topics, ..Default::default() }
+}
+
+fn by_id(hold: &DescribedHold) -> BTreeMap<TopicId, &DescribedHeldTopic> {
+    hold.topics.iter().map(|topic| (TopicId(topic.topic_id), topic)).collect()
+}
+
+/// Each topic comes with the number of its partitions that leaders must have listed under this request.
+fn count_missing<'a>(
+    topics: impl Iterator<Item = (&'a TopicImage, i32)>,
+    request: &SyncRequest,
+    seen: &Seen,
+    list: impl Fn(&TopicProgress) -> &Vec<i32>,
+) -> i64 {
+    let mut listed: BTreeMap<TopicId, BTreeSet<i32>> = BTreeMap::new();
+    for (_, told) in seen.leaders.iter().filter(|(id, _)| *id == request.id) {
+        listed.entry(TopicId(told.topic_id)).or_default().extend(list(told));
+    }
+    let missing = topics.map(|(topic, count)| {
+        let count = count.max(0);
+        i64::from(count) - listed.get(&topic.id).map_or(0, |listed| listed.range(0..count).count() as i64)
+    });
+    missing.sum()
+}
+
+fn joining(what: &str, partitions: i64) -> Next {
+    Next::Wait(Reason::new(ReasonCode::SyncJoining, format!("partitions that {what}: {partitions}")))
+}

@@ -1,0 +1,130 @@
+//! Synchronous mirroring as JSON, and the route that ends the wait for a lost copy.
+
+use axum::Json;
+use axum::extract::{Extension, Path};
+use common::mirror::synchronous::status::{HoldStatus, SyncStatus};
+use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::error::ApiError;
+use super::verdict::Reason;
+use super::{Client, incomplete};
+
+#[derive(Serialize, ToSchema)]
+pub struct MirrorSync {
+    /// `off`, `strict` or `fallback`.
+    mode: String,
+    /// `off`, `joining`, `in_sync`, `unknown` or `leaving`.
+    state: String,
+    /// The synchronous topics that the client may see.
+    topics: Vec<String>,
+    reason: Option<Reason>,
+}
+
+impl From<SyncStatus> for MirrorSync {
+    fn from(status: SyncStatus) -> MirrorSync {
+        MirrorSync {
+            mode: status.mode.name().to_owned(),
+            state: status.state.name().to_owned(),
+            topics: status.topics,
+            reason: status.reason.map(Into::into),
+        }
+    }
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct HeldCopy {
+    /// The mirror at the copy.
+    mirror: String,
+    copy_cluster_id: String,
+    /// `strict` or `fallback`.
+    mode: String,
+    /// As far as the client may see them.
+    topics: Vec<String>,
+}
+
+impl From<DescribedHold> for HeldCopy {
+    fn from(hold: DescribedHold) -> HeldCopy {
+        HeldCopy {
+            mirror: hold.mirror_name.to_string(),
+            copy_cluster_id: hold.copy_cluster_id.to_string(),
+            mode: hold.mode.name().to_owned(),
+            topics: hold.topics.iter().map(|topic| topic.name.to_string()).collect(),
+        }
+    }
+}
+
+/// A synchronous copy for which this cluster waits.
+#[derive(Serialize, ToSchema)]
+pub struct Hold {
+    #[serde(flatten)]
+    copy: HeldCopy,
+    /// `holding`, `blocked` or `lifted`. Null: not known.
+    state: Option<String>,
+}
+
+impl From<HoldStatus> for Hold {
+    fn from(status: HoldStatus) -> Hold {
+        Hold { copy: status.hold.into(), state: status.state.map(|state| state.name().to_owned()) }
+    }
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Unsync {
+    /// Must be true, except in a dry run. The copy may not learn of the change, and may still say `nothing_lost`.
+    #[serde(default)]
+    force: bool,
+    /// The copy is lost for good, so the hold also gives up its topics.
+    #[serde(default)]
+    delete: bool,
+    /// Needed only if several clusters have a synchronous mirror of this name.
+    copy_cluster_id: Option<String>,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct Unsynced {
+    #[serde(flatten)]
+    copy: HeldCopy,
+    /// False in a dry run, as `deleted` is.
+    lifted: bool,
+    deleted: bool,
+}
+
+/// Lets this cluster go on without a synchronous copy. `name` is the mirror at that copy.
+#[utoipa::path(
+    post, path = "/v1/holds/{name}/unsync", params(("name" = String, Path)), request_body = Unsync,
+    responses(
+        (status = 200, description = "The hold", body = Unsynced),
+        (status = "default", description = "A refusal", body = ApiError),
+    )
+)]
+pub(super) async fn unsync(
+    Extension(client): Extension<Client>,
+    Path(name): Path<String>,
+    Json(asked): Json<Unsync>,
+) -> Result<Json<Unsynced>, ApiError> {
+    if !asked.force && !asked.dry_run {
+        return Err(ApiError::invalid("set force: afterwards the copy can lack acknowledged records"));
+    }
+    let mut request = AlterSyncHoldRequest {
+        action: if asked.delete { HoldAction::Delete } else { HoldAction::Lift },
+        copy_cluster_id: asked.copy_cluster_id.unwrap_or_default().into(),
+        mirror_name: name.into(),
+        validate_only: true,
+        ..Default::default()
+    };
+    // Only the preview still lists the topics of a hold that is deleted.
+    let hold = client.ask(request.clone()).await?.hold.ok_or_else(incomplete)?;
+    if !asked.dry_run {
+        (request.validate_only, request.copy_cluster_id) = (false, hold.copy_cluster_id.clone());
+        // The relay may send the request twice.
+        request.command.id = Uuid::new_v4();
+        client.ask(request).await?;
+    }
+    Ok(Json(Unsynced { copy: hold.into(), lifted: !asked.dry_run, deleted: asked.delete && !asked.dry_run }))
+}
