@@ -30,6 +30,86 @@ tests:
         alertname: KagamiSourceSilent
         exp_alerts: []
 
+  - name: KagamiSyncBlocked fires if one broker has a blocked partition
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_sync_blocked_partitions{cluster="paris",mirror="dr",instance="a"}
+        values: 0 1x5
+      - series: kagami_mirror_sync_blocked_partitions{cluster="paris",mirror="dr",instance="b"}
+        values: 0x6
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiSyncBlocked
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: Producers at paris wait for the synchronous mirror dr, which confirms nothing.
+              next: kagami status --cluster paris
+              runbook: copy-lost
+  - name: KagamiSyncBlocked is quiet when the copy has returned
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_sync_blocked_partitions{cluster="paris",mirror="dr",instance="a"}
+        values: 0 1 1 0x3
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiSyncBlocked
+        exp_alerts: []
+
+  - name: KagamiSyncLifted fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_sync_lifted{cluster="paris",mirror="dr",instance="a"}
+        values: 0 1x5
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiSyncLifted
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: paris no longer waits for mirror dr. A failover can lose acknowledged records.
+              next: kagami status --cluster paris
+              runbook: copy-lost
+  - name: KagamiSyncLifted is quiet in the first minute
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_sync_lifted{cluster="paris",mirror="dr",instance="a"}
+        values: 0 0 0 0 1 0
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiSyncLifted
+        exp_alerts: []
+
+  - name: KagamiNotInSync fires if one broker goes from state to state
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_sync_state{cluster="berlin",mirror="dr",state="in_sync",instance="a"}
+        values: 1x6
+      - series: kagami_mirror_sync_state{cluster="berlin",mirror="dr",state="unknown",instance="b"}
+        values: 1 1 1 0x3
+      - series: kagami_mirror_sync_state{cluster="berlin",mirror="dr",state="joining",instance="b"}
+        values: 0 0 0 1x3
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiNotInSync
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: berlin, mirror: dr}
+            exp_annotations:
+              summary: The synchronous mirror dr at berlin is not in sync.
+              next: kagami status --cluster berlin
+              runbook: not-ready
+  - name: KagamiNotInSync is quiet without the mode
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_sync_state{cluster="berlin",mirror="dr",state="off",instance="a"}
+        values: 1x6
+      - series: kagami_mirror_sync_state{cluster="berlin",mirror="dr",state="joining",instance="a"}
+        values: 0x6
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiNotInSync
+        exp_alerts: []
+
   - name: KagamiCopyNotReady fires if one broker has a reason
     interval: 1m
     input_series:

@@ -31,6 +31,41 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: source-lost
 
+      # At the source. A record has already waited for mirror.sync.timeout.ms.
+      - alert: KagamiSyncBlocked
+        expr: sum by (cluster, mirror) (kagami_mirror_sync_blocked_partitions) > 0
+        for: 15s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Producers at {{ $labels.cluster }} wait for the synchronous mirror {{ $labels.mirror }},
+            which confirms nothing.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: copy-lost
+
+      # At the source. A copy that returns joins again within seconds.
+      - alert: KagamiSyncLifted
+        expr: max by (cluster, mirror) (kagami_mirror_sync_lifted) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} no longer waits for mirror {{ $labels.mirror }}.
+            A failover can lose acknowledged records.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: copy-lost
+
+      # At the copy. Each broker knows only its own part.
+      - alert: KagamiNotInSync
+        expr: max by (cluster, mirror) (kagami_mirror_sync_state{state=~"joining|unknown|leaving"}) == 1
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The synchronous mirror {{ $labels.mirror }} at {{ $labels.cluster }} is not in sync.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: not-ready
+
       # The verdict of `kagami status`. A pause and a drill have alerts of their own.
       - alert: KagamiCopyNotReady
         expr: >-
