@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::join;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -12,13 +14,19 @@ use super::manager::Mirrors;
 use super::source::{SourceClient, SourceMetadata};
 use super::sync::turns::ask_each;
 
+/// The successor of a leader that hangs acknowledges nothing until its synchronous copy has found it.
+const URGENT_PAUSE: Duration = Duration::from_millis(500);
+
 pub async fn watch_leaders(mirrors: Arc<Mirrors>, fetchers: Arc<FetcherManager>, stop: CancellationToken) {
-    let pause = mirrors.refresh_interval();
-    let due = move || {
-        let clients = mirrors.clients().into_iter();
-        Vec::from_iter(clients.map(|client| (client.mirror.clone(), look(client, fetchers.clone()))))
+    let due = |only_urgent: bool| {
+        let mut clients = mirrors.clients();
+        clients.retain(|client| !only_urgent || fetchers.misses_answers(&client.mirror));
+        Vec::from_iter(
+            clients.into_iter().map(|client| (client.mirror.clone(), look(client, fetchers.clone()))),
+        )
     };
-    stop.run_until_cancelled(ask_each(pause, due)).await;
+    let regular = ask_each(mirrors.refresh_interval(), || due(false));
+    stop.run_until_cancelled(join(regular, ask_each(URGENT_PAUSE, || due(true)))).await;
 }
 
 async fn look(client: Arc<SourceClient>, fetchers: Arc<FetcherManager>) {

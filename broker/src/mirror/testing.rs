@@ -61,6 +61,7 @@ pub fn facts() -> MirrorFacts {
         removed: false,
         source_gone: None,
         paused: false,
+        is_synchronous: false,
         recopy: false,
         consent: Default::default(),
         leader_epoch: LeaderEpoch(5),

@@ -301,6 +301,13 @@ impl FetcherManager {
             .collect()
     }
 
+    /// Whether a broker of the source does not answer the confirmations of this mirror.
+    pub fn misses_answers(&self, mirror: &str) -> bool {
+        let (state, now_ms) = (self.state.lock(), self.clock.steady_ms());
+        let of_mirror = state.fetchers.iter().filter(|(key, _)| &*key.mirror == mirror);
+        of_mirror.filter_map(|(_, one)| one.confirmations.as_ref()).any(|one| one.line.is_overdue(now_ms))
+    }
+
     /// The source has a later leader than the one fetched from.
     pub fn source_moved(&self, id: TopicIdPartition, epoch: LeaderEpoch) {
         if let Some(slot) = self.slot(id).filter(|slot| slot.source_epoch < epoch) {

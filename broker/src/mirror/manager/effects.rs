@@ -200,8 +200,8 @@ impl ManagerTask {
 
     /// rules.md#stopping-cut. The source of a synchronous topic has acknowledged records behind open transactions.
     fn find_stopping_cut(&mut self, id: TopicIdPartition, token: Token) {
-        let topic = self.image.topic_by_id(id.topic_id);
-        let keeps_all = topic.is_some_and(|topic| self.image.sync_request_of(topic).is_some());
+        let machine = self.machines.get(&id).and_then(|entry| entry.machine.as_ref());
+        let keeps_all = machine.is_some_and(|machine| machine.facts().is_synchronous);
         self.watch(id, token, move |partition, token| {
             let status = partition.status();
             if !high_watermark_at_end(&status) {

@@ -37,6 +37,8 @@ pub struct MirrorFacts {
     pub source_gone: Option<SourceGone>,
     /// An operator has paused the mirror, and this topic is not failed over.
     pub paused: bool,
+    /// Producers at the source may wait for this copy.
+    pub is_synchronous: bool,
     /// `--recopy`: the comparison of the logs trusts only equal batches.
     pub recopy: bool,
     /// What the PREPARING cut may delete.
@@ -70,7 +72,8 @@ impl MirrorFacts {
         let topic = image.topic_by_id(id.topic_id)?;
         let facts = MirrorFacts::of_topic(topic, broker, id.partition)?;
         let start = StartFacts::of(image, &facts.mirror, topic, id.partition);
-        Some(MirrorFacts { paused: !facts.removed && image.is_paused(&facts.mirror), start, ..facts })
+        let paused = !facts.removed && image.is_paused(&facts.mirror);
+        Some(MirrorFacts { paused, is_synchronous: image.sync_request_of(topic).is_some(), start, ..facts })
     }
 
     pub fn of_topic(topic: &TopicImage, broker: BrokerId, partition: i32) -> Option<MirrorFacts> {
@@ -88,6 +91,7 @@ impl MirrorFacts {
             removed: mirror.removed,
             source_gone: mirror.source_gone,
             paused: false,
+            is_synchronous: false,
             recopy: mirror.recopy,
             consent: Consent::stored(mirror, &image.mirror),
             leader_epoch: image.registration.leader_epoch,

@@ -30,6 +30,8 @@ use crate::mirror::state::SourceFailure;
 
 /// An empty request after this time without any other. So a dead connection is replaced before a record needs it.
 const IDLE_MS: i64 = 1_000;
+/// After this time without an answer, the source's broker may have died without closing its connections.
+const OVERDUE_MS: i64 = 2_500;
 const SILENT_MS: i64 = 6_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Further news wait for an answer, and then travel together.
@@ -79,6 +81,14 @@ impl Confirming {
 }
 
 impl LineState {
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        match *self.0.lock() {
+            Heard::AnswerAt(at_ms) => now_ms - at_ms > OVERDUE_MS,
+            Heard::Nothing => true,
+            Heard::Refusal(_) => false,
+        }
+    }
+
     pub(super) fn trouble(&self, now_ms: i64) -> Option<LeaderTrouble> {
         match &*self.0.lock() {
             Heard::AnswerAt(at_ms) if now_ms - at_ms <= SILENT_MS => None,

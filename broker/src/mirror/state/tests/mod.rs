@@ -48,6 +48,7 @@ pub(super) fn added() -> MirrorFacts {
         removed: false,
         source_gone: None,
         paused: false,
+        is_synchronous: false,
         recopy: false,
         consent: Consent::Nothing,
         leader_epoch: LeaderEpoch(5),

@@ -17,6 +17,25 @@ fn a_clock_that_is_set_back_holds_up_no_pause() {
 }
 
 #[test]
+fn a_synchronous_partition_asks_a_source_that_is_away_at_short_intervals() {
+    for is_synchronous in [false, true] {
+        let mut machine = Machine::mirroring();
+        machine.facts(MirrorFacts { is_synchronous, ..cut() });
+        machine.stopped(FetchStop::NotLeader);
+        for _ in 0..8 {
+            machine.tick_after(10_000);
+            let (token, result) = (machine.token(), Err(SourceFailure::CouldNotAsk("away".to_owned())));
+            machine.send(MirrorEvent::SourceChecked { token, result });
+        }
+        machine.tick_after(500);
+        assert_eq!(
+            machine.wants(|effect| matches!(effect, MirrorEffect::CheckSource { .. })),
+            is_synchronous
+        );
+    }
+}
+
+#[test]
 fn a_clock_that_is_set_back_holds_up_no_failed_partition() {
     let mut machine = Machine::mirroring();
     let reason = FailureReason::new(FailureKind::CorruptBatch, "");
