@@ -89,10 +89,6 @@ impl SyncRequest {
     pub fn covers(&self, topic: TopicId, association: Association) -> bool {
         [&self.topics, &self.leaving].iter().any(|topics| topics.get(&topic) == Some(&association))
     }
-
-    fn topic_ids(&self) -> impl Iterator<Item = TopicId> + '_ {
-        self.topics.keys().chain(self.leaving.keys()).copied()
-    }
 }
 
 impl SyncHold {
@@ -136,10 +132,8 @@ impl MetadataImage {
             None => self.synchronous.requests.remove(mirror),
         };
         for (one, other) in [(before.as_ref(), request), (request, before.as_ref())] {
-            let is_in_other = |id: &TopicId| {
-                other.is_some_and(|other| other.topics.contains_key(id) || other.leaving.contains_key(id))
-            };
-            for id in one.iter().flat_map(|one| one.topic_ids()).filter(|id| !is_in_other(id)) {
+            let topics = one.iter().flat_map(|one| one.topics.iter().chain(&one.leaving));
+            for (&id, _) in topics.filter(|(id, of)| !other.is_some_and(|other| other.covers(**id, **of))) {
                 if self.touch_partitions(id, delta) {
                     delta.topics_mirror.insert(id);
                 }
