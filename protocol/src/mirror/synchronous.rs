@@ -11,7 +11,8 @@ use crate::error::{DecodeError, EncodeError};
 use crate::wire::{Field, Reader, Writer, structure};
 
 /// In a Fetch or a ListOffsets, with an empty value: a copy reads all that the ISR has, also in open transactions.
-pub const READS_REPLICATED_TAG: i32 = 10_002;
+/// The guard of the decoders allows no number above 256 at the end of a request.
+pub const READS_REPLICATED_TAG: i32 = 200;
 
 named! {
     SyncMode {
