@@ -276,3 +276,18 @@ async fn all_advertised_versions_are_answered() {
     assert!(failures.is_empty(), "{failures:#?}");
     cluster.stop().await;
 }
+
+/// The decoder's guard takes a high tag at the end of a request for a length that is too long.
+#[test]
+fn the_tag_of_a_synchronous_copy_passes_the_decoder() {
+    let tags = std::collections::BTreeMap::from([(synchronous::READS_REPLICATED_TAG, Default::default())]);
+    let requests: [Request; 2] = [
+        FetchRequest::default().with_unknown_tagged_fields(tags.clone()).into(),
+        ListOffsetsRequest::default().with_unknown_tagged_fields(tags).into(),
+    ];
+    for request in requests {
+        let (key, version) = (request.key(), request.key().spec().max_version);
+        let body = protocol::message::encode_request_body(&request, version).unwrap();
+        assert_eq!(protocol::decode_request(key, version, body).unwrap(), request);
+    }
+}
