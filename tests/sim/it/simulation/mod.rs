@@ -3,6 +3,7 @@
 mod direction;
 mod push;
 mod readiness;
+mod synchronous;
 mod t01_seeds;
 mod t02_replication;
 mod t03_unclean_elections;

@@ -13,7 +13,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use kagami_sim::simulation::{Mutation, Outcome, Run, coordinators, direction, push, readiness, verbs};
+use kagami_sim::simulation::{
+    Mutation, Outcome, Run, coordinators, direction, push, readiness, synchronous, verbs,
+};
 
 #[derive(Clone, Debug, Parser)]
 struct Options {
@@ -72,6 +74,15 @@ struct Options {
     /// Only the seeds of a push.
     #[arg(long)]
     only_push: bool,
+    /// How many seeds of synchronous mirrors.
+    #[arg(long, default_value_t = 500)]
+    sync_seeds: u64,
+    /// Only this one of synchronous mirrors.
+    #[arg(long)]
+    sync_seed: Option<u64>,
+    /// Only the seeds of synchronous mirrors, or with `--mutations` only their mutations.
+    #[arg(long)]
+    only_sync: bool,
     /// How many seeds of the quorum, after the others.
     #[arg(long, default_value_t = 500)]
     quorum_seeds: u64,
@@ -96,6 +107,10 @@ impl Options {
 
     fn of_push(&self) -> Options {
         Options { seeds: self.push_seeds, minutes: None, ..self.clone() }
+    }
+
+    fn of_sync(&self) -> Options {
+        Options { seeds: self.sync_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_readiness(&self) -> Options {
@@ -140,6 +155,18 @@ fn main() -> anyhow::Result<()> {
     if of_push.is_some() || options.only_push {
         return check_push(&options, of_push);
     }
+    let of_sync = options.mutation.as_deref().and_then(synchronous::Mutation::named);
+    if let Some(seed) = options.sync_seed {
+        return show(&synchronous::run(seed, of_sync, options.trace));
+    }
+    if options.only_sync && options.mutations {
+        let missed = find_sync_mutations(&options)?;
+        anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
+        return Ok(());
+    }
+    if of_sync.is_some() || options.only_sync {
+        return check_sync(&options, of_sync);
+    }
     let of_coordinators = options.mutation.as_deref().and_then(coordinators::Mutation::named);
     let of_readiness = options.mutation.as_deref().and_then(readiness::Mutation::named);
     let mutation =
@@ -182,6 +209,7 @@ fn main() -> anyhow::Result<()> {
     check_readiness(&options, None)?;
     check_direction(&options, None)?;
     check_push(&options, None)?;
+    check_sync(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
 }
 
@@ -195,6 +223,32 @@ fn check_direction(options: &Options, mutation: Option<direction::Mutation>) -> 
 fn check_push(options: &Options, mutation: Option<push::Mutation>) -> anyhow::Result<()> {
     print!("push: ");
     check_seeds(&options.of_push(), &|seed| push::run(seed, mutation, false), "--push-seed")
+}
+
+/// Also tells how many seeds have reached each hard situation.
+#[allow(clippy::print_stdout)]
+fn check_sync(options: &Options, mutation: Option<synchronous::Mutation>) -> anyhow::Result<()> {
+    print!("synchronous: ");
+    let counts = Vec::from_iter(synchronous::Situation::ALL.iter().map(|it| (it, AtomicU64::new(0))));
+    let run = |seed| {
+        let (outcome, reached) = synchronous::run_and_watch(seed, mutation, false);
+        for (situation, count) in &counts {
+            count.fetch_add(u64::from(reached.contains(*situation)), Ordering::Relaxed);
+        }
+        outcome
+    };
+    let checked = check_seeds(&options.of_sync(), &run, "--sync-seed");
+    println!("  seeds in each situation: {counts:?}");
+    checked
+}
+
+fn find_sync_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {
+    let mut missed = Vec::new();
+    for &mutation in synchronous::Mutation::ALL {
+        let run = |seed| synchronous::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_sync(), &run, mutation.name(), mutation.rule())?);
+    }
+    Ok(missed)
 }
 
 #[allow(clippy::print_stdout)]
@@ -267,6 +321,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| push::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_push(), &run, mutation.name(), mutation.rule())?);
     }
+    missed.extend(find_sync_mutations(options)?);
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     println!(
@@ -276,6 +331,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
             + readiness::Mutation::ALL.len()
             + direction::Mutation::ALL.len()
             + push::Mutation::ALL.len()
+            + synchronous::Mutation::ALL.len()
             + quorum::mutations()
     );
     Ok(())

@@ -39,6 +39,7 @@ mod salvage;
 pub mod scenario;
 pub mod source;
 pub mod switchover;
+pub mod synchronous;
 pub mod verbs;
 pub mod world;
 

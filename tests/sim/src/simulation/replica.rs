@@ -108,7 +108,11 @@ impl World {
             ReplicaEffect::ProposeLossCut { leader_epoch, offset } => {
                 self.propose_loss_cut(node, partition, *leader_epoch, *offset);
             }
-            ReplicaEffect::Follow { .. } | ReplicaEffect::IsrChanged { .. } | ReplicaEffect::Ignored(_) => {}
+            ReplicaEffect::Follow { .. }
+            | ReplicaEffect::IsrChanged { .. }
+            | ReplicaEffect::ReplicatedMarkMoved(_)
+            | ReplicaEffect::WaitedForCopy { .. }
+            | ReplicaEffect::Ignored(_) => {}
         }
     }
 

@@ -1,0 +1,424 @@
+//! What a seed does to the clusters, what their operator does, and how it all ends.
+
+use common::config::mirror::synchronous::{MODE, TIMEOUT_MS, TOPICS as TOPICS_KEY};
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::record::*;
+use common::metadata::synchronous::SYNCHRONOUS_LEVEL;
+use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
+use protocol::mirror::synchronous::HoldAction;
+
+use super::Situation;
+use super::control::mirror_key;
+use super::world::{BERLIN, MIRROR, Node, PARIS, SITES, TOPICS, World, other, partitions};
+use crate::simulation::random::Random;
+
+const MOST_PARTITIONS: usize = 2;
+/// The place of the last image in which a site has no mode yet.
+const BEFORE_MODE: usize = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Side {
+    Source,
+    Copy,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    LineDown,
+    CutOff(Side),
+    Election(Side),
+    Restart(Side),
+    UncleanElection(Side),
+    Restore(Side),
+    NewPartition,
+    NewTopic,
+    Mode,
+    Topics,
+    Timeout,
+    Unsync(HoldAction),
+    Failover,
+    /// The source follows its copy although that has not failed over, and then takes the writes again.
+    FalseFailback,
+    Undo,
+    Failback,
+    SourceFailsOver,
+}
+
+const FAULTS: [Fault; 20] = [
+    Fault::LineDown,
+    Fault::CutOff(Side::Source),
+    Fault::CutOff(Side::Copy),
+    Fault::Election(Side::Source),
+    Fault::Election(Side::Copy),
+    Fault::Restart(Side::Source),
+    Fault::Restart(Side::Copy),
+    Fault::UncleanElection(Side::Source),
+    Fault::UncleanElection(Side::Copy),
+    Fault::Restore(Side::Source),
+    Fault::Restore(Side::Copy),
+    Fault::NewPartition,
+    Fault::NewTopic,
+    Fault::Mode,
+    Fault::Topics,
+    Fault::Timeout,
+    Fault::Unsync(HoldAction::Lift),
+    Fault::Unsync(HoldAction::Delete),
+    Fault::Failover,
+    Fault::FalseFailback,
+];
+
+/// A seed has only some kinds of faults, so that these meet often. Chances are in thousandths.
+pub struct Plan {
+    pub brokers: i32,
+    pub lost: u32,
+    pub repeated: u32,
+    pub slow: u32,
+    pub writes: u32,
+    pub opens: u32,
+    pub ends: u32,
+    /// The site that copies, or that did so last.
+    pub copy: usize,
+    faults: Vec<Fault>,
+    pause_ms: i64,
+    next_ms: i64,
+    sequels: Vec<(i64, Fault)>,
+    is_healing: bool,
+}
+
+impl Plan {
+    pub fn new(random: &mut Random) -> Plan {
+        let mut either = |one: u32, two: u32| if random.chance(500) { one } else { two };
+        let (lost, repeated, slow, opens) = (either(0, 50), either(0, 100), either(10, 150), either(0, 100));
+        let (brokers, pause_ms) = (if random.chance(750) { 2 } else { 3 }, random.between(600, 2_000));
+        let mut faults = Vec::from_iter((0..random.between(2, 6)).filter_map(|_| random.pick(&FAULTS)));
+        faults.extend(random.chance(500).then_some(Fault::LineDown));
+        Plan {
+            brokers,
+            lost,
+            repeated,
+            slow,
+            writes: 300,
+            opens,
+            ends: 50,
+            copy: BERLIN,
+            faults,
+            pause_ms,
+            next_ms: 800,
+            sequels: Vec::new(),
+            is_healing: false,
+        }
+    }
+}
+
+fn is_copy(image: &MetadataImage, id: TopicId) -> bool {
+    image.topic_by_id(id).is_some_and(|topic| topic.is_copy_in(MIRROR))
+}
+
+fn mirror_name(topic: &str, value: String) -> MetadataRecord {
+    let resource = ConfigResource { resource_type: ConfigResourceType::Topic, name: topic.into() };
+    MetadataRecord::Config { resource, key: MIRROR_NAME_CONFIG.to_owned(), value: Some(value) }
+}
+
+impl World {
+    pub fn found(&mut self) {
+        let mode = if self.random.chance(750) { "strict" } else { "fallback" };
+        for site in [PARIS, BERLIN] {
+            let mut records = vec![
+                MetadataRecord::Cluster { cluster_id: SITES[site].into() },
+                MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: SYNCHRONOUS_LEVEL },
+                MetadataRecord::Mirror { name: MIRROR.into() },
+                MetadataRecord::MirrorSource {
+                    name: MIRROR.into(),
+                    source_cluster_id: SITES[other(site)].to_owned(),
+                },
+                mirror_key(TIMEOUT_MS, Some("1000")),
+            ];
+            for (name, id) in TOPICS.into_iter().filter(|_| site == PARIS) {
+                records.extend(self.topic(name, id));
+            }
+            self.commit(site, records);
+            self.commit(site, vec![mirror_key(MODE, Some(mode))]);
+        }
+        self.add_topic(BERLIN, TOPICS[0]);
+    }
+
+    fn topic(&mut self, name: &str, topic_id: TopicId) -> Vec<MetadataRecord> {
+        vec![MetadataRecord::Topic { topic_id, name: name.into() }, self.partition(topic_id, 0)]
+    }
+
+    fn partition(&mut self, topic_id: TopicId, partition: usize) -> MetadataRecord {
+        let replicas = Vec::from_iter((0..self.plan.brokers).map(BrokerId));
+        let registration = PartitionRegistration {
+            directories: vec![DirectoryId::ZERO; replicas.len()],
+            isr: replicas.clone(),
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            adding_replicas: Vec::new(),
+            removing_replicas: Vec::new(),
+            leader: self.random.pick(&replicas),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+            replicas,
+        };
+        MetadataRecord::Partition { topic_id, partition: partition as i32, registration }
+    }
+
+    fn add_topic(&mut self, site: usize, (name, id): (&str, TopicId)) {
+        let mut records = self.topic(name, id);
+        records.push(mirror_name(name, MIRROR.to_owned()));
+        self.commit(site, records);
+    }
+
+    /// Gives the topic the partitions that it has at the other site.
+    fn grow(&mut self, site: usize, id: TopicId) {
+        let count = |site| self.committed(site).topic_by_id(id).map_or(0, |topic| topic.partitions.len());
+        let (here, there) = (count(site), count(other(site)));
+        let records = (here..there).map(|partition| self.partition(id, partition)).collect();
+        self.commit(site, records);
+    }
+
+    /// An undo or a failback, of the topics that both sites have.
+    fn join(&mut self, site: usize) -> bool {
+        let (image, source) = (self.committed(site), self.committed(other(site)));
+        let is_writable = |id: &TopicIdPartition| {
+            image.topic_by_id(id.topic_id).is_some_and(|topic| topic.is_writable(id.partition))
+        };
+        if !partitions(&image).iter().all(is_writable) {
+            return false;
+        }
+        let mut records = Vec::new();
+        for (name, id) in TOPICS {
+            if image.topic_by_id(id).is_some() && source.topic_by_id(id).is_some() {
+                self.grow(other(site), id);
+                records.push(mirror_name(name, MIRROR.to_owned()));
+            }
+        }
+        self.commit(site, records);
+        true
+    }
+
+    fn fail_over(&mut self, site: usize) -> bool {
+        let image = self.committed(site);
+        let copies = TOPICS.iter().filter(|(_, id)| is_copy(&image, *id));
+        let records =
+            Vec::from_iter(copies.map(|(name, _)| mirror_name(name, format!("{MIRROR}{REMOVED_SUFFIX}"))));
+        if records.is_empty() {
+            return false;
+        }
+        self.note_failover(site);
+        self.commit(site, records);
+        true
+    }
+
+    pub fn disturb(&mut self) {
+        let copy = self.plan.copy;
+        if self.is_line_up() && self.random.chance(20) {
+            for (_, id) in TOPICS {
+                if is_copy(&self.committed(copy), id) {
+                    self.grow(copy, id);
+                }
+            }
+        }
+        if self.plan.is_healing {
+            return self.mend();
+        }
+        if let Some(place) = self.plan.sequels.iter().position(|(at_ms, _)| *at_ms <= self.now_ms) {
+            let (_, fault) = self.plan.sequels.remove(place);
+            self.strike(fault);
+        }
+        if self.now_ms >= self.plan.next_ms {
+            let pause_ms = if self.random.chance(450) { 150 } else { 2 * self.plan.pause_ms };
+            self.plan.next_ms = self.now_ms + self.random.between(1, pause_ms);
+            if let Some(fault) = self.random.pick(&self.plan.faults) {
+                self.strike(fault);
+            }
+        }
+    }
+
+    fn later(&mut self, fault: Fault, longest_ms: i64) {
+        let at_ms = self.now_ms + self.random.between(1, longest_ms);
+        self.plan.sequels.push((at_ms, fault));
+    }
+
+    fn site_of(&self, side: Side) -> usize {
+        if side == Side::Copy { self.plan.copy } else { other(self.plan.copy) }
+    }
+
+    fn strike(&mut self, fault: Fault) {
+        let (copy, source) = (self.site_of(Side::Copy), self.site_of(Side::Source));
+        self.trace(|| format!("{fault:?}; the copy is {}", SITES[copy]));
+        let is_copying = is_copy(&self.committed(copy), TOPICS[0].1);
+        match fault {
+            Fault::LineDown => self.line_down_until_ms = self.now_ms + self.random.between(100, 2_000),
+            Fault::CutOff(side) => {
+                let node = self.any_node(self.site_of(side));
+                self.cut_off(node);
+            }
+            Fault::Election(side) => self.elect(self.site_of(side)),
+            Fault::Restart(side) => {
+                let node = self.any_node(self.site_of(side));
+                self.kill(node);
+            }
+            Fault::UncleanElection(side) => self.elect_uncleanly(side),
+            Fault::Restore(side) => {
+                let site = self.site_of(side);
+                let place = self.backup(site);
+                self.restore(site, place);
+            }
+            Fault::NewPartition => {
+                let (image, (_, id)) = (self.committed(source), TOPICS[self.random.below(TOPICS.len())]);
+                let topic = image.topic_by_id(id).filter(|topic| is_copying && topic.is_writable(0));
+                if let Some(count) =
+                    topic.map(|it| it.partitions.len()).filter(|count| *count < MOST_PARTITIONS)
+                {
+                    let record = self.partition(id, count);
+                    self.commit(source, vec![record]);
+                }
+            }
+            Fault::NewTopic => {
+                if is_copying && self.committed(copy).topic_by_id(TOPICS[1].1).is_none() {
+                    self.add_topic(copy, TOPICS[1]);
+                }
+            }
+            Fault::Mode => self.set(MODE, &["strict", "strict", "fallback", "fallback", "off"]),
+            Fault::Topics => self.set(TOPICS_KEY, &[".*", ".*", "a", "b"]),
+            Fault::Timeout => self.set(TIMEOUT_MS, &["1000", "1100", "1200"]),
+            Fault::Unsync(action) => self.unsync(source, action),
+            Fault::Failover => {
+                if self.fail_over(copy) {
+                    let sequel = if self.random.chance(500) { Fault::Undo } else { Fault::Failback };
+                    self.later(sequel, 3_000);
+                }
+            }
+            Fault::FalseFailback => {
+                if is_copying && self.join(source) {
+                    self.note_freed(source);
+                    self.later(Fault::SourceFailsOver, 300);
+                }
+            }
+            Fault::SourceFailsOver => {
+                self.fail_over(source);
+            }
+            Fault::Undo | Fault::Failback => {
+                let site = if fault == Fault::Undo { copy } else { source };
+                self.note_failback(site);
+                if self.join(site) {
+                    self.plan.copy = site;
+                } else if !is_copying {
+                    self.later(fault, 500);
+                }
+            }
+        }
+    }
+
+    /// A restore keeps the associations, so the backup has the same associations, or no request at all.
+    fn backup(&mut self, site: usize) -> usize {
+        let mirrors =
+            |image: &MetadataImage| TOPICS.map(|(_, id)| image.topic_by_id(id).map(|it| it.mirror.clone()));
+        let (history, present) = (&self.sites[site].history, mirrors(&self.committed(site)));
+        let fitting =
+            history[BEFORE_MODE..].iter().rev().take_while(|image| mirrors(image) == present).count();
+        if self.random.chance(300) { BEFORE_MODE } else { history.len() - 1 - self.random.below(fitting) }
+    }
+
+    fn set(&mut self, key: &str, values: &[&str]) {
+        let value = self.random.pick(values);
+        self.commit(self.plan.copy, vec![mirror_key(key, value)]);
+    }
+
+    /// The controller may notice that, and take the broker out of the ISRs of other leaders.
+    fn cut_off(&mut self, node: Node) {
+        self.broker_mut(node).cut_off_until_ms = self.now_ms + self.random.between(100, 2_500);
+        let (image, is_noticed) = (self.committed(node.site), self.random.chance(700));
+        for id in partitions(&image).into_iter().filter(|_| is_noticed) {
+            let Some(registration) = image.partition(id).map(|partition| &partition.registration) else {
+                continue;
+            };
+            if registration.leader != Some(node.broker) && registration.isr.contains(&node.broker) {
+                let isr = Some(registration.isr.iter().copied().filter(|it| *it != node.broker).collect());
+                self.change(node.site, id, PartitionChange { isr, ..Default::default() });
+            }
+        }
+    }
+
+    fn elect(&mut self, site: usize) {
+        let image = self.committed(site);
+        for id in partitions(&image) {
+            let leader =
+                image.partition(id).and_then(|partition| self.random.pick(&partition.registration.isr));
+            self.reached(Situation::LeaderChangesUnderProof, self.is_proven(self.plan.copy, id));
+            self.change(site, id, PartitionChange { leader: Some(leader), ..Default::default() });
+        }
+    }
+
+    /// Each partition of the broker gets a new epoch, also if the broker leads it again.
+    fn kill(&mut self, node: Node) {
+        self.elect(node.site);
+        self.restart(node);
+    }
+
+    /// The old leader may go on for a while, deposed.
+    fn elect_uncleanly(&mut self, side: Side) {
+        let site = self.site_of(side);
+        let image = self.committed(site);
+        let Some(id) = self.random.pick(&partitions(&image)) else { return };
+        let Some(registration) = image.partition(id).map(|partition| &partition.registration) else { return };
+        let mut others = self.nodes(site);
+        others.retain(|node| registration.leader != Some(node.broker));
+        let Some(&elected) = others.iter().find(|node| !registration.isr.contains(&node.broker)) else {
+            self.cut_off(others[0]);
+            if self.random.chance(800) {
+                self.later(Fault::UncleanElection(side), 500);
+            }
+            return;
+        };
+        let situation = if side == Side::Copy {
+            Situation::UncleanCopyUnderProof
+        } else {
+            Situation::UncleanSourceUnderProof
+        };
+        self.reached(situation, self.is_proven(self.plan.copy, id));
+        self.broker_mut(elected).cut_off_until_ms = 0;
+        if let Some(broker) = registration.leader.filter(|_| self.random.chance(600)) {
+            self.broker_mut(Node { site, broker }).cut_off_until_ms =
+                self.now_ms + self.random.between(100, 2_500);
+        }
+        let change = PartitionChange {
+            leader: Some(Some(elected.broker)),
+            isr: Some(vec![elected.broker]),
+            leader_recovery_state: Some(LeaderRecoveryState::Recovering),
+            ..Default::default()
+        };
+        self.change(site, id, change);
+        self.note_loss(site, id);
+    }
+
+    pub fn heal(&mut self) {
+        self.trace(|| "the faults end".to_owned());
+        let plan = &mut self.plan;
+        (plan.is_healing, plan.lost, plan.repeated, plan.slow, plan.opens, plan.ends) =
+            (true, 0, 0, 0, 0, 1_000);
+        self.line_down_until_ms = 0;
+        self.sites
+            .iter_mut()
+            .flat_map(|site| &mut site.brokers)
+            .for_each(|broker| broker.cut_off_until_ms = 0);
+        self.memory.healed_above = self.number();
+    }
+
+    /// The operator makes one site the source and the other its copy, and copies anew what has diverged. The holds are
+    /// left to the clusters.
+    fn mend(&mut self) {
+        let copy = self.plan.copy;
+        self.fail_over(other(copy));
+        if std::mem::take(&mut self.memory.has_diverged) {
+            self.fail_over(copy);
+        }
+        if !is_copy(&self.committed(copy), TOPICS[0].1) {
+            self.join(copy);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Two clusters with a synchronous mirror in each direction (docs/development/testing.md#synchronous-mirrors).
+//!
+//! `replica.rs`, `copy.rs` and `control.rs` stand around the real machines, `faults.rs` has the faults and the operator,
+//! and `oracle.rs` the invariants.
+
+mod control;
+mod copy;
+mod faults;
+mod oracle;
+mod replica;
+mod world;
+
+use std::collections::BTreeSet;
+
+use super::Outcome;
+use super::mutation::mutations;
+use world::World;
+
+const FAULTY_STEPS: u64 = 3_000;
+const HEALING_STEPS: u64 = 8_000;
+
+mutations! {
+    /// rules.md#held-high-watermark: a restarted leader knows the hold before its first advance
+    LeaderLearnsHoldLate,
+    /// rules.md#held-high-watermark: a follower joins the ISR at the replicated mark
+    JoinsAtHighWatermark,
+    /// rules.md#held-high-watermark: the copy reads up to the replicated mark
+    CopyReadsToHighWatermark,
+    /// rules.md#held-high-watermark: a held partition opens no transaction
+    HeldTopicOpensTransactions,
+    /// rules.md#confirmations: the copy confirms its high watermark, and not its log end
+    ConfirmsLogEnd,
+    /// rules.md#confirmations: the copy confirms only what it has checked under the source's epoch
+    ConfirmsUncheckedLog,
+    /// rules.md#confirmations: a failover ends the confirmations
+    ConfirmsAfterFailover,
+    /// rules.md#confirmations: a leader names only a request whose metadata its replica has applied
+    DeposedLeaderNamesNewRequest,
+    /// rules.md#confirmations: a confirmation counts only under the source's present leader epoch
+    OldEpochConfirms,
+    /// rules.md#confirmations: a confirmation needs at least the id of the hold
+    OldRequestConfirms,
+    /// rules.md#confirmations: a new id of the hold resets the confirmed offset
+    ConfirmationOutlivesHold,
+    /// rules.md#in-sync-is-proven: an unclean election at the copy ends the proof
+    UncleanElectionKeepsProof,
+    /// rules.md#in-sync-is-proven: a change of the mode ends the proof
+    ModeChangeKeepsProof,
+    /// rules.md#in-sync-is-proven: a lift that the copy has seen ends the proof
+    LiftKeepsProof,
+    /// rules.md#in-sync-is-proven: a recovery of the copy's quorum ends the proof
+    RecoveryKeepsProof,
+    /// rules.md#in-sync-is-proven: a hold that the source has forgotten ends the proof
+    LostHoldKeepsProof,
+    /// rules.md#in-sync-is-proven: the copy has reached the log end at which the leader began to hold
+    AnyConfirmationCatchesUp,
+    /// rules.md#in-sync-is-proven: a transaction from before the hold has ended
+    OpenTransactionCatchesUp,
+    /// rules.md#in-sync-is-proven: only a strict proof says that nothing is lost
+    FallbackClaims,
+    /// rules.md#only-a-person-lifts: the source accepts only a higher id
+    LateRequestCounts,
+    /// rules.md#only-a-person-lifts: a request ends only the lift that it names
+    RequestIgnoresLift,
+    /// rules.md#only-a-person-lifts: a time-out lifts only the hold that the leader has meant
+    LateLiftCounts,
+    /// rules.md#only-a-person-lifts: each forced lift has a new id
+    SecondLiftKeepsId,
+    /// rules.md#only-a-person-lifts: a topic that was failed over does not outlast a lift
+    FailedOverTopicsRejoin,
+    /// rules.md#synchronous-failover: the STOPPING cut lies at the log end
+    StopsAtHighWatermark,
+    /// rules.md#synchronous-failover: the high watermark of a former source stands until its PREPARING cut
+    HoldEndsBeforeCut,
+}
+
+macro_rules! situations {
+    ($($name:ident,)*) => {
+        /// What the seeds must reach, or they show nothing.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Situation {
+            $($name,)*
+        }
+
+        impl Situation {
+            pub const ALL: &[Situation] = &[$(Situation::$name,)*];
+        }
+    };
+}
+
+situations! {
+    ShownUnderProof,
+    ShownInNewPartition,
+    TopicJoinsProof,
+    OpenTransactionDelaysProof,
+    LeaderChangesUnderProof,
+    UncleanCopyUnderProof,
+    UncleanSourceUnderProof,
+    CopyIsAheadOfNewLeader,
+    CopyDiverges,
+    ConfirmationOfOldEpoch,
+    ConfirmationOfOldRequest,
+    StrictBlocks,
+    FallbackLifts,
+    LiftComesLate,
+    RequestComesLate,
+    ForcedLiftEnds,
+    DeletedHoldReturns,
+    SourceForgetsHold,
+    CopyForgetsRequest,
+    FailoverWhileJoining,
+    ReleasedWithNothingLost,
+    UndoIsProven,
+    FailbackWithWaitingRecords,
+    MirrorBackIsProven,
+}
+
+pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
+    run_and_watch(seed, mutation, trace).0
+}
+
+pub fn run_and_watch(seed: u64, mutation: Option<Mutation>, trace: bool) -> (Outcome, BTreeSet<Situation>) {
+    let mut world = World::new(seed, mutation, trace);
+    while world.steps < FAULTY_STEPS && world.violation.is_none() {
+        world.step();
+    }
+    world.heal();
+    while world.violation.is_none() && !world.is_healed() {
+        world.step();
+        if world.steps > FAULTY_STEPS + HEALING_STEPS {
+            world.never_heals();
+        }
+    }
+    let World { steps, now_ms, violation, trace, situations, .. } = world;
+    (Outcome { seed, steps, simulated_ms: now_ms, violation, trace }, situations)
+}
