@@ -15,6 +15,7 @@ macro_rules! runbooks {
 
 const RUNBOOKS: &[(&str, &str)] = runbooks![
     "source-lost",
+    "copy-lost",
     "failback",
     "site-lost",
     "partition-failed",

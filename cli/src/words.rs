@@ -98,6 +98,11 @@ pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
+/// A flag with its value, for such a command. A value that begins with `-` must not pass for a flag.
+pub fn flag(name: &str, value: &str) -> String {
+    format!("{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quoted(value))
+}
+
 /// `--topic` with these names, for such a command.
 pub fn topic_flag(topics: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names: Vec<String> = topics.into_iter().map(|topic| quoted(topic.as_ref())).collect();

@@ -54,7 +54,7 @@ const INNER_LAYERS: &[(&str, &[&str], Layers)] = &[
         "cli",
         &[],
         &[
-            &["main", "manual", "console", "dev"],
+            &["main", "manual", "console", "dev", "demo"],
             &["mirror", "verify", "group"],
             &["status", "topic"],
             &["admin"],

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use common::client::QUICK;
 use common::mirror::reason::{ReasonCode, codes_of};
+use common::mirror::synchronous::status::{SyncStatus, join_sync};
 use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
 use futures::future::join_all;
@@ -19,6 +20,7 @@ use protocol::mirror::describe_mirrors::{
     PartitionDetail,
 };
 use protocol::mirror::push_state::DescribedPush;
+use protocol::mirror::synchronous::DescribedSync;
 use protocol::{ErrorCode, StrBytes};
 use uuid::Uuid;
 
@@ -104,6 +106,7 @@ pub struct MirrorLook {
     pub at_ms: i64,
     /// Only `look_with_verdict` asks for it.
     pub verdict: Verdict,
+    pub sync: SyncStatus,
 }
 
 impl MirrorLook {
@@ -173,7 +176,14 @@ async fn look(
     let hidden = gathered.hidden.pop_first().map(|(_, why)| why);
     let mut verdict = std::mem::take(&mut gathered.verdict);
     verdict.address_commands(&session.site().flags(), &session.site().bootstrap());
-    Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms, verdict }, hidden))
+    let sync = gathered.sync_of(mirror);
+    Ok((MirrorLook { partitions: gathered.partitions()?, head: head?, at_ms, verdict, sync }, hidden))
+}
+
+pub async fn describe_sync(session: &mut Session, mirror: &str) -> Result<SyncStatus, Failure> {
+    let request =
+        DescribeMirrorsRequest { summary_only: true, include_readiness: true, ..request(Some(mirror)) };
+    Ok(look(session, mirror, request).await?.0.sync)
 }
 
 /// What the coordinators have told of their sync jobs, by mirror.
@@ -182,6 +192,7 @@ pub struct Reports {
     pub group_offsets: BTreeMap<String, GroupOffsets>,
     pub acls: BTreeMap<String, AclReport>,
     pub listing_errors: BTreeMap<String, String>,
+    pub sync: BTreeMap<String, SyncStatus>,
 }
 
 /// Why the mirror's patterns find no new topic. A mirror without topics has no partition that could tell this.
@@ -200,7 +211,8 @@ pub async fn describe_with_reports(
     for (mirror, why) in &gathered.reports.listing_errors {
         eprintln!("warning: the patterns of mirror {mirror} find no new topic: {why}");
     }
-    let reports = std::mem::take(&mut gathered.reports);
+    let sync = gathered.known.iter().map(|mirror| (mirror.clone(), gathered.sync_of(mirror))).collect();
+    let reports = Reports { sync, ..std::mem::take(&mut gathered.reports) };
     Ok((gathered.partitions()?, reports))
 }
 
@@ -212,6 +224,8 @@ fn request(mirror: Option<&str>) -> DescribeMirrorsRequest {
 async fn gather_answers(session: &mut Session, request: DescribeMirrorsRequest) -> Result<Gathered, Failure> {
     let mut gathered = Gathered::default();
     if session.are_controllers() {
+        // A controller does not know whether the leaders hear their source.
+        gathered.lacks_broker = true;
         gathered.take(Answerer::Controller, false, session.call(request).await?);
         return Ok(gathered);
     }
@@ -235,6 +249,7 @@ async fn gather_answers(session: &mut Session, request: DescribeMirrorsRequest) 
         return Err(Failure::refused(format!("no broker answered: {}", failures.join("; "))));
     }
     let mut gathered = Gathered::of(answered);
+    gathered.lacks_broker = !failures.is_empty();
     failures.into_iter().for_each(|why| gathered.verdict.add_unknown(why));
     Ok(gathered)
 }
@@ -277,6 +292,9 @@ struct Gathered {
     head: Option<DescribedMirror>,
     refusal: Option<Failure>,
     verdict: Verdict,
+    /// By mirror: the part of each node, the newest metadata first.
+    sync: BTreeMap<String, Vec<Option<DescribedSync>>>,
+    lacks_broker: bool,
 }
 
 impl Gathered {
@@ -305,6 +323,7 @@ impl Gathered {
             }
             self.known.insert(name.clone());
             self.verdict.add(mirror.readiness.take());
+            self.sync.entry(name.clone()).or_default().push(mirror.sync.clone());
             let topics = std::mem::take(&mut mirror.topics);
             self.head.get_or_insert_with(|| mirror.clone());
             if let count @ 1.. = mirror.hidden_topics {
@@ -333,6 +352,16 @@ impl Gathered {
                     }
                 }
             }
+        }
+    }
+
+    fn sync_of(&self, mirror: &str) -> SyncStatus {
+        let parts = Vec::from_iter(self.sync.get(mirror).into_iter().flatten().map(Option::as_ref));
+        let newest = parts.first().copied().flatten();
+        // The claim follows from the metadata alone (rules.md#current-broker).
+        SyncStatus {
+            failover: newest.and_then(|part| part.failover.clone()),
+            ..join_sync(&parts, !self.lacks_broker)
         }
     }
 

@@ -114,5 +114,5 @@ async fn fail_over(mut session: Session, mirror: String, source: String, run: wa
         .map_err(|why| why.to_string())
         .map(|()| Done { took: done.took, rows: done.before.rows(&source) });
     run.send_modify(|run| run.end = Some(end));
-    command.ended(&mut session, &mirror, ended, done.took, &done.before.missing.sentence(&source)).await;
+    command.ended(&mut session, &mirror, ended, done.took, &done.before.loss_sentence(&source)).await;
 }

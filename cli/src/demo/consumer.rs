@@ -11,7 +11,7 @@ use protocol::messages::{
     FetchRequest, FindCoordinatorRequest, GroupId, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest,
     SyncGroupRequest,
 };
-use protocol::record_batch::batches;
+use protocol::record_batch::{BatchHeader, batches};
 use protocol::{ErrorCode, StrBytes};
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -72,10 +72,16 @@ impl Consumer {
 
     /// Reads every partition to its end, and commits. Gives the number of records.
     pub async fn read_all(&mut self) -> Result<i64, Failure> {
+        self.read_each(|_, _| {}).await
+    }
+
+    /// As `read_all`. `see` gets each batch with its partition.
+    pub async fn read_each(&mut self, mut see: impl FnMut(usize, &BatchHeader)) -> Result<i64, Failure> {
         let mut count = 0;
         for partition in 0..PARTITIONS {
             while let Some(records) = self.fetch(partition).await? {
                 for batch in batches(&records).map_while(Result::ok) {
+                    see(partition, &batch.header);
                     self.offsets[partition] = batch.header.last_offset() + 1;
                     count += self.offsets[partition] - batch.header.base_offset;
                 }

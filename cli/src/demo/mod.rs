@@ -6,7 +6,9 @@ mod client;
 mod compare;
 mod consumer;
 mod data;
+mod line;
 mod report;
+mod synchronous;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -31,11 +33,14 @@ const LIVE: Duration = Duration::from_secs(3);
 const LIVE_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
-#[command(after_help = examples!("kagami demo", "kagami demo --records 5000"))]
+#[command(after_help = examples!("kagami demo", "kagami demo --sync --records 5000"))]
 pub struct DemoCommand {
     /// Records to mirror before the failover.
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u64).range(1_000..=2_000_000))]
     records: u64,
+    /// Mirror synchronously, lose the source under load within 3 s, and count the acknowledged records at the copy.
+    #[arg(long)]
+    sync: bool,
 }
 
 pub async fn run(command: DemoCommand) -> Result<(), Failure> {
@@ -48,9 +53,12 @@ pub async fn run(command: DemoCommand) -> Result<(), Failure> {
 async fn demo(command: DemoCommand) -> Result<(), Failure> {
     let directory = TempDir::with_prefix("kagami-demo-")
         .map_err(|error| Failure::refused(format!("cannot make a directory: {error}")))?;
+    let settings = [("mirror.metadata.refresh.interval.ms".to_owned(), "500".to_owned())];
+    if command.sync {
+        return Box::pin(synchronous::demo(directory.path(), &settings, command.records)).await;
+    }
     let mut report = Report::new();
     let started = Instant::now();
-    let settings = [("mirror.metadata.refresh.interval.ms".to_owned(), "500".to_owned())];
     let source = Embedded::start(&directory.path().join("source"), Ports::free()?, &settings).await?;
     let destination =
         Embedded::start(&directory.path().join("destination"), Ports::free()?, &settings).await?;

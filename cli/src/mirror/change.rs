@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use common::config::mirror::synchronous::{MODE, TOPICS};
 use common::mirror::borrowing::lift_command;
 use protocol::mirror::{DeleteMirrorRequest, DescribeMirrorsRequest};
 use serde_json::json;
@@ -11,6 +12,7 @@ use serde_json::json;
 use super::check::require_same_source;
 use super::choice::{MirrorChoice, list_mirrors};
 use super::exclusion::{self, ConfigConsent, EXCLUDE, NewlyCopied};
+use super::synchronous::tell_of_mode;
 use crate::admin::configs::alter_mirror;
 use crate::admin::control::check_delete;
 use crate::admin::history::Command;
@@ -97,8 +99,15 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
         }
     }
     match arguments.dry_run {
-        true => alter_mirror(&mut session, &mirror, &changes, true).await?,
+        true => exclusion::check_alter(&mut session, &mirror, &changes).await?,
         false => exclusion::alter(&mut session, &mirror, &changes, arguments.consent, seen.as_ref()).await?,
+    }
+    if let Some(mode) = changes.get(MODE) {
+        tell_of_mode(&session, mode.as_deref());
+    } else if changes.contains_key(TOPICS) {
+        println!(
+            "In the modes strict and fallback, each topic that fits REFUSES TRANSACTIONS at the source."
+        );
     }
     let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });
     if arguments.dry_run {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use common::config::client_file::without_schemes;
+use common::config::mirror::synchronous::MODE;
 use common::config::mirror::topics::INCLUDE;
 use common::mirror::reason::ReasonCode;
 use protocol::ErrorCode;
@@ -13,6 +14,7 @@ use serde_json::json;
 
 use super::add::add_new_topics;
 use super::check::{Checks, check_source};
+use super::synchronous::tell_of_mode;
 use super::wish::Wish;
 use crate::admin::configs::{Stored, visible_configs, wire_configs};
 use crate::admin::gather::settled_verdict;
@@ -111,6 +113,9 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     }
     let names: Vec<&str> = checks.new_topics().into_iter().map(|topic| topic.name.as_str()).collect();
     let topics = words::count(names.len(), "topic");
+    if let Some(mode) = wish.configs.get(MODE).filter(|_| stored.is_none()) {
+        tell_of_mode(&session, Some(mode));
+    }
     let flags = session.site().flags();
     let tell_of_stop = || stopped.iter().for_each(|patterns| print_stop(&flags, mirror, patterns));
     if arguments.dry_run {
@@ -145,7 +150,9 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
 
 /// The first copy can take days, so the command waits only for the first checks. The mirror exists whatever they find.
 async fn print_verdict(session: &mut Session, mirror: &str) {
-    use ReasonCode::{CatchingUp, Coordinator, GroupOffsetsAwaited, NotChecked, NotKnown, Preparing};
+    use ReasonCode::{
+        CatchingUp, Coordinator, GroupOffsetsAwaited, NotChecked, NotKnown, Preparing, SyncJoining,
+    };
     let is_checked = |verdict: &Verdict| {
         !verdict
             .reasons()
@@ -156,7 +163,10 @@ async fn print_verdict(session: &mut Session, mirror: &str) {
         Ok(verdict) => {
             output::fields(json!({ "readiness": verdict.as_value() }));
             let lasting = verdict.only(|reason| {
-                !matches!(code(reason), Some(CatchingUp | GroupOffsetsAwaited | NotChecked | Preparing))
+                !matches!(
+                    code(reason),
+                    Some(CatchingUp | GroupOffsetsAwaited | NotChecked | Preparing | SyncJoining)
+                )
             });
             lasting.rows().iter().for_each(|(label, text)| println!("{label}: {text}"));
         }

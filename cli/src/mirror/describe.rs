@@ -13,6 +13,7 @@ use super::{acls, group_offsets};
 use crate::admin::gather::{DescribedPartition, Reports, describe_with_reports, not_negative};
 use crate::failure::Failure;
 use crate::output;
+use crate::status::synchronous;
 use crate::target::AnyTarget;
 use crate::words::rfc3339;
 
@@ -76,6 +77,7 @@ fn as_value(partitions: &[DescribedPartition], reports: &Reports) -> Value {
             value["warning"] = json!(row.warning);
             value["group_offsets"] =
                 reports.group_offsets.get(&row.mirror).map_or(Value::Null, group_offsets::as_value);
+            value["sync"] = reports.sync.get(&row.mirror).map_or(Value::Null, synchronous::as_value);
             value["acls"] = reports.acls.get(&row.mirror).map_or(Value::Null, acls::as_value);
         }
         value
@@ -100,6 +102,10 @@ fn print_reports(partitions: &[DescribedPartition], reports: &Reports) {
         println!();
         if let Some(warning) = &copied.warning {
             println!("Warning for mirror {}: {warning}.", copied.mirror);
+        }
+        let sync = reports.sync.get(&copied.mirror).map(|sync| synchronous::sentences(sync, "the source"));
+        if let Some(sentences) = sync.filter(|sentences| !sentences.is_empty()) {
+            println!("Mirror {}: {}", copied.mirror, sentences.join(" "));
         }
         group_offsets::lines(&copied.mirror, reports.group_offsets.get(&copied.mirror))
             .iter()

@@ -12,10 +12,11 @@ use protocol::mirror::operations::Kind;
 use serde_json::Value;
 
 use super::resumption::Resumption;
+use super::synchronous::asks_source_to_wait;
 use super::wish::is_secret;
-use crate::admin::configs::{alter_mirror, configs_of};
+use crate::admin::configs::{Stored, alter_mirror, configs_of};
 use crate::admin::history::Command;
-use crate::admin::operation::Operation;
+use crate::admin::operation::{Operation, stores_operations};
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -41,17 +42,38 @@ pub async fn alter(
     seen: Option<&NewlyCopied>,
 ) -> Result<(), Failure> {
     // An operation cannot keep a secret during its check.
-    if !changes.contains_key(EXCLUDE) || changes.keys().any(|key| is_secret(key)) {
+    if !(changes.contains_key(EXCLUDE) || asks_source_to_wait(changes)) || has_secret(changes) {
         return alter_mirror(session, mirror, changes, false).await;
     }
+    let mut operation = operation(mirror, changes);
+    operation.request.consent.delete_older_records = consent.delete_older_records;
+    operation.shown = seen.map(|seen| seen.counted.older.plan.clone()).filter(|plan| !plan.is_empty());
+    operation.start(session).await
+}
+
+/// The checks of `alter`, without the count of `NewlyCopied`. Changes nothing.
+pub async fn check_alter(session: &mut Session, mirror: &str, changes: &Stored) -> Result<(), Failure> {
+    alter_mirror(session, mirror, changes, true).await?;
+    if !asks_source_to_wait(changes) || has_secret(changes) || !stores_operations(session).await? {
+        return Ok(());
+    }
+    let mut operation = operation(mirror, changes);
+    operation.request.configs.retain(|config| config.name.as_str() != EXCLUDE);
+    operation.request.validate_only = true;
+    Box::pin(operation.start(session)).await
+}
+
+fn has_secret(changes: &Stored) -> bool {
+    changes.keys().any(|key| is_secret(key))
+}
+
+fn operation(mirror: &str, changes: &Stored) -> Operation {
     let mut operation = Operation::new(Kind::Alter, mirror, Command::new("alter").note());
     let configs = changes
         .iter()
         .map(|(key, value)| MirrorConfig { name: text(key), value: value.as_deref().map(text) });
     operation.request.configs = configs.collect();
-    operation.request.consent.delete_older_records = consent.delete_older_records;
-    operation.shown = seen.map(|seen| seen.counted.older.plan.clone()).filter(|plan| !plan.is_empty());
-    operation.start(session).await
+    operation
 }
 
 /// What the copies delete under a new list.

@@ -27,6 +27,8 @@ mod reverse;
 mod round_trip;
 mod selection;
 pub mod switchover;
+mod synchronous;
+mod unsync;
 mod wait;
 mod wish;
 
@@ -66,6 +68,8 @@ pub enum MirrorCommand {
     Switchover(switchover::SwitchoverArguments),
     /// Make a source writable again whose copy was lost in the middle of a switchover.
     Unfence(switchover::UnfenceArguments),
+    /// At the source of a synchronous mirror: acknowledge writes without the copy, because the copy is lost.
+    Unsync(unsync::UnsyncArguments),
     Verify(crate::verify::VerifyCommand),
     /// List the mirrors.
     #[command(after_help = examples!(
@@ -115,6 +119,7 @@ pub async fn run(command: MirrorCommand) -> Result<(), Failure> {
         MirrorCommand::Remove(arguments) => Box::pin(remove::remove(arguments)).await,
         MirrorCommand::Switchover(arguments) => Box::pin(switchover::switchover(arguments)).await,
         MirrorCommand::Unfence(arguments) => Box::pin(switchover::unfence(arguments)).await,
+        MirrorCommand::Unsync(arguments) => Box::pin(unsync::run(arguments)).await,
         MirrorCommand::List { target } => describe::list(target).await,
         MirrorCommand::Describe { target, name, mirror, topic, watch } => {
             describe::describe(target, name.or(mirror), topic, watch).await

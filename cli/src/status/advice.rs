@@ -8,6 +8,7 @@ use protocol::mirror::borrowed::{BorrowStage, Purpose};
 
 use super::mirror::{Condition, Group, Kind, MirrorStatus};
 use super::model::{Names, Next};
+use super::synchronous;
 use crate::verdict::{code, open_transaction};
 use crate::words::{clock, count, duration_ms, number, quoted, some_of};
 
@@ -48,6 +49,7 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::TopicsSkipped => format!("SKIPPED: a pattern fits topics of {source} that are not copied"),
         Condition::NotReady => format!("NOT READY to take over from {source}"),
         Condition::FirstCopy => format!("Catching up with {source} (a first copy, or a new leader here)"),
+        Condition::NotInSync => format!("NOT IN SYNC with {source}"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::Pushing => format!("Production runs here, and is pushed to {source}"),
         Condition::FailedOver => format!("Failed over: nothing is copied from {source}"),
@@ -74,7 +76,7 @@ pub fn figure(mirror: &MirrorStatus) -> Option<String> {
 pub fn sentences(mirror: &MirrorStatus) -> Vec<String> {
     let (source, described) = (mirror.source_name(), &mirror.described);
     let at = |ms: i64| clock(ms, mirror.at_ms);
-    let mut lines = deaf_brokers(mirror);
+    let mut lines = [synchronous::sentences(&mirror.sync, source), deaf_brokers(mirror)].concat();
     if let Some(drill) = &described.drill {
         lines.push(format!(
             "The DRILL began at {} and is planned until {}. Its topics are writable here, and get nothing from \
@@ -260,6 +262,7 @@ pub fn next(mirror: &MirrorStatus, here: &Names) -> Vec<Next> {
             next.push(verb("add", &topic, "after that deletion: copies the new topic"));
         }
     }
+    next.extend(synchronous::next(&mirror.sync, &mirror.name, here, mirror.source.as_ref()));
     let is_explained = !next.is_empty()
         || matches!(
             mirror.condition(),

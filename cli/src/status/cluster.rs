@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use common::mirror::synchronous::status::{HoldStatus, join_holds};
 use protocol::ErrorCode;
+use protocol::mirror::synchronous::DescribedHold;
 use protocol::mirror::transactions::RefusedCommits;
 
 use super::model::{Finding, Names, Next, Tone};
-use super::refused_commits;
+use super::{refused_commits, synchronous};
 use crate::words::{bytes, clock, count, number, some_of};
 
 const FILLING_PERCENT: u64 = 85;
@@ -71,6 +73,8 @@ pub struct Node {
     pub log_damage: Vec<String>,
     pub login_trouble: Option<String>,
     pub refused_commits: Option<RefusedCommits>,
+    /// The synchronous copies for which the broker waits.
+    pub holds: Vec<DescribedHold>,
     pub is_fenced: bool,
 }
 
@@ -87,6 +91,7 @@ impl Node {
             log_damage: Vec::new(),
             login_trouble: None,
             refused_commits: None,
+            holds: Vec::new(),
             is_fenced: false,
         }
     }
@@ -179,6 +184,13 @@ impl ClusterFacts {
         self.nodes.iter().filter(|node| node.trouble.is_none())
     }
 
+    pub fn holds(&self) -> Vec<HoldStatus> {
+        // A fenced broker leads nothing.
+        let brokers = self.nodes.iter().filter(|node| node.role == Role::Broker && !node.is_fenced);
+        let (answering, silent): (Vec<_>, Vec<_>) = brokers.partition(|node| node.trouble.is_none());
+        join_holds(&Vec::from_iter(answering.iter().map(|node| node.holds.as_slice())), silent.is_empty())
+    }
+
     pub fn summary(&self) -> Vec<String> {
         let kind = if self.quorum_error.is_some() { "brokers" } else { "nodes" };
         let nodes = format!("{} of {} {kind} answer", self.answering().count(), self.nodes.len());
@@ -213,7 +225,7 @@ impl ClusterFacts {
     }
 
     pub fn findings(&self, names: &Names, now_ms: i64) -> Vec<Finding> {
-        let mut found = Vec::new();
+        let mut found = synchronous::findings(&self.holds(), names);
         if let Some(QuorumError { why, code }) = &self.quorum_error {
             let text = format!("The QUORUM could not be asked: {why}.");
             // A missing right tells nothing of the quorum's health.

@@ -3,12 +3,14 @@
 use common::config::mirror::COPIES_NO_GROUPS;
 use common::mirror::readiness::{BEHIND_MS, of_partition};
 use common::mirror::reason::{ReasonCode, codes_in, codes_of};
+use common::mirror::synchronous::status::{SyncStatus, join_sync};
 use common::mirror_state::MirrorState;
 use common::mirror_summary::{NAMED, Spoken};
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionGroup, SkippedTopic};
 use protocol::mirror::push_state::PUSHING;
 
 use super::model::{Names, Tone};
+use super::synchronous;
 use crate::admin::gather::{listing_error, not_negative};
 use crate::verdict::{Verdict, code};
 
@@ -163,6 +165,7 @@ pub enum Condition {
     TopicsSkipped,
     NotReady,
     FirstCopy,
+    NotInSync,
     Copying,
     Pushing,
     FailedOver,
@@ -191,6 +194,7 @@ impl Condition {
             Condition::TopicsSkipped => ("topics_skipped", Tone::Warning),
             Condition::NotReady => ("not_ready", Tone::Bad),
             Condition::FirstCopy => ("first_copy", Tone::Note),
+            Condition::NotInSync => ("not_in_sync", Tone::Warning),
             Condition::Copying => ("copying", Tone::Good),
             Condition::Pushing => ("pushing", Tone::Note),
             Condition::FailedOver => ("failed_over", Tone::Note),
@@ -213,6 +217,7 @@ pub struct MirrorStatus {
     /// Why the patterns find no new topic.
     pub listing_error: Option<String>,
     pub verdict: Verdict,
+    pub sync: SyncStatus,
 }
 
 impl MirrorStatus {
@@ -248,7 +253,29 @@ impl MirrorStatus {
         let mut codes = errors.flat_map(codes_in).chain(groups.iter().flat_map(|group| group.codes.clone()));
         let source = if codes.any(ReasonCode::is_wrong_cluster) { None } else { source };
         let listing_error = all.iter().find_map(|told| listing_error(&told.mirror));
-        Some(MirrorStatus { name, at_ms, source, described, groups, deaf_brokers, listing_error, verdict })
+        let sync = SyncStatus::default();
+        let mut mirror = MirrorStatus {
+            name,
+            at_ms,
+            source,
+            described,
+            groups,
+            deaf_brokers,
+            listing_error,
+            verdict,
+            sync,
+        };
+        mirror.join_sync(all, spoken.by_nobody == 0);
+        Some(mirror)
+    }
+
+    /// `is_complete`: each broker that may lead a partition has told.
+    pub fn join_sync(&mut self, all: &[Told], is_complete: bool) {
+        self.sync = join_sync(&Vec::from_iter(all.iter().map(|told| told.mirror.sync.as_ref())), is_complete);
+        // Where brokers only disagree, none of them has a reason.
+        if synchronous::needs_person(&self.sync) && !self.verdict.reasons().iter().any(synchronous::is_told) {
+            self.verdict.add(Some(Vec::from_iter(self.sync.reason.clone())));
+        }
     }
 
     pub fn source_name(&self) -> &str {
@@ -341,6 +368,7 @@ impl MirrorStatus {
     pub fn differences(&self) -> Verdict {
         use ReasonCode::*;
         self.verdict.clone().only(|reason| match code(reason) {
+            _ if synchronous::is_told(reason) => !synchronous::needs_person(&self.sync),
             Some(Paused | Drill | SourceSilent | Preparing | FailingOver | CatchingUp | Behind) => false,
             Some(PatternsStopped | TopicSkipped) => false,
             // The offsets wait for the records.
@@ -380,6 +408,7 @@ impl MirrorStatus {
                 Condition::NotReady,
             ),
             (has(Kind::FirstCopy), Condition::FirstCopy),
+            (has(Kind::Copying) && synchronous::needs_person(&self.sync), Condition::NotInSync),
             (has(Kind::Copying), Condition::Copying),
             (has(Kind::Pushing), Condition::Pushing),
             (has(Kind::Writable), Condition::FailedOver),

@@ -8,6 +8,7 @@ mod notice;
 pub mod observe;
 mod page;
 mod refused_commits;
+pub mod synchronous;
 #[cfg(test)]
 pub mod tests;
 
@@ -133,6 +134,8 @@ fn first_trouble(status: &Status) -> String {
     let mirror = status.mirrors.iter().find(|mirror| mirror.tone().needs_person());
     let of_mirror = mirror.map(|mirror| {
         let reason = mirror.differences().reasons().into_iter().find(|reason| reason.fails);
+        let reason =
+            reason.or(mirror.sync.reason.clone().filter(|_| synchronous::needs_person(&mirror.sync)));
         let reason = reason.map(|reason| format!(". {}", verdict::sentence(&reason))).unwrap_or_default();
         format!("mirror {}: {}{reason}", mirror.name, advice::headline(mirror))
     });

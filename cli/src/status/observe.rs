@@ -117,6 +117,7 @@ impl Observer {
             for node in facts.nodes.iter().filter(|node| node.role == Role::Broker && !node.is_fenced) {
                 if told.iter().all(|told| told.broker != node.id) {
                     mirror.verdict.add_unknown(format!("broker {} has not told of this mirror", node.id));
+                    mirror.join_sync(told, false);
                 }
             }
             mirror.verdict.address_commands(&names.flags, &bootstrap);
@@ -272,6 +273,7 @@ impl Observer {
         node.login_trouble = answer.login_trouble.as_deref().map(str::to_owned);
         node.log_damage = answer.log_damage.iter().map(crate::verdict::sentence).collect();
         node.refused_commits = answer.refused_commits;
+        node.holds = answer.holds;
         let (broker, at_ms) = (node.id, now_ms());
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         node.disks = self.ask(&node.address, request).await.ok().flatten().map(disks).unwrap_or_default();

@@ -6,6 +6,7 @@ use super::advice::{self, SHOWN_GROUPS};
 use super::cluster::Node;
 use super::mirror::{Kind, MirrorStatus};
 use super::model::Status;
+use super::synchronous;
 use crate::words::{count, rfc3339};
 
 pub fn text(status: &Status) -> String {
@@ -67,6 +68,7 @@ pub fn as_value(status: &Status) -> Value {
         "nodes": facts.map(|facts| facts.nodes.iter().map(node_value).collect::<Value>()),
         "partitions": partitions, "findings": findings.collect::<Value>(),
         "mirrors": facts.map(|_| status.mirrors.iter().map(mirror_value).collect::<Value>()),
+        "holds": facts.map(|facts| facts.holds().iter().map(synchronous::hold_value).collect::<Value>()),
         "next": status.next().into_iter().map(|next| next.command).collect::<Value>(),
     })
 }
@@ -97,7 +99,7 @@ fn mirror_value(mirror: &MirrorStatus) -> Value {
         "condition": mirror.condition().name(), "partitions": Map::from_iter(counts),
         "behind_ms": mirror.behind_ms(), "complete_at": mirror.complete_ms().map(rfc3339),
         "silent_since": mirror.silent_since_ms().map(rfc3339), "reasons": reasons.collect::<Value>(),
-        "readiness": mirror.verdict.as_value(),
+        "readiness": mirror.verdict.as_value(), "sync": synchronous::as_value(&mirror.sync),
         "paused_since": mirror.described.pause.as_ref().map(|pause| rfc3339(pause.since_ms)),
         "drill_since": mirror.described.drill.as_ref().map(|drill| rfc3339(drill.since_ms)),
     })

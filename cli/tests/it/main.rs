@@ -115,3 +115,12 @@ fn the_demo_mirrors_fails_over_and_finds_both_logs_equal() {
         assert!(out.contains(line), "{line} is not in\n{out}");
     }
 }
+
+#[cfg(feature = "embedded")]
+#[test]
+fn the_synchronous_demo_finds_each_acknowledged_record_at_the_copy() {
+    let output = kagami(&["demo", "--sync", "--records", "5000", "-o", "json"]);
+    assert!(output.status.success(), "{}\n{}", text(&output.stdout), text(&output.stderr));
+    let told: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(told["acknowledged"].as_u64() > Some(0) && told["at_copy"] == told["acknowledged"], "{told}");
+}

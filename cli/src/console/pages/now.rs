@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use protocol::mirror::operations::{DescribedOperation, Kind as OperationKind, Step};
+use protocol::mirror::synchronous::SyncState;
 
 use super::{NOT_KNOWN, Page, Wish, address, clusters, commands, facts, form, look, marked};
 use crate::console::chart::{self, LONG, SHORT, Span};
 use crate::console::watching::{Product, Seen, failed_over};
+use crate::mirror::failover::claim::Claim;
 use crate::status::advice::{self, SHOWN_GROUPS};
 use crate::status::mirror::{Condition, Kind, MirrorStatus};
 use crate::status::model::{Names, Next, Tone};
@@ -127,13 +129,16 @@ fn outlook(mirror: &MirrorStatus, here: &Names, token: Option<&str>) -> Markup {
         Some(records) => format!("at most {} that {source} has reported", count(records, "record")),
     };
     let after = mirror.reported_ms().map_or("its last answer".to_owned(), |at_ms| clock(at_ms, mirror.at_ms));
-    let rows = [("missing here", missing), ("not known", format!("what {source} took after {after}"))];
+    let mut rows = Claim::of_all(&mirror.sync).rows(source);
+    rows.extend([("missing here", missing), ("not known", format!("what {source} took after {after}"))]);
     let preview = address("/failover", &[("cluster", &here.name), ("mirror", &mirror.name)]);
     let is_urgent = mirror.condition() == Condition::SourceSilent;
     let (verb, controls) = match mirror.described.pause {
         Some(_) => ("resume", html! { button { "Resume" } }),
         None => ("pause", pause_controls()),
     };
+    // The cluster refuses the pause of a mirror whose source may wait.
+    let has_controls = mirror.sync.state == SyncState::Off;
     html! {
         div.padded.outlook {
             h3 { "If you fail over now" }
@@ -141,7 +146,7 @@ fn outlook(mirror: &MirrorStatus, here: &Names, token: Option<&str>) -> Markup {
             div.row.apart {
                 @if let Some(token) = token {
                     a.button.danger[is_urgent] href=(preview) { "Fail over …" }
-                    (form(token, verb, &here.name, &mirror.name, controls))
+                    @if has_controls { (form(token, verb, &here.name, &mirror.name, controls)) }
                 } @else {
                     a href=(preview) { "The whole preview" }
                 }

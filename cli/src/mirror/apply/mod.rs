@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
+use common::config::mirror::synchronous::MODE;
 use serde_json::{Value, json};
 
 use super::add::add_new_topics;
@@ -15,9 +16,10 @@ use super::choice::list_mirrors;
 use super::create::{Purpose, create_mirror, stopped_patterns};
 use super::exclusion::{self, ConfigConsent, NewlyCopied};
 use super::selection::Selection;
+use super::synchronous::tell_of_mode;
 use super::wish::{Difference, Wish, in_force, is_secret};
 use crate::admin::configs::Stored;
-use crate::admin::configs::{alter_mirror, configs_of};
+use crate::admin::configs::configs_of;
 use crate::admin::gather::describe_all;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -95,7 +97,7 @@ impl Plan {
                 let differences = wish.differences(&stored, checks.has_same_login == Some(true));
                 let changes = changes(&wish, &differences);
                 if !changes.is_empty() {
-                    alter_mirror(session, mirror, &changes, true).await?;
+                    Box::pin(exclusion::check_alter(session, mirror, &changes)).await?;
                 }
                 let is_stopped = Box::pin(stopped_patterns(session, mirror)).await?.is_some();
                 absent = checks.leave_to_patterns(&stored, is_stopped)?;
@@ -214,6 +216,10 @@ pub async fn run(arguments: ApplyArguments) -> Result<(), Failure> {
     show(&plans, &rows);
     require_sources(&plans, arguments.force)?;
     for plan in &plans {
+        let is_set = plan.changes.as_ref().is_none_or(|changes| changes.contains_key(MODE));
+        if let Some(mode) = plan.wish.configs.get(MODE).filter(|_| is_set) {
+            tell_of_mode(&session, Some(mode));
+        }
         if let Some(copied) = &plan.newly_copied {
             copied.check(&plan.wish.mirror, arguments.consent)?;
         }

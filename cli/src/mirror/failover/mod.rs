@@ -1,6 +1,7 @@
 //! The failover: its preview, its request, and the wait for its end. Only `verb` prints. A failover may be repeated,
 //! and several may run at the same time.
 
+pub mod claim;
 mod fence;
 mod request;
 mod torn;
@@ -15,6 +16,7 @@ use protocol::mirror::cut_detail::{FAILOVER_CUTS, FAILOVER_PREVIEW, NO_CUTS};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use self::claim::Claim;
 use super::cuts::Cuts;
 use super::group_offsets;
 use super::missing::Missing;
@@ -26,6 +28,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::site::Site;
 use crate::stakes::{AtStake, Stakes};
+use crate::status::synchronous;
 use crate::verdict::code;
 use crate::words::{self, count};
 
@@ -38,6 +41,7 @@ pub struct Preview {
     pub writable: usize,
     pub missing: Missing,
     pub cuts: Cuts,
+    pub claim: Claim,
     stops_patterns: bool,
     is_all: bool,
     /// Holds only the chosen topics.
@@ -45,7 +49,7 @@ pub struct Preview {
 }
 
 pub struct FailedOver {
-    /// Its `cuts` tell what the failover has cut.
+    /// Its `cuts` tell what the failover has cut, and its `claim` is from after the last release.
     pub before: Preview,
     pub standing: Standing,
     pub took: Duration,
@@ -69,6 +73,9 @@ impl AtStake for Preview {
         }
         if let Some(drill) = &self.look.head.drill {
             stakes.fact(format!("a drill runs since {}", words::rfc3339(drill.since_ms)));
+        }
+        if !self.claim.nothing_lost && !self.claim.topics.is_empty() {
+            stakes.fact("it is not proven that the synchronous topics lose nothing".to_owned());
         }
         stakes
     }
@@ -137,6 +144,7 @@ impl Preview {
                 .with_drill(drilled_since_ms)
                 .with_pause(look.head.pause.as_ref().map(|pause| pause.since_ms)),
             cuts: Cuts::of(&copies),
+            claim: Claim::of(&look.sync, &chosen, copies.is_empty()),
             topics: chosen.into_iter().collect(),
             stops_patterns,
             is_all: selection.is_all(),
@@ -202,11 +210,28 @@ impl Preview {
         rows
     }
 
+    /// What the source had reported beyond a proven copy, it has acknowledged to no producer with acks=all.
+    fn loss_rows(&self, source: &str) -> Vec<(&'static str, String)> {
+        let mut rows = self.claim.rows(source);
+        if !self.claim.proves_all(&self.topics) {
+            rows.extend(self.missing.rows(source));
+        }
+        rows
+    }
+
+    /// For the history.
+    pub fn loss_sentence(&self, source: &str) -> String {
+        match self.claim.proves_all(&self.topics) {
+            true => "no acknowledged record (strict)".to_owned(),
+            false => self.missing.sentence(source),
+        }
+    }
+
     fn rows_without_cuts(&self, source: &str) -> Vec<(&'static str, String)> {
         if self.topics.is_empty() {
             return Vec::from_iter(self.patterns_row(source));
         }
-        let mut rows = self.missing.rows(source);
+        let mut rows = self.loss_rows(source);
         let pending = self.look.partitions.iter().filter(|partition| partition.partition < 0);
         let pending = words::some_of(pending.map(|partition| &partition.topic));
         if !pending.is_empty() {
@@ -235,11 +260,16 @@ impl Preview {
         }
         // The rows above tell of these reasons.
         let told = [ReasonCode::SourceSilent, ReasonCode::Paused, ReasonCode::Drill].map(Some);
-        rows.extend(self.look.verdict.clone().only(|reason| !told.contains(&code(reason))).rows());
-        rows.push((
-            "not stopped",
-            format!("clients that still reach {source}. This command cannot stop them"),
-        ));
+        let verdict = self.look.verdict.clone().only(|reason| !told.contains(&code(reason)));
+        rows.extend(verdict.only(|reason| !(self.claim.nothing_lost && synchronous::is_told(reason))).rows());
+        rows.extend(self.claim.source_row(source));
+        if !self.claim.proves_all(&self.topics) {
+            let which = if self.claim.nothing_lost { "clients of the other topics" } else { "clients" };
+            rows.push((
+                "not stopped",
+                format!("{which} that still reach {source}. This command cannot stop them"),
+            ));
+        }
         rows
     }
 
@@ -332,7 +362,14 @@ async fn finish(
     if before.writable > 0 && standing.left.is_empty() {
         fence::require_none(session, &before.topics).await?;
     }
-    Ok(FailedOver { before, standing, took: began.elapsed() })
+    let took = began.elapsed();
+    if !standing.left.is_empty() {
+        before.claim = before.claim.unproven();
+    } else if before.look.head.sync.is_some() {
+        before.claim =
+            Box::pin(before.claim.after_release(session, mirror, command.note().id, &before.topics)).await;
+    }
+    Ok(FailedOver { before, standing, took })
 }
 
 /// After a time-out `standing` names the partitions that are left.
@@ -362,12 +399,7 @@ mod tests {
             failover_accepted,
             ..Default::default()
         });
-        let look = MirrorLook {
-            partitions: partitions.to_vec(),
-            head: Default::default(),
-            at_ms: 0,
-            verdict: Default::default(),
-        };
+        let look = MirrorLook { partitions: partitions.to_vec(), ..Default::default() };
         for (chosen, takes) in [("a b", true), ("a", false), ("stopping pending", false)] {
             assert_eq!(
                 takes_the_rest(&look, &chosen.split(' ').map(str::to_owned).collect()),

@@ -93,12 +93,7 @@ mod tests {
             [("done", true), ("done", true), ("half", true), ("half", false)].map(|(topic, writable)| {
                 DescribedPartition { topic: topic.to_owned(), writable, ..Default::default() }
             });
-        let look = MirrorLook {
-            verdict: Default::default(),
-            partitions: partitions.to_vec(),
-            head: Default::default(),
-            at_ms: 0,
-        };
+        let look = MirrorLook { partitions: partitions.to_vec(), ..Default::default() };
         assert_eq!(not_done(&look).keys().collect::<Vec<_>>(), ["half"]);
     }
 
@@ -109,12 +104,7 @@ mod tests {
             writable,
             ..Default::default()
         });
-        let look = MirrorLook {
-            verdict: Default::default(),
-            partitions: partitions.to_vec(),
-            head: Default::default(),
-            at_ms: 0,
-        };
+        let look = MirrorLook { partitions: partitions.to_vec(), ..Default::default() };
         let asked = |command: Command| Vec::from_iter(to_ask(&look, &command).into_keys());
         assert_eq!(asked(Command::drill(Duration::from_secs(1))), ["copied", "moved"]);
         assert_eq!(asked(Command::new("failover")), ["copied"]);

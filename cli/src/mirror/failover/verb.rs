@@ -64,6 +64,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         let older = OlderConsent { delete_older_records };
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
+    output::fields(json!({ "nothing_lost": false, "sync_topics": [] }));
     let command = Command::new("failover");
     let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
@@ -73,6 +74,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         note(&seen, seen.writable);
         drill_seen = number_in_drill(&seen);
         if consent.dry_run {
+            output::fields(json!({ "nothing_lost": seen.claim.nothing_lost }));
             println!("This was a dry run. Nothing was changed.");
             return Ok(());
         }
@@ -105,7 +107,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let over = finish(&mut session, &mirror, before, &command, began, &mut on_progress).await?;
     drop(progress);
     report(&mut session, &mirror, &over).await;
-    let missing = over.before.missing.sentence(&over.before.source());
+    let missing = over.before.loss_sentence(&over.before.source());
     command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
     over.standing.check()
 }
@@ -145,12 +147,13 @@ fn note(preview: &Preview, writable: usize) {
         "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
         "group_offsets": preview.group_offsets_value(), "stops_patterns": preview.stops_patterns,
         "readiness": preview.look.verdict.as_value(), "possibly_torn": null,
+        "sync_topics": preview.claim.topics,
     }));
 }
 
 async fn report(session: &mut Session, mirror: &str, FailedOver { before, standing, took }: &FailedOver) {
     note(before, standing.done);
-    output::fields(json!({ "left": standing.left }));
+    output::fields(json!({ "left": standing.left, "nothing_lost": before.claim.nothing_lost }));
     let flags = session.site().flags();
     if before.topics.is_empty() && standing.left.is_empty() {
         let status = output::next(session.site().status_command());
@@ -167,6 +170,9 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
     } else {
         output::fields(json!({ "took_ms": took.as_millis() as u64 }));
         println!("{} writable after {}.", standing.share(), words::duration(*took));
+    }
+    if !before.claim.topics.is_empty() {
+        println!("{}", lines(&before.loss_rows(&before.source())));
     }
     if !session.are_controllers() {
         println!("Clients: bootstrap.servers={}", session.site().bootstrap());

@@ -146,6 +146,8 @@ impl Rejoin {
         let began = Instant::now();
         if !self.configs.is_empty() {
             self.filters.create(session, &self.mirror, &self.configs).await?;
+        } else if self.filters.is_known {
+            Box::pin(self.filters.pass_on_mode(session, &self.mirror)).await?;
         }
         let kind = match self.may_cut {
             MayCut::Nothing => Kind::Add,

@@ -12,6 +12,7 @@ use crate::failure::Failure;
 use crate::mirror::cuts::{Cuts, lines};
 use crate::mirror::older::OlderConsent;
 use crate::mirror::selection::Selection;
+use crate::mirror::synchronous::await_in_sync;
 use crate::session::Session;
 use crate::terminal::{Consent, Progress};
 use crate::{interrupt, output, words};
@@ -124,6 +125,7 @@ impl Rejoin {
             println!("The {verb} goes on. Look: {}", output::next(status));
         }
         command.ended(session, &mirror, standing.ended(), took, &cuts.remark()).await;
-        standing.check()
+        standing.check()?;
+        Box::pin(await_in_sync(session, &mirror)).await
     }
 }

@@ -15,6 +15,7 @@ use crate::admin::gather::describe_all;
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::cuts::Cuts;
+use crate::mirror::synchronous::await_in_sync;
 use crate::{output, words};
 
 /// Gives the time that the pause has lasted, or else the time of the wait.
@@ -71,7 +72,7 @@ pub async fn tell_end(
     step_done(5, &format!("{source} copies from {copy}: {count} of {count} MIRRORING")).await;
     println!("Clients: bootstrap.servers={}", pair.copy.site().bootstrap());
     Box::pin(left_behind::warn(pair, topics, Some(&way_back.mirror))).await;
-    Ok(())
+    Box::pin(await_in_sync(&mut pair.source, &way_back.mirror)).await
 }
 
 /// Says who takes writes after step 5 has failed. An `unfence` may have opened the source meanwhile.
@@ -107,7 +108,7 @@ async fn outlook(pair: &mut Pair, topics: &[TopicStanding]) -> String {
 
 pub async fn create_way_back(pair: &mut Pair, way_back: &WayBack) -> Result<(), Failure> {
     if way_back.exists {
-        return Ok(());
+        return Box::pin(way_back.filters.pass_on_mode(&mut pair.source, &way_back.mirror)).await;
     }
     let configs = pair.copy.site().mirror_configs_for(pair.source.site())?;
     way_back.filters.create(&mut pair.source, &way_back.mirror, &configs).await

@@ -66,6 +66,7 @@ fn node(report: BrokerReport, level: i16) -> (Node, Vec<Told>) {
         failing_coordinator_partitions: report.failing_coordinator_partitions.as_deref().map(texts),
         log_damage: report.log_damage.iter().map(crate::verdict::sentence).collect(),
         login_trouble: report.login_trouble.as_deref().map(str::to_owned),
+        holds: report.holds,
         is_fenced: report.is_fenced,
         ..Node::new(broker, Role::Broker, report.address.to_string())
     };

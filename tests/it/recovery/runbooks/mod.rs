@@ -153,6 +153,11 @@ async fn case_40_runbooks_drill_source_lost_and_failback() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_runbook_frees_a_source_whose_strict_copy_is_lost() -> Result<()> {
+    Operator::with_mirror(ClusterSpec::new(1, 1)).await?.follow("copy-lost").await
+}
+
+#[tokio::test]
 async fn the_runbook_rebuilds_a_lost_site() -> Result<()> {
     Operator::with_mirror(ClusterSpec::new(1, 1)).await?.follow("site-lost").await
 }

@@ -55,6 +55,17 @@ impl Operator {
                 paris.write(TOPIC, 0, batch(&[LOST_RECORD])).await?;
                 paris.stop(1)?;
             }
+            ["the", "mirror", "is", "strict"] => {
+                let configs = "--config mirror.sync.mode=strict --config mirror.sync.timeout.ms=1000";
+                sites.kagami(&format!("mirror alter --cluster berlin --mirror dr {configs}")).await?;
+                sites.kagami("status --cluster berlin --wait").await?;
+            }
+            ["berlin", "is", "cut", "off", "while", "a", "producer", "writes"] => {
+                sites.set_link(Link::Refused);
+                let produced = paris.client.produce_with(TOPIC, 0, batch(&["waits"]), -1, 100).await?;
+                ensure!(produced.error_code == ErrorCode::RequestTimedOut.code(), "{produced:?}");
+            }
+            ["the", "line", "is", "back"] => sites.set_link(Link::Open),
             ["paris", "loses", "all", "disks"] => {
                 for node in [1, 101] {
                     paris.cluster.kill(node)?;

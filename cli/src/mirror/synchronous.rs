@@ -1,0 +1,79 @@
+//! What the verbs tell when they set the mode of a mirror, and their wait until the mirror is in sync.
+
+use common::config::mirror::synchronous::{MODE, TOPICS};
+use protocol::mirror::synchronous::{SyncMode, SyncState};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::switchover::pair::pause_since;
+use crate::admin::configs::Stored;
+use crate::admin::gather::describe_sync;
+use crate::failure::Failure;
+use crate::output;
+use crate::session::Session;
+use crate::status::synchronous::{as_value, needs_person, sentences};
+use crate::terminal::Progress;
+
+/// `value` is that of `mirror.sync.mode`, or `None` for its default. The cluster refuses other words.
+fn mode_named(value: Option<&str>) -> SyncMode {
+    let is_named =
+        |mode: &SyncMode| value.is_some_and(|value| value.trim().eq_ignore_ascii_case(mode.name()));
+    SyncMode::ALL.iter().copied().find(is_named).unwrap_or_default()
+}
+
+/// Then a broker first asks whether the source can wait. The mode off must need neither broker nor source.
+pub fn asks_source_to_wait(changes: &Stored) -> bool {
+    match changes.get(MODE) {
+        Some(value) => mode_named(value.as_deref()) != SyncMode::Off,
+        None => changes.contains_key(TOPICS),
+    }
+}
+
+pub fn tell_of_mode(session: &Session, value: Option<&str>) {
+    let wait = output::next(format!("{} --wait", session.site().status_command()));
+    let without_copy = match mode_named(value) {
+        SyncMode::Strict => "If this cluster or the line is lost, PRODUCERS AT THE SOURCE WAIT",
+        SyncMode::Fallback => {
+            "If this cluster or the line is lost, the source goes on alone after a time-out"
+        }
+        SyncMode::Off => {
+            return println!(
+                "A source that waits for this copy stops waiting when it hears of the mode off: {wait}"
+            );
+        }
+    };
+    println!(
+        "At the source, the synchronous topics REFUSE TRANSACTIONS, and each write waits for this copy.\n\
+         {without_copy}.\nThe mode is in force when the mirror is in sync: {wait}"
+    );
+}
+
+/// For a command whose topics have just become copies. Ends at once for a mirror without the mode.
+pub async fn await_in_sync(session: &mut Session, mirror: &str) -> Result<(), Failure> {
+    session.renew();
+    let (began, mut progress) = (Instant::now(), Progress::begin());
+    let mut waits_for = String::new();
+    loop {
+        match Box::pin(describe_sync(session, mirror)).await {
+            Ok(sync) if sync.mode == SyncMode::Off && sync.state == SyncState::Off => return Ok(()),
+            Ok(sync) => {
+                output::fields(json!({ "sync": as_value(&sync) }));
+                waits_for = sentences(&sync, "the source").join(" ");
+                if !needs_person(&sync) {
+                    sentences(&sync, "the source").iter().for_each(|line| println!("{line}"));
+                    return Ok(());
+                }
+            }
+            Err(failure) if waits_for.is_empty() => waits_for = format!("{failure}."),
+            Err(_) => {}
+        }
+        if session.time_left().is_zero() {
+            let wait = output::next(format!("{} --wait", session.site().status_command()));
+            return Err(Failure::timed_out(format!(
+                "mirror {mirror} copies, but is not known to be in sync. {waits_for} The cluster goes on. Look: {wait}"
+            )));
+        }
+        progress.show(&waits_for);
+        pause_since(began).await;
+    }
+}

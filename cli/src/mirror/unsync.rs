@@ -1,0 +1,136 @@
+//! `unsync`: a source goes on without the synchronous copy that it waits for.
+
+use clap::Args;
+use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
+use serde_json::json;
+
+use super::choice::NameArgument;
+use crate::admin::history::Command;
+use crate::admin::text;
+use crate::failure::Failure;
+use crate::mirror::cuts::lines;
+use crate::session::Session;
+use crate::status::synchronous::{copy_name, held_topics, topic_names, unsync};
+use crate::target::AnyTarget;
+use crate::{dry_run, interrupt, output, words};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami mirror unsync --cluster paris --dry-run",
+    "kagami mirror unsync --cluster paris --mirror dr --force"
+))]
+pub struct UnsyncArguments {
+    #[command(flatten)]
+    target: AnyTarget,
+    #[command(flatten)]
+    argument: NameArgument,
+    /// The mirror, as the copy calls it; may be left out if this cluster waits for only one.
+    #[arg(long, value_name = "NAME")]
+    mirror: Option<String>,
+    /// The copy, if several clusters have a mirror of that name.
+    #[arg(long, value_name = "ID")]
+    copy_cluster_id: Option<String>,
+    /// Go on although the copy does not learn of it. A failover there can then lose acknowledged records.
+    #[arg(long)]
+    force: bool,
+    /// The copy is lost for good: the topics are no longer synchronous. No record is deleted.
+    #[arg(long)]
+    delete: bool,
+    #[arg(long, help = dry_run::HELP)]
+    dry_run: bool,
+}
+
+pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
+    let UnsyncArguments { target, argument, mirror, copy_cluster_id, force, delete, dry_run } = arguments;
+    output::fields(json!({ "lifted": false, "deleted": false }));
+    let mut session = target.session()?;
+    interrupt::last_line("interrupted. Nothing was changed".to_owned());
+    let (here, flags) = (session.site().name().to_owned(), session.site().flags());
+    let mirror = match argument.name.or(mirror) {
+        Some(mirror) => mirror,
+        None => the_only(&holds(&mut session).await?, copy_cluster_id.as_deref(), &here)?,
+    };
+    output::fields(json!({ "mirror": mirror }));
+    let mut request = AlterSyncHoldRequest {
+        action: if delete { HoldAction::Delete } else { HoldAction::Lift },
+        copy_cluster_id: text(copy_cluster_id.as_deref().unwrap_or_default()),
+        mirror_name: text(&mirror),
+        hold: None,
+        validate_only: true,
+        command: Command::new("unsync").note(),
+    };
+    let hold = send(&mut session, request.clone()).await?;
+    output::fields(json!({
+        "copy_cluster_id": hold.copy_cluster_id.as_str(), "mode": hold.mode.name(), "topics": topic_names(&hold),
+    }));
+    let has_topics = !hold.topics.is_empty() || hold.hidden_topics > 0;
+    match has_topics {
+        true => println!("{}", page(&hold, &here, delete)),
+        false => println!("No topic of {here} waits for {}.", copy_name(&hold)),
+    }
+    if dry_run || !force {
+        let chosen = unsync(&hold, &flags, copy_cluster_id.is_some());
+        let command =
+            output::next(format!("kagami {chosen} --force{}", if delete { " --delete" } else { "" }));
+        if !dry_run {
+            return Err(Failure::usage(format!("nothing was changed. To go on without the copy: {command}")));
+        }
+        println!("This was a dry run. Nothing was changed. To go on without the copy: {command}");
+        return Ok(());
+    }
+    let status = session.site().status_command();
+    interrupt::last_line(format!("interrupted. The cluster may have carried it out. Look: {status}"));
+    (request.copy_cluster_id, request.validate_only) = (hold.copy_cluster_id.clone(), false);
+    send(&mut session, request).await.map_err(session.open_end())?;
+    let line = format!("{here} acknowledges writes without the copy. Look: {}", output::next(status));
+    output::done(&line, json!({ "lifted": true, "deleted": delete }))
+}
+
+fn page(hold: &DescribedHold, here: &str, delete: bool) -> String {
+    let later = match delete {
+        true => {
+            "the topics take transactions again. A copy that returns after all makes them synchronous again"
+        }
+        false => "when the copy has caught up, the topics wait for it again. They still refuse transactions",
+    };
+    let rows = [
+        ("producers", format!("go on at once. {here} acknowledges what the copy does not have")),
+        ("check first", "if the copy has taken over, BOTH clusters then take writes".to_owned()),
+        (
+            "tell others",
+            "a copy that is cut off does not learn of this. Its failover may still say that nothing is lost"
+                .to_owned(),
+        ),
+        ("later", later.to_owned()),
+    ];
+    let (copy, mode) = (copy_name(hold), hold.mode.name());
+    format!("This command ends the wait of {} for {copy} ({mode}).\n{}", held_topics(hold), lines(&rows))
+}
+
+async fn holds(session: &mut Session) -> Result<Vec<DescribedHold>, Failure> {
+    Ok(session.call(DescribeMirrorsRequest { summary_only: true, ..Default::default() }).await?.holds)
+}
+
+fn the_only(all: &[DescribedHold], copy_cluster_id: Option<&str>, here: &str) -> Result<String, Failure> {
+    let fitting =
+        all.iter().filter(|hold| copy_cluster_id.is_none_or(|id| id == hold.copy_cluster_id.as_str()));
+    match &Vec::from_iter(fitting)[..] {
+        [only] => Ok(only.mirror_name.to_string()),
+        [] => Err(Failure::refused(format!(
+            "{here} waits for no such copy that this user may see. This command is for the source of a synchronous \
+             mirror"
+        ))),
+        several => Err(Failure::usage(format!(
+            "{here} waits for {}. Choose with --mirror or --copy-cluster-id",
+            words::some_of(several.iter().map(|hold| copy_name(hold)))
+        ))),
+    }
+}
+
+async fn send(session: &mut Session, request: AlterSyncHoldRequest) -> Result<DescribedHold, Failure> {
+    let what = format!("mirror {}", request.mirror_name.as_str());
+    let response = Box::pin(session.change(&what, request)).await?.response;
+    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+    response.hold.ok_or_else(|| Failure::not_told(&what))
+}
