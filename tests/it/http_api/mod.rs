@@ -6,6 +6,7 @@ mod routes;
 mod script;
 mod start_point;
 mod status;
+mod synchronous;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};

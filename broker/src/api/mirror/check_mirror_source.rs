@@ -125,7 +125,7 @@ async fn check(
         );
         survey.replication_factor = here.unwrap_or(0);
     }
-    if let Some(client) = sync_client.filter(|_| response.source_error_code == 0) {
+    if let Some(client) = sync_client.filter(|_| response.survey.is_some()) {
         // A topic that exists here may be on its way back, and is then still a copy at the source.
         let new = response.survey.iter().flat_map(|survey| &survey.topics).filter(|topic| !topic.exists_here);
         let ids =

@@ -116,14 +116,14 @@ impl Coordinator {
         if !request.is_accepted {
             return Next::Report(SyncReport::Accepted { request_id });
         }
-        if let Some(topic) = unheld().next() {
-            let reason = match shows_all {
-                true => Reason::new(ReasonCode::SyncRefused, "it has deleted the topic, or made it a copy"),
-                false => {
-                    Reason::new(ReasonCode::SyncUnknown, "the mirror's login may not see the topic there")
-                }
-            };
-            return Next::Wait(reason.of_topic(topic.name.clone()));
+        match unheld().next() {
+            // The source tells the next request what is in the way, or takes the topic again.
+            Some(_) if shows_all => return lost,
+            Some(topic) => {
+                let detail = "the mirror's login may not see the topic there";
+                return Next::Wait(Reason::new(ReasonCode::SyncUnknown, detail).of_topic(topic.name.clone()));
+            }
+            None => {}
         }
         if !is_joining(image, mirror) {
             return Next::Rest;

@@ -166,6 +166,7 @@ fn each_sign_that_the_source_went_on_alone_is_reported() {
         let id = hold.as_ref().map(|hold| hold.id);
         assert_eq!(next(&in_sync, &seen(hold)), lost(Some(ID), id));
     }
+    assert_eq!(next(&copy(request(true), None), &seen(Some(emptied.clone()))), lost(Some(ID), Some(ID)));
     let hidden = seen(Some(DescribedHold { hidden_topics: 1, ..emptied }));
     assert_eq!(waits(next(&in_sync, &hidden)), Some(ReasonCode::SyncUnknown));
     let keeps_proof = copy(request(false), Some(5));

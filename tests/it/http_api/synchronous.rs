@@ -1,0 +1,59 @@
+//! Synchronous mirroring through the API of both clusters.
+
+use kagami_tests::http::get;
+use serde_json::Value::Null;
+
+use super::*;
+
+const UNSYNC: &str = "POST /v1/holds/dr/unsync";
+
+async fn await_state(api: &Api, state: &str) -> Result<Value> {
+    api.get_until("/v1/status", |status| status["mirrors"][0]["sync"]["state"] == state).await
+}
+
+#[tokio::test]
+async fn both_sides_tell_their_state_and_claim_only_what_is_known() -> Result<()> {
+    let Pair { mut source, mut here } = start(spec(1), spec(1)).await?;
+    let (paris, berlin) = (Api::of(&source.cluster, 101), Api::of(&here.cluster, 101));
+    berlin.mirror(&source).await?;
+    let off = json!({"mode": "off", "state": "off", "topics": [], "reason": Null});
+    assert_eq!(berlin.get("/v1/mirrors/dr").await?["sync"], off);
+    paris.expect(404, UNSYNC, json!({"force": true})).await?;
+
+    let keys = |keys: Value| berlin.expect(200, "PUT /v1/mirrors/dr", json!({"configs": keys}));
+    keys(json!({"mirror.sync.mode": "strict", "mirror.sync.topics": "other"})).await?;
+    berlin.get_until("/v1/mirrors/dr", |dr| dr["sync"]["reason"]["code"] == "no_sync_topic").await?;
+    keys(json!({"mirror.sync.topics": Null})).await?;
+    assert_eq!(await_state(&berlin, "in_sync").await?["mirrors"][0]["sync"]["topics"], json!([TOPIC]));
+    let holding = |status: &Value| status["holds"][0]["state"] == "holding" && status["ready"] == true;
+    assert_eq!(paris.get_until("/v1/status", holding).await?["holds"][0]["topics"], json!([TOPIC]));
+    let page = get(&here.cluster.metrics_address(1), "/metrics").await?.body;
+    ensure!(page.contains(r#"kagami_mirror_sync_state{mirror="dr",state="off"} 0"#), "{page}");
+
+    // The leaders still confirm, but nobody can tell of a lift.
+    source.cluster.pause(101)?;
+    assert_eq!(await_state(&berlin, "unknown").await?["ready"], false);
+    source.cluster.resume(101)?;
+    await_state(&berlin, "in_sync").await?;
+
+    here.kill(1)?;
+    await_state(&berlin, "unknown").await?;
+    paris.expect(400, UNSYNC, json!({})).await?;
+    assert_eq!(paris.expect(200, UNSYNC, json!({"dry_run": true})).await?["lifted"], false);
+    paris.get_until("/v1/status", holding).await?;
+    assert_eq!(paris.expect(200, UNSYNC, json!({"force": true})).await?["lifted"], true);
+    let lifted = paris.get_until("/v1/status", |status| status["holds"][0]["state"] == "lifted").await?;
+    assert_eq!(lifted["ready"], false);
+    source.write(TOPIC, 0, batch(&["alone"])).await?;
+
+    here.restart(1)?;
+    await_state(&berlin, "in_sync").await?;
+    paris.get_until("/v1/status", holding).await?;
+    source.kill(1)?;
+    for body in [json!({"kind": "failover", "dry_run": true}), json!({"kind": "failover"})] {
+        let ended = berlin.operate(OPERATIONS, body, "done").await?;
+        assert_eq!((&ended["nothing_lost"], &ended["sync_topics"]), (&json!(true), &json!([TOPIC])));
+    }
+    assert_eq!(here.end(TOPIC, 0).await?, 2);
+    Ok(())
+}
