@@ -6,7 +6,7 @@ use common::metadata::MetadataImage;
 use common::metadata::synchronous::SyncHold;
 use prometheus_client::metrics::histogram::Histogram;
 use protocol::mirror::synchronous::Confirmation;
-use tracing::info;
+use tracing::debug;
 
 use super::error::{AppendFailure, PartitionError};
 use super::manager::ReplicaManager;
@@ -39,9 +39,7 @@ impl Partition {
         let hold = Hold::of(image, self.id);
         let inner = &mut *self.lock();
         if inner.state.hold() != hold.as_ref() {
-            if inner.state.is_leader() {
-                info!(partition = %self, ?hold, "the hold of a synchronous mirror has changed");
-            }
+            debug!(partition = %self, ?hold, "the hold of a synchronous mirror has changed");
             self.apply(inner, ReplicaEvent::HoldChanged { hold, now_ms: self.context.steady_ms() });
         }
     }
