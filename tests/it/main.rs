@@ -31,6 +31,7 @@ mod start_point;
 mod storage;
 mod structure;
 mod support;
+mod synchronous;
 #[cfg(debug_assertions)]
 mod transactions;
 mod writer_epochs;

@@ -324,12 +324,24 @@ impl Client {
 
     /// One batch with acks=all to the partition's leader.
     pub async fn produce(&mut self, topic: &str, partition: i32, batch: Bytes) -> Result<Produced> {
+        self.produce_with(topic, partition, batch, -1, TIMEOUT_MS).await
+    }
+
+    /// The leader waits for `timeout_ms` at most.
+    pub async fn produce_with(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        batch: Bytes,
+        acks: i16,
+        timeout_ms: i32,
+    ) -> Result<Produced> {
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let topic_data =
             TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(TIMEOUT_MS)
+            .with_acks(acks)
+            .with_timeout_ms(timeout_ms)
             .with_topic_data(vec![topic_data]);
         let leader = self.leader(topic, partition).await?;
         match self.call_at(&leader, Request::Produce(request), PRODUCE_BY_NAME).await? {

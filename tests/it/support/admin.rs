@@ -5,25 +5,43 @@ use std::ops::RangeBounds;
 use anyhow::{Context, Result, bail, ensure};
 use kagami_tests::client::topic_name;
 use kagami_tests::eventually::eventually;
+use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::delete_topics_request::DeleteTopicState;
-use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
+use protocol::messages::{CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest};
 use protocol::{Request, Response};
 
 use super::LIMIT;
 use super::side::Side;
 
 impl Side {
-    /// Waits until a gauge of the broker has a value in the range.
+    /// Waits until a gauge of the broker has a value in the range. Of a gauge with labels the first line counts.
     pub async fn await_gauge(&self, broker: i32, name: &str, wanted: impl RangeBounds<f64>) -> Result<()> {
-        let (address, prefix) = (self.cluster.metrics_address(broker), format!("kagami_{name} "));
+        let (address, prefix) = (self.cluster.metrics_address(broker), format!("kagami_{name}"));
         eventually(name, LIMIT, || async {
             let page = kagami_tests::http::get(&address, "/metrics").await?.body;
-            let value = page.lines().find_map(|line| line.strip_prefix(&prefix)?.parse::<f64>().ok());
+            let of_name = page.lines().filter_map(|line| line.strip_prefix(&prefix));
+            let mut values = of_name.filter(|rest| rest.starts_with([' ', '{']));
+            let value = values.find_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok());
             ensure!(value.is_some_and(|value| wanted.contains(&value)), "the gauge is {value:?}");
             Ok(Some(()))
         })
         .await
+    }
+
+    /// Waits until both partitions have a leader.
+    pub async fn add_second_partition(&mut self, topic: &str) -> Result<()> {
+        let more = CreatePartitionsTopic::default()
+            .with_name(topic_name(topic))
+            .with_count(2)
+            .with_assignments(None);
+        let request = CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
+        let code_of = |response: &Response| match response {
+            Response::CreatePartitions(response) => response.results[0].error_code,
+            _ => -1,
+        };
+        ensure!(code_of(&self.call(request.into(), code_of).await?) == 0, "{topic} does not grow");
+        self.client.await_leaders(topic, 2).await.map(drop)
     }
 
     /// Records below the offset go; the leader answers once every replica has heard.

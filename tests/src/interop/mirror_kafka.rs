@@ -109,6 +109,17 @@ async fn group_offsets_follow(source: &str, here: &str, offset: i64) -> Result<(
     readers.becomes(here, offset / 2).await
 }
 
+/// Kafka cannot wait for a copy.
+async fn synchronous_mode_is_refused(here: &str) -> Result<()> {
+    let strict = "mirror.sync.mode=strict";
+    let told =
+        kagami(&["mirror", "alter", "--bootstrap-server", here, "--mirror", MIRROR, "--config", strict])
+            .await;
+    let names_kafka = |error: &anyhow::Error| error.to_string().contains("Kafka");
+    ensure!(told.as_ref().is_err_and(names_kafka), "{strict} with Kafka as the source: {told:?}");
+    Ok(())
+}
+
 /// Everything that a run holds.
 struct Stage {
     plan: Plan,
@@ -160,6 +171,7 @@ impl Plan {
         let ends = stage.caught_up().await.context("first copy")?;
         note(&format!("caught up at {ends:?} after {:.1} s", begin.elapsed().as_secs_f64()));
         stage.same_topic_id().await?;
+        synchronous_mode_is_refused(&stage.cluster.bootstrap()).await?;
         group_offsets_follow(&stage.kafka.bootstrap(), &stage.cluster.bootstrap(), ends[0]).await?;
         stage.compare_bytes(&ends).await?;
         if stage.plan.clients {

@@ -1,32 +1,15 @@
 use anyhow::{Result, ensure};
-use kagami_tests::client::topic_name;
-use protocol::Response;
-use protocol::messages::CreatePartitionsRequest;
-use protocol::messages::create_partitions_request::CreatePartitionsTopic;
 
 use super::{action, ensure_refused, saved};
 use crate::recovery::status::steady_stage;
-use crate::support::{Side, batch, values_of};
-
-async fn add_partition(side: &mut Side, topic: &str) -> Result<()> {
-    let more =
-        CreatePartitionsTopic::default().with_name(topic_name(topic)).with_count(2).with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
-    let code_of = |response: &Response| match response {
-        Response::CreatePartitions(response) => response.results[0].error_code,
-        _ => -1,
-    };
-    ensure!(code_of(&side.call(request.into(), code_of).await?) == 0, "{topic} does not grow");
-    side.client.await_leaders(topic, 2).await?;
-    Ok(())
-}
+use crate::support::{batch, values_of};
 
 #[tokio::test]
 async fn a_copy_that_lacks_a_partition_is_not_equal() -> Result<()> {
     let mut stage = steady_stage().await?;
     stage.mirror(&[("orders", 1)]).await?;
     action(&stage, "failover --cluster berlin --all", 0).await?;
-    add_partition(&mut stage.paris, "orders").await?;
+    stage.paris.add_second_partition("orders").await?;
     let rows = action(&stage, "verify --cluster berlin", 1).await?;
     ensure!(
         rows[0]["result"] == "equal" && rows[1]["partition"] == 1 && rows[1]["missing"].is_null(),
@@ -47,11 +30,12 @@ async fn a_partition_that_only_one_side_has_is_saved_and_cut_after_the_source_ha
         let line = format!("{line} --topic {topic} --yes");
         let is_undo = topic == "undone";
         let here = if is_undo { &mut stage.berlin } else { &mut stage.paris };
-        add_partition(here, topic).await?;
+        here.add_second_partition(topic).await?;
         here.write(topic, 1, batch(&["only here"])).await?;
         ensure_refused(&stage, &line, 1, "Add partitions to the topic at the source").await?;
 
-        add_partition(if is_undo { &mut stage.paris } else { &mut stage.berlin }, topic).await?;
+        let source = if is_undo { &mut stage.paris } else { &mut stage.berlin };
+        source.add_second_partition(topic).await?;
         assert_eq!(action(&stage, &line, 0).await?["cut"]["records"], 1);
         let (here, source) = if is_undo {
             (&mut stage.berlin, &mut stage.paris)

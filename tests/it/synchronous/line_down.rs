@@ -1,0 +1,132 @@
+//! Both sites live, and berlin cannot reach paris.
+
+use kagami_tests::transactional::{Producer, Version, batch_of, read_to_end};
+use protocol::record_batch::BatchBuilder;
+
+use super::load::Load;
+use super::*;
+use crate::share_delivery::member::{self, Member};
+
+/// Consumers of the leader and of the follower, and ListOffsets.
+async fn ensure_all_readers_end_at(paris: &mut Side, end: i64) -> Result<()> {
+    for broker in paris.cluster.brokers() {
+        let mut client = paris.client.another();
+        client.assume_leader(ORDERS, 0, &paris.cluster.broker_address(broker));
+        for committed in [false, true] {
+            let fetched = client.fetch(ORDERS, 0, 0, committed).await?;
+            let seen = values_of(&fetched.records)?.len() as i64;
+            assert_eq!((fetched.error_code, fetched.high_watermark, seen), (0, end, end), "broker {broker}");
+            assert_eq!(paris.client.end_offset(ORDERS, 0, committed).await?, end);
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn nobody_sees_a_record_that_the_copy_lacks_and_other_topics_go_on() -> Result<()> {
+    let paris = ClusterSpec::new(1, 2).with_racks().with("broker.session.timeout.ms", "30000");
+    let mut stage = Stage::start(paris.with("replica.lag.time.max.ms", "30000"), small()).await?;
+    member::create(&mut stage.paris, ORDERS, 0, &[]).await?;
+    let flags = format!("{IMPATIENT} --config mirror.sync.topics={ORDERS}");
+    synchronise(&mut stage, &[(ORDERS, 1), (PAYMENTS, 1)], &flags).await?;
+    let identity = stage.paris.client.init_producer_id().await?;
+    let numbered = |sequence, values: &[String]| {
+        batch_of(BatchBuilder::new().producer(identity.id, identity.epoch, sequence), values)
+    };
+    let (early, late) = (values("early", 5), values("late", 5));
+    stage.paris.write(ORDERS, 0, numbered(0, &early)).await?;
+    let mut worker = Member::connect(&mut stage.paris, ORDERS, "worker").await?;
+    assert_eq!(worker.receive().await?, [(0..5, 1)]);
+
+    stage.sites.set_link(Link::Refused);
+    let repeated = numbered(5, &late);
+    for _ in 0..2 {
+        ensure_waits(&stage.paris, ORDERS, 0, repeated.clone()).await?;
+    }
+    assert_eq!(values_of(&stage.paris.equal_replicas(ORDERS, 0).await?)?.len(), 10);
+    assert_eq!(await_hold(&stage.sites, PARIS, "blocked").await?.0, 1);
+    let leader = stage.paris.leader(ORDERS, 0).await?;
+    stage.paris.await_gauge(leader, "mirror_sync_blocked_partitions", 1.0..=1.0).await?;
+    ensure_waits(&stage.paris, ORDERS, 0, repeated.clone()).await?;
+    let refused = stage.paris.client.produce_with(ORDERS, 0, batch(&["acks=1"]), 1, SHORT_WAIT_MS).await?;
+    ensure!(refused.error_code == ErrorCode::NotEnoughReplicas.code(), "{refused:?}");
+    ensure_all_readers_end_at(&mut stage.paris, 5).await?;
+    assert_eq!(worker.fetch().await?, []);
+    let (code, sync) = await_sync(&stage.sites, BERLIN, "unknown").await?;
+    ensure!(code == 1 && sync["reason"]["code"] == "sync_unknown", "exit code {code}: {sync}");
+
+    stage.paris.write(PAYMENTS, 0, batch(&["plain"])).await?;
+    let mut producer = Producer::start(stage.paris.client.another(), "teller", Version::Two, 60_000).await?;
+    producer.send(PAYMENTS, 0, &values("booked", 2)).await?;
+    producer.end(true).await?;
+    assert_eq!(read_to_end(&mut stage.paris.client, PAYMENTS, 0).await?.len(), 3);
+
+    stage.sites.set_link(LINE);
+    assert_eq!(stage.paris.write(ORDERS, 0, repeated).await?, 5);
+    let all = [early, late].concat();
+    assert_eq!(consumed(&mut stage.berlin, ORDERS, 0).await?, all);
+    assert_eq!(consumed(&mut stage.paris, ORDERS, 0).await?, all);
+    ensure!(
+        worker.receive().await?.iter().any(|(offsets, _)| offsets.contains(&5)),
+        "the member skips records"
+    );
+    await_hold(&stage.sites, PARIS, "holding").await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
+}
+
+#[tokio::test]
+async fn fallback_goes_on_alone_rejoins_by_itself_and_never_claims() -> Result<()> {
+    let flags = "--config mirror.sync.mode=fallback --config mirror.sync.timeout.ms=3000";
+    let mut stage = in_sync(&[(ORDERS, 2)], flags).await?;
+    let mut load = Load::start(&mut stage.paris, &[(ORDERS, 2)]).await?;
+    load.goes_on().await?;
+    ensure!(!claims_nothing_lost(&stage).await?, "fallback claims that nothing is lost");
+
+    stage.sites.set_link(Link::Silent);
+    let (code, hold) = await_hold(&stage.sites, PARIS, "lifted").await?;
+    ensure!(code == 1 && hold["mode"] == "fallback", "exit code {code}: {hold}");
+    stage.paris.await_gauge(1, "mirror_sync_lifted", 1.0..=1.0).await?;
+    load.goes_on().await?;
+
+    stage.sites.set_link(LINE);
+    await_hold(&stage.sites, PARIS, "holding").await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    load.goes_on().await?;
+    load.stop().await;
+    load.ensure_kept_by(&mut stage.berlin).await?;
+
+    let told = done(&stage, FAILOVER).await?;
+    ensure!(told["nothing_lost"] == false, "{told:#}");
+    stage.paris.write(ORDERS, 0, batch(&["paris is not stopped"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_new_partition_waits_from_its_first_record_and_a_new_topic_has_no_promise_yet() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.sites.set_link(LINE);
+    stage.paris.client.create_topic(ORDERS, 1, 1, &[]).await?;
+    let create =
+        format!("mirror create --cluster berlin --mirror dr --source paris --topic 'orders.*' {STRICT}");
+    stage.sites.kagami(&create).await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+
+    stage.sites.set_link(Link::Refused);
+    stage.paris.add_second_partition(ORDERS).await?;
+    ensure_waits(&stage.paris, ORDERS, 1, batch(&["first"])).await?;
+    assert_eq!(stage.paris.end(ORDERS, 1).await?, 0);
+    stage.paris.client.create_topic("orders-new", 1, 1, &[]).await?;
+    stage.paris.write("orders-new", 0, batch(&["no promise"])).await?;
+    let preview = done(&stage, &format!("{FAILOVER} --dry-run")).await?;
+    ensure!(preview["nothing_lost"] == true && preview["sync_topics"] == json!([ORDERS]), "{preview:#}");
+
+    stage.sites.set_link(LINE);
+    stage.paris.write(ORDERS, 1, batch(&["second"])).await?;
+    assert_eq!(consumed(&mut stage.berlin, ORDERS, 1).await?, ["first", "second"]);
+    let both =
+        json!({"mode": "strict", "state": "in_sync", "topics": [ORDERS, "orders-new"], "reason": null});
+    await_status(&stage.sites, BERLIN, |status| status["mirrors"][0]["sync"] == both).await?;
+    ensure_synchronous(&mut stage.paris, &mut stage.berlin, "orders-new").await?;
+    let told = done(&stage, FAILOVER).await?;
+    ensure!(told["nothing_lost"] == true && told["sync_topics"] == both["topics"], "{told:#}");
+    Ok(())
+}

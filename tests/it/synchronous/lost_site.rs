@@ -1,0 +1,88 @@
+//! Paris dies under load.
+
+use protocol::mirror::describe_mirrors::DescribeMirrorsRequest;
+use protocol::mirror::synchronous::SyncState;
+
+use super::load::Load;
+use super::*;
+
+const TOPICS: [(&str, i32); 2] = [(ORDERS, 2), (PAYMENTS, 1)];
+
+async fn lose_paris_and_nothing_else(stage: &mut Stage, mut load: Load) -> Result<()> {
+    load.goes_on().await?;
+    lose(&mut stage.paris)?;
+    load.stop().await;
+    ensure!(claims_nothing_lost(stage).await?, "the preview claims nothing");
+    let told = done(stage, FAILOVER).await?;
+    ensure!(told["nothing_lost"] == true && told["sync_topics"] == json!([ORDERS, PAYMENTS]), "{told:#}");
+    load.ensure_kept_by(&mut stage.berlin).await?;
+    stage.berlin.write(ORDERS, 0, batch(&["production is here"])).await.map(drop)
+}
+
+#[tokio::test]
+async fn each_acknowledged_or_read_record_outlives_the_source() -> Result<()> {
+    let mut stage = Stage::small().await?;
+    stage.sites.set_link(LINE);
+    stage.mirror(&TOPICS).await?;
+    assert_eq!(
+        sync_at_berlin(&stage).await?,
+        json!({"mode": "off", "state": "off", "topics": [], "reason": null})
+    );
+    ensure!(!claims_nothing_lost(&stage).await?, "an asynchronous mirror claims that nothing is lost");
+    let load = Load::start(&mut stage.paris, &TOPICS).await?;
+    load.goes_on().await?;
+
+    alter(&stage, STRICT).await?;
+    stage.sites.kagami("status --cluster berlin --wait").await?;
+    let sync = json!({"mode": "strict", "state": "in_sync", "topics": [ORDERS, PAYMENTS], "reason": null});
+    assert_eq!(sync_at_berlin(&stage).await?, sync);
+    let hold = json!({
+        "mirror": "dr", "copy_cluster_id": stage.berlin.cluster.cluster_id(),
+        "mode": "strict", "state": "holding", "topics": [ORDERS, PAYMENTS],
+    });
+    assert_eq!(await_hold(&stage.sites, PARIS, "holding").await?, (0, hold));
+    lose_paris_and_nothing_else(&mut stage, load).await
+}
+
+/// The request for which berlin's metadata says "in sync". `status` would say `unknown` while a leader is missing.
+async fn request_in_sync(berlin: &Side) -> Result<i64> {
+    let sync = eventually("the description of the mirror", LIMIT, || async {
+        let request = DescribeMirrorsRequest::default().into();
+        match berlin.client.another().call_any(request, i16::MAX).await? {
+            protocol::Response::DescribeMirrors(mut answer) => {
+                Ok(answer.mirrors.pop().and_then(|it| it.sync))
+            }
+            _ => Ok(None),
+        }
+    })
+    .await?;
+    ensure!(sync.state == SyncState::InSync, "{sync:?}");
+    Ok(sync.request_id)
+}
+
+async fn kill_leader_and_controller(side: &mut Side, load: &Load) -> Result<()> {
+    let leader = side.leader(ORDERS, 0).await?;
+    side.kill(101)?;
+    side.kill(leader)?;
+    side.restart(101)?;
+    load.goes_on().await?;
+    side.restart(leader)?;
+    for (topic, _) in TOPICS {
+        side.client.await_isr(topic, 3, LIMIT).await?;
+    }
+    load.goes_on().await
+}
+
+#[tokio::test]
+async fn the_promise_outlives_leaders_and_controllers_on_both_sides() -> Result<()> {
+    let mut stage = Stage::start(ClusterSpec::new(1, 3), ClusterSpec::new(1, 3)).await?;
+    synchronise(&mut stage, &TOPICS, STRICT).await?;
+    let load = Load::start(&mut stage.paris, &TOPICS).await?;
+    load.goes_on().await?;
+    let request = request_in_sync(&stage.berlin).await?;
+    kill_leader_and_controller(&mut stage.paris, &load).await.context("at paris")?;
+    kill_leader_and_controller(&mut stage.berlin, &load).await.context("at berlin")?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    assert_eq!(request_in_sync(&stage.berlin).await?, request);
+    lose_paris_and_nothing_else(&mut stage, load).await
+}

@@ -1,0 +1,136 @@
+//! Synchronous mirroring as an operator and clients see it. Berlin copies from paris over a delayed line.
+
+mod changing_sides;
+mod hanging_leader;
+mod joining;
+mod leaving;
+mod line_down;
+mod load;
+mod lost_site;
+mod refusals;
+mod unclean_elections;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use kagami_tests::client::Client;
+use kagami_tests::cluster::ClusterSpec;
+use kagami_tests::eventually::eventually;
+use kagami_tests::json_schema;
+use kagami_tests::proxy::Link;
+use kagami_tests::sites::{BERLIN, PARIS};
+use kagami_tests::status::{await_hold, await_status, await_sync};
+use protocol::ErrorCode;
+use serde_json::{Value, json};
+
+use crate::recovery::Stage;
+use crate::support::{LIMIT, Side, batch, values, values_of};
+
+const ORDERS: &str = "orders";
+const PAYMENTS: &str = "payments";
+/// An asynchronous copy behind this line always lacks the newest records.
+const LINE: Link = Link::Distant { delay: Duration::from_millis(15) };
+const STRICT: &str = "--config mirror.sync.mode=strict";
+/// Paris soon gives up waiting.
+const IMPATIENT: &str = "--config mirror.sync.mode=strict --config mirror.sync.timeout.ms=1000";
+const OFF: &str = "--config mirror.sync.mode=off";
+const FAILOVER: &str = "mirror failover --cluster berlin --all";
+/// Many round trips of the line.
+const SHORT_WAIT_MS: i32 = 400;
+
+fn small() -> ClusterSpec {
+    ClusterSpec::new(1, 1)
+}
+
+/// One broker at each site. The mirror has these flags of `mirror alter`, and is in sync.
+async fn in_sync(topics: &[(&str, i32)], flags: &str) -> Result<Stage> {
+    let mut stage = Stage::small().await?;
+    synchronise(&mut stage, topics, flags).await?;
+    Ok(stage)
+}
+
+async fn synchronise(stage: &mut Stage, topics: &[(&str, i32)], flags: &str) -> Result<()> {
+    stage.sites.set_link(LINE);
+    stage.mirror(topics).await?;
+    alter(stage, flags).await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
+}
+
+async fn alter(stage: &Stage, flags: &str) -> Result<()> {
+    stage.sites.kagami(&format!("mirror alter --cluster berlin --mirror dr {flags}")).await.map(drop)
+}
+
+/// The JSON output of a command that must succeed.
+async fn done(stage: &Stage, line: &str) -> Result<Value> {
+    let (code, told) = stage.sites.json(line).await?;
+    ensure!(code == 0, "kagami {line}: exit code {code}: {told:#}");
+    json_schema::check(told["command"].as_str().context("the output names no command")?, &told);
+    Ok(told)
+}
+
+/// Whether the preview of a failover says that nothing is lost.
+async fn claims_nothing_lost(stage: &Stage) -> Result<bool> {
+    let preview = done(stage, &format!("{FAILOVER} --dry-run")).await?;
+    preview["nothing_lost"].as_bool().with_context(|| format!("{preview:#}"))
+}
+
+async fn sync_at_berlin(stage: &Stage) -> Result<Value> {
+    let (_, status) = await_status(&stage.sites, BERLIN, |status| status["mirrors"][0].is_object()).await?;
+    json_schema::check("status", &status);
+    Ok(status["mirrors"][0]["sync"].clone())
+}
+
+async fn await_no_hold(stage: &Stage, site: &str) -> Result<()> {
+    await_status(&stage.sites, site, |status| status["holds"] == json!([])).await.map(drop)
+}
+
+/// Kills all processes of a site.
+fn lose(side: &mut Side) -> Result<()> {
+    [side.cluster.brokers(), side.cluster.controllers()].concat().into_iter().try_for_each(|id| side.kill(id))
+}
+
+fn revive(side: &mut Side) -> Result<()> {
+    [side.cluster.controllers(), side.cluster.brokers()]
+        .concat()
+        .into_iter()
+        .try_for_each(|id| side.restart(id))
+}
+
+/// The first answer of a leader to a batch with acks=all. The leader waits only briefly.
+async fn answer_to(client: &Client, topic: &str, partition: i32, records: Bytes) -> Result<ErrorCode> {
+    eventually("the answer of a leader", LIMIT, || async {
+        let produced =
+            client.another().produce_with(topic, partition, records.clone(), -1, SHORT_WAIT_MS).await?;
+        let code = ErrorCode::from_code(produced.error_code).context("an unknown error code")?;
+        let is_no_leader =
+            matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicOrPartition);
+        ensure!(!is_no_leader, "{}", code.name());
+        Ok(Some(code))
+    })
+    .await
+}
+
+/// The leader waits for the copy in vain, or has given up and refuses the batch.
+async fn ensure_waits(side: &Side, topic: &str, partition: i32, records: Bytes) -> Result<()> {
+    let code = answer_to(&side.client, topic, partition, records).await?;
+    let waits = matches!(code, ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicas);
+    ensure!(waits, "{topic}-{partition} answers {} without its copy", code.name());
+    Ok(())
+}
+
+/// All that a consumer gets from a partition without transactions.
+async fn consumed(side: &mut Side, topic: &str, partition: i32) -> Result<Vec<String>> {
+    side.end(topic, partition).await?;
+    values_of(&side.consume(topic, partition).await?)
+}
+
+/// The source acknowledges a record only when consumers of the copy can read that record.
+async fn ensure_synchronous(source: &mut Side, copy: &mut Side, topic: &str) -> Result<()> {
+    for value in values("synchronous", 3) {
+        let offset = source.write(topic, 0, batch(&[value])).await?;
+        let end = copy.end(topic, 0).await?;
+        ensure!(end > offset, "offset {offset} of {topic} is acknowledged, and the copy ends at {end}");
+    }
+    Ok(())
+}

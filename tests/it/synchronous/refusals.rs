@@ -1,0 +1,127 @@
+//! What would stop paris by mistake, or would promise what cannot be kept, is refused with a reason.
+
+use common::metadata::features::METADATA_FEATURE;
+use common::security::acl::{Operation, Resource};
+use kagami_tests::message;
+use kagami_tests::process::Outcome;
+use kagami_tests::secured::mirror::{SecuredMirror, admin, rights};
+use kagami_tests::secured::{Protocol, Secured, SecuredSpec};
+use protocol::Response;
+use protocol::messages::UpdateFeaturesRequest;
+use protocol::outcome::first_error;
+
+use super::*;
+use crate::failover::t02_documented::words;
+use crate::support::slots;
+
+fn is_refusal(told: &Outcome, reason: &str) -> bool {
+    told.code == 1 && words(&format!("{} {}", told.output, told.errors)).contains(reason)
+}
+
+async fn ensure_refused(stage: &Stage, line: &str, reason: &str) -> Result<()> {
+    let told = stage.sites.run(line).await?;
+    ensure!(is_refusal(&told, reason), "kagami {line} is not refused with {reason:?}: {told:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_copy_refuses_what_would_stop_the_source() -> Result<()> {
+    let flags = format!("{STRICT} --config 'mirror.sync.topics={ORDERS}|{PAYMENTS}'");
+    let mut stage = in_sync(&[(ORDERS, 1), (PAYMENTS, 1), ("logs", 1)], &flags).await?;
+    let mut missed = Vec::new();
+    for line in [
+        "mirror drill --for 1s --yes",
+        "mirror pause",
+        "mirror delete",
+        "topic delete --topic orders --yes",
+        "mirror failover --topic orders --yes",
+    ] {
+        for end in ["--dry-run", ""] {
+            let line = format!("{line} --cluster berlin {end}");
+            missed.extend(ensure_refused(&stage, &line, "synchronous").await.err());
+        }
+    }
+    ensure!(missed.is_empty(), "{missed:#?}");
+    for (config, reason) in
+        [("mode=always", "strict"), ("timeout.ms=999", "1000"), ("topics=(", "mirror.sync.topics")]
+    {
+        ensure_refused(
+            &stage,
+            &format!("mirror alter --cluster berlin --config 'mirror.sync.{config}'"),
+            reason,
+        )
+        .await?;
+    }
+
+    let told = done(&stage, "mirror failover --cluster berlin --topic logs --yes").await?;
+    ensure!(told["nothing_lost"] == false && told["sync_topics"] == json!([]), "{told:#}");
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    ensure_synchronous(&mut stage.paris, &mut stage.berlin, ORDERS).await
+}
+
+#[tokio::test]
+async fn a_topic_has_one_synchronous_copy() -> Result<()> {
+    let stage = in_sync(&[(ORDERS, 1)], STRICT).await?;
+    let mut rome = Side::launch(small())?;
+    rome.await_start().await?;
+    let at_rome = format!("--bootstrap-server {} --mirror second", rome.bootstrap());
+    stage.sites.kagami(&format!("mirror create {at_rome} --source paris --topic {ORDERS}")).await?;
+    ensure_refused(&stage, &format!("mirror alter {at_rome} {STRICT}"), "synchronous").await?;
+    assert_eq!(await_hold(&stage.sites, PARIS, "holding").await?.1["mirror"], "dr");
+    Ok(())
+}
+
+#[tokio::test]
+async fn both_clusters_need_metadata_level_3() -> Result<()> {
+    const UNSAFE_DOWNGRADE: i8 = 3;
+    let downgrade = message!(UpdateFeaturesRequest {
+        feature_updates: [feature: METADATA_FEATURE.into(), max_version_level: 2, upgrade_type: UNSAFE_DOWNGRADE]
+    });
+    for old in [PARIS, BERLIN] {
+        let mut stage = Stage::small().await?;
+        let side = if old == PARIS { &mut stage.paris } else { &mut stage.berlin };
+        let error = |answer: &Response| first_error(answer).map_or(0, |(code, _)| code);
+        let answer = side.call(downgrade.clone().into(), error).await?;
+        ensure!(error(&answer) == 0, "{answer:?}");
+        stage.mirror(&[(ORDERS, 1)]).await?;
+        ensure_refused(&stage, &format!("mirror alter --cluster berlin {STRICT}"), "quorum upgrade")
+            .await
+            .context(old)?;
+        assert_eq!(sync_at_berlin(&stage).await?["state"], "off");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_login_needs_alter_on_the_topics() -> Result<()> {
+    let (source, here) = (SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1));
+    let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    let mirror = SecuredMirror { source: &source, here: &here, name: ORDERS };
+    admin(&source)?.create_topic(ORDERS, 1, 1, &[]).await?;
+    mirror.grant(&rights(ORDERS)).await?;
+    mirror.create(Protocol::SaslPlaintext, "PLAIN").await?;
+    mirror.add().await?;
+    mirror.copies().await?;
+
+    let alter = ["mirror", "alter", "--config", "mirror.sync.mode=strict"];
+    let told = here.kagami("admin", &alter).await?;
+    ensure!(is_refusal(&told, "ALTER"), "{told:?}");
+    mirror.grant(&[(Operation::Alter, Resource::Topic(ORDERS))]).await?;
+    mirror.command(&alter).await?;
+    eventually("the mirror is in sync", LIMIT, || async {
+        let status: Value =
+            serde_json::from_str(&here.kagami("admin", &["status", "-o", "json"]).await?.output)?;
+        let sync = &status["mirrors"][0]["sync"];
+        ensure!(sync["state"] == "in_sync", "{sync}");
+        Ok(Some(()))
+    })
+    .await?;
+    mirror.copies().await?;
+
+    // The mirror's own login cannot free the source.
+    let unsync = ["mirror", "unsync", "--mirror", ORDERS, "--force"];
+    let told = source.kagami("alice", &unsync).await?;
+    ensure!(told.code == 1, "{told:?}");
+    source.kagami("admin", &unsync).await?.success("unsync").map(drop)
+}
