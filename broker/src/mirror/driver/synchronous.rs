@@ -17,8 +17,8 @@ use common::process::fault;
 use common::process::task::spawn_on;
 use futures::future::join_all;
 use protocol::mirror::DescribeMirrorsRequest;
-use protocol::mirror::synchronous::{SyncState, TopicProgress, WantedHold};
-use protocol::{ApiKey, ErrorCode, Response};
+use protocol::mirror::synchronous::{SyncState, TopicProgress};
+use protocol::{ApiKey, Response};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
@@ -36,6 +36,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(3);
 /// A broker that hangs must not hide the answers of the other brokers.
 const PEER_PATIENCE: Duration = Duration::from_secs(2);
+/// As for a mirror with patterns. A refresh believes a deletion only after several listings.
+const BETWEEN_LISTINGS: Duration = Duration::from_secs(3);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One job for each mirror that this broker coordinates.
@@ -62,7 +64,8 @@ impl Coordinators {
                     mirror: mirror.clone(),
                     step: Coordinator::default(),
                     client: None,
-                    hurried_ms: None,
+                    offsets_asked: None,
+                    listed_at: None,
                     refusal: None,
                 };
                 AbortOnDropHandle::new(spawn_on(&mirroring.runtime, "mirror-synchronous", job.run()))
@@ -79,8 +82,10 @@ struct Job {
     mirror: Arc<str>,
     step: Coordinator,
     client: Option<Arc<SourceClient>>,
-    /// The request for which the job last asked for a round of group offsets, and when.
-    hurried_ms: Option<(i64, i64)>,
+    /// The request for which the job has asked for a round of group offsets, and when it may ask again.
+    offsets_asked: Option<(i64, i64)>,
+    /// When the job last asked for a refresh.
+    listed_at: Option<Instant>,
     /// The last one in the log.
     refusal: Option<String>,
 }
@@ -211,23 +216,19 @@ impl Job {
         // Last, so that no lift before the answers of the leaders stays unseen.
         let source = holder::look(&client).await?;
         let mut seen = Seen { leaders, source_partitions, ..self.seen(source, &client) };
-        if lacks_partitions(image, request, &seen) {
+        let may_list = self.listed_at.is_none_or(|at| at.elapsed() >= BETWEEN_LISTINGS);
+        if lacks_partitions(image, request, &seen) || (may_list && has_deleted_topic(image, request, &seen)) {
+            self.listed_at = Some(Instant::now());
             self.mirroring.manager.mirrors().hurry_refresh(&self.mirror);
         }
         match self.step.next(image, &self.mirror, &seen) {
-            Next::Send(wanted) => seen.source = self.send(&client, wanted).await?,
+            Next::Send(wanted) => {
+                fault::point("mirror.synchronous.send", &self.mirror).await;
+                seen.source = holder::request(&client, wanted).await?;
+            }
             next => return Ok(next),
         }
         Ok(self.step.next(image, &self.mirror, &seen))
-    }
-
-    async fn send(&self, client: &SourceClient, wanted: WantedHold) -> Result<Source, Failure> {
-        fault::point("mirror.synchronous.send", &self.mirror).await;
-        let answer = holder::request(client, wanted).await;
-        if matches!(answer, Err(Failure::Refused(ErrorCode::UnknownTopicId, _))) {
-            self.mirroring.manager.mirrors().hurry_refresh(&self.mirror);
-        }
-        answer
     }
 
     fn seen(&self, source: Source, client: &SourceClient) -> Seen {
@@ -275,13 +276,13 @@ impl Job {
     /// so only each second.
     fn await_offsets(&mut self, request_id: i64) -> Reason {
         let (mirrors, now_ms) = (self.mirroring.manager.mirrors(), self.mirroring.clock.steady_ms());
-        let next_ms = match self.hurried_ms {
+        let next_ms = match self.offsets_asked {
             Some((id, next_ms)) if id == request_id && now_ms < next_ms => None,
             Some((id, _)) if id == request_id => Some(now_ms + 1_000),
             _ => Some(now_ms),
         };
         if let Some(next_ms) = next_ms {
-            self.hurried_ms = Some((request_id, next_ms));
+            self.offsets_asked = Some((request_id, next_ms));
             mirrors.hurry_group_offsets(&self.mirror);
         }
         Reason::new(ReasonCode::SyncJoining, "a full round of group offsets has not ended")
@@ -328,6 +329,13 @@ async fn source_partitions(
     let names = Vec::from_iter(copies(image, &request.topics).map(|topic| topic.name.clone()));
     let listing = Box::pin(client.metadata(Some(&names))).await?;
     Ok(listing.topics.values().filter_map(|topic| Some((topic.id?, topic.partitions.len() as i32))).collect())
+}
+
+/// The request cannot be accepted until a refresh has taken such a topic out.
+fn has_deleted_topic(image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> bool {
+    !request.is_accepted
+        && matches!(seen.source, Source::Hold(_))
+        && copies(image, &request.topics).any(|topic| !seen.source_partitions.contains_key(&topic.id))
 }
 
 fn lacks_partitions(image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> bool {
