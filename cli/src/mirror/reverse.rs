@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 
 use common::config::mirror::{acls, synchronous, topics};
 use common::mirror::operation::following::EXCLUDE as EXCLUDED_CONFIGS;
+use protocol::mirror::synchronous::SyncMode;
 
 use super::create::{Purpose, create_mirror};
+use super::synchronous::mode_named;
 use super::wish::in_force;
 use crate::admin::configs::{Stored, alter_mirror, visible_configs};
 use crate::admin::gather::copied_by;
@@ -53,6 +55,16 @@ impl Filters {
     pub fn announce(&self, mirror: &str, configs: &BTreeMap<String, String>) {
         for (key, value) in self.set.iter().filter(|(key, _)| !configs.contains_key(*key)) {
             println!("The new mirror {mirror} inherits {key}={value}");
+        }
+    }
+
+    /// Since the failover, production has run without a wait, and may have begun to use transactions.
+    pub fn tell_of_waiting(&self, production: &str) {
+        if mode_named(self.set.get(synchronous::MODE).map(String::as_str)) != SyncMode::Off {
+            println!(
+                "With a synchronous mirror back, {production} will wait for this cluster, and its synchronous topics \
+                 will REFUSE TRANSACTIONS."
+            );
         }
     }
 

@@ -15,7 +15,7 @@ use crate::status::synchronous::{as_value, needs_person, sentences};
 use crate::terminal::Progress;
 
 /// `value` is that of `mirror.sync.mode`, or `None` for its default. The cluster refuses other words.
-fn mode_named(value: Option<&str>) -> SyncMode {
+pub fn mode_named(value: Option<&str>) -> SyncMode {
     let is_named =
         |mode: &SyncMode| value.is_some_and(|value| value.trim().eq_ignore_ascii_case(mode.name()));
     SyncMode::ALL.iter().copied().find(is_named).unwrap_or_default()

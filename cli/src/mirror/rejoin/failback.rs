@@ -186,6 +186,7 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         rejoin.configs = new_configs;
         rejoin.filters.announce(&name, &rejoin.configs);
     }
+    rejoin.filters.tell_of_waiting(from.name());
     rejoin.run(&mut here, "failback", consent, ("this cluster's name", site.name())).await?;
     if !consent.dry_run {
         let has_others = mirrors.iter().any(|mirror| *mirror.mirror_name != *name);
