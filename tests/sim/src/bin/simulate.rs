@@ -17,6 +17,10 @@ use kagami_sim::simulation::{
     Mutation, Outcome, Run, coordinators, direction, push, readiness, synchronous, verbs,
 };
 
+const SYNC_SEEDS: u64 = 300;
+/// Of `SYNC_SEEDS`, at least so many must reach each hard situation.
+const SEEDS_IN_SITUATION: u64 = 3;
+
 #[derive(Clone, Debug, Parser)]
 struct Options {
     /// How many seeds.
@@ -75,7 +79,7 @@ struct Options {
     #[arg(long)]
     only_push: bool,
     /// How many seeds of synchronous mirrors.
-    #[arg(long, default_value_t = 500)]
+    #[arg(long, default_value_t = SYNC_SEEDS)]
     sync_seeds: u64,
     /// Only this one of synchronous mirrors.
     #[arg(long)]
@@ -225,7 +229,6 @@ fn check_push(options: &Options, mutation: Option<push::Mutation>) -> anyhow::Re
     check_seeds(&options.of_push(), &|seed| push::run(seed, mutation, false), "--push-seed")
 }
 
-/// Also tells how many seeds have reached each hard situation.
 #[allow(clippy::print_stdout)]
 fn check_sync(options: &Options, mutation: Option<synchronous::Mutation>) -> anyhow::Result<()> {
     print!("synchronous: ");
@@ -239,7 +242,11 @@ fn check_sync(options: &Options, mutation: Option<synchronous::Mutation>) -> any
     };
     let checked = check_seeds(&options.of_sync(), &run, "--sync-seed");
     println!("  seeds in each situation: {counts:?}");
-    checked
+    checked?;
+    let rare =
+        Vec::from_iter(counts.iter().filter(|(_, count)| count.load(Ordering::Relaxed) < SEEDS_IN_SITUATION));
+    anyhow::ensure!(rare.is_empty() || options.sync_seeds < SYNC_SEEDS, "too few seeds reach {rare:?}");
+    Ok(())
 }
 
 fn find_sync_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {

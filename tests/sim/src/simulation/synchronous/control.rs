@@ -146,8 +146,13 @@ impl World {
     }
 
     pub fn propose_isr(&mut self, node: Node, id: TopicIdPartition, isr: Vec<BrokerId>) {
-        if self.hears(node, id).is_some() {
-            self.change(node.site, id, PartitionChange { isr: Some(isr), ..Default::default() });
+        let Some(image) = self.hears(node, id) else { return };
+        let is_new =
+            |broker: &BrokerId| image.partition(id).is_some_and(|it| !it.registration.isr.contains(broker));
+        let newcomer = isr.iter().copied().find(is_new);
+        self.change(node.site, id, PartitionChange { isr: Some(isr), ..Default::default() });
+        if let Some(newcomer) = newcomer {
+            self.elect_newcomer(node.site, id, newcomer);
         }
     }
 

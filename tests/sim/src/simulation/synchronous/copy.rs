@@ -124,6 +124,8 @@ impl World {
             None
         } else if mark < offset {
             return self.reached(Situation::CopyIsAheadOfNewLeader, true);
+        } else if self.now_ms < self.broker(node).starves_until_ms {
+            Some(Vec::new())
         } else {
             Some(source.log[offset..mark.min(offset + MOST_IN_FETCH)].to_vec())
         };

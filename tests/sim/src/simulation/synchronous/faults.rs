@@ -14,6 +14,7 @@ use super::control::mirror_key;
 use super::world::{BERLIN, MIRROR, Node, PARIS, SITES, TOPICS, World, other, partitions};
 use crate::simulation::random::Random;
 
+const WRITES: u32 = 300;
 const MOST_PARTITIONS: usize = 2;
 /// The place of the last image in which a site has no mode yet.
 const BEFORE_MODE: usize = 1;
@@ -35,6 +36,7 @@ enum Fault {
     NewPartition,
     NewTopic,
     Mode,
+    ModeBecomes(&'static str),
     Topics,
     Timeout,
     Unsync(HoldAction),
@@ -69,6 +71,18 @@ const FAULTS: [Fault; 20] = [
     Fault::FalseFailback,
 ];
 
+/// Faults that matter only in a row. Each comes at most so many milliseconds after the fault before it.
+const ROWS: [&[(i64, Fault)]; 8] = [
+    &[(1, Fault::LineDown), (50, Fault::Timeout), (50, Fault::Restore(Side::Source))],
+    &[(1, Fault::Timeout), (120, Fault::Unsync(HoldAction::Lift))],
+    &[(1, Fault::ModeBecomes("fallback")), (900, Fault::LineDown), (2_000, Fault::ModeBecomes("strict"))],
+    &[(1, Fault::Election(Side::Copy)), (10, Fault::Failover)],
+    &[(1, Fault::CutOff(Side::Source)), (200, Fault::Restart(Side::Source))],
+    &[(1, Fault::CutOff(Side::Source)), (3_000, Fault::Election(Side::Source))],
+    &[(1, Fault::CutOff(Side::Source)), (900, Fault::UncleanElection(Side::Source))],
+    &[(1, Fault::CutOff(Side::Copy)), (900, Fault::UncleanElection(Side::Copy))],
+];
+
 /// A seed has only some kinds of faults, so that these meet often. Chances are in thousandths.
 pub struct Plan {
     pub brokers: i32,
@@ -81,6 +95,7 @@ pub struct Plan {
     /// The site that copies, or that did so last.
     pub copy: usize,
     faults: Vec<Fault>,
+    row: &'static [(i64, Fault)],
     pause_ms: i64,
     next_ms: i64,
     sequels: Vec<(i64, Fault)>,
@@ -92,18 +107,19 @@ impl Plan {
         let mut either = |one: u32, two: u32| if random.chance(500) { one } else { two };
         let (lost, repeated, slow, opens) = (either(0, 50), either(0, 100), either(10, 150), either(0, 100));
         let (brokers, pause_ms) = (if random.chance(750) { 2 } else { 3 }, random.between(600, 2_000));
-        let mut faults = Vec::from_iter((0..random.between(2, 6)).filter_map(|_| random.pick(&FAULTS)));
+        let mut faults = Vec::from_iter((0..random.between(1, 5)).filter_map(|_| random.pick(&FAULTS)));
         faults.extend(random.chance(500).then_some(Fault::LineDown));
         Plan {
             brokers,
             lost,
             repeated,
             slow,
-            writes: 300,
+            writes: if random.chance(700) { WRITES } else { WRITES / 4 },
             opens,
             ends: 50,
             copy: BERLIN,
             faults,
+            row: ROWS[random.below(ROWS.len())],
             pause_ms,
             next_ms: 800,
             sequels: Vec::new(),
@@ -232,7 +248,13 @@ impl World {
         if self.now_ms >= self.plan.next_ms {
             let pause_ms = if self.random.chance(450) { 150 } else { 2 * self.plan.pause_ms };
             self.plan.next_ms = self.now_ms + self.random.between(1, pause_ms);
-            if let Some(fault) = self.random.pick(&self.plan.faults) {
+            if self.random.chance(350) {
+                let mut at_ms = self.now_ms;
+                for &(longest_ms, fault) in self.plan.row {
+                    at_ms += self.random.between(1, longest_ms);
+                    self.plan.sequels.push((at_ms, fault));
+                }
+            } else if let Some(fault) = self.random.pick(&self.plan.faults) {
                 self.strike(fault);
             }
         }
@@ -284,6 +306,7 @@ impl World {
                 }
             }
             Fault::Mode => self.set(MODE, &["strict", "strict", "fallback", "fallback", "off"]),
+            Fault::ModeBecomes(mode) => self.set(MODE, &[mode]),
             Fault::Topics => self.set(TOPICS_KEY, &[".*", ".*", "a", "b"]),
             Fault::Timeout => self.set(TIMEOUT_MS, &["1000", "1100", "1200"]),
             Fault::Unsync(action) => self.unsync(source, action),
@@ -354,6 +377,13 @@ impl World {
         }
     }
 
+    /// A replica is most likely to lack something when it has just joined the ISR.
+    pub fn elect_newcomer(&mut self, site: usize, id: TopicIdPartition, newcomer: BrokerId) {
+        if !self.plan.is_healing && self.random.chance(250) {
+            self.change(site, id, PartitionChange { leader: Some(Some(newcomer)), ..Default::default() });
+        }
+    }
+
     /// Each partition of the broker gets a new epoch, also if the broker leads it again.
     fn kill(&mut self, node: Node) {
         self.elect(node.site);
@@ -382,6 +412,7 @@ impl World {
         };
         self.reached(situation, self.is_proven(self.plan.copy, id));
         self.broker_mut(elected).cut_off_until_ms = 0;
+        self.broker_mut(elected).starves_until_ms = self.now_ms + self.random.between(-500, 1_000);
         if let Some(broker) = registration.leader.filter(|_| self.random.chance(600)) {
             self.broker_mut(Node { site, broker }).cut_off_until_ms =
                 self.now_ms + self.random.between(100, 2_500);
@@ -401,6 +432,7 @@ impl World {
         let plan = &mut self.plan;
         (plan.is_healing, plan.lost, plan.repeated, plan.slow, plan.opens, plan.ends) =
             (true, 0, 0, 0, 0, 1_000);
+        plan.writes = WRITES;
         self.line_down_until_ms = 0;
         self.sites
             .iter_mut()

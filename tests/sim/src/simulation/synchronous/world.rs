@@ -79,6 +79,8 @@ pub struct Broker {
     pub coordinator: Coordinator,
     /// It reaches neither its controller nor the other brokers of its site. Clients and the other site still reach it.
     pub cut_off_until_ms: i64,
+    /// Its fetches at the source bring no records.
+    pub starves_until_ms: i64,
 }
 
 pub struct Site {
