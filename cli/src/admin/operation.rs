@@ -64,6 +64,10 @@ impl Operation {
         if !stores_operations(session).await? {
             return self.send_as_older_request(session).await;
         }
+        self.start_stored(session).await
+    }
+
+    async fn start_stored(self, session: &mut Session) -> Result<(), Failure> {
         let what = self.subject();
         let Operation { mut request, is_all, shown, .. } = self;
         request.topics.take_if(|_| is_all);
@@ -84,6 +88,15 @@ impl Operation {
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// Makes the checks of `start`, and changes nothing. An older request cannot do that, so then nothing is checked.
+    pub async fn validate(mut self, session: &mut Session) -> Result<(), Failure> {
+        if !stores_operations(session).await? {
+            return Ok(());
+        }
+        self.request.validate_only = true;
+        Box::pin(self.start_stored(session)).await
     }
 
     pub async fn send_as_older_request(self, session: &mut Session) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ use super::synchronous::asks_source_to_wait;
 use super::wish::is_secret;
 use crate::admin::configs::{Stored, alter_mirror, configs_of};
 use crate::admin::history::Command;
-use crate::admin::operation::{Operation, stores_operations};
+use crate::admin::operation::Operation;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -54,13 +54,12 @@ pub async fn alter(
 /// The checks of `alter`, without the count of `NewlyCopied`. Changes nothing.
 pub async fn check_alter(session: &mut Session, mirror: &str, changes: &Stored) -> Result<(), Failure> {
     alter_mirror(session, mirror, changes, true).await?;
-    if !asks_source_to_wait(changes) || has_secret(changes) || !stores_operations(session).await? {
+    if !asks_source_to_wait(changes) || has_secret(changes) {
         return Ok(());
     }
     let mut operation = operation(mirror, changes);
     operation.request.configs.retain(|config| config.name.as_str() != EXCLUDE);
-    operation.request.validate_only = true;
-    Box::pin(operation.start(session)).await
+    operation.validate(session).await
 }
 
 fn has_secret(changes: &Stored) -> bool {

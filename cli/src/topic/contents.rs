@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use common::client::QUICK;
+use common::config::mirror::synchronous::MODE;
 use common::ids::TopicId;
 use common::security::acl::Operation;
 use futures::future::join_all;
@@ -14,11 +15,13 @@ use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::MetadataResponsePartition;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::{BrokerId, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest};
+use protocol::mirror::DescribeMirrorsRequest;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::{describe_configs, mirror_name, topic_name};
+use crate::admin::text;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
@@ -43,7 +46,7 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Fails if the topic does not exist. A dry run also fails if the user may not delete the topic.
+    /// Fails if the topic does not exist. A dry run also fails if the topic may not be deleted.
     pub async fn look(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<Contents, Failure> {
         let (id, logs) = if session.are_controllers() {
             let what = format!("topic {topic}");
@@ -60,7 +63,11 @@ impl Contents {
                 sleep(LOOK_AGAIN).await;
             }
         };
-        Ok(Contents { topic: topic.to_owned(), id, mirror_name: mirror_name(session, topic).await?, logs })
+        let mirror_name = mirror_name(session, topic).await?;
+        if let Some(mirror) = mirror_name.as_deref().filter(|_| is_dry_run) {
+            Box::pin(require_not_synchronous(session, mirror, topic)).await?;
+        }
+        Ok(Contents { topic: topic.to_owned(), id, mirror_name, logs })
     }
 
     pub fn show(&self, cluster: &str) {
@@ -99,6 +106,21 @@ impl AtStake for Contents {
         }
         stakes
     }
+}
+
+/// DeleteTopics cannot only validate. If the user may not see the mirror, only the real call is refused.
+async fn require_not_synchronous(session: &mut Session, mirror: &str, topic: &str) -> Result<(), Failure> {
+    let mirror_names = Some(vec![text(mirror)]);
+    let request = DescribeMirrorsRequest { mirror_names, summary_only: true, ..Default::default() };
+    let sync = session.call(request).await.ok().and_then(|mut answer| answer.mirrors.pop()?.sync);
+    if !sync.is_some_and(|sync| sync.topics.iter().any(|name| name.as_str() == topic)) {
+        return Ok(());
+    }
+    let (flags, mirror) = (session.site().flags(), words::flag("--mirror", mirror));
+    let off = output::next(format!("kagami mirror alter {flags} {mirror} --config {MODE}=off"));
+    Err(Failure::refused(format!(
+        "topic {topic} is synchronous, so its deletion would stop the producers at the source. First: {off}"
+    )))
 }
 
 /// Compaction and the markers of transactions leave offsets without a record, so each size is an upper limit.

@@ -15,6 +15,7 @@ use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
 use protocol::ErrorCode;
 use protocol::mirror::mirror_commands::Drill;
+use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlanMirrorRequest;
 use serde_json::json;
 use tokio::time::sleep;
@@ -27,6 +28,7 @@ use super::{Selection, cuts, failover, rejoin};
 use crate::admin::control::check_drill;
 use crate::admin::gather::{DescribedPartition, describe_all, settled_verdict};
 use crate::admin::history::{self, Command, Ended, milliseconds};
+use crate::admin::operation::Operation;
 use crate::admin::plans;
 use crate::admin::settling::Settling;
 use crate::failure::Failure;
@@ -134,6 +136,12 @@ pub async fn run(arguments: DrillArguments) -> Result<(), Failure> {
         println!("A drill runs since {since}, and should end at {until}. This command joins that drill.");
     } else {
         let preview = Box::pin(failover::preview(&mut session, &mirror, &scope.topics())).await?;
+        // `check_drill` names no topics, so it cannot refuse the synchronous ones.
+        if preview.knows_sync() {
+            let drill = Operation::new(Kind::Drill, &mirror, Command::drill(arguments.length).note());
+            let topics = preview.topics.iter().map(|name| (name, Uuid::nil()));
+            Box::pin(drill.of_topics(topics).validate(&mut session)).await?;
+        }
         let count = words::count(scope.partitions.len(), "partition");
         println!("The drill makes {count} writable here for {}.", words::duration(arguments.length));
         // In a drill the clients of the source should go on.

@@ -163,6 +163,11 @@ impl Preview {
         site.as_ref().map_or("the source", Site::name).to_owned()
     }
 
+    /// The mirror has a synchronous mode, or has had one.
+    pub fn knows_sync(&self) -> bool {
+        self.look.head.sync.is_some()
+    }
+
     fn is_done(&self) -> bool {
         self.writable == self.look.partitions.len()
     }
@@ -365,7 +370,7 @@ async fn finish(
     let took = began.elapsed();
     if !standing.left.is_empty() {
         before.claim = before.claim.unproven();
-    } else if before.look.head.sync.is_some() {
+    } else if before.knows_sync() {
         before.claim =
             Box::pin(before.claim.after_release(session, mirror, command.note().id, &before.topics)).await;
     }

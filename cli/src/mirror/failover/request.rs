@@ -37,6 +37,21 @@ fn to_ask(look: &MirrorLook, command: &Command) -> Topics {
     }
 }
 
+/// Gives the refusal that the failover of these topics would get.
+pub async fn validate(
+    session: &mut Session,
+    mirror: &str,
+    look: &MirrorLook,
+    command: &Command,
+) -> Result<(), Failure> {
+    let left = not_done(look);
+    if left.is_empty() {
+        return Ok(());
+    }
+    let operation = Operation::new(Kind::Failover, mirror, command.note());
+    operation.of_topics(left.iter().map(|(name, id)| (name, *id))).validate(session).await
+}
+
 pub async fn remove(
     session: &mut Session,
     mirror: &str,

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{FailedOver, Preview, finish, preview_for, submit, torn};
+use super::{FailedOver, Preview, finish, preview_for, request, submit, torn};
 use crate::admin::history::{self, Command, Entry};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
@@ -70,6 +70,10 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     if consent.dry_run || consent.will_ask() {
         let seen =
             preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command)).await?;
+        // The cluster refuses to take only some of the synchronous topics.
+        if consent.dry_run && seen.knows_sync() && !seen.is_all {
+            Box::pin(request::validate(&mut session, &mirror, &seen.look, &command)).await?;
+        }
         println!("{}", page(&seen, &seen.rows(&seen.source())));
         note(&seen, seen.writable);
         drill_seen = number_in_drill(&seen);
