@@ -28,6 +28,7 @@ use protocol::mirror::synchronous::READS_REPLICATED_TAG;
 
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
+use super::moving::consumers::note_fetch;
 use super::moving::refusals::amend_fetch;
 use super::topic_bytes::{TopicBytes, Traffic};
 use crate::log::LogSlice;
@@ -72,6 +73,7 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: FetchRequest, 
     if is_follower && call.header.client_id.as_deref().is_some_and(|id| id.ends_with(COPY_FOLLOWER_SUFFIX)) {
         call.session.move_to(replicas.copy_runtime());
     }
+    let _noted = if is_follower { None } else { note_fetch(call, broker, session, &partitions) };
     let quotas = &broker.node.quotas;
     if let Some(allowance) = quotas.fetch_allowance(call).filter(|_| !params.is_refill) {
         // Else a client could escape its mute by a new connection, and get one more batch each time.

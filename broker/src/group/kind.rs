@@ -1,6 +1,9 @@
 //! PURE: the kinds of groups. A group id has one kind at a time.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::StrBytes;
 
 use super::rebalance::{State, text};
 use super::shard::{AllMembers, GroupShard};
@@ -48,6 +51,18 @@ impl GroupShard {
             (None, None) => Some(BTreeSet::new()),
         };
         move |topic: &str| topics.as_ref().is_none_or(|topics| topics.contains(&text(topic)))
+    }
+
+    /// Each group with a member that reads one of the topics, with the index of that topic.
+    pub(super) fn readers_of(&self, soft: &AllMembers, topics: &[Arc<str>]) -> Vec<(usize, StrBytes)> {
+        let ids: BTreeSet<_> = self.groups.keys().chain(soft.classic.keys()).collect();
+        let mut readers = Vec::new();
+        for id in ids.into_iter().filter(|id| self.has_members(soft, id)) {
+            let is_subscribed = self.subscribed(soft, id);
+            let read = topics.iter().enumerate().filter(|(_, topic)| is_subscribed(topic));
+            readers.extend(read.map(|(index, _)| (index, text(id))));
+        }
+        readers
     }
 
     /// The place that a static member has reserved counts as a member.

@@ -21,7 +21,7 @@ use protocol::messages::{
     SyncGroupRequest, SyncGroupResponse,
 };
 use protocol::mirror::DescribeMirrorsRequest;
-use protocol::{ErrorCode, Response};
+use protocol::{ErrorCode, Response, StrBytes};
 
 use super::join::Join;
 use super::mirrored::FullRounds;
@@ -195,6 +195,20 @@ impl GroupCoordinator {
             answered(caller, topics.iter().any(|topic| is_subscribed(topic)))
         })
         .await
+    }
+
+    /// For each topic: the groups of this broker with a member that subscribes to it.
+    pub async fn readers_of(&self, topics: Arc<[Arc<str>]>) -> Result<Vec<Vec<StrBytes>>, ErrorCode> {
+        let mut readers = vec![Vec::new(); topics.len()];
+        for partition in self.runtime.partitions() {
+            let topics = topics.clone();
+            let found = self.runtime.write(partition, move |shard, soft, _, caller| {
+                answered(caller, shard.readers_of(soft, &topics))
+            });
+            let found: Vec<(usize, StrBytes)> = found.await.map_err(|error| error.code())?;
+            found.into_iter().for_each(|(index, group)| readers[index].push(group));
+        }
+        Ok(readers)
     }
 
     pub async fn delete_offsets(

@@ -322,6 +322,19 @@ impl ReplicaManager {
         }
     }
 
+    /// The partitions of the session that a request goes on with.
+    pub fn each_key_of_session(
+        &self,
+        call: &Call,
+        metadata: SessionMetadata,
+        visit: impl FnMut(&PartitionKey),
+    ) {
+        let goes_on = metadata.session_epoch > INITIAL_EPOCH;
+        if let Some(session) = goes_on.then(|| self.own_session(call, metadata.session_id)).flatten() {
+            session.state.lock().set.keys().for_each(visit);
+        }
+    }
+
     /// How many fetch sessions there are.
     pub fn fetch_sessions(&self) -> usize {
         self.sessions.lock().len()

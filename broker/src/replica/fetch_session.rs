@@ -141,6 +141,10 @@ impl FetchSet {
         self.index.len()
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PartitionKey> {
+        self.index.keys()
+    }
+
     /// Whether the partitions wake this set for all that the reader waits for.
     pub(super) fn suits(&self, reader: FetchReader) -> bool {
         (self.interest == Interest::Replicated) == (reader.interest() == Interest::Replicated)

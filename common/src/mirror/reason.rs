@@ -103,6 +103,7 @@ reason_codes! {
     // Of the round trip with Apache Kafka.
     KafkaRightMissing "kafka_right_missing" Fails "the login at Kafka lacks a right",
     GroupHasMembers "group_has_members" Fails "a copied group has members at Kafka",
+    ConsumersRun "consumers_run" Fails "consumers still read here",
     NotPushing "not_pushing" Fails "the push does not run",
     PushBehind "push_behind" Lags "Kafka is far behind",
     TopicNotPushed "topic_not_pushed" Warns "the topic is not pushed",

@@ -67,6 +67,7 @@ pub struct NewOperation {
     dry_run: bool,
     /// `failback` and `unfence`: go on although the direction is in doubt. `switchover_from_kafka`: fence running
     /// writers. `failback_to_kafka`: push records that are so old that Kafka can append them twice.
+    /// `switchover_to_kafka`: go on although consumers still read here.
     #[serde(default)]
     force: bool,
     /// `failback_to_kafka`: no pad fills a hole, so offsets fall at Kafka.
@@ -169,7 +170,10 @@ impl NewOperation {
             (
                 "force",
                 self.force,
-                matches!(self.kind, Failback | Unfence | SwitchoverFromKafka | FailbackToKafka),
+                matches!(
+                    self.kind,
+                    Failback | Unfence | SwitchoverFromKafka | FailbackToKafka | SwitchoverToKafka
+                ),
             ),
             ("no_padding", self.no_padding, self.kind == FailbackToKafka),
             ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),

@@ -32,6 +32,8 @@ structure! {
         50 => ask_brokers: bool,
         /// Each `push` has its map of offsets.
         60 => include_push_maps: bool,
+        /// Each mirror has `consumers`.
+        61 => include_consumers: bool,
         /// Each `sync` has its `progress`.
         70 => include_sync_progress: bool,
     }
@@ -97,6 +99,8 @@ structure! {
         16 => readiness: Option<Vec<DescribedReason>>,
         /// The topic configs that the mirror has changed at Apache Kafka.
         60 => borrowed: Vec<super::borrowed::DescribedBorrowed>,
+        /// Of each pushed topic. Null: not asked for, not known, or the client is no broker.
+        61 => consumers: Option<Vec<super::push_state::TopicConsumers>>,
         /// Null: the mirror has never been synchronous, or the node is older.
         70 => sync: Option<super::synchronous::DescribedSync>,
     }

@@ -33,6 +33,17 @@ structure! {
         map: Vec<Stretch>,
     }
 
+    /// Who reads a pushed topic, as far as one broker knows.
+    pub struct TopicConsumers {
+        topic_id: Uuid,
+        /// For so long this broker has watched, and has served no application.
+        quiet_ms: i64,
+        /// Of the newest fetch. Null: the broker has seen none.
+        client_id: Option<StrBytes>,
+        /// The groups of this coordinator with a member that subscribes to the topic.
+        groups: Vec<StrBytes>,
+    }
+
     /// The records from `from` up to `to` lie `shift` offsets higher at Kafka.
     pub struct Stretch {
         from: i64,
@@ -77,7 +88,7 @@ structure! {
         shift: i64,
         window: Window,
         map: Vec<Stretch>,
-        /// By the wall clock. No record that waits for its push was written earlier.
+        /// By the wall clock. No record that waits for its push was written earlier. 0: not known.
         level_ms: i64,
         /// The leader's cleaner had passed this offset before the repairs, so a gap below it needs no tombstone.
         repaired_below: i64,

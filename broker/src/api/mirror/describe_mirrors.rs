@@ -22,6 +22,7 @@ use protocol::mirror::synchronous::SyncState;
 use protocol::mirror::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
 use crate::api::BrokerContext;
+use crate::api::moving::consumers;
 use crate::mirror::Mirroring;
 use crate::mirror::coordinator::StateRecord;
 use crate::mirror::lag::Silence;
@@ -59,6 +60,9 @@ pub async fn handle(
         described.sync = mirroring.sync_part(&image, &described, request.include_sync_progress, &sees_topic);
         if request.include_readiness && described.error_code == ErrorCode::None.code() {
             described.readiness = Some(mirroring.readiness(&image, &described, &sees));
+        }
+        if request.include_consumers && call.may_quietly(Operation::ClusterAction, Resource::Cluster) {
+            described.consumers = Box::pin(consumers::described(call, broker, &name)).await;
         }
         response.mirrors.push(described);
     }

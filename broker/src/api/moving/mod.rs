@@ -1,5 +1,6 @@
 //! Running clients follow a change of sides: which clients this broker sends away, and where it lets them in (ADR 69).
 
+pub(super) mod consumers;
 pub(super) mod refusals;
 mod standing;
 

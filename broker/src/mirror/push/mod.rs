@@ -4,6 +4,7 @@
 //! batches, and a `line` sends the `requests` of many partitions together. `pushers` runs the tasks that the image wants.
 
 mod event;
+mod fetches;
 mod gather;
 pub mod held;
 mod line;
@@ -20,6 +21,7 @@ mod writers;
 
 pub use super::coordinator::pushes::admit;
 pub use event::{Action, Event, Header, LocalRead, Piece, Prepared, Step, Terms, Wait};
+pub use fetches::Fetching;
 pub use machine::Push;
 pub use pushers::Pushers;
 pub use writers::QUIET_MS;

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::event::Terms;
+use super::fetches::Fetches;
 use super::gather::{self, Asking, Gathering};
 use super::line::Kafka;
 use super::task::Task;
@@ -30,6 +31,8 @@ use crate::mirror::state::StoreError;
 type Access = (StateKey, PushAccess);
 
 pub struct Pushers {
+    /// Of all pushed topics, because followers serve consumers too.
+    pub fetches: Fetches,
     broker: BrokerId,
     runtime: Handle,
     shared: Arc<Shared>,
@@ -118,11 +121,13 @@ impl Pushers {
     ) -> Pushers {
         let (records, accesses) = gather::channel();
         spawn_on(&runtime, "mirror-push-records", serve_records(deps.states.clone(), accesses));
+        let fetches = Fetches::new(deps.clock.clone());
         let shared = Arc::new(Shared { deps, fetchers, records });
-        Pushers { broker, runtime, shared, kafkas: Mutex::default(), running: Mutex::default() }
+        Pushers { fetches, broker, runtime, shared, kafkas: Mutex::default(), running: Mutex::default() }
     }
 
     pub fn reconcile(&self, image: &MetadataImage, client_of: impl Fn(&str) -> Option<Arc<SourceClient>>) {
+        self.fetches.follow(image);
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
         for (topic_id, push) in image.pushes.iter() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use common::config::mirror::MirrorGroups;
 use common::ids::{Offset, TopicId, TopicIdPartition};
 use common::metadata::MetadataImage;
-use common::mirror::operation::to_kafka::{GroupHere, Groups, Standings, passing};
+use common::mirror::operation::to_kafka::{GroupHere, Groups, STOP_MEMBERS, Standings, passing};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::names::OFFSETS_TOPIC;
 use futures::future::join_all;
@@ -338,7 +338,7 @@ fn translated(positions: &Positions, told: &Standings) -> Vec<(TopicIdPartition,
 fn not_taken(code: ErrorCode) -> Refusal {
     match code {
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => {
-            Reason::new(ReasonCode::GroupHasMembers, "stop them first").into()
+            Reason::new(ReasonCode::GroupHasMembers, STOP_MEMBERS).into()
         }
         ErrorCode::GroupAuthorizationFailed => {
             Reason::new(ReasonCode::KafkaRightMissing, "READ on a group").into()

@@ -44,8 +44,8 @@ pub async fn go_home(
     mut kafka: Session,
     mut kagami: Session,
 ) -> Result<(), Failure> {
-    if arguments.writers_stopped || arguments.force {
-        return Err(Failure::usage("--writers-stopped and --force are not for a switchover to Apache Kafka"));
+    if arguments.writers_stopped {
+        return Err(Failure::usage("--writers-stopped is not for a switchover to Apache Kafka"));
     }
     let mirrors = Box::pin(mirrors_of(&mut kagami)).await?;
     let (mirror, true) = Box::pin(mirror_to(&mut kafka, &mirrors, arguments.choice.given())).await? else {
@@ -230,6 +230,10 @@ impl Switchover {
             let (flags, from) = (self.kafka.flags(), kagami.as_from());
             let failback = output::next(format!("kagami mirror failback {flags} {from}"));
             show_step(5, "-", &format!("{kafka} stays fenced. When the clients have moved: {failback}"));
+            println!(
+                "Until you go home, take {kafka}'s addresses out of the clients' bootstrap lists, or keep its brokers \
+                 out of their reach. A client that starts can still find {kafka}."
+            );
             return Ok(());
         }
         self.kagami.renew();
@@ -244,6 +248,9 @@ impl Switchover {
         }
         standing.check().map_err(|failure| and(failure, &format!("{kafka} takes writes")))?;
         step_done(5, &format!("{} copies from {kafka}: {} MIRRORING", kagami.name(), standing.share())).await;
+        println!(
+            "Start the consumers anew at {kafka}. Restart each that still runs: its position does not hold there."
+        );
         Ok(())
     }
 

@@ -62,6 +62,7 @@ pub struct SwitchoverArguments {
     #[arg(long, conflicts_with = "move_clients")]
     pub(super) writers_stopped: bool,
     /// From Apache Kafka: fence writers that still run. Their records fail, and some clients do not notice that.
+    /// To Apache Kafka: go on although consumers still run. They can skip or repeat records.
     #[arg(long, conflicts_with_all = ["writers_stopped", "cancel"])]
     pub(super) force: bool,
     /// Give up an interrupted switchover: the source takes writes again, and this cluster stays the copy.
@@ -102,7 +103,7 @@ pub async fn switchover(arguments: SwitchoverArguments) -> Result<(), Failure> {
         return Box::pin(round_trip::leave(pair)).await;
     }
     if pair.arguments.force && !needs_kafkas_fence {
-        return Err(Failure::usage("--force is only for a switchover from Apache Kafka"));
+        return Err(Failure::usage("--force is only for a switchover from or to Apache Kafka"));
     }
     if pair.arguments.cancel {
         return Box::pin(cancel::cancel(&mut pair)).await;

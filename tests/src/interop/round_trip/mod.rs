@@ -9,6 +9,7 @@ macro_rules! cases {
     };
 }
 
+mod consumers;
 mod leaving;
 mod limits;
 mod operations;
@@ -83,9 +84,16 @@ pub async fn guards() -> Result<()> {
 }
 
 fn all_cases() -> impl Iterator<Item = Case> {
-    [leaving::cases(), pushing::cases(), limits::cases(), tails::cases(), operations::cases()]
-        .into_iter()
-        .flatten()
+    [
+        leaving::cases(),
+        pushing::cases(),
+        limits::cases(),
+        tails::cases(),
+        operations::cases(),
+        consumers::cases(),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// The first value keeps Kafka alive, unless that Kafka ran before.

@@ -46,7 +46,7 @@ pub(super) fn cases() -> Vec<super::Case> {
 }
 
 /// Both sides share 5 records in partition 0, and berlin has 3 more.
-async fn failed_over(trip: &Trip, configs: &[(&str, &str)]) -> Result<&'static str> {
+pub(super) async fn failed_over(trip: &Trip, configs: &[(&str, &str)]) -> Result<&'static str> {
     let topic = trip.topic("orders", 1, configs).await?;
     trip.paris.write(topic, 0, "shared", 5).await?;
     trip.mirror().await?;
@@ -171,23 +171,28 @@ async fn a_stray_record_stops_the_switchover_until_a_repeated_failback(kafka: Ka
     trip.await_equal().await
 }
 
-/// Gives the id of the member. Version 3 needs no second request.
-async fn join(side: &Side, group: GroupOffset<'_>) -> Result<StrBytes> {
+/// Gives the id of a member that subscribes to the topic. Version 3 needs no second request.
+pub(super) async fn join(side: &Side, group: GroupOffset<'_>) -> Result<StrBytes> {
+    // Version 0, one topic, and no user data.
+    let length = u16::try_from(group.topic.len())?.to_be_bytes();
+    let subscription = [&[0, 0, 0, 0, 0, 1][..], &length, group.topic.as_bytes(), &[0xff; 4]].concat();
+    let assignor =
+        JoinGroupRequestProtocol::default().with_name(text("any")).with_metadata(subscription.into());
     // Makes the coordinator load the group.
     group.read(side).await?;
     let request = JoinGroupRequest::default()
         .with_group_id(GroupId(text(group.group)))
         .with_session_timeout_ms(300_000)
         .with_rebalance_timeout_ms(300_000)
-        .with_protocol_type(text("test"))
-        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("any"))]);
+        .with_protocol_type(text("consumer"))
+        .with_protocols(vec![assignor]);
     match side.client().call_any(request.into(), 3).await? {
         Response::JoinGroup(joined) if joined.error_code == 0 => Ok(joined.member_id),
         other => bail!("{other:?}"),
     }
 }
 
-async fn leave(side: &Side, group: GroupOffset<'_>, member: StrBytes) -> Result<()> {
+pub(super) async fn leave(side: &Side, group: GroupOffset<'_>, member: StrBytes) -> Result<()> {
     let request = LeaveGroupRequest::default()
         .with_group_id(GroupId(text(group.group)))
         .with_members(vec![MemberIdentity::default().with_member_id(member)]);
@@ -202,6 +207,7 @@ async fn a_group_member_at_kafka_stops_failback_and_switchover(kafka: Kafka) -> 
     let member = join(&trip.paris, group).await?;
     let refusal = trip.refused(FAIL_BACK).await?;
     ensure!(refusal.contains("group_has_members") && refusal.contains(group.group), "{refusal}");
+    ensure!(refusal.contains("session time-out"), "{refusal}");
     ensure!(trip.paris.end(topic, 0).await? == 5);
     leave(&trip.paris, group, member).await?;
 

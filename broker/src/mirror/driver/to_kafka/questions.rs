@@ -20,7 +20,7 @@ use crate::mirror::driver::Driver;
 use crate::mirror::driver::switchover::questions::Questions as OfSwitchover;
 use crate::mirror::plan::source_of;
 use crate::mirror::push_sync::groups::{Ledger, Round};
-use crate::mirror::push_sync::{not_known, refusal, standings, topics};
+use crate::mirror::push_sync::{consumers, not_known, refusal, standings, topics};
 use crate::mirror::source::SourceClient;
 
 #[derive(Clone, Copy)]
@@ -44,6 +44,10 @@ impl Questions<'_> {
                     Some(Ok(standings::of_leaders(&mirroring.peers, self.image, mirror, false).await));
             }
             Question::Groups => answers.groups = Some(Box::pin(self.groups()).await),
+            Question::Consumers => {
+                answers.consumers =
+                    Some(Box::pin(consumers::at_brokers(&mirroring.peers, self.image, mirror)).await);
+            }
             Question::Round => answers.round = Some(Box::pin(self.last_round()).await),
             Question::Acls => {
                 answers.acls = Some(match self.client() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::plan_mirror::PlannedTopic;
-use protocol::mirror::push_state::DescribedPush;
+use protocol::mirror::push_state::{DescribedPush, TopicConsumers};
 use uuid::Uuid;
 
 use crate::ids::TopicIdPartition;
@@ -26,6 +26,7 @@ pub enum Question {
     MayPad,
     Standings,
     Groups,
+    Consumers,
     /// Writes the offsets of all groups at Kafka.
     Round,
     Acls,
@@ -47,6 +48,8 @@ pub struct Answers {
     pub may_pad: Told<bool>,
     pub standings: Told<Standings>,
     pub groups: Told<Groups>,
+    /// The parts of all brokers, for all pushed topics of the mirror.
+    pub consumers: Told<Vec<TopicConsumers>>,
     pub round: Told<()>,
     /// An error says why Kafka does not tell them.
     pub acls: Told<Result<BTreeSet<Acl>, String>>,

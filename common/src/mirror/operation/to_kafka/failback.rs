@@ -68,7 +68,9 @@ impl Homeward<'_> {
         ask: PushAsk,
         topics: impl Iterator<Item = &'b TopicImage>,
     ) -> Box<PlanMirrorRequest> {
-        let push = Some(PushQuestion { ask, force: self.operation.options.force != 0 });
+        // The force of a switchover is only about consumers.
+        let push =
+            Some(PushQuestion { ask, force: ask == PushAsk::Survey && self.operation.options.force != 0 });
         Box::new(PlanMirrorRequest { push, ..self.plan_of(topics) })
     }
 
@@ -250,6 +252,7 @@ impl Homeward<'_> {
                 format!("gets the newest record here again for {}", counted(repairs - tombstones, "key"));
             preview.change(ChangeKind::Repairs, name, text);
         }
+        let directory = all.iter().find_map(|one| one.salvage_directory.as_deref());
         if tombstones > 0 {
             // The other topics must have room too.
             let mut room = KEY_BYTES / self.operation.topics.len().max(1);
@@ -259,13 +262,14 @@ impl Homeward<'_> {
                 room = room.checked_sub(key.len() + 2)?;
                 Some(key)
             }));
-            let more =
-                if tombstones > keys.len() as i64 { ", and more. The salvage files name all" } else { "" };
-            let text = format!("gets {}, for {}{more}", counted(tombstones, "tombstone"), keys.join(", "));
+            let more = if tombstones > keys.len() as i64 { ", and more" } else { "" };
+            let saved = directory.map(|at| format!(". The leaders save Kafka's last records of all in {at}"));
+            let (tombstones, saved) = (counted(tombstones, "tombstone"), saved.unwrap_or_default());
+            let text = format!("gets {tombstones}, for {}{more}{saved}", keys.join(", "));
             preview.change(ChangeKind::Tombstones, name, text);
         }
         let mut warn = |code, detail: String| preview.warn(Reason::new(code, detail).of_topic(name));
-        if let Some(directory) = all.iter().find_map(|one| one.salvage_directory.as_deref()) {
+        if let Some(directory) = directory.filter(|_| kept_there != 0) {
             let tail = counted(kept_there, "offset");
             warn(
                 ReasonCode::LeftAtSource,

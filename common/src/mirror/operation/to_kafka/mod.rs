@@ -3,6 +3,7 @@
 
 mod answers;
 mod choice;
+mod consumers;
 mod failback;
 mod fitting;
 mod preview;
@@ -33,6 +34,10 @@ use crate::mirror::reason::{Reason, ReasonCode, Refusal};
 const PATIENCE_MS: i64 = 30_000;
 /// Kafka's default of `transaction.max.timeout.ms`. A failback waits for Kafka's open transactions.
 const FAILBACK_PATIENCE_MS: i64 = 900_000;
+
+/// What helps against members of a copied group at Kafka.
+pub const STOP_MEMBERS: &str = "stop them first. Members that have gone without leaving, or that a restarted Kafka remembers, end with their \
+     session time-out";
 
 /// The kinds whose steps are in this module.
 pub fn runs(kind: Kind) -> bool {

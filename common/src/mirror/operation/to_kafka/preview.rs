@@ -3,7 +3,7 @@
 use protocol::ErrorCode;
 use protocol::mirror::operations::{ChangeKind, KafkaChange, KafkaPreview, PreviewNote, PreviewedTopic};
 
-use super::{Groups, Turn, passing, require_none};
+use super::{Groups, STOP_MEMBERS, Turn, passing, require_none};
 use crate::metadata::image::TopicImage;
 use crate::mirror::reason::{Reason, ReasonCode, Refusal};
 use crate::security::acl::Operation;
@@ -56,7 +56,7 @@ impl Preview {
         self.told.changes.push(KafkaChange { kind, name, text });
     }
 
-    fn add_note(&mut self, reason: &Reason, fails: bool, group: Option<&str>) {
+    pub fn add_note(&mut self, reason: &Reason, fails: bool, group: Option<&str>) {
         let mut reason = Reason { detail: printable(&reason.detail), ..reason.clone() }.described();
         reason.fails = fails;
         self.note_bytes += reason.text.len() + group.map_or(0, str::len);
@@ -77,6 +77,11 @@ impl Preview {
 
     pub fn refuse(&mut self, refusal: Refusal) {
         self.add_note(&refusal.reason, true, None);
+        self.obstacles.push(refusal);
+    }
+
+    /// Without a note.
+    pub fn obstruct(&mut self, refusal: Refusal) {
         self.obstacles.push(refusal);
     }
 
@@ -101,7 +106,7 @@ impl Preview {
                     group.has_members_at_kafka,
                     ReasonCode::GroupHasMembers,
                     format!("group {id}"),
-                    "stop them first",
+                    STOP_MEMBERS,
                 ),
             ];
             for (_, code, named, nameless) in obstacles.into_iter().filter(|obstacle| obstacle.0) {

@@ -92,6 +92,8 @@ impl Homeward<'_> {
         }
         let groups = answer(&answers.groups, || Question::Groups)?;
         preview.groups(groups);
+        let waited_ms = memory.step_since_ms.map_or(0, |(_, since_ms)| now_ms - since_ms);
+        self.name_consumers(answers, waited_ms, &mut preview)?;
         if !preview.is_clear() {
             self.topics().for_each(|topic| preview.topic(uncounted(topic)));
             return preview.judge(&mut proposal.progress.preview);
@@ -303,6 +305,7 @@ impl Homeward<'_> {
         self.require_settled_configs()?;
         answer(&answers.round, || Question::Round)?;
         self.require_served(answers, PushAsk::ServedExactly)?;
+        self.require_no_consumers(answers)?;
         // Kafka makes no ticket.
         proposal.fence = Some(AlterFenceRequest { ticket: 0, ..self.change(FenceAction::Seal, Some(fence)) });
         (proposal.pushes, proposal.progress.step) = (self.stage(PushStage::Stopped), Step::Sealed);

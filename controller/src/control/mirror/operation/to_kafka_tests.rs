@@ -17,7 +17,7 @@ use protocol::mirror::describe_drain::PartitionEnd;
 use protocol::mirror::operations::PushChange;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 use protocol::mirror::push_plan::PlannedPush;
-use protocol::mirror::push_state::DescribedPush;
+use protocol::mirror::push_state::{DescribedPush, TopicConsumers};
 use protocol::mirror::{DescribeDrainResponse, PlanMirrorRequest, StartMirrorOperationRequest};
 
 use super::*;
@@ -34,6 +34,7 @@ struct World {
     pushed: i64,
     failed_partition: Option<i32>,
     is_served: bool,
+    consumers: TopicConsumers,
     operations: u128,
 }
 
@@ -50,6 +51,7 @@ impl World {
             pushed: END,
             failed_partition: None,
             is_served: true,
+            consumers: TopicConsumers { topic_id: topic_id(1).0, quiet_ms: 60_000, ..Default::default() },
             operations: 0,
         }
     }
@@ -131,6 +133,7 @@ impl World {
                 answers.standings = Some(Ok((0..2).map(|index| self.standing(index)).collect()))
             }
             Question::Groups => answers.groups = Some(Ok(Groups::default())),
+            Question::Consumers => answers.consumers = Some(Ok(vec![self.consumers.clone()])),
             Question::Round => answers.round = Some(Ok(())),
             Question::Acls => answers.acls = Some(Ok(Ok(Default::default()))),
             Question::Ends => answers.ends = Some(Ok(self.ends())),
@@ -206,6 +209,23 @@ fn a_failback_to_kafka_needs_read_on_each_name_that_can_join() {
         let refusal = World::new().start(Kind::FailbackToKafka, &may).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::TopicAuthorizationFailed, "{denied}");
     }
+}
+
+#[test]
+fn a_consumer_that_starts_behind_the_fence_takes_the_switchover_back() {
+    let mut world = World::pushing();
+    let id = world.switch_until(Step::Fenced);
+    world.consumers.groups.push("late".into());
+    assert_eq!(world.drive(id, Step::Preparing).state, State::Failed);
+    assert_eq!(world.stages(), (Some(PushStage::Pushing), None));
+}
+
+#[test]
+fn a_switchover_waits_until_the_brokers_have_watched_for_consumers() {
+    let mut world = World::pushing();
+    world.consumers.quiet_ms = 100;
+    let progress = world.run(Kind::SwitchoverToKafka);
+    assert_eq!((progress.step, world.stages().1), (Step::Checking, None));
 }
 
 #[test]

@@ -1,0 +1,54 @@
+//! The consumers of pushed topics. They cannot follow a switchover to Apache Kafka, so they stop it (ADR 72).
+
+use std::collections::HashSet;
+
+use common::security::acl::{Operation, Resource};
+use common::service::Call;
+use protocol::mirror::push_state::TopicConsumers;
+
+use super::stays;
+use crate::api::BrokerContext;
+use crate::mirror::push::Fetching;
+use crate::replica::fetch::SessionMetadata;
+use crate::replica::fetch_session::{FetchPartition, PartitionKey};
+
+/// For a fetch that is not a follower's. The request of an idle session names no partition.
+pub fn note_fetch<'a>(
+    call: &Call,
+    broker: &'a BrokerContext,
+    session: SessionMetadata,
+    partitions: &[FetchPartition],
+) -> Option<Fetching<'a>> {
+    let image = &*call.image;
+    if image.pushes.is_empty() || stays(call) {
+        return None;
+    }
+    let mut topics = HashSet::new();
+    let mut take = |key: &PartitionKey| {
+        let named = key.topic.as_ref().and_then(|name| image.topic(name.as_str()));
+        topics.insert(named.map_or(key.topic_id, |topic| topic.id));
+    };
+    partitions.iter().for_each(|wanted| take(&wanted.key));
+    broker.replicas.each_key_of_session(call, session, take);
+    // A client without the right reads nothing, and must not be able to stop a switchover.
+    let readable = topics.into_iter().filter(|id| {
+        image
+            .topic_by_id(*id)
+            .is_some_and(|topic| call.may_quietly(Operation::Read, Resource::Topic(&topic.name)))
+    });
+    let client_id = call.header.client_id.as_deref().unwrap_or_default();
+    Some(broker.mirroring.manager.pushers().fetches.begin(readable, client_id))
+}
+
+/// `None`: a coordinator here does not know its groups yet.
+pub async fn described(call: &Call, broker: &BrokerContext, mirror: &str) -> Option<Vec<TopicConsumers>> {
+    let topics = Vec::from_iter(call.image.pushes_of(mirror).map(|(topic, _)| topic.clone()));
+    let names = topics.iter().map(|topic| topic.name.clone()).collect();
+    let groups = broker.groups.readers_of(names).await.ok()?;
+    let told = topics.iter().zip(groups).map(|(topic, groups)| {
+        let (quiet_ms, client_id) = broker.mirroring.manager.pushers().fetches.quiet(topic.id);
+        let client_id = client_id.map(|id| id.to_string().into());
+        TopicConsumers { topic_id: topic.id.0, quiet_ms, client_id, groups }
+    });
+    Some(told.collect())
+}
