@@ -121,6 +121,8 @@ pub struct Prepared {
     /// As in `PushRecord`.
     pub level_ms: i64,
     pub repaired_below: i64,
+    /// No tombstone that Kafka needs leaves this replica's log within `delete.retention.ms` after this time.
+    pub safe_since_ms: Option<i64>,
 }
 
 /// Of a batch at Kafka.

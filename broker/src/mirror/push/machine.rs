@@ -36,6 +36,8 @@ pub struct Push {
     /// The log end here at some moment, and that moment.
     mark: Option<(i64, i64)>,
     level_ms: i64,
+    /// As in `Prepared`. It is not stored, because it holds for no other leader.
+    safe_since_ms: Option<i64>,
     setbacks: u32,
     trouble: Option<Reason>,
     is_confirmed: bool,
@@ -93,6 +95,7 @@ impl Push {
             refused: None,
             mark: None,
             level_ms: i64::MIN,
+            safe_since_ms: None,
             setbacks: 0,
             trouble: None,
             is_confirmed: false,
@@ -114,9 +117,9 @@ impl Push {
         self.is_confirmed
     }
 
-    /// No record that waits for its push was written before this time.
+    /// The lag of this leader counts from this time.
     pub fn level_ms(&self) -> i64 {
-        self.level_ms
+        self.level_ms.max(self.safe_since_ms.unwrap_or(i64::MIN))
     }
 
     /// `now_ms` is of the wall clock.
@@ -242,6 +245,7 @@ impl Push {
         self.stored = Some(Arc::new(record.clone()));
         self.record = record;
         if leader_epoch < self.terms.leader_epoch.0 {
+            self.safe_since_ms = None;
             // This replica's cleaner may not have come so far, and its log may have values that are deleted later.
             self.record.repaired_below = 0;
         }
@@ -261,7 +265,7 @@ impl Push {
             map::add(&mut map, shared_offset, shared_offset, kafka_end - shared_offset);
         }
         map::add(&mut map, first, first, kafka_end - first);
-        (self.level_ms, self.trouble) = (prepared.level_ms, None);
+        (self.level_ms, self.safe_since_ms, self.trouble) = (prepared.level_ms, prepared.safe_since_ms, None);
         self.record = PushRecord {
             push_id: self.terms.push_id,
             producer_id: self.terms.producer_id,
@@ -336,7 +340,7 @@ impl Push {
             self.level_ms = self.level_ms.max(at_ms);
         }
         self.mark.get_or_insert((self.read.log_end, now_ms));
-        let lag_ms = now_ms.saturating_sub(self.level_ms);
+        let lag_ms = now_ms.saturating_sub(self.level_ms());
         if let Some((offset, retention_ms)) = self.read.cleaned.zip(self.read.delete_retention_ms)
             && lag_ms >= retention_ms
             && offset >= self.record.repaired_below

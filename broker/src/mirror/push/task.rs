@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use common::ids::*;
-use common::metadata::pushes::{Repair, TopicPush};
+use common::metadata::pushes::TopicPush;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::process::fault;
 use parking_lot::Mutex;
@@ -225,12 +225,9 @@ impl Task {
             NotPrepared::Later(why) => Reason::new(ReasonCode::NotKnown, why),
             NotPrepared::Failed(reason) => reason,
         })?;
-        let has_all_keys = push.start_of(id.partition).repair == Repair::AllKeys || prepared.kafka_end.0 == 0;
-        let level_ms = match &earlier {
-            _ if has_all_keys || !partition.cleaning().0.compact => began_ms,
-            Some(earlier) => earlier.level_ms,
-            None => self.failover_ms().await.unwrap_or(began_ms),
-        };
+        // Another replica may be cleaned further, so only the age of the records holds for each leader.
+        let level_ms =
+            if partition.cleaning().0.compact { prepared.written_since_ms.unwrap_or(0) } else { began_ms };
         Ok(Prepared {
             shared_offset: prepared.shared.0,
             first_offset: prepared.first.0,
@@ -239,14 +236,12 @@ impl Task {
             producer_epoch: prepared.epoch,
             map: prepared.kept,
             level_ms,
-            repaired_below: cleaned_to.filter(|_| has_all_keys).unwrap_or(prepared.first).0,
+            repaired_below: cleaned_to
+                .filter(|_| prepared.needs_no_old_tombstone)
+                .unwrap_or(prepared.first)
+                .0,
+            safe_since_ms: prepared.is_safe_here.then_some(began_ms),
         })
-    }
-
-    /// No record that waits for its push is older.
-    async fn failover_ms(&self) -> Option<i64> {
-        let recorded = self.shared.deps.states.read(vec![self.key.clone()]).await.pop()?;
-        Some(recorded.ok()??.since_ms)
     }
 
     async fn route(&self) -> Result<(Arc<Line>, Target), Reason> {

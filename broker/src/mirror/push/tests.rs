@@ -206,6 +206,17 @@ fn a_push_fails_if_a_tombstone_can_have_expired_or_retention_has_overtaken_it() 
 }
 
 #[test]
+fn only_the_leader_that_has_prepared_counts_its_lag_from_the_preparation() {
+    let mut first = Push::new(TERMS);
+    first.step(Event::Loaded(None), 9_000);
+    let prepared = Prepared { level_ms: 1_000, safe_since_ms: Some(9_000), ..Prepared::default() };
+    let Action::Store(stored) = first.step(Event::Prepared(prepared), 9_000) else { panic!("it stores") };
+    let mut next = Push::new(Terms { leader_epoch: LeaderEpoch(3), ..TERMS });
+    next.step(Event::Loaded(Some(stored)), 9_000);
+    assert_eq!((first.level_ms(), next.level_ms()), (9_000, 1_000));
+}
+
+#[test]
 fn only_gaps_that_this_leader_had_before_the_repairs_are_excused() {
     let fails = |leader_epoch, gap| {
         let window = Window { kafka_end: 10, from: 10, to: 10, ..Default::default() };

@@ -15,6 +15,7 @@ pub struct Backlog {
     pub holes: Option<i64>,
     /// Kafka takes a batch's greatest timestamp for the time of its producer's last write.
     pub oldest_ms: Option<i64>,
+    /// A cleaner has removed a record, or has given a tombstone its time.
     pub is_thinned: bool,
 }
 
@@ -26,7 +27,8 @@ pub async fn count(
 ) -> Result<Backlog, Refusal> {
     let (mut backlog, mut records, mut rest) = (Backlog::default(), 0, offsets.clone());
     while let Some(chunk) = Log::Here(log).next(&mut rest).await? {
-        backlog.is_thinned |= chunk.is_thinned();
+        backlog.is_thinned |=
+            chunk.is_thinned() || chunk.batches().any(|one| one.header.has_delete_horizon());
         for header in chunk.committed().iter().map(|batch| batch.header).filter(|one| one.records_count > 0) {
             records += i64::from(header.records_count).min(header.next_offset() - offsets.start);
             backlog.oldest_ms = Some(backlog.oldest_ms.unwrap_or(i64::MAX).min(header.max_timestamp));

@@ -35,6 +35,29 @@ pub struct Share {
     pub of: u64,
 }
 
+/// The records here that the push will send.
+#[derive(Clone, Copy, Debug)]
+pub struct Waiting {
+    pub from: i64,
+    /// No cleaner had seen the offsets from this one on when the preparation began.
+    pub fresh_from: i64,
+    /// The push fails if it meets a gap after this time. `None`: that is too soon to rely on.
+    pub kept_until_ms: Option<i64>,
+}
+
+impl Waiting {
+    /// All tombstones get a repair.
+    pub fn unprotected(from: i64) -> Waiting {
+        Waiting { from, fresh_from: i64::MAX, kept_until_ms: None }
+    }
+
+    /// Whether a tombstone cannot expire unseen. A horizon may stem from a shorter `delete.retention.ms`.
+    fn keeps(&self, offset: i64, horizon_ms: Option<i64>) -> bool {
+        offset >= self.fresh_from
+            || self.kept_until_ms.is_some_and(|until_ms| horizon_ms.is_none_or(|horizon| horizon >= until_ms))
+    }
+}
+
 /// `None`: the key is absent or deleted.
 type Newest = Option<(i64, [u64; 2])>;
 
@@ -48,7 +71,7 @@ struct Sides {
 
 pub struct Table {
     share: Share,
-    first_to_push: i64,
+    waiting: Waiting,
     /// Also keys that Kafka has not shown count.
     takes_all: bool,
     keys: HashMap<[u64; 2], Sides>,
@@ -78,8 +101,8 @@ fn newest(placed: &Placed<'_>) -> Newest {
 }
 
 impl Table {
-    pub fn new(share: Share, first_to_push: i64, takes_all: bool) -> Table {
-        Table { share, first_to_push, takes_all, keys: HashMap::new() }
+    pub fn new(share: Share, waiting: Waiting, takes_all: bool) -> Table {
+        Table { share, waiting, takes_all, keys: HashMap::new() }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -111,14 +134,17 @@ impl Table {
     }
 
     pub fn take_here(&mut self, chunk: &Chunk) -> Result<(), String> {
-        let (first_to_push, takes_all) = (self.first_to_push, self.takes_all);
+        let (waiting, takes_all) = (self.waiting, self.takes_all);
         chunk.committed().iter().try_for_each(|batch| {
+            let horizon_ms = batch.header.has_delete_horizon().then_some(batch.header.base_timestamp);
             each_record(batch, |placed| {
-                let waits = placed.offset >= first_to_push;
+                let waits = placed.offset >= waiting.from;
                 if let Some(sides) = self.sides(&placed.record, takes_all && !waits) {
                     sides.here = newest(&placed);
                     // Where tombstones have expired, one that waits can expire before its push too.
-                    sides.is_pushed = waits && (sides.here.is_some() || !takes_all);
+                    let stays =
+                        sides.here.is_some() || !takes_all || waiting.keeps(placed.offset, horizon_ms);
+                    sides.is_pushed = waits && stays;
                 }
             })
         })

@@ -4,6 +4,7 @@
 //! `prepare` saves the tail and appends the repairs of a compacted topic. `served` checks the pushed records before a
 //! cut here.
 
+mod age;
 mod backlog;
 pub mod chunk;
 mod complete;

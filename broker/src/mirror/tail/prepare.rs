@@ -12,13 +12,13 @@ use protocol::mirror::push_state::{PushRecord, Stretch};
 use tokio::sync::Semaphore;
 
 use super::chunk::Placed;
-use super::keys::Repairs;
+use super::keys::{Repairs, Waiting};
 use super::position::{Here, Position};
 use super::read::{Bound, Kafka, Log, Place};
 use super::repair::{self, Picking};
 use super::sighting::repair_epoch;
 use super::write::{self, Packer, Writer};
-use super::{complete, later, not_answered, not_known, refusal};
+use super::{age, complete, later, not_answered, not_known, refusal};
 use crate::mirror::context::MirrorDeps;
 use crate::mirror::source::SourceClient;
 
@@ -47,6 +47,12 @@ pub struct Prepared {
     pub epoch: i16,
     /// The map of the offsets below `first`.
     pub kept: Vec<Stretch>,
+    /// No record that waits was written earlier. `None`: not known, or the topic is not compacted.
+    pub written_since_ms: Option<i64>,
+    /// Kafka needs none of the tombstones that were in this log when the preparation began.
+    pub needs_no_old_tombstone: bool,
+    /// No tombstone that Kafka needs can leave this log within `delete.retention.ms` after the preparation began.
+    pub is_safe_here: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,10 +92,25 @@ impl Preparing<'_> {
             write::save_tail(self.deps.salvage.directory(), kafka, tail).await?;
         }
         let scope = wider(repair::needed(kafka, &here, &position).await?, start.repair);
+        let written_since_ms = match here.partition.cleaning().0.compact || scope == Repair::AllKeys {
+            true => age::written_since_ms(&self.deps.states, &here, &position).await?,
+            false => None,
+        };
+        // The same for all rounds, or running writers would add tombstones to each.
+        let waiting = age::waiting(&here, &position, written_since_ms, self.deps.clock.now_ms());
         for _ in 0..=MOST_ROUNDS {
-            let repairs = repair::find(kafka, &here, &position, scope).await?;
+            let waiting = Waiting { from: position.first, ..waiting };
+            let repairs = repair::find(kafka, &here, &position, scope, waiting).await?;
             if repairs.count() == 0 {
-                return Ok(prepared(position, here.repair_epoch));
+                let needs_no_old_tombstone =
+                    position.there.end == 0 || scope == Repair::AllKeys && waiting.kept_until_ms.is_none();
+                return Ok(Prepared {
+                    written_since_ms,
+                    needs_no_old_tombstone,
+                    // Without `AllKeys`, this replica's cleaner has not reached the records that wait.
+                    is_safe_here: needs_no_old_tombstone || scope != Repair::AllKeys,
+                    ..prepared(position, here.repair_epoch)
+                });
             }
             if scope != start.repair {
                 let detail =
@@ -199,5 +220,8 @@ fn prepared(position: Position, repair_epoch: i16) -> Prepared {
         shift: earlier_shift.filter(|_| lacking == first).unwrap_or(there.end - first),
         epoch: repair_epoch.saturating_add(1),
         kept,
+        written_since_ms: None,
+        needs_no_old_tombstone: false,
+        is_safe_here: false,
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use super::backlog;
 use super::chunk::{Chunk, Placed, each_record};
-use super::keys::{Repairs, Share, Table};
+use super::keys::{Repairs, Share, Table, Waiting};
 use super::position::{Here, Position};
 use super::read::{Kafka, Log, blocking};
 use super::{not_answered, not_known, refusal};
@@ -58,6 +58,7 @@ pub async fn find(
     here: &Here,
     position: &Position,
     scope: Repair,
+    waiting: Waiting,
 ) -> Result<Repairs, Refusal> {
     let from = match scope {
         Repair::Nothing => return Ok(Repairs::default()),
@@ -71,7 +72,7 @@ pub async fn find(
     let _turn = COMPARISONS.acquire().await;
     let mut shares = 1;
     while shares <= MOST_SHARES {
-        if let Some(mut repairs) = compare(kafka, here, there.clone(), position.first, scope, shares).await? {
+        if let Some(mut repairs) = compare(kafka, here, there.clone(), waiting, scope, shares).await? {
             repairs.copies.sort_unstable();
             repairs.tombstones.sort_unstable();
             return Ok(repairs);
@@ -93,14 +94,14 @@ async fn compare(
     kafka: Kafka<'_>,
     here: &Here,
     there: Range<i64>,
-    first_to_push: i64,
+    waiting: Waiting,
     scope: Repair,
     shares: u64,
 ) -> Result<Option<Repairs>, Refusal> {
     let (log, takes_all, mut repairs) =
         (here.partition.shared_log(), scope == Repair::AllKeys, Repairs::default());
     for index in 0..shares {
-        let table = Table::new(Share { index, of: shares }, first_to_push, takes_all);
+        let table = Table::new(Share { index, of: shares }, waiting, takes_all);
         let mut table = fill(table, Log::DecidedAt(kafka), there.clone(), Table::take_there).await?;
         if takes_all || !table.is_empty() {
             let offsets = here.partition.log_range().log_start.0..here.stable_end();

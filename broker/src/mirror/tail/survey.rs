@@ -28,7 +28,7 @@ use super::position::{Here, Position, walk};
 use super::read::{Bound, Kafka, Log, Place, bounds, topic_at_kafka};
 use super::repair::{self, Picking};
 use super::sighting::{Sighting, repair_epoch};
-use super::{backlog, complete, later, not_answered, not_known, refusal, served};
+use super::{age, backlog, complete, later, not_answered, not_known, refusal, served};
 use crate::mirror::coordinator::MirrorStateService;
 use crate::mirror::coordinator::record::StateKey;
 use crate::mirror::salvage::Salvage;
@@ -436,7 +436,12 @@ impl Asked {
         if let Some(kafka) = kafka {
             here.check_transactions(kafka, position).await?;
             scope = repair::needed(kafka, here, position).await?;
-            repairs = repair::find(kafka, here, position, scope).await?;
+            let since_ms = match scope {
+                Repair::AllKeys => age::written_since_ms(&self.states, here, position).await?,
+                _ => None,
+            };
+            let waiting = age::waiting(here, position, since_ms, self.now_ms);
+            repairs = repair::find(kafka, here, position, scope, waiting).await?;
             if repairs.count() > 0 {
                 complete::require(&self.states, here, kafka, position.there.start).await?;
             }

@@ -3,7 +3,7 @@ use protocol::mirror::push_state::{PushRecord, Run, Stretch, Window};
 use protocol::record_batch::{BatchBuilder, BatchHeader, EndTxnMarker, batches};
 
 use super::chunk::{Aborted, Chunk, each_record};
-use super::keys::{Repairs, Share, Table};
+use super::keys::{Repairs, Share, Table, Waiting};
 use super::sighting::{Confirmed, Sighting};
 use super::write::Packer;
 
@@ -23,7 +23,8 @@ fn log(first: i64, pairs: &str) -> Chunk {
 fn repairs(there: &Chunk, here: &Chunk, first_to_push: i64, takes_all: bool, shares: u64) -> [Vec<i64>; 2] {
     let mut repairs = Repairs::default();
     for index in 0..shares {
-        let mut table = Table::new(Share { index, of: shares }, first_to_push, takes_all);
+        let mut table =
+            Table::new(Share { index, of: shares }, Waiting::unprotected(first_to_push), takes_all);
         table.take_there(there).and_then(|()| table.take_here(here)).unwrap();
         table.add_to(&mut repairs);
     }
@@ -46,6 +47,19 @@ fn only_keys_of_the_tail_that_differ_and_are_not_pushed_get_a_repair() {
 fn a_comparison_of_all_keys_finds_those_whose_tombstone_is_gone() {
     let (there, here) = (log(0, "gone_here=1 both=1 waits=1"), log(0, "gone_there=1 both=1 new=2 waits="));
     assert_eq!(repairs(&there, &here, 2, true, 1), [vec![0], vec![0, 2]]);
+}
+
+#[test]
+fn a_waiting_tombstone_needs_no_repair_if_it_is_fresh_or_stays_long_enough() {
+    let tombstones = |waiting| {
+        let (mut table, mut repairs) =
+            (Table::new(Share { index: 0, of: 1 }, waiting, true), Repairs::default());
+        table.take_there(&log(0, "a=1 b=1")).and_then(|()| table.take_here(&log(2, "a= b="))).unwrap();
+        table.add_to(&mut repairs);
+        repairs.tombstones
+    };
+    assert_eq!(tombstones(Waiting { fresh_from: 3, ..Waiting::unprotected(2) }), [0]);
+    assert!(tombstones(Waiting { kept_until_ms: Some(9), ..Waiting::unprotected(2) }).is_empty());
 }
 
 fn batch(offset: i64, producer: (i64, i16, i32), count: usize) -> BatchBuilder {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use protocol::record_batch::batches;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -26,6 +27,7 @@ pub(super) fn cases() -> Vec<Case> {
         a_writer_or_another_partition_at_kafka_stops_a_failback,
         repairs_make_the_tables_equal_also_after_a_crash,
         a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka,
+        a_busy_compacted_topic_gets_repairs_only_for_tombstones_that_may_expire_soon,
         a_transaction_that_only_kafka_has_committed_is_repaired,
         an_incomplete_copy_repairs_nothing,
         a_copy_that_may_be_incomplete_repairs_only_by_force,
@@ -142,7 +144,7 @@ async fn a_writer_or_another_partition_at_kafka_stops_a_failback(kafka: Kafka) -
     let writing = async {
         loop {
             trip.paris.write(topic, 0, "tail", 1).await?;
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
     let stopped: Result<()> = tokio::select! {
@@ -210,9 +212,62 @@ async fn a_key_whose_tombstone_has_expired_here_is_deleted_at_kafka(kafka: Kafka
     .await?;
     trip.berlin.set_configs(topic, &eager.map(|(key, _)| (key, None))).await?;
 
-    ensure_row(&trip.fail_back("").await?, topic, json!({"kept_there": 0, "repairs": 1, "shifts": [1]}))?;
+    let told = trip.fail_back("").await?;
+    ensure_row(&told, topic, json!({"kept_there": 0, "repairs": 1, "shifts": [1]}))?;
+    ensure!(!told["preview"]["notes"].to_string().contains("left_at_source"), "there is no tail: {told:#}");
     ensure_tables(&trip, topic, &[("filler", "new"), ("stays", "old")]).await?;
     ensure!(pairs_in(&saved(&trip, topic, "kafka-deleted")?)? == table(&[("gone", "old")]));
+    Ok(())
+}
+
+/// Deletes one more of the old keys in each turn, and gives the cleaner work.
+async fn delete_keys(side: &Side, topics: [&str; 2], keys: &[String]) -> Result<()> {
+    for key in keys {
+        for topic in topics {
+            side.write_keys(topic, 0, &[(key, None), ("counter", Some(key))]).await?;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    Ok(())
+}
+
+async fn a_busy_compacted_topic_gets_repairs_only_for_tombstones_that_may_expire_soon(
+    kafka: Kafka,
+) -> Result<()> {
+    const SHORT: Duration = Duration::from_secs(20);
+    let berlin = ClusterSpec::new(1, 1).with("log.cleaner.backoff.ms", "50");
+    let trip = Trip::start_as(&kafka, berlin.with("broker.session.timeout.ms", "9000")).await?;
+    let topics = [trip.topic("long", 1, COMPACTED).await?, trip.topic("short", 1, COMPACTED).await?];
+    let ([long, short], keys) = (topics, Vec::from_iter((0..20_000).map(|key| key.to_string())));
+    for topic in topics {
+        let old = Vec::from_iter(keys.iter().map(|key| (key.as_str(), Some("old"))));
+        trip.paris.write_keys(topic, 0, &old).await?;
+    }
+    trip.mirror().await?;
+    trip.await_equal().await?;
+    trip.fail_over().await?;
+    for topic in topics {
+        let eager = [("segment.ms", Some("1000")), ("min.cleanable.dirty.ratio", Some("0"))];
+        trip.berlin.set_configs(topic, &eager).await?;
+    }
+    trip.berlin.set_configs(short, &[("delete.retention.ms", Some(&SHORT.as_millis().to_string()))]).await?;
+    let failing_back = async {
+        tokio::time::sleep(SHORT / 2).await;
+        trip.fail_back("").await
+    };
+    let told = tokio::select! {
+        ended = delete_keys(&trip.berlin, topics, &keys) => bail!("the writer has ended: {ended:?}"),
+        told = failing_back => told?,
+    };
+    ensure_row(&told, long, json!({"kept_there": 0, "repairs": 0, "shifts": [0]}))?;
+    ensure!(row(&told, short)["repairs"].as_i64() > Some(0), "{told:#}");
+    for topic in topics {
+        eventually("the tables are equal", LIMIT, || async {
+            trip.await_pushed(topic).await?;
+            Ok((trip.paris.table(topic, 0).await? == trip.berlin.table(topic, 0).await?).then_some(()))
+        })
+        .await?;
+    }
     Ok(())
 }
 

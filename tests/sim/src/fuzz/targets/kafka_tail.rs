@@ -1,7 +1,7 @@
 //! Batches of Apache Kafka, as a leader reads them before a push: for their headers, and for their keys.
 
 use broker::mirror::tail::chunk::{Aborted, Chunk};
-use broker::mirror::tail::keys::{Repairs, Share, Table};
+use broker::mirror::tail::keys::{Repairs, Share, Table, Waiting};
 use broker::mirror::tail::sighting::{Confirmed, Sighting};
 use bytes::Bytes;
 use protocol::mirror::push_state::{PushRecord, Run, Stretch, Window};
@@ -55,7 +55,7 @@ impl Target for KafkaTails {
         }
         trail.size(sighting.map.len() + usize::from(chunk.is_thinned()));
         let (mut table, mut repairs) =
-            (Table::new(Share { index: 0, of: 1 }, i64::MAX, true), Repairs::default());
+            (Table::new(Share { index: 0, of: 1 }, Waiting::unprotected(i64::MAX), true), Repairs::default());
         if table.take_there(&chunk).and_then(|()| table.take_here(&chunk)).is_ok() {
             table.add_to(&mut repairs);
             assert_eq!(repairs, Repairs::default(), "equal logs need no repair");
