@@ -142,8 +142,9 @@ impl Job {
         Some(own.clone())
     }
 
-    /// After a restore of this cluster, the source may wait under a request that nobody here knows. One answer is
-    /// enough, and a source that no refresh has reached is left alone. Returns the pause before the next try.
+    /// After a restore of either cluster, the source may wait under a request that nobody here follows. A source that
+    /// no refresh has reached is left alone. Returns the pause before the next look. A mirror that has never been
+    /// synchronous needs only one answer.
     async fn look_for_forgotten_hold(&mut self, image: &MetadataImage) -> Option<Duration> {
         let mirroring = self.mirroring.clone();
         let mirrors = mirroring.manager.mirrors();
@@ -163,7 +164,7 @@ impl Job {
             Err(Failure::Refused(..)) => return None,
         };
         let Next::Report(report) = self.step.next(image, &self.mirror, &self.seen(source, &client)) else {
-            return None;
+            return later.filter(|_| image.synchronous.requests.contains_key(&self.mirror));
         };
         self.report(report).await;
         later

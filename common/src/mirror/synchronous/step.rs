@@ -83,9 +83,9 @@ impl Coordinator {
         let (request, hold_id) = (image.synchronous.requests.get(mirror), hold.map(|hold| hold.id));
         let lost = Next::Report(SyncReport::HoldLost { request_id: request.map(|it| it.id), hold_id });
         let Some(request) = request.filter(|request| needs_source(image, request)) else {
-            // This cluster may have been restored to a time before it asked.
+            // Either cluster may have been restored to an earlier time.
             let waits = hold.is_some_and(|hold| !hold.topics.is_empty() || hold.hidden_topics > 0);
-            return if waits && hold_id > request.map(|it| it.id) { lost } else { Next::Rest };
+            return if waits && hold_id != request.map(|it| it.id) { lost } else { Next::Rest };
         };
         let request_id = request.id;
         let own = hold.filter(|hold| hold.id == request_id && hold.mode == request.mode);

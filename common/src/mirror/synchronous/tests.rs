@@ -174,9 +174,10 @@ fn each_sign_that_the_source_went_on_alone_is_reported() {
 }
 
 #[test]
-fn a_restored_copy_reports_a_hold_that_it_has_forgotten() {
+fn a_hold_that_a_restore_has_left_over_is_reported() {
     let off = SyncRequest { id: 5, is_accepted: true, ..Default::default() };
     assert!(!needs_source(&copy(off.clone(), None), &off));
+    assert_eq!(next(&copy(off.clone(), None), &seen(Some(hold(4)))), lost(Some(5), Some(4)));
     assert_eq!(next(&copy(off, None), &seen(Some(hold(ID)))), lost(Some(5), Some(ID)));
     assert_eq!(next(&MetadataImage::default(), &seen(Some(hold(ID)))), lost(None, Some(ID)));
     assert_eq!(next(&MetadataImage::default(), &seen(None)), Next::Rest);
