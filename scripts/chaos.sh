@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
-# chaos.sh --dance [--rounds N | --minutes N] [--seed S]
+# chaos.sh --dance [--sync] [--rounds N | --minutes N] [--seed S]
 #
 # Breaks a cluster of three controllers and three brokers under load: kill -9 of one process or of all brokers at once,
 # SIGSTOP, clean restarts, links that are cut, slow or half-open, full disks. A second cluster copies from it and is
@@ -12,7 +12,7 @@
 # every fault is kill -9 of one broker.
 #
 # With --dance, the command moves production between two such clusters under faults, for 200 rounds unless --rounds says
-# otherwise (docs/development/testing.md).
+# otherwise (docs/development/testing.md). With --sync, the mirrors are strict and no failover may lose a record.
 #
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail

@@ -1,7 +1,8 @@
 //! `chaos [--faults N | --minutes M] [--seed S] [--history FILE]`: breaks a cluster of three controllers and three
 //! brokers under load, and ends with one line of what that came to. Exit 1 where a promise was broken.
 //!
-//! `chaos --dance [--rounds N | --minutes M] [--seed S]` does the same for disaster recovery between two such clusters.
+//! `chaos --dance [--sync] [--rounds N | --minutes M] [--seed S]` does the same for disaster recovery between two such
+//! clusters.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
@@ -15,7 +16,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 use kagami_tests::chaos::{self, Options, Until};
-use kagami_tests::dance;
+use kagami_tests::dance::{self, Mode};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Parser)]
@@ -45,6 +46,9 @@ struct Arguments {
     /// Ends the dance after so many rounds.
     #[arg(long, default_value_t = 200, requires = "dance")]
     rounds: usize,
+    /// The dance with strict synchronous mirrors: no failover may lose an acknowledged record.
+    #[arg(long, requires = "dance")]
+    sync: bool,
 }
 
 fn main() -> Result<ExitCode> {
@@ -60,6 +64,7 @@ fn main() -> Result<ExitCode> {
         kills_only: arguments.money,
         history: arguments.history,
     };
+    let mode = if arguments.sync { Mode::Strict } else { Mode::Asynchronous };
     eprintln!("-- chaos, seed {}", options.seed);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     runtime.block_on(async {
@@ -68,7 +73,7 @@ fn main() -> Result<ExitCode> {
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         let run = async {
             match arguments.dance {
-                true => dance::run(options.seed, options.until).await,
+                true => dance::run(options.seed, options.until, mode).await,
                 false => Ok(chaos::run(&options).await?.line()),
             }
         };

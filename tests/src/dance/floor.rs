@@ -12,7 +12,7 @@ use super::LIMIT;
 use super::check::{Record, Remains, Site, records};
 use super::defaults::Defaults;
 use super::load::{PARTITIONS, TOPICS};
-use super::plan::{Disaster, Round, Trouble};
+use super::plan::{Disaster, Mode, Round, Trouble};
 use super::readiness::{self, ARCHIVE};
 use crate::client::{Client, text};
 use crate::cluster::{Cluster, ClusterSpec};
@@ -22,15 +22,18 @@ use crate::interop::note;
 use crate::process::{Outcome, last_lines};
 use crate::proxy::Link;
 use crate::sites::{BERLIN, PARIS, Running, Sites, salvage_directory};
+use crate::status::{await_hold, await_sync};
 use crate::{salvage, segments};
 
 pub const NAMES: [&str; 2] = [PARIS, BERLIN];
+pub const STRICT: &str = "--config mirror.sync.mode=strict --config mirror.sync.timeout.ms=1000";
 const REPLICAS: i32 = 3;
 
 pub struct Floor {
     sites: Sites,
     clusters: [Cluster; 2],
     pub source: Site,
+    pub mode: Mode,
     /// What has happened to the source, until `repair`.
     disaster: Disaster,
     /// How long each verb took when it last met no trouble.
@@ -45,7 +48,7 @@ pub struct Floor {
 
 impl Floor {
     /// Berlin copies from paris. Both sites call their mirror `dr`.
-    pub async fn start(defaults: [Defaults; 2]) -> Result<Floor> {
+    pub async fn start(defaults: [Defaults; 2], mode: Mode) -> Result<Floor> {
         note(&format!("the brokers of {NAMES:?} have {defaults:?}"));
         let spec = ClusterSpec { linked_quorum: true, ..ClusterSpec::new(3, REPLICAS) }
             .with("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200")
@@ -69,6 +72,7 @@ impl Floor {
             sites,
             clusters,
             source: 0,
+            mode,
             disaster,
             took: BTreeMap::new(),
             repeated: 0,
@@ -76,8 +80,9 @@ impl Floor {
             checked_verdicts: 0,
         };
         let source = format!(
-            "--source {} --topic orders --topic payments --topic {ARCHIVE}",
-            floor.sites.far_address(PARIS)
+            "--source {} --topic orders --topic payments --topic {ARCHIVE} {}",
+            floor.sites.far_address(PARIS),
+            if mode == Mode::Strict { STRICT } else { "" },
         );
         floor.command(1, "create", &source, None).await?;
         Ok(floor)
@@ -288,8 +293,31 @@ impl Floor {
             }
             self.sites.run_until(&format!("status --cluster {name}"), |outcome| outcome.code == 0).await?;
         }
+        if self.mode == Mode::Strict {
+            self.await_sync("in_sync").await?;
+            await_hold(&self.sites, NAMES[self.source], "holding").await?;
+        }
         eventually("the copy is ready", LIMIT, || async { self.ensure_ready().await.map(Some) }).await?;
         self.check_ready_copy().await
+    }
+
+    pub async fn await_sync(&self, state: &str) -> Result<()> {
+        await_sync(&self.sites, NAMES[1 - self.source], state).await.map(drop)
+    }
+
+    pub async fn await_blocked(&self) -> Result<()> {
+        await_hold(&self.sites, NAMES[self.source], "blocked").await.map(drop)
+    }
+
+    /// The preview of a failover must say that nothing is lost.
+    pub async fn ensure_claim(&self) -> Result<()> {
+        let line = format!(
+            "mirror failover --cluster {} --mirror dr --all --dry-run -o json",
+            NAMES[1 - self.source]
+        );
+        let preview = self.sites.run_until(&line, |outcome| outcome.code == 0).await?.output;
+        ensure!(serde_json::from_str::<serde_json::Value>(&preview)?["nothing_lost"] == true, "{preview}");
+        Ok(())
     }
 
     pub async fn ensure_ready(&self) -> Result<()> {

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::check::{Moment, Record, Site, Write, lowest_offset};
+use super::plan::Mode;
 use crate::client::Client;
 use crate::eventually::eventually;
 use crate::random::Random;
@@ -38,7 +39,7 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(bootstraps: [String; 2], seed: u64) -> Load {
+    pub fn start(bootstraps: [String; 2], seed: u64, mode: Mode) -> Load {
         let shared = Arc::new(Shared {
             began: Instant::now(),
             is_over: AtomicBool::new(false),
@@ -49,6 +50,9 @@ impl Load {
         for (site, bootstrap) in bootstraps.iter().enumerate() {
             for partition in 0..PARTITIONS.len() {
                 tasks.spawn(shared.clone().write(Client::new(bootstrap), site, partition));
+            }
+            if mode == Mode::Strict {
+                continue;
             }
             // Only transactions that overlap leave an open transaction in a copy.
             for version in [Version::One, Version::Two] {
@@ -81,6 +85,13 @@ impl Load {
     pub fn lowest_offsets(&self, site: Site, since: Moment) -> Vec<i64> {
         let writes = self.shared.acknowledged();
         (0..PARTITIONS.len()).map(|partition| lowest_offset(&writes, site, partition, since)).collect()
+    }
+
+    /// A write that the site has acknowledged at or above the offset of its partition, of those that began from `since` on.
+    pub fn write_beyond(&self, site: Site, since: Moment, offsets: &[i64]) -> Option<Write> {
+        let writes = self.shared.acknowledged();
+        let mut recent = writes.iter().filter(|write| write.site == site && write.during.start >= since);
+        recent.find(|write| write.record.offset >= offsets[write.record.partition]).cloned()
     }
 
     pub async fn finish(&mut self) -> Result<Vec<Write>> {

@@ -13,8 +13,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use check::{GivenUp, Journal, Moment, Site};
 use defaults::Defaults;
-use floor::{Floor, NAMES};
+use floor::{Floor, NAMES, STRICT};
 use load::Load;
+pub use plan::Mode;
 use plan::{Disaster, Figure, Round};
 
 use crate::chaos::Until;
@@ -32,9 +33,9 @@ struct Dance {
 }
 
 /// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
-pub async fn run(seed: u64, until: Until) -> Result<String> {
-    let floor = Box::pin(Floor::start(Defaults::of_sites(seed))).await?;
-    let load = Load::start(floor.bootstraps(), seed);
+pub async fn run(seed: u64, until: Until, mode: Mode) -> Result<String> {
+    let floor = Box::pin(Floor::start(Defaults::of_sites(seed), mode)).await?;
+    let load = Load::start(floor.bootstraps(), seed, mode);
     let mut dance = Dance { floor, load, journal: Journal::default(), read_only_since: Moment::ZERO };
     let outcome = Box::pin(dance.all(seed, until)).await;
     if outcome.is_err() {
@@ -47,7 +48,7 @@ impl Dance {
     async fn all(&mut self, seed: u64, until: Until) -> Result<String> {
         self.settle().await?;
         let mut rounds = 0;
-        for round in plan::rounds(seed) {
+        for round in plan::rounds(seed, self.floor.mode) {
             match until {
                 Until::Faults(most) if rounds >= most => break,
                 Until::Elapsed(time) if self.load.now() >= time => break,
@@ -68,9 +69,10 @@ impl Dance {
         found.iter().take(20).for_each(|violation| note(&format!("{violation:?}")));
         ensure!(found.is_empty(), "{} violations", found.len());
         Ok(format!(
-            "ok dance, seed {seed}: {rounds} rounds in {} s, {} commands given again, {} records acknowledged, \
+            "ok {}dance, seed {seed}: {rounds} rounds in {} s, {} commands given again, {} records acknowledged, \
              {} of them cut and found in salvage files, {} records of open transactions likewise, logs equal, \
              {} ready copies complete",
+            if self.floor.mode == Mode::Strict { "strict " } else { "" },
             self.load.now().as_secs(),
             self.floor.repeated,
             self.journal.acknowledged.len(),
@@ -88,7 +90,8 @@ impl Dance {
                 let offsets = self.fail_over(disaster, first).await?;
                 let flags = format!("--from {} --yes", NAMES[copy]);
                 self.floor.command(source, "failback", &flags, second).await?;
-                self.became_copy(source, &offsets);
+                // A strict source has acknowledged nothing that the failback cuts.
+                self.became_copy(source, if self.floor.mode == Mode::Strict { &[] } else { &offsets });
             }
             Figure::Undo(disaster) => {
                 let offsets = self.fail_over(disaster, first).await?;
@@ -123,6 +126,12 @@ impl Dance {
                 self.load.await_writes(source).await?;
                 self.floor.command(copy, "resume", "", second).await?;
             }
+            Figure::OffAndOn => {
+                self.floor.command(copy, "alter", "--config mirror.sync.mode=off", first).await?;
+                self.floor.await_sync("off").await?;
+                self.load.await_writes(source).await?;
+                self.floor.command(copy, "alter", STRICT, second).await?;
+            }
         }
         // Before the sites have recovered from the trouble.
         if self.floor.ensure_ready().await.is_ok() {
@@ -131,10 +140,13 @@ impl Dance {
         self.settle().await
     }
 
-    /// Ends when both sites take writes. Returns the last mirrored offsets.
+    /// Ends when both sites take writes, or only the copy if the mode is strict. Returns the last mirrored offsets.
     async fn fail_over(&mut self, disaster: Disaster, trouble: Option<&Round>) -> Result<Vec<i64>> {
         let (source, copy) = (self.floor.source, 1 - self.floor.source);
         self.floor.strike(disaster)?;
+        if self.floor.mode == Mode::Strict {
+            self.floor.ensure_claim().await?;
+        }
         let readable = self.floor.ends(copy, true, &[]).await?;
         let undecided = self.floor.read(copy, &readable).await?;
         self.expect_writes_at_copy();
@@ -143,7 +155,14 @@ impl Dance {
         let offsets = self.floor.last_mirrored_offsets(copy).await?;
         self.journal.note_failover(copy, &readable, &undecided, &offsets);
         self.floor.repair()?;
-        self.load.await_writes(source).await?;
+        if self.floor.mode == Mode::Asynchronous {
+            self.load.await_writes(source).await?;
+            return Ok(offsets);
+        }
+        // An undo would copy a missing record, and so hide the loss from the final check.
+        self.floor.await_blocked().await?;
+        let lost = self.load.write_beyond(source, self.read_only_since, &offsets);
+        ensure!(lost.is_none(), "the copy has taken over at {offsets:?}, without {lost:?}");
         Ok(offsets)
     }
 

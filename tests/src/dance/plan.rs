@@ -17,6 +17,15 @@ pub enum Figure {
     Drill,
     /// `pause`, and then `resume`.
     Pause,
+    /// `mirror.sync.mode=off`, and then `strict` again.
+    OffAndOn,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Asynchronous,
+    /// Each source waits for its copy. Such a mirror refuses drills and pauses, and its topics refuse transactions.
+    Strict,
 }
 
 /// The state of the source during a failover.
@@ -78,7 +87,7 @@ const DISASTERS: [Disaster; 4] = [
 ];
 
 /// Draws without putting back, so the first ten rounds have every figure, every disaster and every trouble.
-pub fn rounds(seed: u64) -> impl Iterator<Item = Round> {
+pub fn rounds(seed: u64, mode: Mode) -> impl Iterator<Item = Round> {
     let mut random = Random::new(seed);
     let (mut figures, mut disasters, mut troubles) = (Vec::new(), Vec::new(), Vec::new());
     std::iter::repeat_with(move || {
@@ -87,6 +96,7 @@ pub fn rounds(seed: u64) -> impl Iterator<Item = Round> {
             0..=2 => Figure::Failback(draw(random, &mut disasters, &DISASTERS)),
             3..=4 => Figure::Undo(draw(random, &mut disasters, &DISASTERS)),
             5..=7 => Figure::Switchover,
+            _ if mode == Mode::Strict => Figure::OffAndOn,
             8 => Figure::Drill,
             _ => Figure::Pause,
         };
@@ -116,7 +126,7 @@ mod tests {
     #[test]
     fn ten_rounds_have_every_verb_and_every_fault() {
         for seed in 0..100 {
-            let ten: Vec<Round> = rounds(seed).take(10).collect();
+            let ten: Vec<Round> = rounds(seed, Mode::Asynchronous).take(10).collect();
             assert!(TROUBLES.iter().all(|trouble| ten.iter().any(|round| round.trouble == *trouble)));
             let text = format!("{ten:?}");
             for word in
