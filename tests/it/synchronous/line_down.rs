@@ -76,7 +76,7 @@ async fn nobody_sees_a_record_that_the_copy_lacks_and_other_topics_go_on() -> Re
 
 #[tokio::test]
 async fn fallback_goes_on_alone_rejoins_by_itself_and_never_claims() -> Result<()> {
-    let flags = "--config mirror.sync.mode=fallback --config mirror.sync.timeout.ms=3000";
+    let flags = "--config mirror.sync.mode=fallback --config mirror.sync.timeout.ms=5000";
     let mut stage = in_sync(&[(ORDERS, 2)], flags).await?;
     let mut load = Load::start(&mut stage.paris, &[(ORDERS, 2)]).await?;
     load.goes_on().await?;

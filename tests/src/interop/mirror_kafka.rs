@@ -14,6 +14,7 @@ use super::mirroring::{
 use super::{note, undo};
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
+use crate::eventually::eventually;
 use crate::foreign::{self, Client as Foreign, PerfProducer};
 use crate::group_offset::GroupOffset;
 use crate::kafka::RealKafka;
@@ -109,15 +110,17 @@ async fn group_offsets_follow(source: &str, here: &str, offset: i64) -> Result<(
     readers.becomes(here, offset / 2).await
 }
 
-/// Kafka cannot wait for a copy.
+/// Kafka cannot wait for a copy. A source that answers too late refuses nothing, so this is a repeated dry run.
 async fn synchronous_mode_is_refused(here: &str) -> Result<()> {
     let strict = "mirror.sync.mode=strict";
-    let told =
-        kagami(&["mirror", "alter", "--bootstrap-server", here, "--mirror", MIRROR, "--config", strict])
-            .await;
-    let names_kafka = |error: &anyhow::Error| error.to_string().contains("Kafka");
-    ensure!(told.as_ref().is_err_and(names_kafka), "{strict} with Kafka as the source: {told:?}");
-    Ok(())
+    let alter =
+        ["mirror", "alter", "--bootstrap-server", here, "--mirror", MIRROR, "--config", strict, "--dry-run"];
+    eventually("the refusal of the mode strict", ANSWER_LIMIT, || async {
+        let told = kagami(&alter).await;
+        ensure!(told.as_ref().is_err_and(|error| error.to_string().contains("Apache Kafka")), "{told:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 /// Everything that a run holds.
