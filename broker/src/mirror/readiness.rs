@@ -16,6 +16,7 @@ use protocol::mirror::reason::DescribedReason;
 
 use super::Mirroring;
 use super::state::StartFacts;
+use super::sync::coverage::of_synchronous_topics;
 use crate::coordinator::locator::Locator;
 
 impl Mirroring {
@@ -41,6 +42,9 @@ impl Mirroring {
         }
         found.extend(image.mirrors.get(name).and_then(|mirror| held_pause(mirror)));
         if let Some(differences) = self.manager.mirrors().differences(name) {
+            if differences.is_complete {
+                found.extend(of_synchronous_topics(image, name));
+            }
             let unknown =
                 Reason::new(ReasonCode::NotKnown, "the mirror has not compared all topics and configs yet");
             found

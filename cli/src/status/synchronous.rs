@@ -41,6 +41,7 @@ pub fn sentences(sync: &SyncStatus, source: &str) -> Vec<String> {
             "JOINING ({mode}): a failover can still lose acknowledged records. Producers at {source} may wait for \
              this copy of {topics} already."
         ),
+        SyncState::Unknown if sync.told_mode().is_none() => return Vec::new(),
         SyncState::Unknown if is_strict => format!(
             "SYNC NOT KNOWN (strict): if {source} runs and does not hear this copy, PRODUCERS THERE WAIT on {topics}."
         ),
@@ -84,7 +85,7 @@ pub fn next(sync: &SyncStatus, mirror: &str, here: &Names, source: Option<&Names
 pub fn as_value(sync: &SyncStatus) -> Value {
     let reason =
         sync.reason.as_ref().map(|reason| json!({ "code": reason.code.as_str(), "text": sentence(reason) }));
-    json!({ "mode": sync.mode.name(), "state": sync.state.name(), "topics": sync.topics, "reason": reason })
+    json!({ "mode": sync.told_mode().map(SyncMode::name), "state": sync.state.name(), "topics": sync.topics, "reason": reason })
 }
 
 pub fn topic_names(hold: &DescribedHold) -> Vec<&str> {
@@ -128,8 +129,8 @@ fn finding(HoldStatus { hold, state, .. }: &HoldStatus, here: &str, unsync: &str
         Some(HoldState::Blocked) => {
             let outlook = match hold.mode {
                 SyncMode::Fallback => format!("{here} goes on alone as soon as its controllers agree"),
-                _ => "That lasts until the copy is back, or until you go on without it. First find out whether the \
-                      copy has taken over"
+                _ => "That lasts until the copy confirms again, or until you go on without it. First look at its \
+                      status, and find out whether it has taken over"
                     .to_owned(),
             };
             let text = format!(

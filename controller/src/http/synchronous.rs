@@ -14,8 +14,8 @@ use super::{Client, incomplete};
 
 #[derive(Serialize, ToSchema)]
 pub struct MirrorSync {
-    /// `off`, `strict` or `fallback`.
-    mode: String,
+    /// `off`, `strict` or `fallback`. Null: no broker has told it.
+    mode: Option<String>,
     /// `off`, `joining`, `in_sync`, `unknown` or `leaving`.
     state: String,
     /// The synchronous topics that the client may see.
@@ -26,7 +26,7 @@ pub struct MirrorSync {
 impl From<SyncStatus> for MirrorSync {
     fn from(status: SyncStatus) -> MirrorSync {
         MirrorSync {
-            mode: status.mode.name().to_owned(),
+            mode: status.told_mode().map(|mode| mode.name().to_owned()),
             state: status.state.name().to_owned(),
             topics: status.topics,
             reason: status.reason.map(Into::into),

@@ -52,7 +52,9 @@ pub use operations::{
 pub use plan_mirror::{PlanMirrorRequest, PlanMirrorResponse};
 pub use read_mirror_states::{ReadMirrorStatesRequest, ReadMirrorStatesResponse};
 pub use remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse};
-pub use synchronous::{AlterSyncHoldRequest, AlterSyncHoldResponse, ConfirmCopiesRequest, ConfirmCopiesResponse};
+pub use synchronous::{
+    AlterSyncHoldRequest, AlterSyncHoldResponse, ConfirmCopiesRequest, ConfirmCopiesResponse,
+};
 pub use verify_mirror::{VerifyMirrorRequest, VerifyMirrorResponse};
 pub use write_mirror_states::{WriteMirrorStatesRequest, WriteMirrorStatesResponse};
 

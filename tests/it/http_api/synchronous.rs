@@ -23,6 +23,11 @@ async fn both_sides_tell_their_state_and_claim_only_what_is_known() -> Result<()
     let keys = |keys: Value| berlin.expect(200, "PUT /v1/mirrors/dr", json!({"configs": keys}));
     keys(json!({"mirror.sync.mode": "strict", "mirror.sync.topics": "other"})).await?;
     berlin.get_until("/v1/mirrors/dr", |dr| dr["sync"]["reason"]["code"] == "no_sync_topic").await?;
+    let is_mistyped =
+        |dr: &Value| dr["ready"] == false && dr["reasons"].to_string().contains("sync_topic_missing");
+    berlin.get_until("/v1/mirrors/dr", is_mistyped).await?;
+    keys(json!({"mirror.sync.topics": format!("{TOPIC},other")})).await?;
+    berlin.get_until("/v1/mirrors/dr", |dr| dr["sync"]["state"] == "in_sync" && is_mistyped(dr)).await?;
     keys(json!({"mirror.sync.topics": Null})).await?;
     assert_eq!(await_state(&berlin, "in_sync").await?["mirrors"][0]["sync"]["topics"], json!([TOPIC]));
     let holding = |status: &Value| status["holds"][0]["state"] == "holding" && status["ready"] == true;

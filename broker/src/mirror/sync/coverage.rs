@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use common::config::mirror::synchronous::{TOPICS as SYNC_TOPICS, mode_in};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns, expressions, has_active_patterns};
 use common::metadata::MetadataImage;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
+use common::metadata::synchronous::SyncMode;
 use common::mirror::reason::{BOOTSTRAP, CLUSTER_FLAGS, Reason, ReasonCode};
 use common::names::is_valid_topic_name;
 use common::security::acl::{Pattern, ResourceType};
 use common::topic_patterns::SubscriptionPattern;
 
+use super::findings::bounded;
 use super::topics::TopicPlan;
 use crate::mirror::source::SourceMetadata;
 
@@ -109,10 +112,52 @@ pub fn of_patterns(
         let command = format!("kagami mirror add {CLUSTER_FLAGS} --mirror {mirror} --topic {name}");
         reasons.push(reason.of_topic(*name).mended_by(command));
     }
-    let mut tried = 0;
-    for (place, pattern) in (1..).zip(expressions(list(INCLUDE))) {
+    for (place, name) in unmatched(list(INCLUDE), &names) {
+        // A client may see the reasons of a mirror without the right to read its patterns.
+        let reason = match name {
+            Some(name) if is_added(&name) || patterns.excludes(&name) => continue,
+            Some(name) => not_found(&name),
+            None => Reason::new(ReasonCode::PatternFitsNothing, format!("item {place} of {INCLUDE}")),
+        };
+        let command =
+            format!("kagami mirror alter {CLUSTER_FLAGS} --mirror {mirror} --config {INCLUDE}=LIST");
+        reasons.push(reason.mended_by(command));
+    }
+    reasons
+}
+
+/// A mistyped item of `mirror.sync.topics` leaves a topic without its promise. Each topic here counts, because a mirror
+/// back inherits the list, and may copy only some of its topics.
+pub fn of_synchronous_topics(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
+    let configs = image.config(ConfigResourceType::Mirror, mirror).filter(|it| mode_in(it) != SyncMode::Off);
+    let Some(list) = configs.and_then(|configs| configs.get(SYNC_TOPICS)) else { return Vec::new() };
+    if !image.topics.by_id.values().any(|topic| topic.is_copy_in(mirror)) {
+        return Vec::new();
+    }
+    let names = image.topics.by_name.keys().chain(image.pending_mirror_topics.keys());
+    let unmatched =
+        unmatched(list, &names.map(|name| &**name).filter(|name| !name.starts_with("__")).collect());
+    let fits_nothing = unmatched.len() == expressions(list).count();
+    let command =
+        format!("kagami mirror alter {CLUSTER_FLAGS} --mirror {mirror} --config {SYNC_TOPICS}=LIST");
+    let reasons = unmatched.into_iter().map(|(place, name)| {
+        let item = format!("item {place} of {SYNC_TOPICS}");
+        let reason = match name {
+            Some(name) => Reason::new(ReasonCode::SyncTopicMissing, item).of_topic(name),
+            None if fits_nothing => Reason::new(ReasonCode::SyncTopicMissing, item),
+            None => Reason::new(ReasonCode::PatternFitsNothing, item),
+        };
+        reason.mended_by(command.clone())
+    });
+    bounded(reasons)
+}
+
+/// The place of each item of a list that fits none of the names. An item that is a plain name comes with that name.
+fn unmatched(list: &str, names: &BTreeSet<&str>) -> Vec<(usize, Option<String>)> {
+    let (mut found, mut tried) = (Vec::new(), 0);
+    for (place, pattern) in (1..).zip(expressions(list)) {
         let name = pattern.replace(r"\.", ".");
-        if names.contains(name.as_str()) || is_added(&name) {
+        if names.contains(name.as_str()) {
             continue;
         }
         let is_name = is_valid_topic_name(&name);
@@ -124,17 +169,9 @@ pub fn of_patterns(
                 continue;
             }
         }
-        // A client may see the reasons of a mirror without the right to read its patterns.
-        let reason = match is_name {
-            true if patterns.excludes(&name) => continue,
-            true => not_found(&name),
-            false => Reason::new(ReasonCode::PatternFitsNothing, format!("item {place} of {INCLUDE}")),
-        };
-        let command =
-            format!("kagami mirror alter {CLUSTER_FLAGS} --mirror {mirror} --config {INCLUDE}=LIST");
-        reasons.push(reason.mended_by(command));
+        found.push((place, is_name.then_some(name)));
     }
-    reasons
+    found
 }
 
 #[cfg(test)]

@@ -2,6 +2,6 @@
 
 pub mod confirmer;
 pub mod confirming;
-pub mod progress;
-pub mod holder;
 pub mod findings;
+pub mod holder;
+pub mod progress;

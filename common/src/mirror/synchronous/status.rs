@@ -106,6 +106,13 @@ pub struct SyncStatus {
     pub failover: Option<FailoverClaim>,
 }
 
+impl SyncStatus {
+    /// `None`: no broker has answered.
+    pub fn told_mode(&self) -> Option<SyncMode> {
+        Some(self.mode).filter(|mode| (*mode, self.state) != (SyncMode::Off, SyncState::Unknown))
+    }
+}
+
 /// `parts` has an item for each broker that has answered. `is_complete`: every broker that is not fenced has answered.
 pub fn join_sync(parts: &[Option<&DescribedSync>], is_complete: bool) -> SyncStatus {
     let reason = |code, detail: &str| Some(Reason::new(code, detail).described());

@@ -57,7 +57,8 @@ pub fn view(
         view.moved = half.topics.iter().filter(is_shown).map(|topic| topic.topic_id).collect();
         if !view.moved.is_empty() {
             view.mirror_name = text(&half.mirror);
-            view.progress = Some(Progress { reason: None, loss: None, preview: None, sync: None, ..half.progress });
+            view.progress =
+                Some(Progress { reason: None, loss: None, preview: None, sync: None, ..half.progress });
         }
     }
     view
