@@ -81,6 +81,17 @@ impl Claim {
         self.nothing_lost && topics.iter().all(|topic| proven.contains(topic))
     }
 
+    /// Beside a true claim: what else the source may have acknowledged. `topics` are those of the failover.
+    pub fn uncovered_row(&self, topics: &[String], source: &str) -> Option<(&'static str, String)> {
+        let proven = BTreeSet::from_iter(&self.topics);
+        let others = Vec::from_iter(topics.iter().filter(|topic| !proven.contains(topic)));
+        let new = format!("topics that {source} has created since its last answer");
+        self.nothing_lost.then(|| match others.is_empty() {
+            true => ("not covered", new),
+            false => ("not covered", format!("{}, and {new}. Only these can lack records:", some_of(others))),
+        })
+    }
+
     /// Rows of a page: a label and its text.
     pub fn rows(&self, source: &str) -> Vec<(&'static str, String)> {
         if self.topics.is_empty() {
@@ -139,6 +150,8 @@ mod tests {
         assert!(!other.nothing_lost && other.rows("paris").is_empty() && other.source_row("paris").is_none());
         assert!(both.proves_all(&["orders".to_owned()]));
         assert!(!both.proves_all(&["logs".to_owned(), "orders".to_owned()]));
+        let uncovered = both.uncovered_row(&["logs".to_owned(), "orders".to_owned()], "paris").unwrap().1;
+        assert!(uncovered.starts_with("logs, and topics that paris has created"), "{uncovered}");
     }
 
     #[test]

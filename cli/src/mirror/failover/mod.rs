@@ -218,6 +218,7 @@ impl Preview {
     /// What the source had reported beyond a proven copy, it has acknowledged to no producer with acks=all.
     fn loss_rows(&self, source: &str) -> Vec<(&'static str, String)> {
         let mut rows = self.claim.rows(source);
+        rows.extend(self.claim.uncovered_row(&self.topics, source));
         if !self.claim.proves_all(&self.topics) {
             rows.extend(self.missing.rows(source));
         }
@@ -228,6 +229,10 @@ impl Preview {
     pub fn loss_sentence(&self, source: &str) -> String {
         match self.claim.proves_all(&self.topics) {
             true => "no acknowledged record (strict)".to_owned(),
+            false if self.claim.nothing_lost => format!(
+                "no acknowledged record of the synchronous topics (strict); of the others: {}",
+                self.missing.sentence(source)
+            ),
             false => self.missing.sentence(source),
         }
     }
