@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # sync.sh [produce] [fallback] [failover] [--round-trip-ms 200] [--runs 5] [--seconds 20] [--partitions 1000]
 #
-# What synchronous mirroring costs, beside the mode `off`. Without the name of a part, all parts run: about 6 minutes.
+# What synchronous mirroring costs, beside the mode `off`. Without the name of a part, all parts run: about 8 minutes.
 # `sync.sh --help` says what each part measures. KAGAMI_BIN is a folder with the programs and with `sync-bench`; without
 # it the script makes a release build.
 set -euo pipefail
