@@ -180,22 +180,25 @@ mutations! {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::simulation::synchronous;
 
     #[test]
     fn the_list_of_rules_names_every_mutation_of_a_rule_and_no_other() {
         let rules = include_str!("../../../../docs/development/rules.md");
         let quoted = |name: &str| rules.contains(&format!("`{name}`"));
         // In two parts, because tests/it/structure.rs would take the whole text for a citation.
-        let cites_a_rule = |mutation: &&Mutation| mutation.rule().contains(concat!("rules.md", "#"));
-        let of_rules: Vec<&Mutation> = Mutation::ALL.iter().filter(cites_a_rule).collect();
+        let cites_a_rule = |(_, rule): &&(&str, &str)| rule.contains(concat!("rules.md", "#"));
+        let mut all = Vec::from_iter(Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
+        all.extend(synchronous::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
+        let of_rules = Vec::from_iter(all.iter().filter(cites_a_rule));
         assert!(!of_rules.is_empty(), "no mutation cites a rule");
-        for mutation in of_rules {
-            assert!(quoted(mutation.name()), "{} is not in docs/development/rules.md", mutation.name());
+        for (name, _) in of_rules {
+            assert!(quoted(name), "{name} is not in docs/development/rules.md");
         }
         let names = rules.split('`').skip(1).step_by(2);
         let names = names.filter(|name| name.chars().next().is_some_and(char::is_uppercase));
         for name in names.filter(|name| *name != "CamelCase") {
-            assert!(Mutation::named(name).is_some(), "docs/development/rules.md names {name}");
+            assert!(all.iter().any(|(known, _)| *known == name), "docs/development/rules.md names {name}");
         }
     }
 }
