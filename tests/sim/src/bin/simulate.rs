@@ -229,7 +229,7 @@ fn check_push(options: &Options, mutation: Option<push::Mutation>) -> anyhow::Re
     check_seeds(&options.of_push(), &|seed| push::run(seed, mutation, false), "--push-seed")
 }
 
-#[allow(clippy::print_stdout)]
+#[allow(clippy::print_stdout)] // what it finds is its output
 fn check_sync(options: &Options, mutation: Option<synchronous::Mutation>) -> anyhow::Result<()> {
     print!("synchronous: ");
     let counts = Vec::from_iter(synchronous::Situation::ALL.iter().map(|it| (it, AtomicU64::new(0))));
