@@ -6,6 +6,8 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// Where share coordinators store which records a share group has acknowledged.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// With a copy's cluster id, the topic name on which that copy needs rights to learn the decisions of transactions.
+pub const MIRROR_COMMITS_PREFIX: &str = "__mirror_commits-";
 
 /// As Kafka: metrics and directories are named after topics.
 pub const MAX_TOPIC_NAME_LENGTH: usize = 249;

@@ -296,6 +296,9 @@ apis! {
     // Ours: the source of a synchronous mirror waits for its copy.
     AlterSyncHold = 12817, flexible 0, 0..=0, both forwarded;
     ConfirmCopies = 12818, flexible 0, 0..=0, broker answered;
+    GatherCommits = 12819, flexible 0, 0..=0, broker answered;
+    FetchCommits = 12820, flexible 0, 0..=0, broker answered;
+    ListOpenTransactions = 12821, flexible 0, 0..=0, broker answered;
 }
 
 #[cfg(test)]
@@ -354,7 +357,7 @@ mod tests {
             assert!(!spec.forwarded || spec.controller, "{} is forwarded to nobody", spec.name);
         }
         // Kafka 4.4 has no gap from 0 to 94.
-        assert_eq!(ApiKey::ALL.len(), 95 + 25);
+        assert_eq!(ApiKey::ALL.len(), 95 + 28);
         assert_eq!(spec(95), None);
         assert_eq!(spec(12798), None);
     }

@@ -300,6 +300,9 @@ messages! {
     CancelMirrorOperation: CancelMirrorOperationRequest by Own, CancelMirrorOperationResponse by Own;
     AlterSyncHold: AlterSyncHoldRequest by Own, AlterSyncHoldResponse by Own;
     ConfirmCopies: ConfirmCopiesRequest by Own, ConfirmCopiesResponse by Own;
+    GatherCommits: GatherCommitsRequest by Own, GatherCommitsResponse by Own;
+    FetchCommits: FetchCommitsRequest by Own, FetchCommitsResponse by Own;
+    ListOpenTransactions: ListOpenTransactionsRequest by Own, ListOpenTransactionsResponse by Own;
     DescribeDrain: DescribeDrainRequest by Own, DescribeDrainResponse by Own;
     PlanMirror: PlanMirrorRequest by Own, PlanMirrorResponse by Own;
     DescribeBatches: DescribeBatchesRequest by Own, DescribeBatchesResponse by Own;

@@ -57,7 +57,7 @@ top_level_errors! {
         DescribeUserScramCredentials SaslAuthenticate
         DescribeClientQuotas DescribeAcls
         AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
-        AlterSyncHold ConfirmCopies
+        AlterSyncHold ConfirmCopies GatherCommits FetchCommits ListOpenTransactions
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat

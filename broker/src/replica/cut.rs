@@ -3,6 +3,7 @@
 
 use common::ids::*;
 use common::metadata::record::{Cut, CutKind};
+use protocol::mirror::commits::TransactionRange;
 use protocol::record_batch::EndTxnMarker;
 
 use super::permits::{Marker, Producer};
@@ -74,21 +75,36 @@ pub fn precedes(stop: &Cut, offset: Offset, epoch: Option<LeaderEpoch>) -> bool 
     offset < stop.offset && epoch < Some(stop.leader_epoch)
 }
 
-/// The markers that the leader of a writable partition owes: an ABORT for each open transaction that was copied.
+/// The transactions that have no marker up to the log end. The last offset is -1 if the state has no batch.
+pub fn open_ranges(producers: &ProducerState) -> impl Iterator<Item = TransactionRange> {
+    producers.open_transactions().map(|(first, id)| TransactionRange {
+        producer_id: id.0,
+        first_offset: first.0,
+        last_offset: producers.get(id).and_then(|known| known.last_batch()).map_or(-1, |last| last.last_offset.0),
+    })
+}
+
+/// The markers that the leader of a writable partition owes: a COMMIT for each copied, open transaction that is in
+/// `commits` with exactly its offsets, and an ABORT for each other.
 /// `epoch_at` gives the leader epoch of the batch at an offset, if the log still knows that epoch.
 pub fn owed_markers(
     cuts: &[Cut],
     producers: &ProducerState,
+    commits: &[TransactionRange],
     epoch_at: impl Fn(Offset) -> Option<LeaderEpoch>,
 ) -> Vec<Marker> {
     let Some(stop) = newest_stop(cuts) else { return Vec::new() };
-    let copied = producers.open_transactions().filter(|(first, _)| precedes(stop, *first, epoch_at(*first)));
-    let markers = copied.filter_map(|(_, id)| {
+    let copied = open_ranges(producers).filter(|open| {
+        let first = Offset(open.first_offset);
+        precedes(stop, first, epoch_at(first))
+    });
+    let markers = copied.filter_map(|open| {
+        let (id, committed) = (ProducerId(open.producer_id), commits.contains(&open));
         // A failback copies the marker to the source. Higher epochs would fence the producer or its coordinator there.
         let known = producers.get(id)?;
         Some(Marker {
             producer: Producer { id, epoch: known.producer_epoch },
-            end: EndTxnMarker { committed: false, coordinator_epoch: known.coordinator_epoch.max(0) },
+            end: EndTxnMarker { committed, coordinator_epoch: known.coordinator_epoch.max(0) },
             raises_epoch: false,
         })
     });

@@ -28,10 +28,9 @@ impl Partition {
         let now_ms = self.context.steady_ms();
         self.apply(inner, ReplicaEvent::CopyReported { report: report.clone(), now_ms });
         let hold = inner.state.hold().filter(|hold| hold.is_for(&report.copy_cluster_id, &report.mirror));
-        let last_stable_offset = |offset| inner.log.read().last_stable_offset(offset);
         Ok(Confirmed {
             hold_id: hold.map(|hold| hold.id),
-            confirmation: inner.state.confirmation(&report, last_stable_offset),
+            confirmation: inner.state.confirmation(&report),
         })
     }
 

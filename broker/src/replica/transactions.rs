@@ -5,7 +5,7 @@ use common::metadata::MetadataImage;
 use tracing::warn;
 
 use super::append::Append;
-use super::cut::owed_markers;
+use super::cut::{newest_stop, owed_markers};
 use super::error::{AppendFailure, PartitionError};
 use super::partition::{Inner, Partition};
 use super::permits::{Intent, Marker, Permit, Producer, TransactionStep};
@@ -70,7 +70,12 @@ impl Partition {
         };
         let owed = {
             let log = inner.log.read();
-            owed_markers(&partition.mirror.cuts, log.producer_state(), |offset| log.epoch_at(offset))
+            let settled = image.settlements.topics.get(&self.id.topic_id);
+            let stop = newest_stop(&partition.mirror.cuts).and_then(|stop| stop.association);
+            let settled = settled.filter(|settled| Some(settled.association) == stop);
+            let commits = settled.and_then(|settled| settled.commits.get(&self.id.partition));
+            let commits = commits.map_or(&[][..], Vec::as_slice);
+            owed_markers(&partition.mirror.cuts, log.producer_state(), commits, |offset| log.epoch_at(offset))
         };
         for marker in owed {
             let (producer_id, marker_offset) = (marker.producer.id.0, inner.state.log_end_offset());

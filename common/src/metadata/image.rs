@@ -22,6 +22,7 @@ use super::operations::Operations;
 use super::pushes::Pushes;
 use super::quotas::QuotaLimits;
 use super::scram::ScramUsers;
+use super::settlements::Settlements;
 use super::synchronous::Synchronous;
 pub use super::topics::{PartitionImage, TopicImage, TopicsImage};
 use super::writer_epochs::WriterChains;
@@ -52,6 +53,7 @@ pub struct MetadataImage {
     pub borrowed: Borrowed,
     pub pushes: Pushes,
     pub synchronous: Synchronous,
+    pub settlements: Settlements,
     pub commands: Commands,
     pub operations: Operations,
     pub deleted_topics: DeletedTopics,

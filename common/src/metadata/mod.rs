@@ -29,6 +29,7 @@ pub mod quotas;
 pub mod record;
 mod replay;
 pub mod scram;
+pub mod settlements;
 pub mod snapshot;
 pub mod source_ids;
 pub mod start_points;

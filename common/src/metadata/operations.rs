@@ -81,11 +81,11 @@ fields!(OperationOptions {
     move_clients,
     accept_differences,
     peer_name,
-    no_padding
+    no_padding, no_settle
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
 fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync });
-fields!(FailoverClaim { nothing_lost, sync_topics });
+fields!(FailoverClaim { nothing_lost, sync_topics, transactions });
 fields!(KafkaPreview { topics, changes, notes, pause_ms });
 fields!(PreviewedTopic { name, partitions, to_push, kept_there, repairs, pads, shifts, is_copied_whole });
 fields!(KafkaChange { kind, name, text });

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use protocol::mirror::commits::SettledTransactions;
 use uuid::Uuid;
 
 use crate::ids::*;
@@ -27,6 +28,7 @@ use super::operations::MirrorOperation;
 use super::pushes::TopicPush;
 use super::quotas::{Entity, Quota};
 use super::scram::ScramCredential;
+use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
 use super::synchronous::{InSync, SyncHold, SyncRequest};
 pub use super::topics::{LeaderRecoveryState, PartitionChange, PartitionRegistration};
@@ -294,6 +296,12 @@ records! {
 
     /// This cluster has accepted the request of a copy, or has lifted that hold.
     76 @3 SyncHold { hold: Arc<SyncHold> },
+
+    /// A failover may release this synchronous topic (ADR 75).
+    77 @3 SettledTopic { topic_id: TopicId, settled: Arc<SettledTopic> },
+
+    /// What the newest settling of a mirror has done. `None`: the mirror is deleted.
+    78 @3 SettledTransactions { mirror: Arc<str>, transactions: Option<Arc<SettledTransactions>> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

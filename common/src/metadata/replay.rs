@@ -223,6 +223,10 @@ impl MetadataImage {
             R::SyncRequest { mirror, request } => self.set_sync_request(mirror, request.as_ref(), delta),
             R::InSync { mirror, in_sync } => self.set_in_sync(mirror, in_sync.as_ref(), delta),
             R::SyncHold { hold } => self.set_sync_hold(hold, delta),
+            R::SettledTopic { topic_id, settled } => self.settle_topic(*topic_id, settled, delta)?,
+            R::SettledTransactions { mirror, transactions } => {
+                self.set_settled_transactions(mirror, transactions.as_ref());
+            }
             R::MirrorSnapshot { mirror } => self.restore_mirror(mirror.clone(), delta),
             R::TopicMirror { topic_id, mirror } => self.restore_topic_mirror(*topic_id, mirror, delta)?,
             R::PartitionMirror { topic_id, partition, mirror } => {

@@ -143,6 +143,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         borrowed,
         pushes,
         synchronous,
+        settlements,
         commands,
         operations,
         deleted_topics,
@@ -167,5 +168,6 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     borrowed.restate(&mut out);
     pushes::restate(pushes, &mut out);
     synchronous.restate(&mut out);
+    settlements.restate(&mut out);
     producer_ids::restate(*next_producer_id, &mut out);
 }

@@ -164,7 +164,7 @@ impl MetadataImage {
     }
 
     /// Returns whether the topic exists.
-    fn touch_partitions(&self, id: TopicId, delta: &mut MetadataDelta) -> bool {
+    pub(super) fn touch_partitions(&self, id: TopicId, delta: &mut MetadataDelta) -> bool {
         let Some(topic) = self.topic_by_id(id) else { return false };
         delta
             .partitions

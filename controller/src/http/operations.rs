@@ -198,6 +198,7 @@ impl NewOperation {
             validate_only: self.dry_run,
             consent: self.consent.into(),
             options: wire::OperationOptions {
+                no_settle: false,
                 force: if self.force { Force::Always } else { Force::No }.code(),
                 fail_fast: false,
                 duration_ms: self.duration_ms.map_or(0, i64::from),

@@ -187,6 +187,9 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
             hold.id,
             if hold.lift.is_some() { ", lifted" } else { "" }
         ),
+        R::SettledTransactions { mirror, transactions: Some(settled) } => {
+            format!("mirror {mirror} is settled: {} open transactions commit", settled.committed)
+        }
         R::Mirror { name } => format!("mirror {name} created"),
         R::RemoveMirror { name } => format!("mirror {name} deleted"),
         R::MirrorSource { name, source_cluster_id } => {

@@ -8,6 +8,7 @@ pub mod alter_fence;
 pub mod borrowed;
 pub mod check_mirror_source;
 pub mod cluster_report;
+pub mod commits;
 pub mod copied_offsets;
 pub mod create_mirror;
 pub mod cut_detail;
@@ -37,6 +38,10 @@ pub use copied_offsets::CopiedOffsets;
 pub use create_mirror::{CreateMirrorRequest, CreateMirrorResponse};
 pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 pub use describe_drain::{DescribeDrainRequest, DescribeDrainResponse};
+pub use commits::{
+    FetchCommitsRequest, FetchCommitsResponse, GatherCommitsRequest, GatherCommitsResponse,
+    ListOpenTransactionsRequest, ListOpenTransactionsResponse,
+};
 pub use describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 pub use last_mirrored_offsets::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};
 pub use list_mirrors::{ListMirrorsRequest, ListMirrorsResponse};

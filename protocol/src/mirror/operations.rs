@@ -157,6 +157,8 @@ structure! {
         peer_name: StrBytes,
         /// `FailbackToKafka`: no pad fills a hole, so offsets fall at Kafka.
         no_padding: bool,
+        /// `Failover`: synchronous topics are released without the journal, and all open transactions are aborted.
+        no_settle: bool,
     }
 
     pub struct PartitionLoss {

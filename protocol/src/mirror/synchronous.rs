@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::CommandNote;
 use super::alter_fence::coded;
+use super::commits::SettledTransactions;
 use super::operations::named;
 use super::reason::DescribedReason;
 use crate::error::{DecodeError, EncodeError};
@@ -57,8 +58,6 @@ coded! {
         Counted = 1,
         /// The copy has all that the leader had when it began to hold.
         CaughtUp = 2,
-        /// Counted, but a transaction from before the hold has not ended.
-        OpenTransaction = 3,
     }
 }
 
@@ -108,6 +107,8 @@ structure! {
         hidden_topics: i32,
         /// Of the partitions that the broker leads which answers. -1: a controller answers.
         blocked_partitions: i32 = -1,
+        /// Topics outside the hold that recent transactions of the broker have used together with held topics.
+        mixed_topics: Vec<StrBytes>,
     }
 
     pub struct DescribedHeldTopic {
@@ -180,5 +181,7 @@ structure! {
         nothing_lost: bool,
         /// The topics that `nothing_lost` speaks of.
         sync_topics: Vec<StrBytes>,
+        /// Null: not known. Before the settling only the mirror's coordinator can tell.
+        transactions: Option<SettledTransactions>,
     }
 }

@@ -137,6 +137,8 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::WriteShareGroupState
         | Api::DeleteShareGroupState
         | Api::ReadShareGroupStateSummary
+        | Api::GatherCommits
+        | Api::ListOpenTransactions
         | Api::ReadMirrorStates
         | Api::WriteMirrorStates
         | Api::DescribeBatches => &[Whole(ClusterAction, Cluster)],
@@ -175,6 +177,9 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("for an operator: ALTER on the mirror and ALTER_CONFIGS on the topic (whole)"),
         ],
         Api::ConfirmCopies => &[Handler("READ and ALTER on the topic (item)")],
+        Api::FetchCommits => {
+            &[Handler("READ and ALTER on the topic name `__mirror_commits-` plus the copy's cluster id (whole)")]
+        }
         Api::PlanMirror => &[
             BrokerSuffices,
             Whole(Alter, Mirror),

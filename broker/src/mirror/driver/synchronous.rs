@@ -246,6 +246,7 @@ impl Job {
             source,
             leaders: Vec::new(),
             source_partitions: BTreeMap::new(),
+            older_commits_ended: None,
             offsets_round_began_ms,
         }
     }

@@ -99,9 +99,6 @@ impl Confirmer {
 
     pub fn answered(&mut self, sent: Sent, answer: &ConfirmedPartition, now_ms: i64) {
         self.objection = match ErrorCode::from_peer(answer.error_code) {
-            ErrorCode::None if answer.confirmation == Confirmation::OpenTransaction => {
-                Some(Objection::OpenTransaction)
-            }
             ErrorCode::None => None,
             error => Some(Objection::Error(error)),
         };
@@ -192,7 +189,6 @@ mod tests {
             (answer(5, Confirmation::CaughtUp), 50),
             (answer(9, Confirmation::NotCounted), 100),
             (answer(7, Confirmation::Counted), 200),
-            (answer(7, Confirmation::OpenTransaction), 400),
             (refusal, 500),
         ] {
             confirmer.answered(sent(7, 10), &answer, now_ms);

@@ -155,25 +155,17 @@ impl ReplicaState {
         self.overdue_hold(now_ms).filter(|hold| !hold.is_strict)
     }
 
-    /// The answer to a report that has just been applied. `last_stable_offset` is that of the log, if the high
-    /// watermark stood at the given offset.
-    pub fn confirmation(
-        &self,
-        report: &CopyReport,
-        last_stable_offset: impl FnOnce(Offset) -> Offset,
-    ) -> Confirmation {
-        let Some(held) = self.held_as_leader().filter(|_| self.counts(report)) else {
-            return Confirmation::NotCounted;
-        };
-        match held.confirmed {
-            Some(confirmed) if held.hold.stage == HoldStage::Waiting && confirmed >= held.began_at => {
-                if last_stable_offset(confirmed) < confirmed {
-                    Confirmation::OpenTransaction
-                } else {
-                    Confirmation::CaughtUp
-                }
-            }
-            _ => Confirmation::Counted,
+    /// The copy has confirmed the records below this offset, under the present hold, which is not lifted.
+    pub fn confirmed_offset(&self) -> Option<Offset> {
+        self.held_as_leader().filter(|held| held.hold.stage == HoldStage::Waiting)?.confirmed
+    }
+
+    /// The answer to a report that has just been applied.
+    pub fn confirmation(&self, report: &CopyReport) -> Confirmation {
+        match self.held_as_leader().filter(|_| self.counts(report)) {
+            None => Confirmation::NotCounted,
+            Some(held) if self.confirmed_offset() >= Some(held.began_at) => Confirmation::CaughtUp,
+            Some(_) => Confirmation::Counted,
         }
     }
 

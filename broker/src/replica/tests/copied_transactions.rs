@@ -73,7 +73,7 @@ async fn a_transaction_that_began_after_the_failover_is_left_to_its_coordinator(
     for (cut, epoch, owed) in [(3, Some(0), 1), (3, None, 1), (3, Some(1), 0), (2, None, 0)] {
         cuts[0].offset = Offset(cut);
         assert_eq!(
-            owed_markers(&cuts, &producers, |_| epoch.map(LeaderEpoch)).len(),
+            owed_markers(&cuts, &producers, &[], |_| epoch.map(LeaderEpoch)).len(),
             owed,
             "{cut} {epoch:?}"
         );

@@ -29,14 +29,17 @@ pub fn failover_claim(
         Vec::from_iter(found)
     };
     let proven = in_sync.map(|in_sync| moved(&in_sync.topics)).unwrap_or_default();
-    let nothing_lost = !proven.is_empty() && !proven.iter().any(|topic| starts_late(topic));
+    let is_unsure = |topic: &TopicImage| image.settled(topic).is_some_and(|settled| !settled.is_complete);
+    let nothing_lost = !proven.is_empty() && !proven.iter().any(|topic| starts_late(topic) || is_unsure(topic));
     let mut topics = if nothing_lost { proven } else { moved(&request.topics) };
     if topics.is_empty() {
         topics = moved(&request.leaving);
     }
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let sync_topics = Vec::from_iter(topics.iter().map(|topic| topic.name.to_string().into()));
-    (!sync_topics.is_empty()).then_some(FailoverClaim { nothing_lost, sync_topics })
+    let is_settled = topics.iter().all(|topic| image.settled(topic).is_some());
+    let transactions = image.settlements.transactions.get(mirror).filter(|_| is_settled).map(|it| (**it).clone());
+    (!sync_topics.is_empty()).then_some(FailoverClaim { nothing_lost, sync_topics, transactions })
 }
 
 /// The source has acknowledged records below a start point, and the copy has never read them.

@@ -1,7 +1,9 @@
 //! PURE: how a copy gets its source to wait for it, and what both clusters may say about that (ADR 74).
 
 pub mod claim;
+pub mod journal;
 pub mod report;
+pub mod settling;
 pub mod status;
 pub mod step;
 #[cfg(test)]

@@ -33,6 +33,8 @@ pub struct Seen {
     pub leaders: Vec<(i64, TopicProgress)>,
     /// The source may have partitions that the copy lacks yet.
     pub source_partitions: BTreeMap<TopicId, i32>,
+    /// Under this hold, each transaction coordinator of the source has completed the commits from before the hold.
+    pub older_commits_ended: Option<i64>,
     /// Of the newest full round of group offsets. `i64::MAX`: the mirror copies no groups.
     pub offsets_round_began_ms: Option<i64>,
 }
@@ -131,7 +133,7 @@ impl Coordinator {
         self.prove(image, request, &held, seen)
     }
 
-    /// First the records, and then the group offsets that point into them.
+    /// First the records and markers, and then the group offsets that point into them.
     fn prove(
         &mut self,
         image: &MetadataImage,
@@ -147,6 +149,10 @@ impl Coordinator {
                 let topics = copies(image, &request.topics).map(|topic| (topic, at_start(topic)));
                 if let missing @ 1.. = count_missing(topics, request, seen, |told| &told.caught_up) {
                     return joining("have not confirmed all that the source had", missing);
+                }
+                if seen.older_commits_ended != Some(request.id) {
+                    let detail = "the source's transaction coordinators have not completed their older commits";
+                    return Next::Wait(Reason::new(ReasonCode::SyncJoining, detail));
                 }
                 self.caught_up = Some((request.id, seen.now_ms));
                 seen.now_ms

@@ -41,6 +41,9 @@ pub fn release(
     if partition.registration.leader_recovery_state == LeaderRecoveryState::Recovering {
         return refuse(ErrorCode::InvalidRequest, "a recovering leader releases nothing before its cut");
     }
+    if image.awaits_settling(topic) {
+        return refuse(ErrorCode::InvalidRequest, "the transactions of the synchronous topics are not settled");
+    }
     let facts = &partition.mirror;
     match (&facts.preparing_cut, &facts.stopping_cut, request.offset) {
         (Some(_), Some(stopping), Some(offset)) if offset <= stopping.offset && offset >= Offset::ZERO => {}

@@ -9,7 +9,7 @@ use common::ids::TopicId;
 use common::metadata::record::{ConfigResourceType, CutKind, LeaderRecoveryState};
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
-use common::mirror_state::MIRROR_NAME_CONFIG;
+use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};
@@ -89,6 +89,9 @@ impl<'a> Touched<'a> {
             {
                 if let Some((mirror, _)) = asked_for(image, *topic_id) {
                     self.of(mirror).ends_proof = true;
+                } else if image.topic(MIRROR_STATE_TOPIC).is_some_and(|topic| topic.id == *topic_id) {
+                    // That topic has the journals.
+                    requests.keys().for_each(|mirror| self.of(mirror).ends_proof = true);
                 }
             }
             // The quorum was recovered or restored, or its log has become another cluster.

@@ -5,9 +5,11 @@ mod follow;
 mod hold;
 pub mod refusals;
 mod request;
+mod settle;
 #[cfg(test)]
 mod tests;
 
 pub use follow::follow;
 pub use hold::{alter_hold, lift_after_timeout};
+pub use settle::settle;
 pub use request::report;

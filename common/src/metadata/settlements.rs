@@ -1,0 +1,89 @@
+//! PURE: how a failover ends the transactions that are open in synchronous topics (ADR 75).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol::mirror::commits::{TransactionRange, SettledTransactions};
+
+use super::delta::MetadataDelta;
+use super::fields::fields;
+use super::image::{MetadataImage, TopicImage};
+use super::record::MetadataRecord;
+use crate::ids::{Association, TopicId};
+
+/// It outlives the mirror, because each later leader must end these transactions in the same way.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SettledTopic {
+    pub association: Association,
+    /// By partition. Every other transaction that was copied and is open gets an ABORT.
+    pub commits: BTreeMap<i32, Vec<TransactionRange>>,
+    /// False: an operator has skipped the settling, or some group offsets are not those of the transactions.
+    pub is_complete: bool,
+}
+
+fields!(SettledTopic { association, commits, is_complete });
+fields!(TransactionRange { producer_id, first_offset, last_offset });
+fields!(SettledTransactions { committed, aborted, mixed_topics, groups_in_use });
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Settlements {
+    /// The newest of each topic.
+    pub topics: imbl::OrdMap<TopicId, Arc<SettledTopic>>,
+    /// The newest of each mirror.
+    pub transactions: imbl::OrdMap<Arc<str>, Arc<SettledTransactions>>,
+}
+
+impl MetadataImage {
+    /// Of the topic's present association.
+    pub fn settled(&self, topic: &TopicImage) -> Option<&Arc<SettledTopic>> {
+        let of = topic.mirror.as_ref()?;
+        self.settlements.topics.get(&topic.id).filter(|settled| settled.association == of.association)
+    }
+
+    /// A failover has taken this synchronous topic, and no partition may be released yet.
+    pub fn awaits_settling(&self, topic: &TopicImage) -> bool {
+        topic.is_failover_accepted()
+            && self.sync_request_of(topic).is_some()
+            && self.settled(topic).is_none()
+            && !(0..topic.partitions.len() as i32).any(|index| topic.is_writable(index))
+    }
+
+    pub(super) fn settle_topic(
+        &mut self,
+        id: TopicId,
+        settled: &Arc<SettledTopic>,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), String> {
+        if !self.touch_partitions(id, delta) {
+            return Err(format!("no topic {id}"));
+        }
+        delta.topics_mirror.insert(id);
+        self.settlements.topics.insert(id, settled.clone());
+        Ok(())
+    }
+
+    pub(super) fn set_settled_transactions(
+        &mut self,
+        mirror: &Arc<str>,
+        transactions: Option<&Arc<SettledTransactions>>,
+    ) {
+        match transactions {
+            Some(transactions) => self.settlements.transactions.insert(mirror.clone(), transactions.clone()),
+            None => self.settlements.transactions.remove(mirror),
+        };
+    }
+}
+
+impl Settlements {
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
+        let Settlements { topics, transactions } = self;
+        out.extend(topics.iter().map(|(topic_id, settled)| MetadataRecord::SettledTopic {
+            topic_id: *topic_id,
+            settled: settled.clone(),
+        }));
+        out.extend(transactions.iter().map(|(mirror, transactions)| MetadataRecord::SettledTransactions {
+            mirror: mirror.clone(),
+            transactions: Some(transactions.clone()),
+        }));
+    }
+}
