@@ -1,5 +1,5 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them. A key begins with its record type, a
-//! value with its version.
+//! value with its version. Only an offset that a synchronous mirror has copied has one more tagged field.
 
 pub mod classic_consumer;
 pub mod consumer_group;
@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::error::{DecodeError, EncodeError};
+use crate::mirror::commits::OffsetStamp;
 use crate::wire::{Field, Reader, Writer, structure};
 
 pub mod applied_cuts;
@@ -54,6 +55,16 @@ structure! {
         committed_ms: i64,
     } tagged {
         0 => topic_id: Uuid,
+        /// Ours. Kafka and older releases pass over a tag that they do not know.
+        127 => copied_stamp: Option<CopiedStamp>,
+    }
+
+    /// The stamp that an offset has at the source of a mirror.
+    #[derive(Copy, Eq)]
+    pub struct CopiedStamp {
+        /// Under another association the stamp means nothing.
+        association: i64,
+        stamp: OffsetStamp,
     }
 
     /// A group of the classic protocol.

@@ -101,6 +101,7 @@ impl<S: Shard> Loaded<S> {
             let Some(key) = record.key else { continue };
             let stored = StoredRecord {
                 offset: Offset(header.base_offset.saturating_add(i64::from(record.offset_delta))),
+                leader_epoch: LeaderEpoch(header.leader_epoch),
                 time_ms: match header.timestamp_type() {
                     TimestampType::LogAppendTime => header.max_timestamp,
                     TimestampType::CreateTime => header.base_timestamp.saturating_add(record.timestamp_delta),

@@ -68,6 +68,7 @@ pub struct Serving<S: Shard> {
     waiting: VecDeque<Waiting>,
     settled: Vec<Settled>,
     write_timeout_ms: i64,
+    leader_epoch: LeaderEpoch,
 }
 
 /// What one operation or event left, with the event.
@@ -122,7 +123,13 @@ impl<S: Shard> Serving<S> {
             waiting: VecDeque::new(),
             settled: Vec::new(),
             write_timeout_ms,
+            leader_epoch: LeaderEpoch::UNKNOWN,
         }
+    }
+
+    /// The epoch that the log gives to the new batches, and that a later load finds there.
+    pub fn under(self, leader_epoch: LeaderEpoch) -> Serving<S> {
+        Serving { leader_epoch, ..self }
     }
 
     /// Runs an operation on what those before it left. Must not be called while the batch is full.
@@ -206,7 +213,8 @@ impl<S: Shard> Serving<S> {
         for record in &outcome.records {
             let stored = record.stored(self.log_end.plus(self.batch.records), turn.now_ms);
             self.batch.records += 1;
-            if let Err(error) = self.state.replay(&StoredRecord { producer, ..stored }) {
+            let stored = StoredRecord { producer, leader_epoch: self.leader_epoch, ..stored };
+            if let Err(error) = self.state.replay(&stored) {
                 return self.refuse(turn, &CoordinatorError::Storage(error.to_string()));
             }
         }

@@ -89,13 +89,16 @@ pub struct CoordinatorRecord {
 impl CoordinatorRecord {
     /// As it will be read at that place of the log.
     pub fn stored(&self, offset: Offset, time_ms: i64) -> StoredRecord<'_> {
-        StoredRecord { offset, time_ms, producer: None, key: &self.key, value: self.value.as_deref() }
+        let (key, value) = (&self.key[..], self.value.as_deref());
+        StoredRecord { offset, leader_epoch: LeaderEpoch::UNKNOWN, time_ms, producer: None, key, value }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredRecord<'a> {
     pub offset: Offset,
+    /// Of the leader that wrote it.
+    pub leader_epoch: LeaderEpoch,
     /// By the wall clock of the leader that wrote it.
     pub time_ms: i64,
     /// Of a transaction's records.

@@ -158,7 +158,7 @@ impl<S: Shard> ShardTask<S> {
         self.show(Arc::new(state.clone()));
         let timeout_ms = i64::try_from(around.write_timeout.as_millis()).unwrap_or(i64::MAX);
         let soft = (self.new_soft)();
-        self.operate(log, Serving::new(state, soft, end, timeout_ms)).await
+        self.operate(log, Serving::new(state, soft, end, timeout_ms).under(self.leader_epoch)).await
     }
 
     fn show(&self, committed: Arc<S>) {

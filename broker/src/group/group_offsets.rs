@@ -62,7 +62,7 @@ mod tests {
     use crate::group::Group;
 
     fn committed(offset: i64) -> Committed {
-        Committed::from((OffsetValue { offset, ..OffsetValue::default() }, None))
+        Committed::new((OffsetValue { offset, ..OffsetValue::default() }, None), Default::default())
     }
 
     /// A broker may keep a million such groups.

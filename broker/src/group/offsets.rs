@@ -14,11 +14,13 @@ use protocol::messages::offset_fetch_response::{
 use protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, TopicName,
 };
+use protocol::mirror::copied_offsets::{Settling, WantedStamps};
 use protocol::{ErrorCode, StrBytes};
 
 use super::fencing::Committer;
 use super::kind::GroupKind;
 use super::member::CONSUMER;
+use super::mirrored::copied_stamp;
 use super::rebalance::{code, text};
 use super::shard::{AllMembers, Committed, GroupShard, Timer};
 use crate::coordinator::{At, CoordinatorRecord, Outcome, Responder};
@@ -45,6 +47,10 @@ impl GroupShard {
         caller: Responder<OffsetCommitResponse>,
     ) -> Outcome {
         let Commit { request, version, permit } = commit;
+        let settled =
+            Settling::is_in(&request.unknown_tagged_fields).then(|| self.admit_settling(soft, at, request));
+        // The answer leaves out the offsets that a settling request does not change.
+        let request = settled.as_ref().and_then(|settled| settled.as_ref().ok()).unwrap_or(request);
         let committer = Committer {
             member_id: &request.member_id,
             instance: request.group_instance_id.as_ref(),
@@ -57,7 +63,11 @@ impl GroupShard {
         });
         let allowed = self.check_commit(soft, at, &request.group_id, &committer, named);
         let marked = request.topics.iter().map(|topic| (topic.name.as_str(), &topic.unknown_tagged_fields));
-        let mut allowed = allowed.and_then(|()| self.admit_offsets(soft, at, &request.group_id, marked));
+        let mut allowed = match &settled {
+            Some(Err(why)) => Err(*why),
+            Some(Ok(_)) => allowed,
+            None => allowed.and_then(|()| self.admit_offsets(soft, at, &request.group_id, marked)),
+        };
         let mut outcome = Outcome::default();
         let mut key_bytes = 0;
         outcome.transaction = permit.map(TransactionStep::Write);
@@ -104,11 +114,13 @@ fn offset_record(
 ) -> Result<CoordinatorRecord, ErrorCode> {
     let metadata = partition.committed_metadata.clone().unwrap_or_default();
     let most = usize::try_from(config.offset_metadata_max_bytes).unwrap_or(0);
-    if metadata.len() > most && metadata.encode_utf16().count() > most {
+    let is_too_large = metadata.len() > most && metadata.encode_utf16().count() > most;
+    // The source has committed that offset. A lower limit here must not stop a failover.
+    if is_too_large && !Settling::is_in(&request.unknown_tagged_fields) {
         return Err(ErrorCode::OffsetMetadataTooLarge);
     }
-    let value =
-        OffsetValue { offset, leader_epoch, metadata, committed_ms: now_ms, topic_id: topic.topic_id };
+    let (topic_id, copied_stamp) = (topic.topic_id, copied_stamp(topic, partition)?);
+    let value = OffsetValue { offset, leader_epoch, metadata, committed_ms: now_ms, topic_id, copied_stamp };
     let retention_ms = Some(request.retention_time_ms).filter(|retention_ms| *retention_ms >= 0);
     let value = value.encode(retention_ms.map(|retention_ms| now_ms.saturating_add(retention_ms)));
     let key = offset_key(&request.group_id.0, &topic.name.0, partition.partition_index);
@@ -194,7 +206,11 @@ impl GroupShard {
                 .with_topic_id(topic_id.0)
                 .with_partitions(partitions)
         });
-        self.with_cuts(image, response.with_topics(topics.collect()))
+        let mut response = self.with_cuts(image, response.with_topics(topics.collect()));
+        if let Ok(Some(wanted)) = WantedStamps::find(&request.unknown_tagged_fields) {
+            self.tell_stamps(image, wanted, &mut response);
+        }
+        response
     }
 
     pub fn delete_offsets(

@@ -46,6 +46,17 @@ impl PendingOffsets {
             .flat_map(|(topic, index)| self.of(topic, index).map(move |offset| (topic, index, offset)))
     }
 
+    /// As `offsets`, for one producer.
+    pub fn of_producer(&self, producer: ProducerId) -> impl Iterator<Item = (&Arc<str>, i32, &Committed)> {
+        self.0.iter().flat_map(move |(topic, partitions)| {
+            partitions.iter().filter_map(move |(index, list)| {
+                let pending =
+                    list.iter().find(|pending| pending.producer == producer && !pending.is_overtaken)?;
+                Some((topic, *index, &pending.offset))
+            })
+        })
+    }
+
     /// As `offsets`, for one partition.
     pub fn of<'a>(&'a self, topic: &str, partition: i32) -> impl Iterator<Item = &'a Committed> + use<'a> {
         let list = self.0.get(topic).and_then(|partitions| partitions.get(&partition));

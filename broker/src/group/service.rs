@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::config::GroupConfig;
-use common::ids::{BrokerId, TopicIdPartition};
+use common::ids::{BrokerId, ProducerId, TopicIdPartition};
+use common::metadata::synchronous::SyncHold;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::names::OFFSETS_TOPIC;
 use common::process::clock::Clock;
@@ -21,6 +22,7 @@ use protocol::messages::{
     SyncGroupRequest, SyncGroupResponse,
 };
 use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::commits::GatheredCommit;
 use protocol::{ErrorCode, Response, StrBytes};
 
 use super::join::Join;
@@ -172,6 +174,20 @@ impl GroupCoordinator {
             CoordinatorError::Refused(code) => code,
             _ => ErrorCode::NotLeaderOrFollower,
         })
+    }
+
+    /// The offsets of a producer's transaction in a partition of `__consumer_offsets`, with errors as for a marker.
+    /// Only the log knows the epochs of producer and coordinator. They never fall, so check them after this call.
+    pub async fn gather(
+        &self,
+        partition: i32,
+        producer: ProducerId,
+        hold: Arc<SyncHold>,
+    ) -> Result<GatheredCommit, ErrorCode> {
+        let gathered = self.runtime.write(partition, move |shard, _, at, caller| {
+            answered(caller, shard.gather(at.image, producer, &hold))
+        });
+        gathered.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
     }
 
     /// Each topic has its name, and its id if there is such a topic.

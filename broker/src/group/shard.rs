@@ -8,7 +8,7 @@ use common::ids::*;
 use protocol::consumer_offsets::applied_cuts::AppliedCuts;
 use protocol::consumer_offsets::consumer_group::ConsumerKey;
 use protocol::consumer_offsets::share_group::ShareRecord;
-use protocol::consumer_offsets::{GroupValue, Key, OffsetValue};
+use protocol::consumer_offsets::{CopiedStamp, GroupValue, Key, OffsetValue};
 
 use super::consumer::{ConsumerGroup, Seen};
 use super::group_offsets::GroupOffsets;
@@ -57,17 +57,39 @@ pub struct Committed {
     pub committed_ms: i64,
     /// Zero: an older version of Kafka wrote the record.
     pub topic_id: TopicId,
-    /// Most offsets have neither metadata nor an end of their own, and need no memory for them.
+    pub(super) record: RecordPlace,
+    /// Most offsets have no metadata, no end of their own and no copied stamp, and need no memory for them.
     pub(super) rare: Option<Box<Rare>>,
+}
+
+/// Where the log has a record. Replicas and the cleaner keep both numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RecordPlace {
+    pub leader_epoch: i32,
+    pub offset: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rare {
     metadata: Box<str>,
     expires_ms: Option<i64>,
+    copied_stamp: Option<Box<CopiedStamp>>,
 }
 
 impl Committed {
+    pub(super) fn new((value, expires_ms): (OffsetValue, Option<i64>), record: RecordPlace) -> Committed {
+        let OffsetValue { offset, leader_epoch, metadata, committed_ms, topic_id, copied_stamp } = value;
+        let rare = (!metadata.is_empty() || expires_ms.is_some() || copied_stamp.is_some()).then(|| {
+            let copied_stamp = copied_stamp.map(Box::new);
+            Box::new(Rare { metadata: metadata.as_str().into(), expires_ms, copied_stamp })
+        });
+        Committed { offset, leader_epoch, committed_ms, topic_id: TopicId(topic_id), record, rare }
+    }
+
+    pub(super) fn copied_stamp(&self) -> Option<CopiedStamp> {
+        self.rare.as_ref()?.copied_stamp.as_deref().copied()
+    }
+
     pub fn metadata(&self) -> &str {
         self.rare.as_ref().map_or("", |rare| &rare.metadata)
     }
@@ -112,14 +134,14 @@ impl Shard for GroupShard {
     fn replay(&mut self, record: &StoredRecord<'_>) -> Result<Replayed, ReplayError> {
         match Key::decode(record.key) {
             Ok(Key::Offset { group, topic, partition }) => {
-                let committed = record.value.map(OffsetValue::decode).transpose();
+                let place = RecordPlace { leader_epoch: record.leader_epoch.0, offset: record.offset.0 };
+                let value = record.value.map(OffsetValue::decode).transpose();
+                let committed = value.map(|value| value.map(|value| Committed::new(value, place)));
                 match (committed, record.producer) {
                     (Ok(Some(offset)), Some((producer, _))) => {
-                        self.replay_pending(producer, (group, topic, partition), offset.into())
+                        self.replay_pending(producer, (group, topic, partition), offset)
                     }
-                    (Ok(committed), _) => {
-                        self.replay_offset(group, topic, partition, committed.map(Committed::from))
-                    }
+                    (Ok(committed), _) => self.replay_offset(group, topic, partition, committed),
                     // An offset before this one repeats records. Without any offset a consumer could skip some.
                     (Err(error), _) => {
                         let why = format!("offset of group {group} for {topic}-{partition}: {error}");
@@ -284,19 +306,6 @@ impl GroupShard {
             Some(members) => Some(State::of(members, self.stored(group))),
             None if self.has_stored_members(group) => Some(State::Stable),
             None => self.groups.contains_key(group).then_some(State::Empty),
-        }
-    }
-}
-
-impl From<(OffsetValue, Option<i64>)> for Committed {
-    fn from((value, expires_ms): (OffsetValue, Option<i64>)) -> Committed {
-        Committed {
-            offset: value.offset,
-            leader_epoch: value.leader_epoch,
-            committed_ms: value.committed_ms,
-            rare: (!value.metadata.is_empty() || expires_ms.is_some())
-                .then(|| Box::new(Rare { metadata: value.metadata.as_str().into(), expires_ms })),
-            topic_id: TopicId(value.topic_id),
         }
     }
 }

@@ -5,7 +5,10 @@ use std::collections::VecDeque;
 
 use common::ids::TopicId;
 
-use super::shard::Committed;
+use super::shard::{Committed, RecordPlace};
+
+/// Of a packed place. The other 20 bits hold the leader epoch.
+const OFFSET_BITS: u32 = 44;
 
 #[derive(Clone, Debug)]
 pub struct TopicOffsets {
@@ -21,8 +24,18 @@ struct Entry {
     leader_epoch: i32,
     offset: i64,
     committed_ms: i64,
+    record: i64,
     /// Only for an offset that says more than the fields above and the row's topic id.
     whole: Option<Box<Committed>>,
+}
+
+/// Larger numbers do not come back as they were.
+fn packed(place: RecordPlace) -> i64 {
+    (i64::from(place.leader_epoch) << OFFSET_BITS) | place.offset
+}
+
+fn unpacked(place: i64) -> RecordPlace {
+    RecordPlace { leader_epoch: (place >> OFFSET_BITS) as i32, offset: place & ((1 << OFFSET_BITS) - 1) }
 }
 
 impl Default for TopicOffsets {
@@ -50,7 +63,8 @@ impl TopicOffsets {
 
     fn unpack<'a>(&self, entry: &'a Entry) -> Cow<'a, Committed> {
         let Entry { leader_epoch, offset, committed_ms, .. } = *entry;
-        let usual = Committed { offset, leader_epoch, committed_ms, topic_id: self.topic_id, rare: None };
+        let (topic_id, record) = (self.topic_id, unpacked(entry.record));
+        let usual = Committed { offset, leader_epoch, committed_ms, topic_id, record, rare: None };
         entry.whole.as_deref().map_or(Cow::Owned(usual), Cow::Borrowed)
     }
 
@@ -63,8 +77,11 @@ impl TopicOffsets {
         if self.row.is_empty() {
             self.topic_id = topic_id;
         }
-        let whole = (committed.rare.is_some() || topic_id != self.topic_id).then(|| Box::new(committed));
-        let entry = Entry { partition, leader_epoch, offset, committed_ms, whole };
+        let record = packed(committed.record);
+        let fits =
+            committed.rare.is_none() && topic_id == self.topic_id && unpacked(record) == committed.record;
+        let whole = (!fits).then(|| Box::new(committed));
+        let entry = Entry { partition, leader_epoch, offset, committed_ms, record, whole };
         match self.place(partition) {
             Ok(place) => self.row[place] = entry,
             Err(place) => {
@@ -105,6 +122,15 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_usual_offset_takes_40_bytes() {
+        let mut row = TopicOffsets::default();
+        let record = RecordPlace { leader_epoch: 500_000, offset: 1 << 43 };
+        row.insert(0, Committed::new((OffsetValue::default(), None), record));
+        assert!(row.row[0].whole.is_none());
+        assert_eq!((row.get(0).unwrap().record, size_of::<Entry>()), (record, 40));
+    }
+
     proptest! {
         #[test]
         fn the_row_behaves_as_a_map(steps in prop::collection::vec((-2..12, any::<Option<i64>>()), 0..80)) {
@@ -113,7 +139,11 @@ mod tests {
                 if let Some(offset) = offset {
                     let topic_id = uuid::Uuid::from_u128(offset as u128 % 2);
                     let value = OffsetValue { offset, topic_id, ..OffsetValue::default() };
-                    let committed = Committed::from((value, (offset % 3 == 0).then_some(1)));
+                    // Some places are too large to be packed.
+                    let shift = offset.rem_euclid(31);
+                    let leader_epoch = (offset as i32) >> shift;
+                    let record = RecordPlace { leader_epoch, offset: offset.saturating_abs() >> shift };
+                    let committed = Committed::new((value, (offset % 3 == 0).then_some(1)), record);
                     row.insert(partition, committed.clone());
                     map.insert(partition, committed);
                 } else {

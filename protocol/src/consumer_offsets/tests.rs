@@ -9,7 +9,18 @@ fn offset() -> OffsetValue {
         metadata: "m".into(),
         committed_ms: 9,
         topic_id: Uuid::from_bytes([1; 16]),
+        copied_stamp: None,
     }
+}
+
+#[test]
+fn a_copied_stamp_is_a_tagged_field_that_other_readers_pass_over() {
+    let stamped = OffsetValue { copied_stamp: Some(CopiedStamp::default()), ..offset() };
+    let mut bytes = stamped.encode(None).unwrap().to_vec();
+    assert_eq!(OffsetValue::decode(&bytes), Ok((stamped, None)));
+    let tag = offset().encode(None).unwrap().len();
+    assert_eq!(std::mem::replace(&mut bytes[tag], 126), 127);
+    assert_eq!(OffsetValue::decode(&bytes), Ok((offset(), None)));
 }
 
 fn group() -> GroupValue {

@@ -10,7 +10,8 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest}
 
 use crate::error::{DecodeError, EncodeError};
 use crate::message::{Codec, Decoded, Kafka};
-use crate::mirror::copied_offsets::{self, CopiedOffsets};
+use crate::mirror::commits::OffsetStamp;
+use crate::mirror::copied_offsets::{self, CopiedOffsets, Settling, TaggedFields, WantedStamps};
 use crate::wire::{Reader, Writer};
 
 const FIRST_VERSION: i16 = 10;
@@ -31,8 +32,8 @@ impl Codec<OffsetCommitRequest> for CommitCodec {
             .with_generation_id_or_member_epoch(reader.i32()?)
             .with_member_id(reader.string()?)
             .with_group_instance_id(reader.nullable_string()?)
-            .with_topics(reader.array(TOPIC_BYTES, read_committed_topic)?);
-        reader.skip_tags()?;
+            .with_topics(reader.array(TOPIC_BYTES, read_committed_topic)?)
+            .with_unknown_tagged_fields(read_mirror_tag(&mut reader, |_| Ok(Settling::tagged_fields()))?);
         Ok((request, reader.left()))
     }
 
@@ -59,41 +60,53 @@ impl Codec<OffsetCommitRequest> for CommitCodec {
                 writer.out.put_i64(partition.committed_offset);
                 writer.out.put_i32(partition.committed_leader_epoch);
                 writer.nullable_string(partition.committed_metadata.as_deref())?;
-                writer.no_tags();
+                write_mirror_tag(&mut writer, &partition.unknown_tagged_fields)?;
             }
-            let mark = topic.unknown_tagged_fields.get(&i32::from(copied_offsets::TAG));
-            writer.unsigned_varint(u32::from(mark.is_some()));
-            if let Some(mark) = mark {
-                writer.tag(copied_offsets::TAG.into(), |content| {
-                    content.out.put_slice(mark);
-                    Ok(())
-                })?;
-            }
+            write_mirror_tag(&mut writer, &topic.unknown_tagged_fields)?;
         }
-        writer.no_tags();
-        Ok(())
+        write_mirror_tag(&mut writer, &request.unknown_tagged_fields)
     }
 }
 
+fn write_mirror_tag(writer: &mut Writer<'_>, tagged_fields: &TaggedFields) -> Result<(), EncodeError> {
+    let field = tagged_fields.get(&i32::from(copied_offsets::TAG));
+    writer.unsigned_varint(u32::from(field.is_some()));
+    let Some(field) = field else { return Ok(()) };
+    writer.tag(copied_offsets::TAG.into(), |content| {
+        content.out.put_slice(field);
+        Ok(())
+    })
+}
+
+/// Passes over all other tagged fields.
+fn read_mirror_tag(
+    reader: &mut Reader<'_>,
+    read: impl Fn(&mut Reader<'_>) -> Result<TaggedFields, DecodeError>,
+) -> Result<TaggedFields, DecodeError> {
+    let mut tagged_fields = TaggedFields::new();
+    reader.tags(|tag, content| {
+        let is_known = tag == u32::from(copied_offsets::TAG);
+        if is_known {
+            tagged_fields = read(content)?;
+        }
+        Ok(is_known)
+    })?;
+    Ok(tagged_fields)
+}
+
 fn read_committed_topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, DecodeError> {
-    let mut topic = OffsetCommitRequestTopic::default().with_topic_id(reader.uuid()?);
+    let topic = OffsetCommitRequestTopic::default().with_topic_id(reader.uuid()?);
     let partitions = reader.array(18, |reader| {
         let partition = OffsetCommitRequestPartition::default()
             .with_partition_index(reader.i32()?)
             .with_committed_offset(reader.i64()?)
             .with_committed_leader_epoch(reader.i32()?)
             .with_committed_metadata(reader.nullable_string()?);
-        reader.skip_tags()?;
-        Ok(partition)
+        let stamp = read_mirror_tag(reader, |content| Ok(OffsetStamp::read_tag(content)?.tagged_fields()))?;
+        Ok(partition.with_unknown_tagged_fields(stamp))
     })?;
-    reader.tags(|tag, content| {
-        let is_known = tag == u32::from(copied_offsets::TAG);
-        if is_known {
-            topic.unknown_tagged_fields = CopiedOffsets::read(content)?.tagged_fields();
-        }
-        Ok(is_known)
-    })?;
-    Ok(topic.with_partitions(partitions))
+    let mark = read_mirror_tag(reader, |content| Ok(CopiedOffsets::read(content)?.tagged_fields()))?;
+    Ok(topic.with_partitions(partitions).with_unknown_tagged_fields(mark))
 }
 
 impl Codec<OffsetFetchRequest> for FetchCodec {
@@ -128,7 +141,7 @@ impl Codec<OffsetFetchRequest> for FetchCodec {
                 None => writer.null_length(),
                 Some(topics) => write_wanted_topics(topics, &mut writer)?,
             }
-            writer.no_tags();
+            write_mirror_tag(&mut writer, &group.unknown_tagged_fields)?;
         }
         writer.out.put_u8(u8::from(request.require_stable));
         writer.no_tags();
@@ -148,8 +161,8 @@ fn read_group(reader: &mut Reader<'_>) -> Result<OffsetFetchRequestGroup, Decode
         reader.skip_tags()?;
         Ok(topic)
     })?;
-    reader.skip_tags()?;
-    Ok(group.with_topics(topics))
+    let wanted = read_mirror_tag(reader, |content| Ok(WantedStamps::read(content)?.tagged_fields()))?;
+    Ok(group.with_topics(topics).with_unknown_tagged_fields(wanted))
 }
 
 fn write_wanted_topics(

@@ -1,14 +1,29 @@
-//! The tagged field with which a mirror marks the topics of its OffsetCommit and AlterShareGroupOffsets requests.
+//! The tagged fields that a mirror adds to OffsetCommit, OffsetFetch and AlterShareGroupOffsets.
 
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::commits::OffsetStamp;
 use crate::error::DecodeError;
 use crate::wire::Reader;
 
 /// Kafka counts its tags from 0, so this number stays free.
 pub(crate) const TAG: u8 = 127;
+
+pub type TaggedFields = BTreeMap<i32, Bytes>;
+
+fn tagged(content: Bytes) -> TaggedFields {
+    BTreeMap::from([(TAG.into(), content)])
+}
+
+fn find<T>(
+    tagged_fields: &TaggedFields,
+    read: fn(&mut Reader<'_>) -> Result<T, DecodeError>,
+) -> Result<Option<T>, DecodeError> {
+    let content = tagged_fields.get(&i32::from(TAG));
+    content.map(|content| read(&mut Reader::over_slice(content, 0, true))).transpose()
+}
 
 /// Says that the offsets of a topic come from the source of a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,18 +36,17 @@ pub struct CopiedOffsets {
 }
 
 impl CopiedOffsets {
-    pub fn tagged_fields(&self) -> BTreeMap<i32, Bytes> {
+    pub fn tagged_fields(&self) -> TaggedFields {
         let mut out = BytesMut::new();
         out.put_i64(self.association);
         out.put_i64(self.metadata_offset);
         out.put_i64(self.idle_ms);
-        BTreeMap::from([(TAG.into(), out.freeze())])
+        tagged(out.freeze())
     }
 
     /// `None`: an ordinary client sent the topic.
-    pub fn find(tagged_fields: &BTreeMap<i32, Bytes>) -> Result<Option<CopiedOffsets>, DecodeError> {
-        let content = tagged_fields.get(&i32::from(TAG));
-        content.map(|content| CopiedOffsets::read(&mut Reader::over_slice(content, 0, true))).transpose()
+    pub fn find(tagged_fields: &TaggedFields) -> Result<Option<CopiedOffsets>, DecodeError> {
+        find(tagged_fields, CopiedOffsets::read)
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<CopiedOffsets, DecodeError> {
@@ -41,5 +55,110 @@ impl CopiedOffsets {
             metadata_offset: reader.i64()?,
             idle_ms: reader.i64()?,
         })
+    }
+}
+
+/// On a partition of a marked OffsetCommit, and on a partition of an answer to `WantedStamps`.
+impl OffsetStamp {
+    pub fn tagged_fields(&self) -> TaggedFields {
+        let mut out = BytesMut::new();
+        out.put_i64(self.topic_created_at);
+        out.put_i32(self.leader_epoch);
+        out.put_i64(self.offset);
+        tagged(out.freeze())
+    }
+
+    pub fn find(tagged_fields: &TaggedFields) -> Result<Option<OffsetStamp>, DecodeError> {
+        find(tagged_fields, OffsetStamp::read_tag)
+    }
+
+    pub(crate) fn read_tag(reader: &mut Reader<'_>) -> Result<OffsetStamp, DecodeError> {
+        Ok(OffsetStamp {
+            topic_created_at: reader.i64()?,
+            leader_epoch: reader.i32()?,
+            offset: reader.i64()?,
+        })
+    }
+}
+
+/// On a group of OffsetFetch: which stamps the answer has to tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WantedStamps {
+    /// Those of the records in the cluster that is asked.
+    Own = 0,
+    /// Those that a mirror has brought from its source.
+    Copied = 1,
+}
+
+impl WantedStamps {
+    pub fn tagged_fields(self) -> TaggedFields {
+        tagged(Bytes::from(vec![self as u8]))
+    }
+
+    pub fn find(tagged_fields: &TaggedFields) -> Result<Option<WantedStamps>, DecodeError> {
+        find(tagged_fields, WantedStamps::read)
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<WantedStamps, DecodeError> {
+        match reader.u8()? {
+            0 => Ok(WantedStamps::Own),
+            1 => Ok(WantedStamps::Copied),
+            other => Err(DecodeError::Malformed(format!("stamps of kind {other} are not known"))),
+        }
+    }
+}
+
+/// On an OffsetCommit whose topics are all marked: a failover writes these offsets from its journal (ADR 75).
+pub struct Settling;
+
+impl Settling {
+    pub fn tagged_fields() -> TaggedFields {
+        tagged(Bytes::new())
+    }
+
+    pub fn is_in(tagged_fields: &TaggedFields) -> bool {
+        tagged_fields.contains_key(&i32::from(TAG))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::offset_commit_request::{
+        OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    };
+    use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+    use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
+
+    use super::*;
+    use crate::message::Codec;
+    use crate::messages::offsets_by_topic_id::{CommitCodec, FetchCodec};
+
+    fn sent<R, C: Codec<R>>(request: &R, version: i16) -> R {
+        let mut out = BytesMut::new();
+        C::encode(request, &mut out, version, true).unwrap();
+        C::decode(out.freeze(), version, true).unwrap().0
+    }
+
+    #[test]
+    fn the_fields_of_a_mirror_survive_both_codecs() {
+        let stamp = OffsetStamp { topic_created_at: 1, leader_epoch: 2, offset: 3 };
+        let mark = CopiedOffsets { association: 4, metadata_offset: 5, idle_ms: 6 };
+        let partition =
+            OffsetCommitRequestPartition::default().with_unknown_tagged_fields(stamp.tagged_fields());
+        let topic = OffsetCommitRequestTopic::default()
+            .with_partitions(vec![partition])
+            .with_unknown_tagged_fields(mark.tagged_fields());
+        let commit = OffsetCommitRequest::default()
+            .with_topics(vec![topic])
+            .with_unknown_tagged_fields(Settling::tagged_fields());
+        let group = OffsetFetchRequestGroup::default()
+            .with_unknown_tagged_fields(WantedStamps::Copied.tagged_fields());
+        let fetch = OffsetFetchRequest::default().with_groups(vec![group]);
+        for version in [9, 10] {
+            assert_eq!(sent::<_, CommitCodec>(&commit, version), commit);
+            assert_eq!(sent::<_, FetchCodec>(&fetch, version), fetch);
+        }
+        assert_eq!(OffsetStamp::find(&stamp.tagged_fields()), Ok(Some(stamp)));
+        assert!(OffsetStamp::find(&Settling::tagged_fields()).is_err());
     }
 }

@@ -90,26 +90,38 @@ impl GroupShard {
         group: &str,
         topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<i32, Bytes>)>,
     ) -> Result<(), ErrorCode> {
-        let (mut marks, mut newest_undo) = (Vec::new(), None);
+        let mut marks = Vec::new();
         for (topic, tagged_fields) in topics {
             if let Some(mark) = CopiedOffsets::find(tagged_fields).map_err(|_| ErrorCode::InvalidRequest)? {
                 check_topic(at.image, topic, &mark)?;
-                let mirror = at.image.topic(topic).and_then(|topic| topic.mirror.as_ref());
-                newest_undo = newest_undo.max(mirror.filter(|of| of.undo).map(|of| of.association.0));
-                marks.push(mark);
+                marks.push((topic, mark));
             }
         }
         if marks.is_empty() {
             self.note_use(soft, group, at);
             return Ok(());
         }
+        self.check_unused(soft, at, group, &marks)
+    }
+
+    /// `marks` has each mark with the name of its topic.
+    pub(super) fn check_unused(
+        &self,
+        soft: &mut AllMembers,
+        at: &At<'_, Timer>,
+        group: &str,
+        marks: &[(&str, CopiedOffsets)],
+    ) -> Result<(), ErrorCode> {
+        let mirrors = marks.iter().filter_map(|(topic, _)| at.image.topic(topic)?.mirror.as_ref());
+        let newest_undo = mirrors.filter(|of| of.undo).map(|of| of.association.0).max();
         // An operator who deletes a group gives the group back to the mirror.
         if self.kind_of(soft, group).is_none() {
             soft.last_uses.0.remove(group);
         }
         // The consumers of a test often outlive the undo. Their last heartbeats and commits protect no offset.
         let last_use = soft.last_uses.0.get(group).filter(|last| Some(last.began) >= newest_undo);
-        let was_used = last_use.is_some_and(|last| marks.iter().any(|mark| last.stops(mark, at.steady_ms)));
+        let was_used =
+            last_use.is_some_and(|last| marks.iter().any(|(_, mark)| last.stops(mark, at.steady_ms)));
         let in_transaction = self.groups.get(group).is_some_and(|group| !group.pending.is_empty());
         if was_used || in_transaction || self.has_members(soft, group) {
             return Err(ErrorCode::UnknownMemberId);

@@ -234,6 +234,7 @@ impl GroupShard {
                     metadata: text(committed.metadata()),
                     committed_ms: committed.committed_ms.max(began_ms),
                     topic_id: committed.topic_id.0,
+                    copied_stamp: committed.copied_stamp(),
                 };
                 record.value = Some(value.encode(committed.expires_ms()).ok()?);
             }

@@ -1,5 +1,7 @@
 //! Offsets that a mirror writes, and offsets of a partition that is cut.
 
+mod stamps;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 

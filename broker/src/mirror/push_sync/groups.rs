@@ -328,6 +328,7 @@ fn translated(positions: &Positions, told: &Standings) -> Vec<(TopicIdPartition,
             Position {
                 offset: Offset(translate(map, position.offset.0)),
                 metadata: position.metadata.clone(),
+                stamp: None,
             },
         ))
     };

@@ -14,6 +14,7 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::{
     AlterShareGroupOffsetsRequest, FindCoordinatorRequest, OffsetCommitRequest, TopicName,
 };
+use protocol::mirror::copied_offsets::TaggedFields;
 use protocol::mirror::describe_mirrors::PartitionDetail;
 use protocol::mirror::{CopiedOffsets, DescribeMirrorsRequest};
 use protocol::{ErrorCode, StrBytes};
@@ -121,8 +122,8 @@ impl Here<'_> {
             .collect()
     }
 
-    /// The coordinator decides whether the mirror may write (group-offsets.md#one-check).
-    pub async fn write(self, group: &Group, writes: &Writes) -> Result<(), Cause> {
+    /// The coordinator decides whether the mirror may write (group-offsets.md#one-check). An OffsetCommit gets `tags`.
+    pub async fn write(self, group: &Group, writes: &Writes, tags: TaggedFields) -> Result<(), Cause> {
         let broker = self.coordinator(group).ok_or_else(|| Cause::NotStored(NO_COORDINATOR.to_owned()))?;
         let node = Node::Here(self.peers, broker);
         for writes in requests(group, writes) {
@@ -132,7 +133,8 @@ impl Here<'_> {
                 let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
                 partitions.try_for_each(|partition| stored(partition.error_code))?;
             } else {
-                let answer = node.ask(self.commit(group, writes)).await.map_err(Cause::NotStored)?;
+                let request = self.commit(group, writes).with_unknown_tagged_fields(tags.clone());
+                let answer = node.ask(request).await.map_err(Cause::NotStored)?;
                 let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
                 partitions.try_for_each(|partition| stored(partition.error_code))?;
             }
@@ -148,6 +150,9 @@ impl Here<'_> {
                     .with_committed_offset(position.offset.0)
                     .with_committed_leader_epoch(LeaderEpoch::UNKNOWN.0)
                     .with_committed_metadata(Some(position.metadata.clone()))
+                    .with_unknown_tagged_fields(
+                        position.stamp.map(|it| it.tagged_fields()).unwrap_or_default(),
+                    )
             });
             OffsetCommitRequestTopic::default()
                 .with_topic_id(topic_id.0)

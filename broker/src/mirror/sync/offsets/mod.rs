@@ -15,6 +15,7 @@ mod pace;
 pub mod plan;
 mod renewals;
 mod report;
+pub mod settled;
 mod source;
 mod tail;
 
@@ -410,7 +411,7 @@ impl OffsetSync {
         for (group, difference) in differences {
             let plan = difference.plan(memory.barrier.copies());
             writes.push(async move {
-                let written = here.write(&group, &plan.writes).await;
+                let written = here.write(&group, &plan.writes, BTreeMap::new()).await;
                 (group, written.map(|()| plan))
             });
         }

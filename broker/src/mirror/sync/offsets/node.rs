@@ -8,6 +8,8 @@ use common::ids::*;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};
+use protocol::mirror::commits::OffsetStamp;
+use protocol::mirror::copied_offsets::{TaggedFields, WantedStamps};
 use protocol::{ApiKey, ApiRequest, ErrorCode, Request, StrBytes};
 
 use super::plan::{Group, Listing, Position, Positions, Topics};
@@ -39,6 +41,7 @@ struct Told {
     error_code: i16,
     offset: i64,
     metadata: Option<StrBytes>,
+    tagged_fields: TaggedFields,
 }
 
 /// OffsetFetch has two types for a partition, with the same fields.
@@ -51,6 +54,7 @@ macro_rules! committed {
             error_code: told.error_code,
             offset: told.committed_offset,
             metadata: told.metadata,
+            tagged_fields: told.unknown_tagged_fields,
         })
     }};
 }
@@ -122,7 +126,13 @@ impl Node<'_> {
 
     /// Without `require_stable` the coordinator tells the offset before an open transaction, instead of an error.
     async fn committed_of_many(self, ids: &[GroupId], topics: &Topics) -> Result<Answers, String> {
-        let all_of = |id: GroupId| OffsetFetchRequestGroup::default().with_group_id(id).with_topics(None);
+        let stamps = match self {
+            _ if !topics.by_id.values().any(|topic| topic.is_synchronous) => TaggedFields::new(),
+            Node::Source(..) => WantedStamps::Own.tagged_fields(),
+            Node::Here(..) => WantedStamps::Copied.tagged_fields(),
+        };
+        let all = OffsetFetchRequestGroup::default().with_topics(None).with_unknown_tagged_fields(stamps);
+        let all_of = |id: GroupId| all.clone().with_group_id(id);
         let request = OffsetFetchRequest::default().with_groups(ids.iter().cloned().map(all_of).collect());
         let answers = self.ask(request).await?.groups.into_iter().map(|group| {
             let told = group
@@ -149,6 +159,7 @@ impl Node<'_> {
                     error_code: told.error_code,
                     offset: told.start_offset,
                     metadata: None,
+                    tagged_fields: TaggedFields::new(),
                 })
             });
             (group.group_id, positions(group.error_code, told, topics))
@@ -172,10 +183,10 @@ fn positions(
         let Some(id) = id.filter(|id| topics.has(*id)) else { continue };
         check(told.error_code)?;
         if told.offset >= 0 {
-            positions.insert(
-                id,
-                Position { offset: Offset(told.offset), metadata: told.metadata.unwrap_or_default() },
-            );
+            let stamp = OffsetStamp::find(&told.tagged_fields).map_err(|why| why.to_string())?;
+            let stamp = stamp.filter(|_| topics.by_id.get(&id.topic_id).is_some_and(|it| it.is_synchronous));
+            let metadata = told.metadata.unwrap_or_default();
+            positions.insert(id, Position { offset: Offset(told.offset), metadata, stamp });
         }
     }
     Ok(positions)

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::metadata::image::TopicImage;
 use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::StrBytes;
+use protocol::mirror::commits::OffsetStamp;
 use uuid::Uuid;
 
 use super::barrier::{Copies, CopyBounds};
@@ -14,7 +16,7 @@ use super::barrier::{Copies, CopyBounds};
 /// The coordinator stores a request as one batch. This size is far below the default of `message.max.bytes`.
 const REQUEST_BYTES: usize = 64 * 1024;
 /// The longest name of a topic, and the fixed fields of an offset's record.
-const RECORD_BYTES: usize = 320;
+const RECORD_BYTES: usize = 360;
 
 /// The topics that a mirror copies now.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,22 +30,36 @@ pub struct Topic {
     pub name: Arc<str>,
     pub association: Association,
     pub partitions: i32,
+    /// Only the offsets of such a topic are copied with their stamps.
+    pub is_synchronous: bool,
 }
 
 impl Topics {
     pub fn of(image: &MetadataImage, mirror: &str) -> Topics {
+        // A topic that the source has deleted never catches up, and must not delay the offsets of other topics.
+        Topics::chosen(image, mirror, |topic| {
+            topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_none() && !of.removed)
+        })
+    }
+
+    /// Also those that a failover has taken.
+    pub fn synchronous(image: &MetadataImage, mirror: &str) -> Topics {
+        Topics::chosen(image, mirror, |topic| image.sync_request_of(topic).is_some())
+    }
+
+    fn chosen(image: &MetadataImage, mirror: &str, is_chosen: impl Fn(&TopicImage) -> bool) -> Topics {
         let mut topics = Topics::default();
         for topic in image.topics.by_id.values() {
-            // A topic that the source has deleted never catches up, and must not delay the offsets of other topics.
-            let copy = topic.mirror.as_ref().filter(|of| of.source_gone.is_none());
-            let Some(of) = copy.filter(|of| *of.mirror == *mirror && !of.removed) else {
+            let Some(of) = topic.mirror.as_ref().filter(|of| *of.mirror == *mirror && is_chosen(topic))
+            else {
                 continue;
             };
             if ![OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC].contains(&&*topic.name) {
                 let (name, association) = (topic.name.clone(), of.association);
                 let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
                 topics.by_name.insert(name.clone(), topic.id);
-                topics.by_id.insert(topic.id, Topic { name, association, partitions });
+                let is_synchronous = image.sync_request_of(topic).is_some();
+                topics.by_id.insert(topic.id, Topic { name, association, partitions, is_synchronous });
             }
         }
         topics
@@ -67,7 +83,9 @@ impl Topics {
         let mut topics = self.clone();
         for (name, id, partitions) in coming {
             topics.by_name.insert(name.clone(), id);
-            topics.by_id.insert(id, Topic { name, association: Association(-1), partitions });
+            topics
+                .by_id
+                .insert(id, Topic { name, association: Association(-1), partitions, is_synchronous: false });
         }
         topics
     }
@@ -114,6 +132,8 @@ pub struct Listing {
 pub struct Position {
     pub offset: Offset,
     pub metadata: StrBytes,
+    /// Of the record at the source.
+    pub stamp: Option<OffsetStamp>,
 }
 
 pub type Positions = BTreeMap<TopicIdPartition, Position>;

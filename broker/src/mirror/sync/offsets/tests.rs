@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use common::ids::*;
 use common::names::OFFSETS_TOPIC;
 use protocol::StrBytes;
+use protocol::mirror::commits::OffsetStamp;
 use uuid::Uuid;
 
 use super::barrier::{Barrier, Copies, CopyBounds, Ends, Verdict};
@@ -21,7 +22,10 @@ fn bounds(log_start: i64, last_stable: i64) -> CopyBounds {
 }
 
 fn at(offset: i64) -> Positions {
-    Positions::from([(INPUT, Position { offset: Offset(offset), metadata: StrBytes::default() })])
+    Positions::from([(
+        INPUT,
+        Position { offset: Offset(offset), metadata: StrBytes::default(), stamp: None },
+    )])
 }
 
 fn plan(source: i64, here: i64, copy: CopyBounds) -> Plan {
@@ -50,6 +54,24 @@ fn case_56_an_offset_follows_the_last_stable_offset_of_the_copy() {
     assert_eq!(written(&plan(100, 90, bounds(0, 90))), None, "nothing has changed");
     assert_eq!(written(&plan(100, 90, bounds(0, 120))), Some(100));
     assert_eq!(written(&plan(20, 100, bounds(0, 120))), Some(20), "a reset at the source");
+}
+
+#[test]
+fn an_offset_is_written_again_if_only_its_stamp_differs_and_a_lowered_offset_keeps_its_stamp() {
+    let stamped = |offset, stamp| {
+        let stamp = Some(OffsetStamp { offset: stamp, ..OffsetStamp::default() });
+        Positions::from([(INPUT, Position { offset: Offset(offset), metadata: StrBytes::default(), stamp })])
+    };
+    let writes = |source, here| {
+        let copies = Copies::from([(INPUT, bounds(0, 90))]);
+        Positions::from_iter(
+            Difference::of(source, here).into_iter().flat_map(|found| found.plan(&copies).writes),
+        )
+    };
+    assert_eq!(writes(stamped(50, 2), stamped(50, 1)), stamped(50, 2));
+    assert_eq!(writes(stamped(50, 2), at(50)), stamped(50, 2));
+    assert_eq!(writes(stamped(100, 2), at(50)), stamped(90, 2));
+    assert!(writes(stamped(50, 2), stamped(50, 2)).is_empty());
 }
 
 /// C18, for all small numbers.
@@ -104,7 +126,7 @@ fn a_request_fits_into_a_batch_whatever_the_length_of_group_id_and_metadata() {
     {
         let group = Group { id: "g".repeat(id_bytes).into(), is_share: false };
         let metadata = StrBytes::from_string("m".repeat(metadata_bytes));
-        let writes = vec![(INPUT, Position { offset: Offset::ZERO, metadata }); 5];
+        let writes = vec![(INPUT, Position { offset: Offset::ZERO, metadata, stamp: None }); 5];
         let found: Vec<usize> = requests(&group, &writes).into_iter().map(<[_]>::len).collect();
         assert_eq!(found, sizes, "{id_bytes} and {metadata_bytes} bytes");
         assert!(requests(&group, &[]).is_empty());

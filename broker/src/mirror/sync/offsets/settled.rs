@@ -1,0 +1,85 @@
+//! What the journal of a synchronous mirror needs of the group coordinators here (ADR 75).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use common::config::mirror::MirrorGroups;
+use common::ids::*;
+use common::metadata::MetadataImage;
+use common::mirror::synchronous::journal::GroupOffset;
+use futures::stream::{self, StreamExt};
+use protocol::mirror::commits::OffsetStamp;
+use protocol::mirror::copied_offsets::Settling;
+
+use super::WRITES_AT_ONCE;
+use super::here::Here;
+use super::plan::{Group, Position, Topics};
+use super::report::Cause;
+use crate::coordinator::Peers;
+
+/// Writes the offsets of a settling plan, except those of excluded groups. Gives the groups that keep their own offsets,
+/// because they are in use. After an error, repeat the call with a newer image.
+pub async fn write_settled(
+    peers: &Peers,
+    broker: BrokerId,
+    image: &MetadataImage,
+    mirror: &str,
+    config: &MirrorGroups,
+    offsets: &BTreeMap<Arc<str>, Vec<(TopicIdPartition, GroupOffset)>>,
+) -> Result<Vec<Arc<str>>, String> {
+    let topics = Topics::synchronous(image, mirror);
+    let here = Here { peers, broker, image, topics: &topics, idle_ms: config.idle_ms };
+    let mut writes = Vec::new();
+    for (id, offsets) in offsets {
+        if config.is_chosen(id) {
+            let group = Group { id: id.clone(), is_share: false };
+            let positions = Vec::from_iter(offsets.iter().map(|(id, offset)| (*id, position(offset))));
+            writes.push(async move {
+                let written = here.write(&group, &positions, Settling::tagged_fields()).await;
+                (group.id, written)
+            });
+        }
+    }
+    if !writes.is_empty() {
+        here.make_offsets_topic().await?;
+    }
+    let (mut writes, mut in_use) = (stream::iter(writes).buffered(WRITES_AT_ONCE), Vec::new());
+    while let Some((group, written)) = writes.next().await {
+        match written {
+            Ok(()) => {}
+            Err(Cause::NotStored(why)) => {
+                return Err(format!("the offsets of group {group} are not stored: {why}"));
+            }
+            Err(_) => in_use.push(group),
+        }
+    }
+    Ok(in_use)
+}
+
+fn position(told: &GroupOffset) -> Position {
+    Position {
+        offset: Offset(told.offset),
+        metadata: told.metadata.to_string().into(),
+        stamp: Some(told.stamp),
+    }
+}
+
+/// The offsets of synchronous topics that have a stamp here. A group is missing if its coordinator does not answer.
+pub async fn copied_stamps(
+    peers: &Peers,
+    broker: BrokerId,
+    image: &MetadataImage,
+    mirror: &str,
+    groups: BTreeSet<Arc<str>>,
+) -> BTreeMap<(Arc<str>, TopicIdPartition), (OffsetStamp, i64)> {
+    let topics = Topics::synchronous(image, mirror);
+    let here = Here { peers, broker, image, topics: &topics, idle_ms: 0 };
+    let groups = Vec::from_iter(groups.into_iter().map(|id| Group { id, is_share: false }));
+    let mut stamps = BTreeMap::new();
+    for (group, positions) in here.offsets(groups).await {
+        for (id, position) in positions.unwrap_or_default() {
+            stamps.extend(position.stamp.map(|stamp| ((group.id.clone(), id), (stamp, position.offset.0))));
+        }
+    }
+    stamps
+}
