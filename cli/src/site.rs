@@ -13,7 +13,7 @@ use crate::session::Session;
 use crate::target::{self, Addresses};
 use crate::words::quoted;
 
-const CLIENT_ID: &str = "kagami";
+pub const CLIENT_ID: &str = "kagami";
 
 #[derive(Clone, Debug)]
 pub struct Site {
@@ -59,8 +59,12 @@ impl Site {
     /// The cluster whose file names one of these brokers. A mirror knows only the addresses of its source.
     pub fn known_at(bootstrap_servers: &str) -> Option<Site> {
         let is_listed = |address: &String| bootstrap_servers.split(',').any(|other| other.trim() == address);
-        let mut sites = names().into_iter().filter_map(|name| Site::named(&name).ok());
-        sites.find(|site| site.addresses.addresses.iter().any(is_listed))
+        Site::all_known().find(|site| site.addresses.addresses.iter().any(is_listed))
+    }
+
+    /// The clusters that have a file.
+    pub fn all_known() -> impl Iterator<Item = Site> {
+        names().into_iter().filter_map(|name| Site::named(&name).ok())
     }
 
     pub fn has_one_of(&self, others: &Addresses) -> bool {

@@ -14,7 +14,7 @@ use common::mirror_state::MirrorState;
 use common::process::clock::{Clock, SystemClock};
 use futures::future::join_all;
 use protocol::messages::BrokerId;
-use protocol::mirror::cut_detail::{CutDetail, NO_CUTS};
+use protocol::mirror::cut_detail::{CutDetail, FAILOVER_PREVIEW, NO_CUTS};
 use protocol::mirror::describe_mirrors::{
     AclReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribedMirror, GroupOffsets,
     PartitionDetail,
@@ -125,8 +125,12 @@ pub async fn look_at(session: &mut Session, mirror: &str, cuts: i8) -> Result<Mi
 }
 
 pub async fn look_with_verdict(session: &mut Session, mirror: &str, cuts: i8) -> Result<MirrorLook, Failure> {
-    let request =
-        DescribeMirrorsRequest { include_cuts: cuts, include_readiness: true, ..request(Some(mirror)) };
+    let request = DescribeMirrorsRequest {
+        include_cuts: cuts,
+        include_readiness: true,
+        include_settling: cuts == FAILOVER_PREVIEW,
+        ..request(Some(mirror))
+    };
     whole(look(session, mirror, request).await?)
 }
 
@@ -359,10 +363,13 @@ impl Gathered {
         let parts = Vec::from_iter(self.sync.get(mirror).into_iter().flatten().map(Option::as_ref));
         let newest = parts.first().copied().flatten();
         // The claim follows from the metadata alone (rules.md#current-broker).
-        SyncStatus {
-            failover: newest.and_then(|part| part.failover.clone()),
-            ..join_sync(&parts, !self.lacks_broker)
+        let mut failover = newest.and_then(|part| part.failover.clone());
+        if let (Some(newest), Some(claim)) = (newest, &mut failover) {
+            // Before the settling, only the mirror's coordinator knows the transactions.
+            let mut agreeing = parts.iter().flatten().filter(|part| part.request_id == newest.request_id);
+            claim.transactions = agreeing.find_map(|part| part.failover.as_ref()?.transactions.clone());
         }
+        SyncStatus { failover, ..join_sync(&parts, !self.lacks_broker) }
     }
 
     /// During a failover most brokers are a little behind. So an older answer counts if newer metadata agrees.

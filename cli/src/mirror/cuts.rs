@@ -31,6 +31,8 @@ pub struct Cuts {
     /// The number of partitions whose leaders have not told their cuts.
     unknown: usize,
     pub older: OlderFiles,
+    /// The failover may commit the transactions that are open in these topics.
+    pub may_commit_in: BTreeSet<String>,
 }
 
 impl FromIterator<Option<Cut>> for Cuts {
@@ -106,8 +108,15 @@ impl Cuts {
         is_known.then(|| self.transactions().map(|open| open.producer_id).collect::<BTreeSet<_>>().len())
     }
 
+    fn may_commit(&self, cut: &Cut) -> bool {
+        !cut.detail.open_transactions.is_empty() && self.may_commit_in.contains(&cut.topic)
+    }
+
     fn aborted_records(&self) -> Option<i64> {
         self.open_transactions()?;
+        if self.cuts.iter().any(|cut| self.may_commit(cut)) {
+            return None;
+        }
         Some(self.only(|detail| detail.stays).transactions().map(|open| open.records).sum())
     }
 
@@ -189,7 +198,8 @@ impl Cuts {
             let why = first.not_saved.as_deref().unwrap_or_default();
             rows.push(("not saved", format!("{} of {names}: {why}. {fate}", failed.amount())));
         }
-        let kept = self.only(|detail| detail.stays);
+        let mut kept = self.only(|detail| detail.stays);
+        kept.cuts.retain(|cut| !self.may_commit(cut));
         // The log that stays also holds ordinary records, so only the records of transactions count.
         if kept.open_transactions() != Some(0) {
             let open = kept.unfinished(now_ms).unwrap_or_else(|| "an unknown number of records".to_owned());
@@ -263,6 +273,15 @@ mod tests {
         let detail =
             CutDetail { records, offsets: 9, bytes: 100, stays, open_transactions, ..Default::default() };
         Cut { topic: "t".to_owned(), partition: 0, broker: Some(1), detail }
+    }
+
+    #[test]
+    fn a_transaction_that_the_failover_may_commit_is_not_called_aborted() {
+        let mut cuts: Cuts = [Some(cut(5, true))].into_iter().collect();
+        let tells_abort = |cuts: &Cuts| cuts.rows(0).iter().any(|row| row.0 == "aborted here");
+        assert_eq!((tells_abort(&cuts), cuts.aborted_records()), (true, Some(2)));
+        cuts.may_commit_in.insert("t".to_owned());
+        assert_eq!((tells_abort(&cuts), cuts.aborted_records()), (false, None));
     }
 
     #[test]

@@ -58,13 +58,10 @@ impl Filters {
         }
     }
 
-    /// Since the failover, production has run without a wait, and may have begun to use transactions.
+    /// Since the failover, production has run without a wait.
     pub fn tell_of_waiting(&self, production: &str) {
         if mode_named(self.set.get(synchronous::MODE).map(String::as_str)) != SyncMode::Off {
-            println!(
-                "With a synchronous mirror back, {production} will wait for this cluster, and its synchronous topics \
-                 will REFUSE TRANSACTIONS."
-            );
+            println!("With a synchronous mirror back, {production} will wait for this cluster.");
         }
     }
 

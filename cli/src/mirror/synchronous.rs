@@ -43,7 +43,7 @@ pub fn tell_of_mode(session: &Session, value: Option<&str>) {
         }
     };
     println!(
-        "At the source, the synchronous topics REFUSE TRANSACTIONS, and each write waits for this copy.\n\
+        "In the synchronous topics of the source, each write and each commit of a transaction waits for this copy.\n\
          {without_copy}.\nThe mode is in force when the mirror is in sync: {wait}"
     );
 }

@@ -1,19 +1,31 @@
 //! `unsync`: a source goes on without the synchronous copy that it waits for.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use clap::Args;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use protocol::mirror::DescribeMirrorsRequest;
+use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
 use serde_json::json;
 
 use super::choice::NameArgument;
+use crate::admin::gather::{DescribedPartition, look_at_visible};
 use crate::admin::history::Command;
+use crate::admin::metadata::cluster_id;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::cuts::lines;
 use crate::session::Session;
+use crate::site::{CLIENT_ID, Site};
 use crate::status::synchronous::{copy_name, held_topics, topic_names, unsync};
 use crate::target::AnyTarget;
 use crate::{dry_run, interrupt, output, words};
+
+/// The copy is usually lost, and production waits meanwhile.
+const COPY_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -37,12 +49,24 @@ pub struct UnsyncArguments {
     /// The copy is lost for good: the topics are no longer synchronous. No record is deleted.
     #[arg(long)]
     delete: bool,
+    /// Go on although the copy answers, and has taken over. Both clusters then take writes.
+    #[arg(long)]
+    despite_failover: bool,
     #[arg(long, help = dry_run::HELP)]
     dry_run: bool,
 }
 
 pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
-    let UnsyncArguments { target, argument, mirror, copy_cluster_id, force, delete, dry_run } = arguments;
+    let UnsyncArguments {
+        target,
+        argument,
+        mirror,
+        copy_cluster_id,
+        force,
+        delete,
+        despite_failover,
+        dry_run,
+    } = arguments;
     output::fields(json!({ "lifted": false, "deleted": false }));
     let mut session = target.session()?;
     interrupt::last_line("interrupted. Nothing was changed".to_owned());
@@ -65,14 +89,20 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
         "copy_cluster_id": hold.copy_cluster_id.as_str(), "mode": hold.mode.name(), "topics": topic_names(&hold),
     }));
     let has_topics = !hold.topics.is_empty() || hold.hidden_topics > 0;
+    if has_topics && !despite_failover {
+        Box::pin(require_no_failover(&hold, &here)).await?;
+        session.renew();
+    }
     match has_topics {
         true => println!("{}", page(&hold, &here, delete)),
         false => println!("No topic of {here} waits for {}.", copy_name(&hold)),
     }
     if dry_run || !force {
         let chosen = unsync(&hold, &flags, copy_cluster_id.is_some());
-        let command =
-            output::next(format!("kagami {chosen} --force{}", if delete { " --delete" } else { "" }));
+        let more = [(delete, " --delete"), (despite_failover, " --despite-failover")];
+        let more =
+            String::from_iter(more.into_iter().filter_map(|(is_given, flag)| is_given.then_some(flag)));
+        let command = output::next(format!("kagami {chosen} --force{more}"));
         if !dry_run {
             return Err(Failure::usage(format!("nothing was changed. To go on without the copy: {command}")));
         }
@@ -87,12 +117,49 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
     output::done(&line, json!({ "lifted": true, "deleted": delete }))
 }
 
+/// A failover does not tell the source. So the command asks the copy, if that cluster has a file and answers.
+async fn require_no_failover(hold: &DescribedHold, here: &str) -> Result<(), Failure> {
+    let mut answers = FuturesUnordered::from_iter(Site::all_known().map(|site| ask_if_copy(site, hold)));
+    let first = async {
+        loop {
+            if let Some(answer) = answers.next().await? {
+                return Some(answer);
+            }
+        }
+    };
+    let Ok(Some((copy, partitions))) = tokio::time::timeout(COPY_PATIENCE, first).await else {
+        return Ok(());
+    };
+    let taken = taken_over(hold, &partitions);
+    if taken.is_empty() {
+        return Ok(());
+    }
+    let copy = copy.name();
+    Err(Failure::refused(format!(
+        "{copy} HAS TAKEN OVER {}, so both clusters would take writes. Nothing was changed. Move the clients \
+         there, and go on with `kagami runbook failback`. If production must stay at {here}, take the failover back \
+         at {copy} with `kagami mirror failover --undo`, or add --despite-failover",
+        words::some_of(taken)
+    )))
+}
+
+async fn ask_if_copy(site: Site, hold: &DescribedHold) -> Option<(Site, Vec<DescribedPartition>)> {
+    let mut session = Session::new(&site, COPY_PATIENCE, CLIENT_ID).ok()?;
+    cluster_id(&mut session).await.ok().filter(|id| *id == hold.copy_cluster_id)?;
+    let (look, _) = look_at_visible(&mut session, &hold.mirror_name, NO_CUTS).await.ok()?;
+    Some((site, look.partitions))
+}
+
+fn taken_over<'a>(hold: &DescribedHold, at_copy: &'a [DescribedPartition]) -> BTreeSet<&'a str> {
+    let held = BTreeSet::from_iter(topic_names(hold));
+    let moved = at_copy.iter().filter(|one| one.partition >= 0 && (one.writable || one.failover_accepted));
+    moved.map(|one| one.topic.as_str()).filter(|topic| held.contains(topic)).collect()
+}
+
 fn page(hold: &DescribedHold, here: &str, delete: bool) -> String {
     let later = match delete {
-        true => {
-            "the topics take transactions again. A copy that returns after all makes them synchronous again"
-        }
-        false => "when the copy has caught up, the topics wait for it again. They still refuse transactions",
+        true => "a copy that returns after all makes the topics synchronous again",
+        false => "when the copy has caught up, the topics wait for it again",
     };
     let rows = [
         ("producers", format!("go on at once. {here} acknowledges what the copy does not have")),
@@ -133,4 +200,23 @@ async fn send(session: &mut Session, request: AlterSyncHoldRequest) -> Result<De
     let response = Box::pin(session.change(&what, request)).await?.response;
     Failure::check(&what, response.error_code, response.error_message.as_deref())?;
     response.hold.ok_or_else(|| Failure::not_told(&what))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::synchronous::DescribedHeldTopic;
+
+    use super::*;
+
+    #[test]
+    fn only_the_failover_of_a_held_topic_stands_in_the_way() {
+        let held =
+            ["copied", "stopping"].map(|name| DescribedHeldTopic { name: name.into(), ..Default::default() });
+        let hold = DescribedHold { topics: held.to_vec(), ..Default::default() };
+        let at_copy =
+            [("copied", false), ("stopping", true), ("logs", true)].map(|(topic, failover_accepted)| {
+                DescribedPartition { topic: topic.to_owned(), failover_accepted, ..Default::default() }
+            });
+        assert_eq!(taken_over(&hold, &at_copy), BTreeSet::from(["stopping"]));
+    }
 }

@@ -8,6 +8,7 @@ use protocol::mirror::synchronous::{DescribedHold, HoldState, SyncMode, SyncStat
 use serde_json::{Value, json};
 
 use super::model::{Finding, Names, Next, Tone};
+use crate::admin::printable;
 use crate::verdict::{code, sentence};
 use crate::words::{count, duration_ms, flag, quoted, some_of};
 
@@ -116,7 +117,20 @@ pub fn findings(all: &[HoldStatus], here: &Names) -> Vec<Finding> {
         let namesakes = all.iter().filter(|other| other.hold.mirror_name == status.hold.mirror_name);
         finding(status, &here.name, &unsync(&status.hold, &here.flags, namesakes.count() > 1))
     });
-    findings.collect()
+    findings.chain(all.iter().filter_map(|status| mixed(&status.hold))).collect()
+}
+
+/// An application may mix topics on purpose, so this needs no person.
+fn mixed(hold: &DescribedHold) -> Option<Finding> {
+    (!hold.mixed_topics.is_empty()).then(|| {
+        let text = format!(
+            "MIXED TRANSACTIONS: transactions of synchronous topics have also used {}. A failover to {} can lose that \
+             part of a transaction. To prevent that, make these topics synchronous in that mirror.",
+            some_of(hold.mixed_topics.iter().map(|name| printable(name))),
+            copy_name(hold)
+        );
+        Finding::new(Tone::Note, text)
+    })
 }
 
 fn finding(HoldStatus { hold, state, .. }: &HoldStatus, here: &str, unsync: &str) -> Finding {
@@ -164,6 +178,7 @@ pub fn hold_value(HoldStatus { hold, state, .. }: &HoldStatus) -> Value {
     json!({
         "mirror": hold.mirror_name.as_str(), "copy_cluster_id": hold.copy_cluster_id.as_str(),
         "mode": hold.mode.name(), "state": state.map(HoldState::name), "topics": topic_names(hold),
+        "mixed_topics": Vec::from_iter(hold.mixed_topics.iter().map(|name| name.as_str())),
     })
 }
 
@@ -194,6 +209,15 @@ mod tests {
             let is_calm = state == Some(HoldState::Holding);
             assert_eq!((found.tone.needs_person(), found.next.is_empty()), (!is_calm, is_calm), "{state:?}");
         }
+    }
+
+    #[test]
+    fn mixed_topics_are_named_and_need_no_person() {
+        let mut status = hold("dr", "b", Some(HoldState::Holding));
+        status.hold.mixed_topics = vec!["audit".into()];
+        assert_eq!(hold_value(&status)["mixed_topics"], json!(["audit"]));
+        let found = findings(&[status], &names("paris")).remove(1);
+        assert!(found.text.contains("also used audit.") && !found.tone.needs_person());
     }
 
     #[test]

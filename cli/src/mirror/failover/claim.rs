@@ -9,6 +9,7 @@ use protocol::mirror::operations::State;
 use protocol::mirror::synchronous::{FailoverClaim, SyncMode};
 use uuid::Uuid;
 
+use super::settled::Settled;
 use crate::admin::gather::look_at;
 use crate::session::Session;
 use crate::words::some_of;
@@ -21,6 +22,7 @@ pub struct Claim {
     /// False: not proven.
     pub nothing_lost: bool,
     pub topics: Vec<String>,
+    pub transactions: Settled,
     mode: SyncMode,
     /// The claim is from after the last release.
     is_final: bool,
@@ -41,12 +43,27 @@ impl Claim {
 
     fn told(told: Option<&FailoverClaim>, mode: SyncMode, is_final: bool) -> Claim {
         let topics = told.iter().flat_map(|told| &told.sync_topics).map(|name| name.to_string()).collect();
-        Claim { nothing_lost: told.is_some_and(|told| told.nothing_lost), topics, mode, is_final }
+        let transactions =
+            told.and_then(|told| told.transactions.as_ref()).map(Settled::told).unwrap_or_default();
+        Claim {
+            nothing_lost: told.is_some_and(|told| told.nothing_lost),
+            topics,
+            transactions,
+            mode,
+            is_final,
+        }
     }
 
     /// For a failover whose end is not known.
     pub fn unproven(&self) -> Claim {
-        Claim { nothing_lost: false, topics: self.topics.clone(), mode: self.mode, is_final: true }
+        Claim { topics: self.topics.clone(), mode: self.mode, is_final: true, ..Default::default() }
+    }
+
+    /// What `--no-settle` will make of this claim.
+    pub fn skip_settling(&mut self) {
+        if !self.is_final && !self.topics.is_empty() {
+            (self.nothing_lost, self.transactions) = (false, Settled::skipped());
+        }
     }
 
     /// For topics that have all become writable. The claim of the preview may have fallen meanwhile.
@@ -81,6 +98,17 @@ impl Claim {
         self.nothing_lost && topics.iter().all(|topic| proven.contains(topic))
     }
 
+    /// Those of `topics` in which a transaction can be torn.
+    pub fn not_whole(&self, topics: &[String]) -> Vec<String> {
+        let is_whole = self.nothing_lost && self.transactions.mixes_nothing();
+        let whole = BTreeSet::from_iter(self.topics.iter().filter(|_| is_whole));
+        topics.iter().filter(|topic| !whole.contains(topic)).cloned().collect()
+    }
+
+    pub fn transaction_rows(&self, source: &str) -> Vec<(&'static str, String)> {
+        if self.topics.is_empty() { Vec::new() } else { self.transactions.rows(source, self.is_final) }
+    }
+
     /// Beside a true claim: what else the source may have acknowledged. `topics` are those of the failover.
     pub fn uncovered_row(&self, topics: &[String], source: &str) -> Option<(&'static str, String)> {
         let proven = BTreeSet::from_iter(&self.topics);
@@ -101,6 +129,12 @@ impl Claim {
         if !self.nothing_lost {
             let why = match self.mode {
                 SyncMode::Fallback => format!("in the mode fallback, {source} may have gone on alone"),
+                _ if self.transactions.is_skipped() => "--no-settle aborts committed transactions".to_owned(),
+                _ if self.transactions.has_group_in_use() => {
+                    let text =
+                        format!("the cluster claims nothing for {topics}, because a group was in use here");
+                    return vec![("NOT PROVEN", text)];
+                }
                 _ => format!("the cluster cannot show that {source} has waited for this copy until the end"),
             };
             return vec![("NOT PROVEN", format!("acknowledged records of {topics} may be missing: {why}"))];
@@ -136,10 +170,16 @@ impl Claim {
 
 #[cfg(test)]
 mod tests {
+    use protocol::mirror::commits::SettledTransactions;
+
     use super::*;
 
     fn claim(chosen: &str) -> Claim {
-        let failover = Some(FailoverClaim { nothing_lost: true, sync_topics: vec!["orders".into()] });
+        let failover = Some(FailoverClaim {
+            nothing_lost: true,
+            sync_topics: vec!["orders".into()],
+            transactions: None,
+        });
         let sync = SyncStatus { mode: SyncMode::Strict, failover, ..Default::default() };
         Claim::of(&sync, &chosen.split(' ').map(str::to_owned).collect(), false)
     }
@@ -159,5 +199,19 @@ mod tests {
         let labels = |claim: &Claim| Vec::from_iter(claim.rows("paris").into_iter().map(|row| row.0));
         assert_eq!(labels(&claim("orders")), ["in sync", "exception"]);
         assert_eq!(labels(&claim("orders").unproven()), ["NOT PROVEN"]);
+    }
+
+    #[test]
+    fn only_a_true_claim_without_mixed_topics_rules_out_torn_transactions() {
+        let (mut claim, topics) = (claim("logs orders"), ["logs", "orders"].map(str::to_owned));
+        assert_eq!(claim.not_whole(&topics), topics, "the mixed topics are not known");
+        for (mixed, left) in [(vec!["logs".into()], &topics[..]), (vec![], &topics[..1])] {
+            claim.transactions =
+                Settled::told(&SettledTransactions { mixed_topics: Some(mixed), ..Default::default() });
+            assert_eq!(claim.not_whole(&topics), left);
+        }
+        claim.skip_settling();
+        assert_eq!(claim.not_whole(&topics), topics);
+        assert!(!claim.nothing_lost && claim.rows("paris")[0].1.contains("--no-settle"));
     }
 }

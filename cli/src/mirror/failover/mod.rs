@@ -4,6 +4,7 @@
 pub mod claim;
 mod fence;
 mod request;
+mod settled;
 mod torn;
 pub mod verb;
 
@@ -44,6 +45,7 @@ pub struct Preview {
     pub claim: Claim,
     stops_patterns: bool,
     is_all: bool,
+    no_settle: bool,
     /// Holds only the chosen topics.
     look: MirrorLook,
 }
@@ -137,7 +139,7 @@ impl Preview {
         let drill =
             drill.filter(|drill| look.partitions.iter().any(|one| drill.topics.contains(&one.topic_id)));
         let drilled_since_ms = drill.map(|drill| drill.since_ms);
-        Ok(Preview {
+        let mut seen = Preview {
             partitions: look.partitions.iter().filter(|partition| partition.partition >= 0).count(),
             writable: look.partitions.len() - copies.len(),
             missing: Missing::of(&copies, look.at_ms)
@@ -148,8 +150,27 @@ impl Preview {
             topics: chosen.into_iter().collect(),
             stops_patterns,
             is_all: selection.is_all(),
+            no_settle: false,
             look,
-        })
+        };
+        seen.leave_open_transactions_to_settling();
+        Ok(seen)
+    }
+
+    fn with_no_settle(mut self, no_settle: bool) -> Preview {
+        if no_settle {
+            self.no_settle = true;
+            self.claim.skip_settling();
+            self.leave_open_transactions_to_settling();
+        }
+        self
+    }
+
+    /// A leader tells which transactions are open at its cut, and not which of them commit.
+    fn leave_open_transactions_to_settling(&mut self) {
+        let may_commit = self.claim.transactions.committed != Some(0);
+        let topics = self.claim.topics.iter().chain(&self.look.sync.topics);
+        self.cuts.may_commit_in = topics.filter(|_| may_commit).cloned().collect();
     }
 
     /// The name of the source, if a cluster's file has its address.
@@ -212,6 +233,7 @@ impl Preview {
         if !self.is_done() {
             rows.extend(self.cuts.rows(self.look.at_ms));
         }
+        rows.extend(self.claim.transaction_rows(source));
         rows
     }
 
@@ -325,7 +347,7 @@ async fn submit(
     command: &Command,
 ) -> Result<(), Failure> {
     fault::point("failover.request", mirror).await;
-    request::remove(session, mirror, &before.look, before.is_all, command).await
+    request::remove(session, mirror, &before.look, before.is_all, before.no_settle, command).await
 }
 
 pub(super) async fn begin(
@@ -379,6 +401,7 @@ async fn finish(
         before.claim =
             Box::pin(before.claim.after_release(session, mirror, command.note().id, &before.topics)).await;
     }
+    before.leave_open_transactions_to_settling();
     Ok(FailedOver { before, standing, took })
 }
 

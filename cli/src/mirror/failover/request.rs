@@ -57,6 +57,7 @@ pub async fn remove(
     mirror: &str,
     look: &MirrorLook,
     all: bool,
+    no_settle: bool,
     command: &Command,
 ) -> Result<(), Failure> {
     let command = command.having_seen(look.head.newest_number);
@@ -64,8 +65,9 @@ pub async fn remove(
     let stops_patterns = all && look.head.patterns_active;
     let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
     while !left.is_empty() || stops_patterns {
-        let operation =
+        let mut operation =
             Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
+        operation.request.options.no_settle = no_settle;
         match (Operation { is_all: all, ..operation }).start(session).await {
             // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
             // first try, may have stopped it: the rest is still to be done.

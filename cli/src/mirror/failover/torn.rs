@@ -23,6 +23,9 @@ pub struct PossiblyTorn {
 
 /// `None`: not known for some partition of the topics.
 pub async fn ask(session: &mut Session, mirror: &str, topics: &[String]) -> Option<Vec<PossiblyTorn>> {
+    if topics.is_empty() {
+        return Some(Vec::new());
+    }
     if session.are_controllers() {
         return None;
     }

@@ -1,9 +1,11 @@
 //! `kagami mirror failover`.
 
 use clap::Args;
+use common::metadata::commands::CommandResult;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::settled::Settled;
 use super::{FailedOver, Preview, finish, preview_for, request, submit, torn};
 use crate::admin::history::{self, Command, Entry};
 use crate::admin::wait::Standing;
@@ -34,6 +36,10 @@ pub struct FailoverArguments {
     /// All topics of the mirror.
     #[arg(long, conflicts_with = "topic")]
     all: bool,
+    /// Only if a failover of synchronous topics waits for settling: abort all their open transactions, also those that
+    /// the source has committed.
+    #[arg(long, conflicts_with = "undo")]
+    no_settle: bool,
     /// Take a failover back: save and cut what clients wrote here since then, and copy from the same source again.
     #[arg(long, conflicts_with = "bootstrap_controller")]
     undo: bool,
@@ -49,8 +55,17 @@ pub struct FailoverArguments {
 }
 
 pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
-    let FailoverArguments { target, mirror, topic, all, undo, no_salvage, delete_older_records, consent } =
-        arguments;
+    let FailoverArguments {
+        target,
+        mirror,
+        topic,
+        all,
+        no_settle,
+        undo,
+        no_salvage,
+        delete_older_records,
+        consent,
+    } = arguments;
     let selection = if all || topic.is_empty() { Selection::all() } else { Selection::new(&topic)? };
     if undo {
         consent.require()?;
@@ -65,11 +80,13 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
     output::fields(json!({ "nothing_lost": false, "sync_topics": [] }));
+    output::fields(Settled::default().fields(None));
     let command = Command::new("failover");
     let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
-        let seen =
-            preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command)).await?;
+        let seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
+            .await?
+            .with_no_settle(no_settle);
         // The cluster refuses to take only some of the synchronous topics.
         if consent.dry_run && seen.knows_sync() && !seen.is_all {
             Box::pin(request::validate(&mut session, &mirror, &seen.look, &command)).await?;
@@ -83,8 +100,10 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
             return Ok(());
         }
         if !seen.is_done() || seen.stops_patterns || seen.look.head.drill.is_some() {
-            let look_again =
-                async |session: &mut Session, _| Preview::last(session, &mirror, &selection, &command).await;
+            let look_again = async |session: &mut Session, _| {
+                let seen = Preview::last(session, &mirror, &selection, &command).await;
+                seen.map(|seen| seen.with_no_settle(no_settle))
+            };
             confirmed =
                 Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
         }
@@ -95,7 +114,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     interrupt::last_line(format!("If the cluster has accepted the failover, it goes on. Look: {status}"));
     let mut before = match confirmed {
         Some(before) => before,
-        None => Preview::last(&mut session, &mirror, &selection, &command).await?,
+        None => Preview::last(&mut session, &mirror, &selection, &command).await?.with_no_settle(no_settle),
     };
     submit(&mut session, &mirror, &before, &command).await?;
     interrupt::last_line(format!("The failover goes on. Look: {status}"));
@@ -150,9 +169,9 @@ fn note(preview: &Preview, writable: usize) {
         "topics": preview.topics, "partitions": preview.partitions, "writable": writable, "took_ms": null,
         "left": [], "missing": preview.missing_value(), "cut": preview.cuts.as_value(),
         "group_offsets": preview.group_offsets_value(), "stops_patterns": preview.stops_patterns,
-        "readiness": preview.look.verdict.as_value(), "possibly_torn": null,
-        "sync_topics": preview.claim.topics,
+        "readiness": preview.look.verdict.as_value(), "sync_topics": preview.claim.topics,
     }));
+    output::fields(preview.claim.transactions.fields(None));
 }
 
 async fn report(session: &mut Session, mirror: &str, FailedOver { before, standing, took }: &FailedOver) {
@@ -176,13 +195,14 @@ async fn report(session: &mut Session, mirror: &str, FailedOver { before, standi
         println!("{} writable after {}.", standing.share(), words::duration(*took));
     }
     if !before.claim.topics.is_empty() {
-        println!("{}", lines(&before.loss_rows(&before.source())));
+        let source = before.source();
+        println!("{}", lines(&[before.loss_rows(&source), before.claim.transaction_rows(&source)].concat()));
     }
     if !session.are_controllers() {
         println!("Clients: bootstrap.servers={}", session.site().bootstrap());
     }
-    let torn = Box::pin(torn::ask(session, mirror, &before.topics)).await;
-    output::fields(json!({ "possibly_torn": torn.as_deref().map(torn::as_value) }));
+    let torn = Box::pin(torn::ask(session, mirror, &before.claim.not_whole(&before.topics))).await;
+    output::fields(before.claim.transactions.fields(torn.as_deref().map(torn::as_value)));
     if let Some(sentence) = torn::sentence(torn.as_deref()) {
         println!("{sentence}");
     }
@@ -195,10 +215,14 @@ fn done_before(entries: &[Entry], topics: &[String], now_ms: i64) -> String {
     let Some(last) = releases.max_by_key(|told| told.at_ms) else {
         return "An earlier command has made the topics writable.".to_owned();
     };
-    let when = words::clock(last.at_ms, now_ms);
+    // An entry has the time of acceptance, and a partition may have waited long after that.
+    let has_end = last.result.as_str() == CommandResult::Done.word() && last.took_ms >= 0;
+    let (what, at_ms) =
+        if has_end { ("done", last.at_ms.saturating_add(last.took_ms)) } else { ("accepted", last.at_ms) };
+    let when = words::clock(at_ms, now_ms);
     match last.verb.as_str() {
-        "failover" => format!("The failover was done at {when}."),
-        verb => format!("The command `{verb}` made the topics writable at {when}."),
+        "failover" => format!("The failover was {what} at {when}."),
+        verb => format!("The command `{verb}` made the topics writable. It was {what} at {when}."),
     }
 }
 
@@ -228,6 +252,22 @@ mod tests {
         };
         let entries = [entry("switchover", "a"), entry("failover", "b")];
         assert!(done_before(&entries, &["a".to_owned()], 0).contains("`switchover`"));
-        assert!(done_before(&entries, &["b".to_owned()], 0).contains("The failover was done at"));
+        assert!(done_before(&entries, &["b".to_owned()], 0).contains("The failover was"));
+    }
+
+    #[test]
+    fn an_earlier_failover_was_done_when_it_ended() {
+        for (result, told) in [("done", "done at 00:01:31 UTC."), ("timed out", "accepted at 00:00:01 UTC.")]
+        {
+            let entry = Entry::from(HistoryEntry {
+                verb: "failover".into(),
+                released: Some(vec!["a".into()]),
+                at_ms: 1_000,
+                result: result.into(),
+                took_ms: 90_000,
+                ..Default::default()
+            });
+            assert_eq!(done_before(&[entry], &["a".to_owned()], 0), format!("The failover was {told}"));
+        }
     }
 }
