@@ -106,6 +106,8 @@ enum Phase {
     },
     /// MIRRORING, but an operator has paused the mirror: the source is not asked.
     Held,
+    /// STOPPED, and the release waits for the mirror's coordinator (ADR 75).
+    AwaitingSettlement,
     /// `None`: until an operator removes the topic.
     Failed {
         until_ms: Option<i64>,
@@ -430,6 +432,10 @@ impl MirrorPartition {
             return self.hold(out);
         }
         self.step = self.step.wrapping_add(1);
+        if self.facts.awaits_settling && action == Action::Release {
+            self.phase = Phase::AwaitingSettlement;
+            return;
+        }
         let token = self.token();
         let leader_epoch = self.facts.leader_epoch;
         let association = self.facts.association;

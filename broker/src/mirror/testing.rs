@@ -62,6 +62,7 @@ pub fn facts() -> MirrorFacts {
         source_gone: None,
         paused: false,
         is_synchronous: false,
+        awaits_settling: false,
         recopy: false,
         consent: Default::default(),
         leader_epoch: LeaderEpoch(5),

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol::mirror::commits::{SettledTransactions, TransactionRange};
 use uuid::Uuid;
 
 use crate::ids::*;
@@ -21,6 +22,7 @@ use super::mirror_mode::{Drill, Overdue, Pause};
 use super::quotas::{Entity, Name, Quota};
 use super::record::*;
 use super::scram::ScramCredential;
+use super::settlements::SettledTopic;
 use super::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
 use super::writer_epochs::WriterEpoch;
 use super::{MetadataDelta, MetadataImage, codec, snapshot};
@@ -269,6 +271,20 @@ fn samples() -> Vec<MetadataRecord> {
                 lift: Some(Lift { id: 8, is_forced: true }),
             }),
         },
+        R::SettledTopic {
+            topic_id,
+            settled: Arc::new(SettledTopic {
+                association: Association(8),
+                commits: [(1, vec![TransactionRange { producer_id: 2, first_offset: 3, last_offset: 4 }])]
+                    .into(),
+                is_complete: true,
+                awaits_offsets: true,
+            }),
+        },
+        R::SettledTransactions {
+            mirror: mirror.clone(),
+            transactions: Some(Arc::new(settled_transactions())),
+        },
         R::BrokerSnapshot {
             broker_id,
             registration: BrokerRegistration {
@@ -432,6 +448,7 @@ fn operation() -> super::operations::MirrorOperation {
             accept_differences: true,
             peer_name: "paris".into(),
             no_padding: true,
+            no_settle: true,
         },
         configs: [("key".into(), Some("value".into()))].into(),
         principal: "User:anna".into(),
@@ -459,9 +476,19 @@ fn operation() -> super::operations::MirrorOperation {
             sync: Some(protocol::mirror::synchronous::FailoverClaim {
                 nothing_lost: true,
                 sync_topics: vec!["t".into()],
+                transactions: Some(settled_transactions()),
             }),
         },
         has_stopped_patterns: true,
+    }
+}
+
+fn settled_transactions() -> SettledTransactions {
+    SettledTransactions {
+        committed: 1,
+        aborted: 2,
+        mixed_topics: Some(vec!["u".into()]),
+        groups_in_use: vec!["g".into()],
     }
 }
 

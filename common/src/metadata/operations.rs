@@ -81,7 +81,8 @@ fields!(OperationOptions {
     move_clients,
     accept_differences,
     peer_name,
-    no_padding, no_settle
+    no_padding,
+    no_settle
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
 fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync });

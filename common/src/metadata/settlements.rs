@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::mirror::commits::{TransactionRange, SettledTransactions};
+use protocol::mirror::commits::{SettledTransactions, TransactionRange};
 
 use super::delta::MetadataDelta;
-use super::fields::fields;
+use super::features::METADATA_LEVEL;
+use super::fields::{Field, Reader, Writer, fields};
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use crate::ids::{Association, TopicId};
@@ -19,9 +20,32 @@ pub struct SettledTopic {
     pub commits: BTreeMap<i32, Vec<TransactionRange>>,
     /// False: an operator has skipped the settling, or some group offsets are not those of the transactions.
     pub is_complete: bool,
+    /// The commits stand, and no partition may be released yet.
+    pub awaits_offsets: bool,
 }
 
-fields!(SettledTopic { association, commits, is_complete });
+/// What the mirror's coordinator proposes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Settlement {
+    pub topics: BTreeMap<TopicId, SettledTopic>,
+    pub transactions: SettledTransactions,
+}
+
+impl Settlement {
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Writer::new(METADATA_LEVEL);
+        self.put(&mut out);
+        out.into_bytes()
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Option<Settlement> {
+        let mut input = Reader::new(bytes);
+        Settlement::take(&mut input).ok().filter(|_| input.is_empty())
+    }
+}
+
+fields!(Settlement { topics, transactions });
+fields!(SettledTopic { association, commits, is_complete, awaits_offsets });
 fields!(TransactionRange { producer_id, first_offset, last_offset });
 fields!(SettledTransactions { committed, aborted, mixed_topics, groups_in_use });
 
@@ -34,18 +58,24 @@ pub struct Settlements {
 }
 
 impl MetadataImage {
-    /// Of the topic's present association.
-    pub fn settled(&self, topic: &TopicImage) -> Option<&Arc<SettledTopic>> {
+    /// Of the topic's present association. Its commits never change.
+    pub fn decided(&self, topic: &TopicImage) -> Option<&Arc<SettledTopic>> {
         let of = topic.mirror.as_ref()?;
         self.settlements.topics.get(&topic.id).filter(|settled| settled.association == of.association)
     }
 
+    pub fn settled(&self, topic: &TopicImage) -> Option<&Arc<SettledTopic>> {
+        self.decided(topic).filter(|decided| !decided.awaits_offsets)
+    }
+
     /// A failover has taken this synchronous topic, and no partition may be released yet.
     pub fn awaits_settling(&self, topic: &TopicImage) -> bool {
-        topic.is_failover_accepted()
-            && self.sync_request_of(topic).is_some()
-            && self.settled(topic).is_none()
-            && !(0..topic.partitions.len() as i32).any(|index| topic.is_writable(index))
+        topic.is_failover_accepted() && self.needs_settling(topic)
+    }
+
+    /// Also before the failover.
+    pub fn needs_settling(&self, topic: &TopicImage) -> bool {
+        self.sync_request_of(topic).is_some() && self.settled(topic).is_none() && !topic.is_writable(0)
     }
 
     pub(super) fn settle_topic(

@@ -136,6 +136,7 @@ reason_codes! {
     SyncLeaving "sync_leaving" Fails "the source may still wait for the copy",
     SyncBlocked "sync_blocked" Fails "producers wait for a copy that does not confirm",
     SyncLifted "sync_lifted" Fails "this cluster no longer waits for its synchronous copy",
+    Settling "settling" Fails "the failover settles the transactions of the synchronous topics",
     NoSyncTopic "no_sync_topic" Warns "no topic of the mirror is synchronous",
     SyncTopicMissing "sync_topic_missing" Fails "a topic that should be synchronous is not here",
     TopicIsSynchronous "topic_is_synchronous" Fails "the source waits for the topic",

@@ -20,9 +20,13 @@ use super::ApiContext;
 use crate::control::ControlError;
 
 /// Without names: all mirrors.
-pub async fn describe(call: &Call, context: &ApiContext, names: Vec<StrBytes>) -> DescribeMirrorsResponse {
+pub async fn describe(
+    call: &Call,
+    context: &ApiContext,
+    request: DescribeMirrorsRequest,
+) -> DescribeMirrorsResponse {
     let mut response = DescribeMirrorsResponse::default();
-    match gather(call, context, names).await {
+    match gather(call, context, request).await {
         Ok(report) => response.cluster = Some(report),
         Err(error) => {
             if error.code == ErrorCode::NotController {
@@ -46,8 +50,9 @@ fn require_rights(call: &Call, names: &[StrBytes]) -> Result<(), Denied> {
 async fn gather(
     call: &Call,
     context: &ApiContext,
-    names: Vec<StrBytes>,
+    request: DescribeMirrorsRequest,
 ) -> Result<ClusterReport, ControlError> {
+    let names = request.mirror_names.unwrap_or_default();
     require_rights(call, &names).map_err(|denied| ControlError::new(denied.code(), denied.to_string()))?;
     if !context.is_still_active().await {
         return Err(ControlError::new(ErrorCode::NotController, "this controller is not active"));
@@ -65,6 +70,7 @@ async fn gather(
         include_led_elsewhere: true,
         summary_only: true,
         include_readiness: true,
+        include_settling: request.include_settling,
         ..Default::default()
     };
     let question = encode_request_body(&question.into(), 0)

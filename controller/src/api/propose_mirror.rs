@@ -2,6 +2,7 @@
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::metadata::settlements::Settlement;
 use common::metadata::start_points::{FirstListing, StartChoice, StartFrom, StartPoint};
 use common::mirror::direction::chain_of;
 use common::mirror::synchronous::report::SyncReport;
@@ -155,6 +156,11 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
             mirror: lift.mirror,
             hold_id: lift.hold_id,
         });
+    }
+    if let Some(told) = request.settlement {
+        let settlement = Settlement::from_bytes(&told.settlement)
+            .ok_or_else(|| Status::invalid_argument("unreadable settlement"))?;
+        proposals.push(Proposal::Settle { mirror: told.mirror, settlement });
     }
     Ok(proposals)
 }

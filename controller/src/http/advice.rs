@@ -27,6 +27,10 @@ fn advice(code: ReasonCode) -> Option<&'static str> {
             "the source copies it from here, or is only in a drill. Check at which cluster you have asked. To change \
              sides without loss, use a switchover"
         }
+        Settling => {
+            "if the coordinator of the mirror or of a group stays unavailable, start a `failover` with `no_settle`. It \
+             can abort transactions that the source has committed"
+        }
         Paused => "a `resume` ends the pause",
         Drill => "an `undo` ends the drill, and a `failover` makes it final",
         _ => return None,

@@ -18,6 +18,7 @@ use super::error::ApiError;
 use super::kafka::KafkaPreview;
 use super::loss::{Consent, PartitionLoss, not_null};
 use super::status::ask_brokers;
+use super::synchronous::Transactions;
 use super::verdict::{MirrorStatus, Reason, silent_leader};
 use super::{Client, incomplete, known};
 
@@ -73,6 +74,10 @@ pub struct NewOperation {
     /// `failback_to_kafka`: no pad fills a hole, so offsets fall at Kafka.
     #[serde(default)]
     no_padding: bool,
+    /// `failover`: release synchronous topics without their journal. That can abort transactions that the source has
+    /// committed, and applications can repeat work.
+    #[serde(default)]
+    no_settle: bool,
     /// `drill`: its planned length. A switchover: its longest pause.
     duration_ms: Option<u32>,
     /// A switchover: the old source sends its clients back to their bootstrap address.
@@ -112,6 +117,8 @@ pub struct Operation {
     nothing_lost: bool,
     /// The synchronous topics that `nothing_lost` speaks of.
     sync_topics: Vec<String>,
+    /// A `failover` of synchronous topics. Null: not known.
+    transactions: Option<Transactions>,
     principal: String,
     started_ms: i64,
     ended_ms: Option<i64>,
@@ -135,6 +142,7 @@ impl From<wire::DescribedOperation> for Operation {
             // A lift can still become known while the failover runs.
             nothing_lost: claim.nothing_lost && operation.progress.state == wire::State::Done,
             sync_topics: claim.sync_topics.iter().map(ToString::to_string).collect(),
+            transactions: claim.transactions.as_ref().map(Into::into),
             principal: operation.principal.to_string(),
             started_ms: operation.started_ms,
             ended_ms: known(operation.ended_ms),
@@ -176,6 +184,7 @@ impl NewOperation {
                 ),
             ),
             ("no_padding", self.no_padding, self.kind == FailbackToKafka),
+            ("no_settle", self.no_settle, self.kind == Failover),
             ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),
             ("move_clients", self.move_clients, is_half),
             ("accept_differences", self.accept_differences, is_switchover),
@@ -198,7 +207,6 @@ impl NewOperation {
             validate_only: self.dry_run,
             consent: self.consent.into(),
             options: wire::OperationOptions {
-                no_settle: false,
                 force: if self.force { Force::Always } else { Force::No }.code(),
                 fail_fast: false,
                 duration_ms: self.duration_ms.map_or(0, i64::from),
@@ -206,6 +214,7 @@ impl NewOperation {
                 accept_differences: self.accept_differences,
                 peer_name: self.peer_name.unwrap_or_default().into(),
                 no_padding: self.no_padding,
+                no_settle: self.no_settle,
             },
             configs: wire_configs(self.configs),
             ..Default::default()
@@ -224,11 +233,18 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         return Ok(operation);
     }
     let mirror_names = Some(vec![operation.mirror.clone().into()]);
-    let brokers =
-        match ask_brokers(client, DescribeMirrorsRequest { mirror_names, ..Default::default() }).await {
-            Err(error) if error.is(ErrorCode::UnknownMirror) => return Ok(operation),
-            report => report?.brokers,
-        };
+    let include_settling =
+        is_preview && !operation.sync_topics.is_empty() && operation.transactions.is_none();
+    let question = DescribeMirrorsRequest { mirror_names, include_settling, ..Default::default() };
+    let brokers = match ask_brokers(client, question).await {
+        Err(error) if error.is(ErrorCode::UnknownMirror) => return Ok(operation),
+        report => report?.brokers,
+    };
+    if include_settling {
+        let mut mirrors = brokers.iter().flat_map(|broker| &broker.mirrors);
+        let told = mirrors.find_map(|mirror| mirror.sync.as_ref()?.failover.as_ref()?.transactions.as_ref());
+        operation.transactions = told.map(Into::into);
+    }
     if is_preview {
         operation.copy = Some(MirrorStatus::of(&operation.mirror, &brokers));
     } else if let Some(broker) = silent_leader(&brokers) {

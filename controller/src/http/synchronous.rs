@@ -3,6 +3,8 @@
 use axum::Json;
 use axum::extract::{Extension, Path};
 use common::mirror::synchronous::status::{HoldStatus, SyncStatus};
+use protocol::StrBytes;
+use protocol::mirror::commits::SettledTransactions;
 use protocol::mirror::synchronous::{AlterSyncHoldRequest, DescribedHold, HoldAction};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -10,7 +12,7 @@ use uuid::Uuid;
 
 use super::error::ApiError;
 use super::verdict::Reason;
-use super::{Client, incomplete};
+use super::{Client, incomplete, known};
 
 #[derive(Serialize, ToSchema)]
 pub struct MirrorSync {
@@ -63,12 +65,44 @@ pub struct Hold {
     copy: HeldCopy,
     /// `holding`, `blocked` or `lifted`. Null: not known.
     state: Option<String>,
+    /// Other topics that recent transactions have used together with `topics`. A failover can tear those transactions.
+    mixed_topics: Vec<String>,
 }
 
 impl From<HoldStatus> for Hold {
     fn from(status: HoldStatus) -> Hold {
-        Hold { copy: status.hold.into(), state: status.state.map(|state| state.name().to_owned()) }
+        Hold {
+            mixed_topics: texts(&status.hold.mixed_topics),
+            copy: status.hold.into(),
+            state: status.state.map(|state| state.name().to_owned()),
+        }
     }
+}
+
+/// What a failover does with the transactions that are open in synchronous topics. Null: not known.
+#[derive(Serialize, ToSchema)]
+pub struct Transactions {
+    committed: Option<i32>,
+    aborted: Option<i32>,
+    /// Topics that are not synchronous, and that transactions of synchronous topics have used.
+    mixed: Option<Vec<String>>,
+    /// The first 100 groups that keep their own offsets, because they have members here. Empty in a dry run.
+    groups_in_use: Vec<String>,
+}
+
+impl From<&SettledTransactions> for Transactions {
+    fn from(settled: &SettledTransactions) -> Transactions {
+        Transactions {
+            committed: known(settled.committed),
+            aborted: known(settled.aborted),
+            mixed: settled.mixed_topics.as_deref().map(texts),
+            groups_in_use: texts(&settled.groups_in_use),
+        }
+    }
+}
+
+fn texts(names: &[StrBytes]) -> Vec<String> {
+    names.iter().map(ToString::to_string).collect()
 }
 
 #[derive(Deserialize, ToSchema)]

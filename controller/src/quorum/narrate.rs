@@ -187,9 +187,16 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
             hold.id,
             if hold.lift.is_some() { ", lifted" } else { "" }
         ),
-        R::SettledTransactions { mirror, transactions: Some(settled) } => {
-            format!("mirror {mirror} is settled: {} open transactions commit", settled.committed)
-        }
+        R::SettledTopic { topic_id, settled } => format!(
+            "topic {} is {}, with commits in {} partitions",
+            name(*topic_id),
+            match (settled.awaits_offsets, settled.is_complete) {
+                (true, _) => "settled except for its group offsets",
+                (false, true) => "settled",
+                (false, false) => "not settled completely, and may be released",
+            },
+            settled.commits.len()
+        ),
         R::Mirror { name } => format!("mirror {name} created"),
         R::RemoveMirror { name } => format!("mirror {name} deleted"),
         R::MirrorSource { name, source_cluster_id } => {

@@ -36,6 +36,8 @@ structure! {
         61 => include_consumers: bool,
         /// Each `sync` has its `progress`.
         70 => include_sync_progress: bool,
+        /// The mirror's coordinator tells in `sync.failover` what a failover would do with the open transactions.
+        71 => include_settling: bool,
     }
 
     pub struct DescribeMirrorsResponse {

@@ -10,6 +10,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror::reason::ReasonCode;
+use common::mirror::synchronous::settling::obstacle;
 use common::mirror::synchronous::status::{described_holds, join_sync};
 use common::mirror_state::MirrorState;
 use common::security::acl::{Operation, Resource};
@@ -26,6 +27,7 @@ use crate::api::moving::consumers;
 use crate::mirror::Mirroring;
 use crate::mirror::coordinator::StateRecord;
 use crate::mirror::lag::Silence;
+use crate::mirror::synchronous::settler;
 use crate::mirror::view::{Now, ViewEntry};
 
 use super::{bootstrap_of, text};
@@ -47,9 +49,7 @@ pub async fn handle(
     if request.mirror_names.as_ref().is_none_or(Vec::is_empty) {
         response.holds = described_holds(&image, &sees_topic);
         for told in &mut response.holds {
-            let hold = image.sync_hold(&told.copy_cluster_id, &told.mirror_name);
-            let blocked = hold.map(|hold| mirroring.replicas.blocked_partitions(hold));
-            told.blocked_partitions = blocked.map_or(-1, |count| i32::try_from(count).unwrap_or(i32::MAX));
+            broker.transactions.describe_hold(&image, told, &sees_topic);
         }
     }
     for name in asked {
@@ -58,6 +58,13 @@ pub async fn handle(
         let recorded = recorded.into_iter().map(|(key, record)| (key.id(), record)).collect();
         let mut described = describe(mirroring, &image, &name, &request, &recorded);
         described.sync = mirroring.sync_part(&image, &described, request.include_sync_progress, &sees_topic);
+        if let Some(claim) = described.sync.as_mut().and_then(|sync| sync.failover.as_mut())
+            && request.include_settling
+            && claim.transactions.is_none()
+            && sees(Resource::Mirror(&name))
+        {
+            claim.transactions = Box::pin(settler::preview(mirroring, &image, &name)).await;
+        }
         if request.include_readiness && described.error_code == ErrorCode::None.code() {
             described.readiness = Some(mirroring.readiness(&image, &described, &sees));
         }
@@ -128,7 +135,7 @@ fn describe(
         if !is_pushed && topic.mirror.as_ref().is_none_or(|mirror| &*mirror.mirror != name) {
             continue;
         }
-        let mut partitions = Vec::new();
+        let (mut partitions, settling) = (Vec::new(), obstacle(image, topic));
         for (index, partition) in (0..).zip(topic.partitions.iter()) {
             let id = TopicIdPartition::new(topic.id, index);
             match partition.registration.leader {
@@ -137,6 +144,12 @@ fn describe(
                     let mut detail = led(topic, index, partition, entry.as_ref(), leader, now);
                     if detail.reason.is_none() && asks_source(&detail) {
                         detail.reason = mirroring.manager.source_trouble(name).map(text);
+                    }
+                    if let Some(why) =
+                        settling.as_ref().filter(|_| *detail.state == *MirrorState::Stopped.name())
+                    {
+                        detail.reason = Some(text(why.to_string()));
+                        detail.reason_codes = Some(vec![why.code.name().into()]);
                     }
                     add_bounds(mirroring, id, &mut detail);
                     if is_pushed {

@@ -106,7 +106,13 @@ fn copied_commits(
     until: Instant,
 ) -> Option<Vec<CopiedCommit>> {
     let image = mirroring.cache.image();
-    let end = image.partition(id)?.mirror.stopping_cut.as_ref()?.offset;
+    let cut = image.partition(id)?.mirror.stopping_cut.as_ref()?.offset;
     let log = mirroring.replicas.partition(id)?.shared_log();
-    commits::above(&log, horizon, end, |found| found <= room && Instant::now() < until)
+    // The markers of a settlement follow the cut.
+    let decided = image.decided(image.topic_by_id(id.topic_id)?);
+    let has_commits = decided.is_some_and(|decided| decided.commits.contains_key(&id.partition));
+    let end = if has_commits { log.read().log_end_offset() } else { cut };
+    let mut found = commits::above(&log, horizon, end, |found| found <= room && Instant::now() < until)?;
+    found.retain(|commit| commit.first_offset < cut.0);
+    Some(found)
 }

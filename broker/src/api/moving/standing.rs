@@ -63,8 +63,12 @@ pub fn standing(image: &MetadataImage, mirror: &str, past: Past) -> Standing {
         return if gave_up { Standing::GaveUp } else { Standing::StandsBy };
     }
     let takes_writes = match own().next() {
-        // One partition that cannot be released must not keep all clients out.
-        Some(_) => taken_over().any(|topic| has_writable_partition(topic)),
+        // One partition that cannot be released must not keep all clients out. But a client that came before
+        // the settling would begin at an old offset.
+        Some(_) => {
+            taken_over().any(|topic| has_writable_partition(topic))
+                && !taken_over().any(|topic| image.awaits_settling(topic))
+        }
         None => past.is_first_cluster || has_outlived_its_mirror(image),
     };
     if takes_writes && !is_handed_over(image, mirror) { Standing::TakesWrites } else { Standing::StandsBy }
@@ -110,4 +114,76 @@ fn awaits_clients(image: &MetadataImage, mirror: &str, has_listener: bool) -> bo
             && *half.mirror == *mirror
             && (has_listener || half.options.move_clients)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use common::ids::*;
+    use common::metadata::image::PartitionImage;
+    use common::metadata::record::{LeaderRecoveryState, PartitionRegistration, Release, TopicMirror};
+    use common::metadata::synchronous::SyncRequest;
+    use uuid::Uuid;
+
+    use super::*;
+
+    const ASSOCIATION: Association = Association(3);
+
+    fn add_failed_over(image: &mut MetadataImage, number: u128, is_released: bool) -> TopicId {
+        let registration = PartitionRegistration {
+            replicas: vec![],
+            directories: vec![],
+            isr: vec![],
+            elr: vec![],
+            last_known_elr: vec![],
+            adding_replicas: vec![],
+            removing_replicas: vec![],
+            leader: None,
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            leader_recovery_state: LeaderRecoveryState::Recovered,
+        };
+        let mut partition = PartitionImage { registration, mirror: Default::default() };
+        partition.mirror.release = is_released.then(|| Release {
+            association: ASSOCIATION,
+            offset: None,
+            source_cluster_id: String::new(),
+            checked_cut_id: -1,
+            released_at: MetadataOffset(5),
+            preparing_cut: None,
+        });
+        let mirror = TopicMirror {
+            mirror: "dr".into(),
+            removed: true,
+            association: ASSOCIATION,
+            recopy: false,
+            delete_local: false,
+            source_gone: None,
+            undo: false,
+            no_salvage: false,
+        };
+        let topic = TopicImage {
+            id: TopicId(Uuid::from_u128(number)),
+            name: number.to_string().into(),
+            created_at: MetadataOffset(1),
+            partitions: [Arc::new(partition)].into_iter().collect(),
+            mirror: Some(Arc::new(mirror)),
+        };
+        let id = topic.id;
+        image.topics.by_id.insert(id, Arc::new(topic));
+        id
+    }
+
+    #[test]
+    fn clients_stay_out_while_a_topic_is_not_settled_although_another_takes_writes() {
+        let (mut image, past) =
+            (MetadataImage::default(), Past { is_first_cluster: false, took_writes: false });
+        add_failed_over(&mut image, 1, true);
+        let waiting = add_failed_over(&mut image, 2, false);
+        assert_eq!(standing(&image, "dr", past), Standing::TakesWrites);
+        let request = SyncRequest { topics: [(waiting, ASSOCIATION)].into(), ..Default::default() };
+        image.synchronous.requests.insert("dr".into(), Arc::new(request));
+        assert_eq!(standing(&image, "dr", past), Standing::StandsBy);
+    }
 }

@@ -72,6 +72,7 @@ impl MirrorPartition {
                 self.drop_fetcher(out);
                 self.resume(at, out);
             }
+            Phase::AwaitingSettlement if !self.facts.awaits_settling => self.resume(at, out),
             // The check before the raise knew another start point.
             Phase::AwaitingImage(Awaited::Raise { .. })
             | Phase::Doing(Action::Raise { .. })

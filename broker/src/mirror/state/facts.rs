@@ -39,6 +39,8 @@ pub struct MirrorFacts {
     pub paused: bool,
     /// Producers at the source may wait for this copy.
     pub is_synchronous: bool,
+    /// The controller would refuse the release.
+    pub awaits_settling: bool,
     /// `--recopy`: the comparison of the logs trusts only equal batches.
     pub recopy: bool,
     /// What the PREPARING cut may delete.
@@ -73,7 +75,14 @@ impl MirrorFacts {
         let facts = MirrorFacts::of_topic(topic, broker, id.partition)?;
         let start = StartFacts::of(image, &facts.mirror, topic, id.partition);
         let paused = !facts.removed && image.is_paused(&facts.mirror);
-        Some(MirrorFacts { paused, is_synchronous: image.sync_request_of(topic).is_some(), start, ..facts })
+        let is_synchronous = image.sync_request_of(topic).is_some();
+        Some(MirrorFacts {
+            paused,
+            is_synchronous,
+            awaits_settling: image.awaits_settling(topic),
+            start,
+            ..facts
+        })
     }
 
     pub fn of_topic(topic: &TopicImage, broker: BrokerId, partition: i32) -> Option<MirrorFacts> {
@@ -92,6 +101,7 @@ impl MirrorFacts {
             source_gone: mirror.source_gone,
             paused: false,
             is_synchronous: false,
+            awaits_settling: false,
             recopy: mirror.recopy,
             consent: Consent::stored(mirror, &image.mirror),
             leader_epoch: image.registration.leader_epoch,

@@ -8,6 +8,7 @@ use crate::metadata::fences::FenceStage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::operations::{Kind, MirrorOperation, Progress, State, Step};
 use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::synchronous::settling::obstacle;
 
 fn waits_for_leader(code: ReasonCode, topic: &TopicImage, index: usize) -> Reason {
     let detail = match topic.partitions.get(index).and_then(|partition| partition.registration.leader) {
@@ -22,7 +23,7 @@ pub fn unreleased(operation: &MirrorOperation, image: &MetadataImage) -> Option<
     operation.topics.iter().find_map(|asked| {
         let topic = image.topic(asked.name.as_str()).filter(|topic| topic.is_failover_accepted())?;
         let index = (0..).take(topic.partitions.len()).position(|index| !topic.is_writable(index))?;
-        Some(waits_for_leader(ReasonCode::FailingOver, topic, index))
+        obstacle(image, topic).or_else(|| Some(waits_for_leader(ReasonCode::FailingOver, topic, index)))
     })
 }
 

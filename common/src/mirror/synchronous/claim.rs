@@ -8,6 +8,7 @@ use crate::ids::{Association, TopicId};
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::operations::{Kind, MirrorOperation, State};
+use crate::metadata::settlements::Settlement;
 use crate::metadata::start_points::ChosenStarts;
 use crate::metadata::synchronous::SyncMode;
 
@@ -30,7 +31,8 @@ pub fn failover_claim(
     };
     let proven = in_sync.map(|in_sync| moved(&in_sync.topics)).unwrap_or_default();
     let is_unsure = |topic: &TopicImage| image.settled(topic).is_some_and(|settled| !settled.is_complete);
-    let nothing_lost = !proven.is_empty() && !proven.iter().any(|topic| starts_late(topic) || is_unsure(topic));
+    let nothing_lost =
+        !proven.is_empty() && !proven.iter().any(|topic| starts_late(topic) || is_unsure(topic));
     let mut topics = if nothing_lost { proven } else { moved(&request.topics) };
     if topics.is_empty() {
         topics = moved(&request.leaving);
@@ -38,7 +40,8 @@ pub fn failover_claim(
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let sync_topics = Vec::from_iter(topics.iter().map(|topic| topic.name.to_string().into()));
     let is_settled = topics.iter().all(|topic| image.settled(topic).is_some());
-    let transactions = image.settlements.transactions.get(mirror).filter(|_| is_settled).map(|it| (**it).clone());
+    let transactions =
+        image.settlements.transactions.get(mirror).filter(|_| is_settled).map(|it| (**it).clone());
     (!sync_topics.is_empty()).then_some(FailoverClaim { nothing_lost, sync_topics, transactions })
 }
 
@@ -59,6 +62,11 @@ pub fn claim_of_operation(
     }
     let named: HashSet<&str> = operation.topics.iter().map(|topic| topic.name.as_str()).collect();
     let claim = failover_claim(image, &operation.mirror, |topic| named.contains(&*topic.name))?;
+    // A dry run, and the batch that begins the failover, see no settlement yet.
+    if operation.options.no_settle && claim.transactions.is_none() {
+        let transactions = Some(Settlement::skipped(&[]).transactions);
+        return Some(FailoverClaim { nothing_lost: false, transactions, ..claim });
+    }
     let nothing_lost = claim.nothing_lost && matches!(state, State::Running | State::Done);
     Some(FailoverClaim { nothing_lost, ..claim })
 }

@@ -57,6 +57,7 @@ pub struct Journal {
 /// What has reached this cluster in the ordinary way. What is missing here is not known.
 #[derive(Clone, Debug, Default)]
 pub struct Arrived {
+    /// Only what a leader has told under the epoch of the sweep's image. A deposed leader may have a lost marker.
     pub last_stable_offsets: BTreeMap<TopicIdPartition, Offset>,
     /// The offset that a round has written, with its stamp.
     pub offsets: BTreeMap<(Arc<str>, TopicIdPartition), (OffsetStamp, i64)>,
@@ -68,14 +69,15 @@ fn copied(image: &MetadataImage, mirror: &str, id: Uuid) -> Option<Association> 
     image.sync_request_of(topic).and(topic.mirror.as_ref()).map(|of| of.association)
 }
 
-/// Whether a failover may still ask for the entries of this association.
-fn may_settle(image: &MetadataImage, id: TopicId, association: Association) -> bool {
-    let is_unsettled = |topic: &TopicImage| {
+/// Whether a failover may still ask for the entries of this association. A recovered quorum can lose a settlement, so
+/// they stay until the release of their partition.
+fn may_settle(image: &MetadataImage, id: TopicIdPartition, association: Association) -> bool {
+    let is_unreleased = |topic: &TopicImage| {
         topic.mirror.as_ref().is_some_and(|of| of.association == association)
             && image.sync_request_of(topic).is_some()
-            && image.settled(topic).is_none()
+            && !topic.is_writable(id.partition)
     };
-    image.topic_by_id(id).is_some_and(|topic| is_unsettled(topic))
+    image.topic_by_id(id.topic_id).is_some_and(|topic| is_unreleased(topic))
 }
 
 impl Journal {
@@ -91,7 +93,9 @@ impl Journal {
             };
         }
         match change {
-            Change::Part { partition, producer_id, part } => set(&mut self.parts, (partition, producer_id), part),
+            Change::Part { partition, producer_id, part } => {
+                set(&mut self.parts, (partition, producer_id), part)
+            }
             Change::Offset { group, partition, offset } => set(&mut self.offsets, (group, partition), offset),
             Change::MixedTopic { name, seen_ms } => set(&mut self.mixed_topics, name, seen_ms),
         }
@@ -150,11 +154,17 @@ impl Journal {
     }
 
     /// Removes what no failover needs any more. `retention_ms` is that of group offsets.
-    pub fn sweep(&self, image: &MetadataImage, arrived: &Arrived, now_ms: i64, retention_ms: i64) -> Vec<Change> {
+    pub fn sweep(
+        &self,
+        image: &MetadataImage,
+        arrived: &Arrived,
+        now_ms: i64,
+        retention_ms: i64,
+    ) -> Vec<Change> {
         let mut changes = Vec::new();
         for (&(partition, producer_id), part) in &self.parts {
             let has_marker = arrived.last_stable_offsets.get(&partition) > Some(&Offset(part.last_offset));
-            if has_marker || !may_settle(image, partition.topic_id, part.association) {
+            if has_marker || !may_settle(image, partition, part.association) {
                 changes.push(Change::Part { partition, producer_id, part: None });
             }
         }
@@ -162,15 +172,30 @@ impl Journal {
             // A round lowers an offset that lies beyond the log here, and keeps its stamp.
             let is_copied = arrived.offsets.get(key) >= Some(&(own.stamp, own.offset));
             let stays_ms = if is_copied { COPIED_OFFSET_STAYS_MS } else { retention_ms };
-            if now_ms.saturating_sub(own.stored_ms) > stays_ms
-                || !may_settle(image, key.1.topic_id, own.association)
-            {
+            if now_ms.saturating_sub(own.stored_ms) > stays_ms || !may_settle(image, key.1, own.association) {
                 changes.push(Change::Offset { group: key.0.clone(), partition: key.1, offset: None });
             }
         }
-        let old = self.mixed_topics.iter().filter(|(_, at)| now_ms.saturating_sub(**at) > MIXED_TOPIC_STAYS_MS);
+        let old =
+            self.mixed_topics.iter().filter(|(_, at)| now_ms.saturating_sub(**at) > MIXED_TOPIC_STAYS_MS);
         changes.extend(old.map(|(name, _)| Change::MixedTopic { name: name.clone(), seen_ms: None }));
         changes
+    }
+
+    /// The changes that leave nothing.
+    pub fn removals(&self) -> impl Iterator<Item = Change> + '_ {
+        let parts = self.parts.keys().map(|&(partition, producer_id)| Change::Part {
+            partition,
+            producer_id,
+            part: None,
+        });
+        let offsets = self.offsets().map(|(group, partition, _)| Change::Offset {
+            group: group.clone(),
+            partition,
+            offset: None,
+        });
+        let mixed = self.mixed_topics().map(|name| Change::MixedTopic { name: name.clone(), seen_ms: None });
+        parts.chain(offsets).chain(mixed)
     }
 
     /// The transactions that the source has committed in this partition.

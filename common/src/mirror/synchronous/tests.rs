@@ -1,3 +1,7 @@
+mod settling;
+
+mod journal;
+
 use std::sync::Arc;
 
 use protocol::mirror::describe_mirrors::{DescribedMirror, PartitionDetail, TopicPartitions};
@@ -85,6 +89,7 @@ fn hold(id: i64) -> DescribedHold {
 fn seen(hold: Option<DescribedHold>) -> Seen {
     Seen {
         now_ms: 100,
+        older_commits_ended: hold.as_ref().map(|hold| hold.id),
         source: Source::Hold(hold),
         leaders: Vec::new(),
         source_partitions: Default::default(),
@@ -152,6 +157,15 @@ fn the_proof_needs_each_partition_and_then_a_later_round_of_offsets() {
     assert_eq!(step(&copy(request(true), Some(ID)), ID, vec![], 400, 101), Next::Rest);
     let newer = copy(SyncRequest { id: 8, ..request(true) }, Some(ID));
     assert_eq!(waits(step(&newer, 8, vec![], 500, 499)), Some(ReasonCode::SyncJoining));
+}
+
+#[test]
+fn the_proof_waits_for_the_commits_from_before_this_hold() {
+    for older_commits_ended in [None, Some(ID - 1)] {
+        let seen =
+            Seen { leaders: vec![told(ID, &[], &[0, 1])], older_commits_ended, ..seen(Some(hold(ID))) };
+        assert_eq!(waits(next(&copy(request(true), None), &seen)), Some(ReasonCode::SyncJoining));
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use protocol::messages::TopicName;
 use protocol::mirror::add_topics_to_mirror::TopicResult;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::synchronous::FailoverClaim;
 use protocol::mirror::{
     AddTopicsToMirrorRequest, AddTopicsToMirrorResponse, DescribeMirrorsRequest, DescribeMirrorsResponse,
     RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse,
@@ -130,6 +131,15 @@ pub fn hide_topics(call: &Call, reasons: &mut [DescribedReason]) {
     }
 }
 
+/// A shorter list of mixed topics could look as if all transactions were whole. So the list becomes unknown.
+pub fn hide_in_claim(call: &Call, claim: &mut FailoverClaim) {
+    claim.sync_topics.retain(|topic| call.sees(Resource::Topic(topic)));
+    if let Some(told) = &mut claim.transactions {
+        told.mixed_topics.take_if(|topics| !topics.iter().all(|topic| call.sees(Resource::Topic(topic))));
+        told.groups_in_use.retain(|group| call.sees(Resource::Group(group)));
+    }
+}
+
 fn add_mode(call: &Call, described: &mut DescribedMirror) {
     let Some(mirror) = call.image.mirrors.get(described.mirror_name.as_str()) else { return };
     described.patterns_active = has_active_patterns(&call.image, &mirror.name);
@@ -157,6 +167,7 @@ fn hide_parts(call: &Call, mirror: &mut DescribedMirror) {
     hide_topics(call, mirror.readiness.as_deref_mut().unwrap_or_default());
     if let Some(sync) = &mut mirror.sync {
         hide_topics(call, sync.reason.as_mut_slice());
+        sync.failover.iter_mut().for_each(|claim| hide_in_claim(call, claim));
     }
     let Some(offsets) = &mut mirror.group_offsets else { return };
     // The texts about groups can name any topic of the mirror.

@@ -35,8 +35,7 @@ pub async fn handle(
     request: DescribeMirrorsRequest,
 ) -> DescribeMirrorsResponse {
     if request.ask_brokers {
-        return Box::pin(cluster_report::describe(call, context, request.mirror_names.unwrap_or_default()))
-            .await;
+        return Box::pin(cluster_report::describe(call, context, request)).await;
     }
     let image = context.image();
     let all = request.mirror_names.as_ref().is_none_or(Vec::is_empty);

@@ -11,7 +11,7 @@ use common::mirror::synchronous::claim::claim_of_operation;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
-use common::service::gate::mirrors::{hide_topics, require_owner_of_id};
+use common::service::gate::mirrors::{hide_in_claim, hide_topics, require_owner_of_id};
 use protocol::ErrorCode;
 use protocol::mirror::operations::{ChangeKind, DescribedOperation, KafkaPreview};
 use protocol::mirror::{
@@ -208,7 +208,7 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
         progress.sync = claim_of_operation(image, operation, progress.state);
     }
     if let Some(claim) = &mut progress.sync {
-        claim.sync_topics.retain(|topic| call.sees(Resource::Topic(topic)));
+        hide_in_claim(call, claim);
     }
     // A sentence about the whole operation can name any of its topics.
     if let Some(reason) = progress.reason.as_mut().filter(|reason| reason.topic.is_none()) {

@@ -54,6 +54,9 @@ pub fn delete_mirror(image: &MetadataImage, name: &str) -> Result<ControllerResu
         );
     }
     let mut records = super::borrowed::forget(image, &mirror.name);
+    if image.settlements.transactions.contains_key(name) {
+        records.push(MetadataRecord::SettledTransactions { mirror: mirror.name.clone(), transactions: None });
+    }
     records.push(MetadataRecord::RemoveMirror { name: mirror.name.clone() });
     Ok(ControllerResult::new(records, ()))
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use common::ids::*;
 use common::metadata::record::CutKind;
+use common::metadata::settlements::Settlement;
 use common::metadata::start_points::FirstListing;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::synchronous::report::SyncReport;
@@ -76,6 +77,10 @@ pub enum Proposal {
         mirror: String,
         hold_id: i64,
     },
+    Settle {
+        mirror: String,
+        settlement: Settlement,
+    },
 }
 
 /// What an item touches. Two items of one batch cannot touch the same: both would be decided on the
@@ -112,7 +117,8 @@ impl Proposal {
             | Proposal::Configs { topic_id, .. } => Subject::Topic(*topic_id),
             Proposal::Source { mirror, .. }
             | Proposal::FirstListing { mirror, .. }
-            | Proposal::SyncReport { mirror, .. } => Subject::Mirror(mirror),
+            | Proposal::SyncReport { mirror, .. }
+            | Proposal::Settle { mirror, .. } => Subject::Mirror(mirror),
             Proposal::SyncLift { copy_cluster_id, mirror, .. } => Subject::Hold(copy_cluster_id, mirror),
             Proposal::Create(topic) => Subject::NewTopic(&topic.name),
             Proposal::Acls(_) => Subject::Acls,
@@ -171,6 +177,7 @@ pub fn propose(
                 Proposal::SyncLift { copy_cluster_id, mirror, hold_id } => {
                     (synchronous::lift_after_timeout(image, copy_cluster_id, mirror, *hold_id), None)
                 }
+                Proposal::Settle { mirror, settlement } => (synchronous::settle(image, mirror, settlement), None),
                 Proposal::SourceDeleted { topic_id, association, gone } => {
                     source::source_deleted(image, *topic_id, *association, *gone)?
                 }

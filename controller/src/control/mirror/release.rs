@@ -42,7 +42,10 @@ pub fn release(
         return refuse(ErrorCode::InvalidRequest, "a recovering leader releases nothing before its cut");
     }
     if image.awaits_settling(topic) {
-        return refuse(ErrorCode::InvalidRequest, "the transactions of the synchronous topics are not settled");
+        return refuse(
+            ErrorCode::InvalidRequest,
+            "the transactions of the synchronous topics are not settled",
+        );
     }
     let facts = &partition.mirror;
     match (&facts.preparing_cut, &facts.stopping_cut, request.offset) {

@@ -442,3 +442,25 @@ fn another_source_may_be_at_a_lower_epoch() {
     machine.checked(check(2, 100));
     assert!(fetching(&machine), "{:?}", machine.effects);
 }
+
+#[test]
+fn a_synchronous_partition_asks_for_its_release_when_the_image_has_the_settlement() {
+    let mut machine = Machine::lead(MirrorFacts { awaits_settling: true, ..stopping_cut() });
+    machine.read(Some(record(MirrorState::Stopping, 6)));
+    machine.saved(MirrorState::Stopping);
+    machine.aligned(100);
+    machine.saved(MirrorState::Stopped);
+    assert!(!machine.wants(|effect| matches!(effect, MirrorEffect::ProposeRelease { .. })));
+    assert_eq!(machine.state().wakes_at_ms(), None);
+    assert_eq!(names(machine.facts(stopping_cut())), ["release Some(100)"]);
+}
+
+#[test]
+fn a_failed_partition_goes_on_to_its_stopping_cut() {
+    let mut machine = Machine::lead(cut());
+    machine.read(Some(record(MirrorState::Failed, 6)));
+    machine.facts(MirrorFacts { awaits_settling: true, ..removed() });
+    machine.saved(MirrorState::Stopping);
+    machine.quiesced(100);
+    assert!(machine.wants(|effect| matches!(effect, MirrorEffect::AwaitHighWatermark { .. })));
+}

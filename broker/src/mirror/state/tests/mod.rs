@@ -49,6 +49,7 @@ pub(super) fn added() -> MirrorFacts {
         source_gone: None,
         paused: false,
         is_synchronous: false,
+        awaits_settling: false,
         recopy: false,
         consent: Consent::Nothing,
         leader_epoch: LeaderEpoch(5),

@@ -237,6 +237,7 @@ fn is_alive(machine: &Machine, last: &[MirrorEffect]) -> bool {
         // An operator has to speak.
         Phase::Failed { until_ms: None } => true,
         Phase::Held => state.facts().paused,
+        Phase::AwaitingSettlement => state.facts().awaits_settling,
         Phase::AwaitingImage(_) | Phase::ImageBehind | Phase::Recovering | Phase::Released => true,
     }
 }

@@ -21,6 +21,7 @@ use crate::control::mirror::late::{Change, require_unopposed};
 use crate::control::mirror::mode::{after_addition, after_removal, known, resume};
 use crate::control::mirror::patterns::{self, May};
 use crate::control::mirror::repeated::add_again;
+use crate::control::mirror::synchronous::skip_settling;
 use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
 use crate::control::mirror::{acls, every_partition_writable};
 use crate::control::result::{ControlError, ControllerResult};
@@ -86,13 +87,21 @@ pub(super) fn of(
             };
             topics.retain(|asked| !(is_real && is_done(asked)));
             let removed = remove_topics(image, mirror, &topics)?;
-            after_removal(
+            let mut decided = after_removal(
                 image,
                 &asker,
                 deciding.wall_ms,
                 (mirror, &topics, is_real && operation.is_all),
                 removed,
-            )?
+            )?;
+            if operation.options.no_settle {
+                decided.records.extend(skip_settling(
+                    image,
+                    mirror,
+                    topics.iter().map(|it| it.name.as_str()),
+                )?);
+            }
+            decided
         }
         Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverSource => {
             let (mut kinds, mut shown) = (kinds(operation), shown(operation));

@@ -65,6 +65,7 @@ pub fn requested(
         (!configs.is_empty() && kind != Kind::Alter, "only an alter takes configs"),
         (consent.recopy && kind != Kind::Add, "only an add copies anew"),
         (options.no_padding && kind != Kind::FailbackToKafka, "only a failback to Kafka pads"),
+        (options.no_settle && kind != Kind::Failover, "only a failover can skip the settling"),
         (options.duration_ms < 0, "a duration is not negative"),
     ];
     if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
@@ -135,7 +136,7 @@ pub(super) fn repeated(
         (
             Vec::from_iter(named.map(|topic| topic.name.clone())),
             flags,
-            operation.options.force,
+            (operation.options.force, operation.options.no_settle),
             kept_configs(operation),
         )
     };
@@ -207,7 +208,11 @@ pub fn require_rights(
     // A topic that failed over long ago must not hold up the failover of the rest.
     let is_over = |name: &str| {
         let topic = image.topic(name).filter(|_| operation.is_all && kind == Kind::Failover);
-        topic.is_some_and(|topic| topic.is_failover_accepted() && image.drilled_by(topic).is_none())
+        topic.is_some_and(|topic| {
+            topic.is_failover_accepted()
+                && image.drilled_by(topic).is_none()
+                && !(operation.options.no_settle && image.awaits_settling(topic))
+        })
     };
     let on_all = |right| {
         operation.topics.iter().all(|topic| is_over(&topic.name) || may(right, Resource::Topic(&topic.name)))

@@ -11,5 +11,5 @@ mod tests;
 
 pub use follow::follow;
 pub use hold::{alter_hold, lift_after_timeout};
-pub use settle::settle;
 pub use request::report;
+pub use settle::{settle, skip_settling};

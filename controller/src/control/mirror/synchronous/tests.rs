@@ -1,3 +1,5 @@
+mod settling;
+
 use common::config::mirror::synchronous::{MODE, TIMEOUT_MS, TOPICS};
 use common::ids::*;
 use common::metadata::operations::{Kind, MirrorOperation, State};
@@ -502,6 +504,31 @@ fn each_change_of_a_hold_needs_rights_on_all_its_topics() {
     let mut source = Cluster::new();
     assert_eq!(source.call(&off, &|operation, _| operation != Operation::Alter), ErrorCode::None);
     assert!(source.0.synchronous.holds.is_empty());
+}
+
+#[test]
+fn a_hold_with_topics_needs_the_right_to_fetch_commits_and_off_does_not() {
+    let mut source = Cluster::holding(SyncMode::Strict);
+    let more = asking(HoldAction::Request, Some(wanted(11, SyncMode::Strict, &["a", "b", "c"])));
+    let off = asking(HoldAction::Request, Some(wanted(12, SyncMode::Off, &[])));
+    let commits = Resource::Topic("__mirror_commits-peer");
+    for lacking in [Operation::Read, Operation::Alter] {
+        let code = source.call(&more, &|operation, resource| (operation, resource) != (lacking, commits));
+        assert_eq!(code, ErrorCode::TopicAuthorizationFailed);
+    }
+    assert_eq!(source.call(&off, &|_, resource| resource != commits), ErrorCode::None);
+}
+
+#[test]
+fn the_topic_of_the_journals_gets_small_segments_unless_an_operator_has_chosen() {
+    let topic = common::mirror_state::MIRROR_STATE_TOPIC;
+    for (chosen, expected) in [(None, "8388608"), (Some("2000000"), "2000000")] {
+        let mut copy = Cluster::new();
+        add_topic(&mut copy.0, topic, topic_id(99), vec![registration(&[1], &[1], Some(1))]);
+        copy.commit(vec![topic_config(&topic.into(), "segment.bytes", chosen)]);
+        copy.commit(vec![named("a", "m"), config(MODE, "strict")]);
+        assert_eq!(copy.0.config(ConfigResourceType::Topic, topic).unwrap()["segment.bytes"], expected);
+    }
 }
 
 #[test]
