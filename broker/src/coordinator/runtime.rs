@@ -138,6 +138,11 @@ impl<S: Shard> CoordinatorRuntime<S> {
         self.shards.lock().keys().copied().collect()
     }
 
+    /// Under which the shard was started. Later operations get that shard or a later one.
+    pub fn leader_epoch(&self, partition: i32) -> Option<LeaderEpoch> {
+        self.with(partition, |shard| shard.leadership.leader_epoch).ok()
+    }
+
     /// The topic, and its partitions that are led here and not served because their last load failed.
     pub fn failing(&self) -> (&'static str, Vec<i32>) {
         let is_failing = |view: &View<S>| view.load_failed && view.committed.is_none();

@@ -174,12 +174,13 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         Api::AlterFence => &[Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
         Api::AlterSyncHold => &[
             Handler("for the copy: READ and ALTER on the topic (whole)"),
+            Handler("for a hold with topics: the rights of FetchCommits (whole)"),
             Handler("for an operator: ALTER on the mirror and ALTER_CONFIGS on the topic (whole)"),
         ],
         Api::ConfirmCopies => &[Handler("READ and ALTER on the topic (item)")],
-        Api::FetchCommits => {
-            &[Handler("READ and ALTER on the topic name `__mirror_commits-` plus the copy's cluster id (whole)")]
-        }
+        Api::FetchCommits => &[Handler(
+            "READ and ALTER on the topic name `__mirror_commits-` plus the copy's cluster id (whole)",
+        )],
         Api::PlanMirror => &[
             BrokerSuffices,
             Whole(Alter, Mirror),

@@ -17,6 +17,7 @@ use crate::message;
 const SEE: &[Right] = &[(Describe, Cluster)];
 const CHANGE: &[Right] = &[(Alter, Cluster)];
 const AS_BROKER: &[Right] = &[(ClusterAction, Cluster)];
+const COMMITS: Resource<'static> = Topic("__mirror_commits-spare");
 const NO_NODE: i32 = 77;
 
 pub(super) fn rows() -> Vec<Row> {
@@ -207,19 +208,21 @@ fn mirrors() -> Vec<Row> {
             message!(DescribeMirrorOperationsRequest { mirror_name: name(SPARE) })
         }),
         row(&[(Alter, mirror)], |_| message!(CancelMirrorOperationRequest { mirror_name: name(SPARE) })),
-        row(&[(Read, topic), (Alter, topic)], |form| AlterSyncHoldRequest {
-            action: synchronous::HoldAction::Request,
-            copy_cluster_id: name(SPARE),
-            mirror_name: name(SPARE),
-            hold: Some(synchronous::WantedHold {
-                id: 1,
-                mode: synchronous::SyncMode::Strict,
-                timeout_ms: 1000,
-                topics: vec![form.topic_id],
+        row(&[(Read, topic), (Alter, topic), (Read, COMMITS), (Alter, COMMITS)], |form| {
+            AlterSyncHoldRequest {
+                action: synchronous::HoldAction::Request,
+                copy_cluster_id: name(SPARE),
+                mirror_name: name(SPARE),
+                hold: Some(synchronous::WantedHold {
+                    id: 1,
+                    mode: synchronous::SyncMode::Strict,
+                    timeout_ms: 1000,
+                    topics: vec![form.topic_id],
+                    ..Default::default()
+                }),
+                validate_only: true,
                 ..Default::default()
-            }),
-            validate_only: true,
-            ..Default::default()
+            }
         }),
         row(&[(Alter, mirror)], |_| AlterSyncHoldRequest {
             action: synchronous::HoldAction::Lift,
@@ -230,6 +233,13 @@ fn mirrors() -> Vec<Row> {
             &[(Read, topic), (Alter, topic)],
             |form| message!(ConfirmCopiesRequest { mirror_name: name(SPARE), partitions: [topic_id: form.topic_id] }),
         ),
+        row(&[(Read, COMMITS), (Alter, COMMITS)], |_| commits::FetchCommitsRequest {
+            copy_cluster_id: name(SPARE),
+            mirror_name: name(SPARE),
+            ..Default::default()
+        }),
+        row(AS_BROKER, |_| commits::GatherCommitsRequest::default()),
+        row(AS_BROKER, |_| commits::ListOpenTransactionsRequest::default()),
         row(&[(Read, topic)], |_| DescribeDrainRequest {
             topics: vec![name(ORDERS)],
             switchover: Some(Default::default()),

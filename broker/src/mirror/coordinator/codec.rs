@@ -175,9 +175,13 @@ pub fn store_error(code: i16) -> StoreError {
 
 /// No retry helps, so the reason says what the operator must change.
 fn too_large(why: &str) -> StoreError {
-    StoreError::Unavailable(format!(
+    StoreError::Unavailable(too_large_words(why))
+}
+
+pub fn too_large_words(why: &str) -> String {
+    format!(
         "{why}. Raise max.message.bytes of the topic {MIRROR_STATE_TOPIC}, or its segment.bytes if that is smaller"
-    ))
+    )
 }
 
 impl From<&CoordinatorError> for StoreError {

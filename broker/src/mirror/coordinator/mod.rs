@@ -2,11 +2,13 @@
 //! runtime.
 
 pub mod codec;
+pub mod journals;
 pub mod pushes;
 pub mod record;
 pub mod service;
 pub mod shard;
 
+pub use journals::StoredJournal;
 pub use record::{StateEpoch, StateKey, StateRecord};
 pub use service::MirrorStateService;
 pub use shard::{MirrorShard, WriteRefusal};

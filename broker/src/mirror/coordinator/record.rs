@@ -232,7 +232,7 @@ pub fn shortened(text: &str) -> &str {
     &text[..end]
 }
 
-fn put_compact_text(out: &mut BytesMut, text: &str) {
+pub(super) fn put_compact_text(out: &mut BytesMut, text: &str) {
     let mut length = text.len() as u64 + 1;
     while length >= 0x80 {
         out.put_u8((length & 0x7f) as u8 | 0x80);
@@ -243,10 +243,10 @@ fn put_compact_text(out: &mut BytesMut, text: &str) {
 }
 
 /// Reads from a slice; every shortage is an error.
-struct Input<'a>(&'a [u8]);
+pub(super) struct Input<'a>(pub(super) &'a [u8]);
 
 impl<'a> Input<'a> {
-    fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
         let (head, tail) = self.0.split_at_checked(length).ok_or(RecordError::Damaged("ends early"))?;
         self.0 = tail;
         Ok(head)
@@ -256,15 +256,15 @@ impl<'a> Input<'a> {
         Ok(self.take(1)?.get_i8())
     }
 
-    fn i16(&mut self) -> Result<i16, RecordError> {
+    pub(super) fn i16(&mut self) -> Result<i16, RecordError> {
         Ok(self.take(2)?.get_i16())
     }
 
-    fn i32(&mut self) -> Result<i32, RecordError> {
+    pub(super) fn i32(&mut self) -> Result<i32, RecordError> {
         Ok(self.take(4)?.get_i32())
     }
 
-    fn i64(&mut self) -> Result<i64, RecordError> {
+    pub(super) fn i64(&mut self) -> Result<i64, RecordError> {
         Ok(self.take(8)?.get_i64())
     }
 
@@ -284,12 +284,12 @@ impl<'a> Input<'a> {
         std::str::from_utf8(self.take(length)?).map_err(|_| RecordError::Damaged("text is not UTF-8"))
     }
 
-    fn compact_text(&mut self) -> Result<&'a str, RecordError> {
+    pub(super) fn compact_text(&mut self) -> Result<&'a str, RecordError> {
         let length = self.varint()?.checked_sub(1).ok_or(RecordError::Damaged("null text"))?;
         self.text(length as usize)
     }
 
-    fn end(&self) -> Result<(), RecordError> {
+    pub(super) fn end(&self) -> Result<(), RecordError> {
         if self.0.is_empty() { Ok(()) } else { Err(RecordError::Damaged("bytes left over")) }
     }
 }

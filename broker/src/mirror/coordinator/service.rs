@@ -1,5 +1,6 @@
 //! Finds the coordinator of each key, on this broker or on another one.
 
+mod journals;
 mod pushes;
 
 use std::collections::{BTreeMap, HashMap};
@@ -19,6 +20,7 @@ use crate::metadata::MetadataCache;
 use crate::mirror::deps::StateWrite;
 use crate::mirror::state::StoreError;
 
+pub use self::journals::Receipt;
 use super::codec::{from_read_state, store_error, to_read_state, to_write_state};
 use super::record::{StateEpoch, StateKey, StateRecord};
 use super::shard::{MirrorShard, WriteRefusal};

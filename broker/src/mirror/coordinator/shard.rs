@@ -11,6 +11,7 @@ use thiserror::Error;
 use crate::coordinator::{At, CoordinatorRecord, Event, Outcome, ReplayError, Replayed, Shard, StoredRecord};
 use crate::mirror::deps::StateWrite;
 
+use super::journals::Journals;
 use super::pushes::StoredPushes;
 use super::record::{
     RecordError, StateEpoch, StateKey, StateRecord, decode_key, decode_push_key, decode_value, encode_key,
@@ -43,6 +44,7 @@ enum Entry {
 pub struct MirrorShard {
     states: imbl::HashMap<StateKey, Entry>,
     pub(super) pushes: StoredPushes,
+    pub(super) journals: Journals,
 }
 
 impl Shard for MirrorShard {
@@ -50,6 +52,9 @@ impl Shard for MirrorShard {
     type Timer = Infallible;
 
     fn replay(&mut self, record: &StoredRecord<'_>) -> Result<Replayed, ReplayError> {
+        if let Some(replayed) = self.journals.replay(record.key, record.value) {
+            return Ok(replayed);
+        }
         if let Ok(key) = decode_push_key(record.key) {
             return Ok(self.pushes.replay(key, record.value));
         }
@@ -224,8 +229,8 @@ mod tests {
 
     /// A shard with MIRRORING recorded under leader epoch 5, association 10, state epoch 2.
     fn replay(shard: &mut MirrorShard, key: &[u8], value: &[u8]) -> Replayed {
-        let (offset, time_ms, producer) = (Offset::ZERO, 0, None);
-        shard.replay(&StoredRecord { offset, time_ms, producer, key, value: Some(value) }).unwrap()
+        let record = CoordinatorRecord { key: key.to_vec().into(), value: Some(value.to_vec().into()) };
+        shard.replay(&record.stored(Offset::ZERO, 0)).unwrap()
     }
 
     fn mirroring() -> MirrorShard {

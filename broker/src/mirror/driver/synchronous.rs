@@ -28,6 +28,7 @@ use crate::mirror::local::MirrorController;
 use crate::mirror::source::SourceClient;
 use crate::mirror::synchronous::findings::Finding;
 use crate::mirror::synchronous::holder::{self, Failure};
+use crate::mirror::synchronous::{commit_fetcher, settler, sweeper};
 
 /// The pause between two rounds grows from the first value to the second while nothing changes.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
@@ -40,27 +41,48 @@ const PEER_PATIENCE: Duration = Duration::from_secs(2);
 const BETWEEN_LISTINGS: Duration = Duration::from_secs(3);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One job for each mirror that this broker coordinates.
+type Task = AbortOnDropHandle<()>;
+
+/// The tasks of each mirror that this broker coordinates.
 pub struct Coordinators {
     controller: MirrorController,
-    jobs: HashMap<Arc<str>, AbortOnDropHandle<()>>,
+    mirrors: HashMap<Arc<str>, Tasks>,
+    sweeper: Option<Task>,
+}
+
+#[derive(Default)]
+struct Tasks {
+    job: Option<Task>,
+    settler: Option<Task>,
+    commit_fetcher: Option<Task>,
+}
+
+/// Starts the task, or starts it again after a panic.
+fn keep<F>(task: &mut Option<Task>, mirroring: &Mirroring, name: &'static str, run: impl FnOnce() -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    if task.as_ref().is_none_or(|task| task.is_finished()) {
+        *task = Some(AbortOnDropHandle::new(spawn_on(&mirroring.runtime, name, run())));
+    }
 }
 
 impl Coordinators {
     pub fn new(controller: MirrorController) -> Coordinators {
-        Coordinators { controller, jobs: HashMap::new() }
+        Coordinators { controller, mirrors: HashMap::new(), sweeper: None }
     }
 
     pub fn follow(&mut self, mirroring: &Arc<Mirroring>, image: &MetadataImage) {
-        let mut before = std::mem::take(&mut self.jobs);
+        let mut before = std::mem::take(&mut self.mirrors);
         let has_level = image.metadata_level() >= SYNCHRONOUS_LEVEL;
         for mirror in
             image.mirrors.keys().filter(|name| has_level && mirroring.states.coordinates_mirror(name))
         {
-            let task = before.remove(mirror).filter(|task| !task.is_finished()).unwrap_or_else(|| {
+            let (mut tasks, controller) = (before.remove(mirror).unwrap_or_default(), &self.controller);
+            keep(&mut tasks.job, mirroring, "mirror-synchronous", || {
                 let job = Job {
                     mirroring: mirroring.clone(),
-                    controller: self.controller.clone(),
+                    controller: controller.clone(),
                     mirror: mirror.clone(),
                     step: Coordinator::default(),
                     client: None,
@@ -68,11 +90,22 @@ impl Coordinators {
                     listed_at: None,
                     refusal: None,
                 };
-                AbortOnDropHandle::new(spawn_on(&mirroring.runtime, "mirror-synchronous", job.run()))
+                job.run()
             });
-            self.jobs.insert(mirror.clone(), task);
+            keep(&mut tasks.settler, mirroring, "mirror-settler", || {
+                settler::run(mirroring.clone(), controller.clone(), mirror.clone())
+            });
+            if commit_fetcher::is_wanted(image, mirror) {
+                keep(&mut tasks.commit_fetcher, mirroring, "mirror-commit-fetcher", || {
+                    commit_fetcher::run(mirroring.clone(), mirror.clone())
+                });
+            } else {
+                tasks.commit_fetcher = None;
+            }
+            self.mirrors.insert(mirror.clone(), tasks);
         }
-        mirroring.sync_findings.retain(|mirror| self.jobs.contains_key(mirror));
+        mirroring.sync_findings.retain(|mirror| self.mirrors.contains_key(mirror));
+        keep(&mut self.sweeper, mirroring, "mirror-journal-sweeper", || sweeper::run(mirroring.clone()));
     }
 }
 
@@ -241,12 +274,14 @@ impl Job {
         } else {
             Some(i64::MAX)
         };
+        let lines = self.mirroring.sync_findings.commit_lines(&self.mirror);
+        let older_commits_ended = lines.lock().older_commits_ended();
         Seen {
             now_ms,
             source,
             leaders: Vec::new(),
             source_partitions: BTreeMap::new(),
-            older_commits_ended: None,
+            older_commits_ended,
             offsets_round_began_ms,
         }
     }

@@ -10,6 +10,7 @@ use protocol::mirror::synchronous::{DescribedSync, SyncState};
 
 use crate::coordinator::locator::Locator;
 use crate::mirror::Mirroring;
+use crate::mirror::synchronous::commit_fetcher;
 use crate::mirror::synchronous::progress::LeaderTrouble;
 
 impl Mirroring {
@@ -27,16 +28,16 @@ impl Mirroring {
             return Some(sync);
         }
         let unknown = |detail: &str| Reason::new(ReasonCode::SyncUnknown, detail);
-        let of_coordinator =
-            match (Locator { broker: self.broker, topic: MIRROR_STATE_TOPIC }).coordinator(image, name) {
-                None => Some(unknown("the mirror has no coordinator")),
-                Some(other) if other != self.broker => None,
-                Some(_) => {
-                    let found = self.sync_findings.reason(name, sync.request_id, self.clock.steady_ms());
-                    // Between a report and its record the job has nothing to tell, but the verdict must fail.
-                    found.or_else(|| (sync.state != SyncState::InSync).then(|| unknown("")))
-                }
-            };
+        let coordinator = Locator { broker: self.broker, topic: MIRROR_STATE_TOPIC }.coordinator(image, name);
+        let of_coordinator = match coordinator {
+            None => Some(unknown("the mirror has no coordinator")),
+            Some(other) if other != self.broker => None,
+            Some(_) => {
+                let found = self.sync_findings.reason(name, sync.request_id, self.clock.steady_ms());
+                // Between a report and its record the job has nothing to tell, but the verdict must fail.
+                found.or_else(|| (sync.state != SyncState::InSync).then(|| unknown("")))
+            }
+        };
         let progress = self.manager.sync_progress(image, name);
         let mut found = Vec::from_iter(of_coordinator);
         let is_accepted = image.synchronous.requests.get(name).is_some_and(|request| request.is_accepted);
@@ -46,6 +47,9 @@ impl Mirroring {
             let troubles = progress.troubles.iter().filter(|_| is_accepted);
             let worst = troubles.min_by_key(|(id, trouble)| (*trouble == LeaderTrouble::Silent, *id));
             found.extend(worst.and_then(|(id, trouble)| of_trouble(image, *id, trouble)));
+            if is_accepted && coordinator == Some(self.broker) && commit_fetcher::is_wanted(image, name) {
+                found.extend(self.sync_findings.commit_lines(name).lock().trouble(self.clock.steady_ms()));
+            }
         }
         sync.reason = reason_in(sync.state, found).map(|reason| reason.described());
         if with_progress {
@@ -61,7 +65,6 @@ fn of_trouble(image: &MetadataImage, id: TopicIdPartition, trouble: &LeaderTroub
     let (code, words) = match trouble {
         LeaderTrouble::Silent => (ReasonCode::SyncUnknown, "its leader at the source has not answered"),
         LeaderTrouble::Refused(why) => (ReasonCode::SyncRefused, why.as_str()),
-        LeaderTrouble::OpenTransaction => (ReasonCode::SyncJoining, "a transaction is open at the source"),
     };
     let reason = Reason::new(code, format!("partition {}: {words}", id.partition));
     Some(reason.of_topic(image.topic_by_id(id.topic_id)?.name.clone()))

@@ -25,13 +25,6 @@ pub struct Sent {
     pub high_watermark: Offset,
 }
 
-/// What the source's newest answer has against the partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Objection {
-    Error(ErrorCode),
-    OpenTransaction,
-}
-
 /// Of one partition, from one start of its fetcher to the stop.
 #[derive(Clone, Debug)]
 pub struct Confirmer {
@@ -42,7 +35,8 @@ pub struct Confirmer {
     repeats_at_ms: Option<i64>,
     pause_ms: i64,
     caught_up_under: Option<i64>,
-    objection: Option<Objection>,
+    /// What the source's newest answer has against the partition.
+    objection: Option<ErrorCode>,
 }
 
 /// The request under which `broker` confirms a partition. After a failover the offsets here count other records.
@@ -100,7 +94,7 @@ impl Confirmer {
     pub fn answered(&mut self, sent: Sent, answer: &ConfirmedPartition, now_ms: i64) {
         self.objection = match ErrorCode::from_peer(answer.error_code) {
             ErrorCode::None => None,
-            error => Some(Objection::Error(error)),
+            error => Some(error),
         };
         // Under an older hold the source counts the offset, but forgets it when it applies this request.
         let is_caught_up = self.objection.is_none()
@@ -126,7 +120,7 @@ impl Confirmer {
         self.caught_up_under == Some(request_id)
     }
 
-    pub fn objection(&self) -> Option<Objection> {
+    pub fn objection(&self) -> Option<ErrorCode> {
         self.objection
     }
 }
@@ -197,7 +191,7 @@ mod tests {
             assert_eq!(confirmer.next(seen(7, 10), now_ms - 1), None);
             assert_eq!(confirmer.next(seen(7, 10), now_ms), Some(sent(7, 10)));
         }
-        assert_eq!(confirmer.objection(), Some(Objection::Error(ErrorCode::UnknownLeaderEpoch)));
+        assert_eq!(confirmer.objection(), Some(ErrorCode::UnknownLeaderEpoch));
         confirmer.answered(sent(7, 10), &answer(7, Confirmation::CaughtUp), now_ms);
         assert!(confirmer.is_caught_up(7) && !confirmer.is_caught_up(8));
         assert_eq!((confirmer.objection(), confirmer.next(seen(7, 10), i64::MAX)), (None, None));

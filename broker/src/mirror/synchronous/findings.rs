@@ -6,12 +6,17 @@ use std::sync::Arc;
 use common::mirror::reason::{Reason, ReasonCode};
 use parking_lot::Mutex;
 
+use super::commit_lines::CommitLines;
+
 /// An older answer of the source no longer supports `in_sync`.
 const ANSWER_LASTS_MS: i64 = 5_000;
 
-/// What the newest round of each mirror has found.
 #[derive(Default)]
-pub struct Findings(Mutex<HashMap<Arc<str>, Finding>>);
+pub struct Findings {
+    /// What the newest round of each mirror has found.
+    rounds: Mutex<HashMap<Arc<str>, Finding>>,
+    commit_lines: Mutex<HashMap<Arc<str>, Arc<Mutex<CommitLines>>>>,
+}
 
 pub struct Finding {
     pub request_id: i64,
@@ -22,17 +27,22 @@ pub struct Finding {
 
 impl Findings {
     pub fn set(&self, mirror: &Arc<str>, finding: Finding) {
-        self.0.lock().insert(mirror.clone(), finding);
+        self.rounds.lock().insert(mirror.clone(), finding);
+    }
+
+    pub fn commit_lines(&self, mirror: &str) -> Arc<Mutex<CommitLines>> {
+        self.commit_lines.lock().entry(mirror.into()).or_default().clone()
     }
 
     pub fn retain(&self, keeps: impl Fn(&str) -> bool) {
-        self.0.lock().retain(|mirror, _| keeps(mirror));
+        self.rounds.lock().retain(|mirror, _| keeps(mirror));
+        self.commit_lines.lock().retain(|mirror, _| keeps(mirror));
     }
 
     /// `None`: the source has just shown that it holds as this request asks.
     pub fn reason(&self, mirror: &str, request_id: i64, now_ms: i64) -> Option<Reason> {
         let unknown = |detail: &str| Some(Reason::new(ReasonCode::SyncUnknown, detail));
-        match self.0.lock().get(mirror).filter(|found| found.request_id == request_id) {
+        match self.rounds.lock().get(mirror).filter(|found| found.request_id == request_id) {
             None => unknown("the source has not answered yet"),
             Some(Finding { reason: Some(reason), .. }) => Some(reason.clone()),
             Some(found) if now_ms - found.began_ms > ANSWER_LASTS_MS => unknown("the source does not answer"),

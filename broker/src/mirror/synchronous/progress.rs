@@ -5,7 +5,6 @@ use common::metadata::MetadataImage;
 use protocol::ErrorCode;
 use protocol::mirror::synchronous::TopicProgress;
 
-use super::confirmer::Objection;
 use crate::mirror::fetcher::{FetchSlot, FetcherManager};
 use crate::mirror::lag::LagReading;
 
@@ -23,8 +22,6 @@ pub enum LeaderTrouble {
     /// The partition is not being copied, or its leader at the source does not answer.
     Silent,
     Refused(String),
-    /// A transaction from before the hold has not ended.
-    OpenTransaction,
 }
 
 /// Of one partition.
@@ -83,17 +80,15 @@ fn standing(slot: &FetchSlot, request_id: i64, now_ms: i64) -> Option<Standing> 
     if !confirmer.is_checked() || reading.silence.is_some() {
         return None;
     }
-    let trouble = match confirmer.objection() {
-        Some(Objection::Error(error)) => return Some(Standing::stuck(trouble_of(error))),
-        Some(Objection::OpenTransaction) => Some(LeaderTrouble::OpenTransaction),
-        None => None,
-    };
+    if let Some(error) = confirmer.objection() {
+        return Some(Standing::stuck(trouble_of(error)));
+    }
     // With too small an ISR the log grows here, and the high watermark stands.
     let is_replicated = slot.log().fetched_under_epoch(slot.token.leadership);
     Some(Standing {
         is_close_behind: is_replicated && is_close(&reading, now_ms),
         is_caught_up: confirmer.is_caught_up(request_id),
-        trouble,
+        trouble: None,
     })
 }
 

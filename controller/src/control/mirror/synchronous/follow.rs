@@ -6,13 +6,20 @@ use std::sync::Arc;
 
 use common::config::mirror::synchronous::{KEYS, SyncSettings};
 use common::ids::TopicId;
-use common::metadata::record::{ConfigResourceType, CutKind, LeaderRecoveryState};
+use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, LeaderRecoveryState};
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
+use common::names::OFFSETS_TOPIC;
 
 use super::hold::pruned;
 use super::request::{Proof, renewed, wanted_topics};
+
+/// They have the journals, and the group offsets that a journal has given up.
+const SETTLING_TOPICS: [&str; 2] = [MIRROR_STATE_TOPIC, OFFSETS_TOPIC];
+
+/// A new coordinator replays all that the cleaner has not compacted, and the cleaner leaves the newest segment alone.
+const JOURNAL_SEGMENT_BYTES: usize = 8 << 20;
 
 /// What a batch does to one mirror.
 #[derive(Default)]
@@ -45,7 +52,22 @@ pub fn follow(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<Metadata
     for (mirror, change) in &touched.mirrors {
         following.extend(of_mirror(&after, mirror, change));
     }
+    if following.iter().any(|record| matches!(record, MetadataRecord::SyncRequest { .. })) {
+        following.extend(small_segments(&after));
+    }
     following
+}
+
+/// The journal makes `__mirror_state` a busy topic. An operator's value stays.
+fn small_segments(image: &MetadataImage) -> Option<MetadataRecord> {
+    let (resource_type, key) = (ConfigResourceType::Topic, "segment.bytes");
+    let name = image.topic(MIRROR_STATE_TOPIC)?.name.clone();
+    let is_set = image.config(resource_type, &name).is_some_and(|configs| configs.contains_key(key));
+    (!is_set).then(|| MetadataRecord::Config {
+        resource: ConfigResource { resource_type, name },
+        key: key.to_owned(),
+        value: Some(JOURNAL_SEGMENT_BYTES.to_string()),
+    })
 }
 
 fn replayed(image: &MetadataImage, records: &[MetadataRecord]) -> Option<MetadataImage> {
@@ -89,8 +111,10 @@ impl<'a> Touched<'a> {
             {
                 if let Some((mirror, _)) = asked_for(image, *topic_id) {
                     self.of(mirror).ends_proof = true;
-                } else if image.topic(MIRROR_STATE_TOPIC).is_some_and(|topic| topic.id == *topic_id) {
-                    // That topic has the journals.
+                } else if image
+                    .topic_by_id(*topic_id)
+                    .is_some_and(|topic| SETTLING_TOPICS.contains(&&*topic.name))
+                {
                     requests.keys().for_each(|mirror| self.of(mirror).ends_proof = true);
                 }
             }

@@ -9,6 +9,7 @@ use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{HeldTopic, Lift, SYNCHRONOUS_LEVEL, SyncHold, SyncMode};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::synchronous::status::described_hold;
+use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::alter_fence::LONGEST_NAME;
@@ -176,6 +177,13 @@ impl HoldCall<'_> {
         let (wanted, old) = (self.validated()?, self.named_hold());
         let held = old.iter().flat_map(|old| old.topics.keys().copied());
         self.require_rights_of_copy(held.chain(wanted.topics.iter().copied().map(TopicId)))?;
+        // Without this right each commit would wait for ever.
+        let commits = format!("{MIRROR_COMMITS_PREFIX}{}", self.request.copy_cluster_id.as_str());
+        if !wanted.topics.is_empty() && !self.may_hold(&commits) {
+            let why =
+                format!("the mirror's login needs READ and ALTER on the topic name {commits} at the source");
+            return refuse(ErrorCode::TopicAuthorizationFailed, why);
+        }
         if let Some(old) = old.filter(|_| !self.request.validate_only) {
             let mut answer = self.answer(Some(old));
             let obstacle = match old.lift {
