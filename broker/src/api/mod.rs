@@ -183,6 +183,7 @@ fn handler<'a>(
         Request::OffsetCommit(request) => boxed(group::offset_commit::handle(call, broker, request)),
         Request::Heartbeat(request) => boxed(group::heartbeat::handle(call, broker, request)),
         Request::ConfirmCopies(request) => boxed(mirror::confirm_copies::handle(call, broker, request)),
+        Request::FetchCommits(request) => boxed(mirror::fetch_commits::handle(call, broker, request)),
         Request::ConsumerGroupHeartbeat(request) => {
             boxed(group::consumer_group_heartbeat::handle(call, broker, request))
         }
@@ -203,6 +204,7 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
         | R::AddOffsetsToTxn(_)
         | R::EndTxn(_)
         | R::WriteTxnMarkers(_)
+        | R::GatherCommits(_)
         | R::TxnOffsetCommit(_)
         | R::DescribeTransactions(_)
         | R::ListTransactions(_) => return Box::pin(transaction::answer(call, broker, request)).await,
@@ -243,6 +245,9 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
         }
         R::ListSourceTopics(request) => {
             mirror::list_source_topics::handle(call, broker, request).await.into()
+        }
+        R::ListOpenTransactions(request) => {
+            mirror::list_open_transactions::handle(call, broker, request).await.into()
         }
         R::VerifyMirror(request) => mirror::verify_mirror::handle(call, broker, request).await.into(),
         R::DescribeDrain(request) => mirror::describe_drain::handle(call, broker, request).await.into(),

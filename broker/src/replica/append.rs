@@ -12,7 +12,6 @@ use super::permits::TransactionStep;
 use super::purgatory::{ProduceWait, WaitKey};
 use super::resuming::{FirstBatch, Reach, first_batch};
 use super::state::{ReplicaEvent, ReplicaState, Role};
-use super::transactions::check_may_transact;
 use crate::log::{AppendError, AppendInfo, AppendOrigin, LeaderAppend};
 
 /// How a produce or a coordinator appends.
@@ -71,10 +70,6 @@ impl Partition {
         let leader_epoch = inner.state.leader_epoch();
         if let Some(step) = &append.step {
             inner.permits.check(step, inner.log.read().producer(step.producer().id), leader_epoch)?;
-            // The hold may have come after the permit.
-            if let TransactionStep::Write(permit) = step {
-                check_may_transact(inner, permit.producer.id)?;
-            }
         }
         let first = self.first_since_release(inner, records, append);
         let origin = match first {

@@ -214,7 +214,9 @@ impl ReplicaDeps for ControllerLink {
     }
 
     fn lift_holds(&self, holds: Vec<Hold>) {
-        *self.lifts.lock() = holds;
+        let mut lifts = self.lifts.lock();
+        lifts.retain(|older| !holds.iter().any(|hold| hold.is_for(&older.copy_cluster_id, &older.mirror)));
+        lifts.extend(holds);
         self.lift_wanted.notify_one();
     }
 

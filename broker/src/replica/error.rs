@@ -64,8 +64,6 @@ pub enum AppendFailure {
     Overtakes,
     #[error("the synchronous copy (mirror {mirror}) has not confirmed earlier records in time")]
     WaitsForCopy { mirror: Arc<str> },
-    #[error("the topic has a synchronous copy (mirror {mirror}), and such a topic takes no transactions")]
-    SynchronousTopic { mirror: Arc<str> },
     #[error(transparent)]
     Log(#[from] AppendError),
 }
@@ -78,8 +76,6 @@ impl AppendFailure {
             AppendFailure::NotEnoughReplicas { .. } | AppendFailure::WaitsForCopy { .. } => {
                 ErrorCode::NotEnoughReplicas
             }
-            // No client repeats its request after this error.
-            AppendFailure::SynchronousTopic { .. } => ErrorCode::PolicyViolation,
             // Every client repeats its request after this error.
             AppendFailure::PermitEnded | AppendFailure::Fenced | AppendFailure::Overtakes => {
                 ErrorCode::NotEnoughReplicas

@@ -28,10 +28,7 @@ impl Partition {
         let now_ms = self.context.steady_ms();
         self.apply(inner, ReplicaEvent::CopyReported { report: report.clone(), now_ms });
         let hold = inner.state.hold().filter(|hold| hold.is_for(&report.copy_cluster_id, &report.mirror));
-        Ok(Confirmed {
-            hold_id: hold.map(|hold| hold.id),
-            confirmation: inner.state.confirmation(&report),
-        })
+        Ok(Confirmed { hold_id: hold.map(|hold| hold.id), confirmation: inner.state.confirmation(&report) })
     }
 
     pub(super) fn take_hold(&self, image: &MetadataImage) {
@@ -56,7 +53,7 @@ impl Partition {
 
 impl ReplicaManager {
     /// The partitions of the hold that this broker leads, and in which a record has waited longer than the time-out.
-    pub fn blocked_partitions(&self, hold: &SyncHold) -> usize {
+    pub fn blocked_partitions(&self, hold: &SyncHold) -> Vec<TopicIdPartition> {
         let (image, now_ms) = (self.image(), self.context.steady_ms());
         let is_blocked = |partition: &Partition| {
             let inner = partition.lock();
@@ -69,7 +66,12 @@ impl ReplicaManager {
         let ids = topics.flat_map(|topic| {
             (0..topic.partitions.len() as i32).map(move |index| TopicIdPartition::new(topic.id, index))
         });
-        ids.filter_map(|id| self.partition(id)).filter(|partition| is_blocked(partition)).count()
+        ids.filter(|id| self.partition(*id).is_some_and(|partition| is_blocked(&partition))).collect()
+    }
+
+    /// Without blocking. The caller asks again until the metadata shows the lift.
+    pub fn ask_to_lift(&self, hold: Hold) {
+        self.context.deps.lift_holds(vec![hold]);
     }
 
     /// Seconds that replicated records have waited for their copy.

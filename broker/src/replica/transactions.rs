@@ -2,7 +2,7 @@
 
 use common::ids::*;
 use common::metadata::MetadataImage;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::append::Append;
 use super::cut::{newest_stop, owed_markers};
@@ -20,7 +20,6 @@ impl Partition {
         if !inner.writable {
             return Err(AppendFailure::ReadOnlyTopic);
         }
-        check_may_transact(inner, intent.producer.id)?;
         let log = inner.log.read();
         Ok(inner.permits.give(intent, log.producer(intent.producer.id), inner.state.leader_epoch())?)
     }
@@ -31,7 +30,7 @@ impl Partition {
         // The waits of producers end when a partition becomes read-only. This wait has to go on.
         loop {
             let changed = self.changed();
-            if self.is_replicated(leader_epoch, end)? {
+            if self.is_replicated(leader_epoch, end, marker.end.committed)? {
                 return Ok(());
             }
             changed.await;
@@ -80,7 +79,12 @@ impl Partition {
         for marker in owed {
             let (producer_id, marker_offset) = (marker.producer.id.0, inner.state.log_end_offset());
             if let Err(error) = self.append_marker(inner, marker) {
-                return warn!(partition = %self, producer_id, %error, "cannot abort a copied transaction yet");
+                return warn!(partition = %self, producer_id, %error, "cannot end a copied transaction yet");
+            }
+            if marker.end.committed {
+                info!(partition = %self, producer_id, %marker_offset,
+                    "committed a transaction whose decision was copied before the failover");
+                continue;
             }
             warn!(partition = %self, producer_id, %marker_offset,
                 "aborted a transaction whose end was not copied before the failover");
@@ -101,23 +105,17 @@ impl Partition {
         Ok(())
     }
 
-    fn is_replicated(&self, leader_epoch: LeaderEpoch, end: Offset) -> Result<bool, PartitionError> {
+    fn is_replicated(
+        &self,
+        leader_epoch: LeaderEpoch,
+        end: Offset,
+        is_commit: bool,
+    ) -> Result<bool, PartitionError> {
         let inner = self.lock();
         if !inner.state.is_leader() || inner.state.leader_epoch() != leader_epoch {
             return Err(PartitionError::NotLeader);
         }
-        // A marker that waited for a synchronous copy would hold up the markers of other topics. Readers still wait.
-        Ok(inner.state.replicated_mark() >= end)
-    }
-}
-
-/// A failover could tear a transaction, so a partition under a hold opens none. An open transaction may go on.
-pub(super) fn check_may_transact(inner: &Inner, producer: ProducerId) -> Result<(), AppendFailure> {
-    match inner.state.hold() {
-        Some(hold) if !has_open_transaction(inner, producer) => {
-            Err(AppendFailure::SynchronousTopic { mirror: hold.mirror.clone() })
-        }
-        _ => Ok(()),
+        Ok(inner.state.marked_offset(is_commit) >= end)
     }
 }
 

@@ -5,17 +5,18 @@ use common::metadata::synchronous::SyncHold;
 use common::process::telemetry::{Metrics, Page};
 
 use crate::replica::ReplicaManager;
+use crate::transaction::TransactionCoordinator;
 
 pub(super) fn register(metrics: &Metrics, replicas: &ReplicaManager) {
     let help = "Seconds that replicated records have waited here for their synchronous copy";
     metrics.register("mirror_sync_wait_seconds", help, replicas.copy_waits());
 }
 
-pub(super) fn write(page: &mut Page<'_>, replicas: &ReplicaManager, image: &MetadataImage) {
+pub(super) fn write(page: &mut Page<'_>, transactions: &TransactionCoordinator, image: &MetadataImage) {
     let holds = || image.synchronous.holds.values().filter(|hold| !hold.topics.is_empty());
-    let help = "Partitions led here in which a record has waited for its copy longer than the time-out";
+    let help = "Partitions in which a record or commit here has waited for its copy longer than the time-out";
     let mut samples = page.gauge("mirror_sync_blocked_partitions", help);
-    holds().for_each(|hold| samples.add(&labels(hold), replicas.blocked_partitions(hold) as f64));
+    holds().for_each(|hold| samples.add(&labels(hold), transactions.blocked_partitions(hold) as f64));
     let help = "1 while this cluster goes on without its synchronous copy, else 0";
     let mut samples = page.gauge("mirror_sync_lifted", help);
     holds().for_each(|hold| samples.add(&labels(hold), f64::from(hold.lift.is_some())));

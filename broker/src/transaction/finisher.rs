@@ -19,6 +19,7 @@ use protocol::messages::TransactionalId;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
+use super::courier::Courier;
 use super::marker_sender::MarkerSender;
 use super::partitions::is_torn;
 use super::shard::{Entry, TransactionShard};
@@ -34,6 +35,7 @@ const OVERDUE_AT_ONCE: usize = 256;
 /// Lives as long as one leadership of one partition.
 pub struct Finisher {
     pub runtime: Arc<CoordinatorRuntime<TransactionShard>>,
+    pub courier: Arc<Courier>,
     pub markers: Arc<MarkerSender>,
     pub metadata: Arc<MetadataCache>,
     pub clock: Arc<dyn Clock>,
@@ -73,6 +75,10 @@ impl Finisher {
 
     async fn complete(&self, entry: Arc<Entry>) {
         fault::point("transaction.prepared", self.partition).await;
+        if !self.metadata.image().synchronous.holds.is_empty() {
+            // Boxed: most transactions have no use for its memory.
+            Box::pin(self.courier.deliver(&entry, self.partition, self.leader_epoch)).await;
+        }
         self.markers.write(&entry, self.leader_epoch).await;
         fault::point("transaction.marked", self.partition).await;
         loop {

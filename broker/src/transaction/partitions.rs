@@ -14,6 +14,7 @@ use protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicR
 use protocol::outcome::added_partitions;
 
 use super::error::TransactionError;
+use super::routes::{HoldKey, key_of};
 use super::state::{Ending, Partitions, Status, Transaction};
 
 /// The coordinators of these topics are their only writers, and expect no markers.
@@ -84,18 +85,24 @@ pub fn guarded(
     Ok(next)
 }
 
-/// Where the markers have to go. The key `None` has the partitions without a leader.
+/// Where the markers have to go. The broker `None` has the partitions without a leader. Only a COMMIT
+/// waits for the copy of a hold.
 ///
 /// A partition that the image lacks was deleted, and needs no marker. The image cannot be too old to know the
 /// partition: either this broker has added the partition, or this broker was elected after that.
-pub fn by_leader(image: &MetadataImage, partitions: Partitions) -> BTreeMap<Option<BrokerId>, Partitions> {
-    let mut leaders: BTreeMap<_, Partitions> = BTreeMap::new();
+pub fn by_queue(
+    image: &MetadataImage,
+    partitions: Partitions,
+    is_commit: bool,
+) -> BTreeMap<(Option<BrokerId>, Option<HoldKey>), Partitions> {
+    let mut queues: BTreeMap<_, Partitions> = BTreeMap::new();
     for (name, index) in partitions {
-        if let Some((_, partition)) = find(image, &name, index) {
-            leaders.entry(partition.registration.leader).or_default().insert((name, index));
+        if let Some((topic, partition)) = find(image, &name, index) {
+            let hold = image.sync_hold_of(topic, index).filter(|_| is_commit).map(|hold| key_of(hold));
+            queues.entry((partition.registration.leader, hold)).or_default().insert((name, index));
         }
     }
-    leaders
+    queues
 }
 
 fn find<'a>(

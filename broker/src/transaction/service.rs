@@ -1,5 +1,7 @@
 //! Runs the steps of transactions, if this broker is their coordinator.
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +21,20 @@ use protocol::outcome::added_partitions;
 use protocol::transaction_state::RefusedCommit;
 use protocol::{ErrorCode, StrBytes};
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 use tracing::warn;
 
+use super::courier::Courier;
 use super::error::TransactionError;
 use super::finisher::Finisher;
 use super::marker_sender::MarkerSender;
+use super::queues::Queues;
+use super::routes::{HoldKey, OlderCommits, has_lost_a_partition, succeeds_at_complete};
 use super::shard::TransactionShard;
 use super::state::{Ending, Partitions, Producer, Status, Transaction, of_topic};
-use super::steps::{self, Given, Step, VERSION_2};
+use super::steps::{self, Change, Given, Step, VERSION_2};
 use super::{admin, moved, partitions};
 use crate::coordinator::elections::{Leadership, led_by, may_have_moved};
 use crate::coordinator::locator::{Locator, Place};
@@ -42,17 +48,28 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for the markers of the last transaction. The markers usually take a millisecond, and a
 /// client that hears CONCURRENT_TRANSACTIONS pauses for 20 ms or more.
 const MARKER_PATIENCE: Duration = Duration::from_millis(250);
+/// How long EndTxn waits for a synchronous copy. A client asks again after that, well before its own time-out.
+const COPY_PATIENCE: Duration = Duration::from_secs(5);
+
+/// What lives as long as one leadership of one shard.
+struct Led {
+    leadership: Leadership,
+    older: BTreeMap<HoldKey, OlderCommits>,
+    /// The finisher ends when this is dropped.
+    _finisher: DropGuard,
+}
 
 pub struct TransactionCoordinator {
     runtime: Arc<CoordinatorRuntime<TransactionShard>>,
     locator: Locator,
     metadata: Arc<MetadataCache>,
     producer_ids: Arc<ProducerIds>,
+    courier: Arc<Courier>,
     markers: Arc<MarkerSender>,
     clock: Arc<dyn Clock>,
     config: TransactionConfig,
-    /// By partition. A finisher ends when its guard is dropped.
-    finishers: Mutex<BTreeMap<i32, (Leadership, DropGuard)>>,
+    /// By partition.
+    finishers: Mutex<BTreeMap<i32, Led>>,
     threads: Handle,
     tasks: TaskGroup,
 }
@@ -67,7 +84,7 @@ impl TransactionCoordinator {
         clock: Arc<dyn Clock>,
     ) -> Arc<TransactionCoordinator> {
         let (broker, topic) = (config.node_id, TRANSACTION_TOPIC);
-        let (logs, tasks) = (Arc::new(ReplicaLogs(replicas)), TaskGroup::new());
+        let (logs, tasks) = (Arc::new(ReplicaLogs(replicas.clone())), TaskGroup::new());
         Arc::new(TransactionCoordinator {
             runtime: CoordinatorRuntime::new(
                 topic,
@@ -78,7 +95,18 @@ impl TransactionCoordinator {
                 WRITE_TIMEOUT,
             ),
             locator: Locator { broker, topic },
-            markers: Arc::new(MarkerSender::new(peers, metadata.clone(), tasks.clone())),
+            courier: Arc::new(Courier {
+                gathers: Queues::new(peers.clone(), tasks.clone()),
+                metadata: metadata.clone(),
+                replicas,
+                clock: clock.clone(),
+                offers: Mutex::default(),
+                offered: Notify::new(),
+            }),
+            markers: Arc::new(MarkerSender {
+                queues: Queues::new(peers, tasks.clone()),
+                metadata: metadata.clone(),
+            }),
             metadata,
             producer_ids,
             clock,
@@ -212,7 +240,8 @@ impl TransactionCoordinator {
         shards.iter().flat_map(TransactionShard::entries).any(|entry| writes(&entry.transaction))
     }
 
-    /// Returns when the decision is committed. The markers follow. `moved::End` explains the arguments.
+    /// Returns when the decision is committed. The markers follow, except that a commit with a synchronous topic
+    /// waits for them. `moved::End` explains the arguments.
     pub async fn end(
         &self,
         id: &TransactionalId,
@@ -221,14 +250,43 @@ impl TransactionCoordinator {
         version: i16,
         renews_after_error: bool,
     ) -> Result<Producer, TransactionError> {
-        let (image, timeout_ms) = (self.metadata.image(), self.config.max_timeout_ms);
+        let (metadata, timeout_ms) = (self.metadata.clone(), self.config.max_timeout_ms);
         let end = moved::End { producer, ending, version, renews_after_error, timeout_ms };
-        let next = self.run(id, move |known, given| end.step(&image, known, given)).await?;
+        let step = move |known: Option<&Transaction>, given: Given| -> Step<_> {
+            // A new image for each run: a failback may come while the step waits for markers.
+            let (change, next) = end.step(&metadata.image(), known, given)?;
+            let prepared = match &change {
+                Change::Store(stored)
+                    if next.is_some() && stored.status == Status::Prepare(Ending::Commit) =>
+                {
+                    Some(stored.clone())
+                }
+                _ => None,
+            };
+            Ok((change, (next, prepared)))
+        };
+        let (next, prepared) = self.run(id, step).await?;
+        if let Some(prepared) = prepared.filter(|it| succeeds_at_complete(&self.metadata.image(), it)) {
+            self.ended(id, &prepared).await?;
+        }
         if next.is_none() {
             warn!(transactional_id = ?id.as_str(), producer_id = producer.id, producer_epoch = producer.epoch,
                 "refused a commit from before a change of sides: this cluster cannot tell whether the transaction is whole");
         }
         next.ok_or(TransactionError::Fenced)
+    }
+
+    async fn ended(&self, id: &TransactionalId, prepared: &Transaction) -> Result<(), TransactionError> {
+        // The committed state is shown before the answer of the step leaves.
+        let has_ended =
+            |shard: &TransactionShard| shard.get(id).is_none_or(|known| !known.status.is_prepared());
+        let ended = self.runtime.committed_when(self.partition_of(id)?, has_ended);
+        timeout(COPY_PATIENCE, ended).await.map_err(|_| TransactionError::StillEnding)??;
+        if has_lost_a_partition(&self.metadata.image(), prepared) {
+            // The repeated request is refused, and that is stored.
+            return Err(TransactionError::StillEnding);
+        }
+        Ok(())
     }
 
     /// Of the last `transactional.id.expiration.ms`, the newest first. `None`: a shard is being loaded.
@@ -312,6 +370,7 @@ impl TransactionCoordinator {
     fn start_finisher(&self, partition: i32, leadership: Leadership) -> DropGuard {
         let finisher = Finisher {
             runtime: self.runtime.clone(),
+            courier: self.courier.clone(),
             markers: self.markers.clone(),
             metadata: self.metadata.clone(),
             clock: self.clock.clone(),
@@ -341,13 +400,15 @@ impl MetadataSubscriber for TransactionCoordinator {
         }
         let led = led_by(self.locator.broker, after.topic(TRANSACTION_TOPIC).map(|topic| &**topic));
         let mut finishers = self.finishers.lock();
-        finishers.retain(|partition, (leadership, _)| led.get(partition) == Some(&*leadership));
+        finishers.retain(|partition, own| led.get(partition) == Some(&own.leadership));
         // Before the new finishers start: they must not send the decisions of an old shard under the new epoch.
         self.runtime.apply_metadata(before, delta, after);
         for (partition, leadership) in led {
-            finishers
-                .entry(partition)
-                .or_insert_with(|| (leadership, self.start_finisher(partition, leadership)));
+            finishers.entry(partition).or_insert_with(|| Led {
+                leadership,
+                older: BTreeMap::new(),
+                _finisher: self.start_finisher(partition, leadership),
+            });
         }
     }
 }

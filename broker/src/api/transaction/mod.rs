@@ -4,6 +4,7 @@ pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod describe_transactions;
 pub mod end_txn;
+pub mod gather_commits;
 pub mod init_producer_id;
 pub mod list_transactions;
 pub mod txn_offset_commit;
@@ -27,6 +28,7 @@ pub async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Op
         R::AddOffsetsToTxn(request) => add_offsets_to_txn::handle(call, broker, request).await.into(),
         R::EndTxn(request) => end_txn::handle(call, broker, request).await.into(),
         R::WriteTxnMarkers(request) => write_txn_markers::handle(call, broker, request).await.into(),
+        R::GatherCommits(request) => gather_commits::handle(broker, request).await.into(),
         R::TxnOffsetCommit(request) => txn_offset_commit::handle(call, broker, request).await.into(),
         R::DescribeTransactions(request) => describe_transactions::handle(call, broker, request).await.into(),
         R::ListTransactions(request) => list_transactions::handle(call, broker, request).await.into(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::names::OFFSETS_TOPIC;
+use common::process::fault;
 use common::service::Call;
 use futures::{StreamExt as _, stream};
 use protocol::messages::write_txn_markers_request::WritableTxnMarker;
@@ -74,6 +75,7 @@ async fn write(broker: &BrokerContext, target: Target, marker: Marker) -> Result
     match target {
         Target::Offsets(index) => broker.groups.end_transaction(index, marker).await,
         Target::Partition(id) => {
+            fault::point("transaction.marker", id).await;
             let partition = broker.replicas.local_partition(id).map_err(|error| error.code())?;
             partition.end_transaction(marker).await.map_err(|failure| failure.code())
         }

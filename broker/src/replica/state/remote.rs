@@ -160,6 +160,21 @@ impl ReplicaState {
         self.held_as_leader().filter(|held| held.hold.stage == HoldStage::Waiting)?.confirmed
     }
 
+    /// A marker below this offset is answered. A COMMIT waits for the copy, because the journal there keeps only the
+    /// newest commit of a producer. No confirmation comes any more before a failback's cut.
+    pub fn marked_offset(&self, is_commit: bool) -> Offset {
+        let waits = is_commit && self.hold().is_some_and(|hold| hold.stage != HoldStage::BeforeCut);
+        if waits { self.high_watermark } else { self.replicated_mark() }
+    }
+
+    /// Only a member of the ISR of that epoch can have been elected after this leader.
+    pub fn has_successors_of(&self, partition_epoch: PartitionEpoch) -> bool {
+        let proposed = self.leader().and_then(|leader| leader.pending_isr());
+        let may_grow =
+            proposed.is_some_and(|it| it.new_isr.iter().any(|one| !self.isr.contains(&one.broker_id)));
+        self.partition_epoch <= partition_epoch && self.has_enough_in_sync() && !may_grow
+    }
+
     /// The answer to a report that has just been applied.
     pub fn confirmation(&self, report: &CopyReport) -> Confirmation {
         match self.held_as_leader().filter(|_| self.counts(report)) {

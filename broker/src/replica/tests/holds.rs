@@ -17,11 +17,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::cluster::*;
 use super::fetching::{fetch, fetch_request, summary};
 use crate::log::AppendOrigin;
+use crate::replica::commit_parts::{Gather, OpenPart};
 use crate::replica::list_offset::{ListLimits, OffsetQuery};
 use crate::replica::permits::{Intent, Marker, Permit, Producer, TransactionStep};
 use crate::replica::read::Isolation;
 use crate::replica::state::CopyReport;
-use crate::replica::{AppendFailure, AppendOptions, WaitFailure};
+use crate::replica::{AppendOptions, WaitFailure};
 
 fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
     let held = HeldTopic { since: cluster.image().offset.next(), partitions: 1 };
@@ -116,7 +117,7 @@ async fn a_blocked_partition_refuses_produces_with_any_acks_until_the_copy_confi
     cluster.create_topic(1);
     let hold = hold(&cluster, SyncMode::Strict, 10);
     cluster.produce(1, 3, 1).expect("append");
-    eventually(|| cluster.broker(1).replicas.blocked_partitions(&hold) == 1).await;
+    eventually(|| cluster.broker(1).replicas.blocked_partitions(&hold) == [id(0)]).await;
     for acks in [-1, 0, 1] {
         assert_eq!(cluster.produce(1, 1, acks).expect_err("blocked").code(), ErrorCode::NotEnoughReplicas);
     }
@@ -138,7 +139,7 @@ async fn a_fallback_leader_asks_for_the_lift_and_still_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_open_transaction_may_end_under_a_hold_and_no_other_begins() {
+async fn a_commit_waits_for_the_copy_with_its_records_and_its_marker() {
     let cluster = Cluster::start(1, 1).await;
     cluster.create_topic(1);
     let partition = cluster.partition(1, 0);
@@ -158,20 +159,38 @@ async fn an_open_transaction_may_end_under_a_hold_and_no_other_begins() {
             Some(TransactionStep::Write(permit)),
         )
     };
-    write(permit(1, 0).expect("permit"), 0).expect("opens");
-    let early = permit(2, 0).expect("permit");
+    let gather = |coordinator_epoch| {
+        let known = cluster.image().partition(id(0)).expect("exists").registration.clone();
+        let (leader_epoch, partition_epoch) = (known.leader_epoch, known.partition_epoch);
+        let question =
+            Gather { producer: producer(1), coordinator_epoch, leader_epoch, partition_epoch, hold_id: 7 };
+        partition.gather(question).map_err(|failure| failure.code())
+    };
+    let end = |id, committed| {
+        let end = EndTxnMarker { committed, coordinator_epoch: 3 };
+        partition.end_transaction(Marker { producer: producer(id), end, raises_epoch: false })
+    };
     hold(&cluster, SyncMode::Strict, 60_000);
-    assert!(matches!(write(early, 0), Err(AppendFailure::SynchronousTopic { .. })));
-    write(permit(1, 1).expect("permit"), 1).expect("goes on");
-    assert_eq!(confirm(&cluster, 1, 2), Confirmation::OpenTransaction);
+    for (id, sequence) in [(1, 0), (2, 0), (1, 1)] {
+        write(permit(id, sequence).expect("permit"), sequence).expect("append");
+    }
+    for (confirmed, is_confirmed) in [(2, false), (3, true)] {
+        confirm(&cluster, 1, confirmed);
+        assert_eq!(
+            gather(3),
+            Ok(Some(OpenPart { first_offset: Offset(0), last_offset: Offset(2), is_confirmed }))
+        );
+    }
 
-    let end = EndTxnMarker { committed: true, coordinator_epoch: 0 };
-    let marked = partition.end_transaction(Marker { producer: producer(1), end, raises_epoch: false });
-    timeout(PATIENCE, marked).await.expect("does not wait for the copy").expect("marker");
-    assert_eq!(confirm(&cluster, 1, 2), Confirmation::OpenTransaction);
-    assert_eq!(partition.status().last_stable_offset, Offset(0));
-    assert_eq!(confirm(&cluster, 1, 3), Confirmation::CaughtUp);
-    assert_eq!(permit(1, 2).expect_err("refused").code(), ErrorCode::PolicyViolation);
+    timeout(PATIENCE, end(2, false)).await.expect("an abort does not wait for the copy").expect("marker");
+    let mut marked = std::pin::pin!(end(1, true));
+    assert!(futures::poll!(&mut marked).is_pending());
+    confirm(&cluster, 1, 5);
+    timeout(PATIENCE, marked).await.expect("confirmed").expect("marker");
+
+    assert_eq!(gather(3), Ok(None));
+    write(permit(1, 2).expect("permit"), 2).expect("the next transaction");
+    assert_eq!(gather(2), Err(ErrorCode::TransactionCoordinatorFenced));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

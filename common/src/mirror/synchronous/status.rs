@@ -1,7 +1,7 @@
 //! PURE: what each node tells of synchronous mirroring, and how the command and the HTTP API join those parts. A part
 //! that is missing never gives `in_sync` or `holding`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
@@ -200,7 +200,7 @@ pub fn described_holds(image: &MetadataImage, sees: &dyn Fn(&str) -> bool) -> Ve
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct HoldStatus {
-    /// `blocked_partitions` is the sum of the brokers that have answered.
+    /// `blocked_partitions` and `mixed_topics` join those of the brokers that have answered.
     pub hold: DescribedHold,
     /// `None`: a broker that has not told its part may lead a blocked partition.
     pub state: Option<HoldState>,
@@ -217,7 +217,12 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
     let joined = by_copy.into_iter().filter_map(|((mirror, copy), told)| {
         let newest = *told.iter().max_by_key(|hold| (hold.id, hold.lift))?;
         let counts = || told.iter().map(|hold| hold.blocked_partitions).filter(|count| *count >= 0);
-        let blocked_partitions = counts().fold(0, i32::saturating_add);
+        // A leader and the coordinator of a commit may both count a partition.
+        let all = newest.topics.iter().map(|topic| topic.partitions).fold(0, i32::saturating_add);
+        let most = if all > 0 && newest.hidden_topics == 0 { all } else { i32::MAX };
+        let blocked_partitions = counts().fold(0, i32::saturating_add).min(most);
+        let mixed_topics =
+            Vec::from_iter(BTreeSet::from_iter(told.iter().flat_map(|hold| hold.mixed_topics.clone())));
         let of = |words: &str| format!("mirror {mirror} of cluster {copy}: {words}");
         let (state, reason) = if newest.lift >= 0 {
             let cause =
@@ -232,7 +237,7 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
             let detail = of("a broker has not told whether producers wait");
             (None, Some(Reason::new(ReasonCode::NotKnown, detail)))
         };
-        let hold = DescribedHold { blocked_partitions, ..newest.clone() };
+        let hold = DescribedHold { blocked_partitions, mixed_topics, ..newest.clone() };
         Some(HoldStatus { hold, state, reason: reason.map(|reason| reason.described()) })
     });
     joined.collect()

@@ -1,6 +1,7 @@
 //! The shard with its log, without tasks and clocks.
 
 mod cases;
+mod held;
 mod records;
 mod terms;
 mod torn;

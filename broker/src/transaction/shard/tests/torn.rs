@@ -12,7 +12,7 @@ use super::*;
 use crate::coordinator::testing::{ME, TOPIC, image, topic_id};
 use crate::transaction::partitions::refuse;
 
-fn with_copy(writable: &MetadataImage) -> Arc<MetadataImage> {
+pub(super) fn with_copy(writable: &MetadataImage) -> Arc<MetadataImage> {
     let mut image = writable.clone();
     let topic = image.topics.by_id.get_mut(&topic_id(1)).unwrap();
     Arc::make_mut(topic).mirror = Some(Arc::new(TopicMirror {

@@ -1,0 +1,27 @@
+//! FetchCommits (ours): a synchronous copy asks for the commits that wait for its journal (ADR 75).
+
+use std::time::Duration;
+
+use common::names::MIRROR_COMMITS_PREFIX;
+use common::security::acl::{Operation, Resource};
+use common::service::Call;
+use protocol::ErrorCode;
+use protocol::mirror::commits::{FetchCommitsRequest, FetchCommitsResponse};
+
+use crate::api::BrokerContext;
+
+pub async fn handle(
+    call: &Call,
+    broker: &BrokerContext,
+    request: FetchCommitsRequest,
+) -> FetchCommitsResponse {
+    let name = format!("{MIRROR_COMMITS_PREFIX}{}", request.copy_cluster_id.as_str());
+    // "Stored" lets the source acknowledge commits, so the right to read them is not enough.
+    if ![Operation::Read, Operation::Alter].into_iter().all(|right| call.may(right, Resource::Topic(&name))) {
+        let why = format!("this needs READ and ALTER on the topic prefix {MIRROR_COMMITS_PREFIX}");
+        let error_code = ErrorCode::TopicAuthorizationFailed.code();
+        return FetchCommitsResponse { error_code, error_message: Some(why.into()), ..Default::default() };
+    }
+    let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
+    broker.transactions.fetch_commits(&broker.metadata, &request, wait.min(broker.longest_fetch_wait())).await
+}
