@@ -104,7 +104,7 @@ impl GroupShard {
         self.check_unused(soft, at, group, &marks)
     }
 
-    /// `marks` has each mark with the name of its topic.
+    /// `marks` has each mark with the name of its topic. Without a mark only members and transactions count.
     pub(super) fn check_unused(
         &self,
         soft: &mut AllMembers,

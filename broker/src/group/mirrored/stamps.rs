@@ -124,11 +124,15 @@ impl GroupShard {
             for partition in &told.partitions {
                 let stamp = copied_stamp(told, partition)?.ok_or(ErrorCode::InvalidRequest)?.stamp;
                 let own = offsets.and_then(|offsets| offsets.get(partition.partition_index));
-                if own.is_none_or(|own| !own.is_of(topic.id) || own.gives_way(topic, partition, stamp)) {
+                let own = own.filter(|own| own.is_of(topic.id));
+                if own.as_ref().is_none_or(|own| own.gives_way(topic, partition, stamp)) {
                     changed.partitions.push(partition.clone());
+                    // A new coordinator only assumes a recent use. So such a use protects no offset of the mirror.
+                    if own.is_some_and(|own| own.stamp_at_source(topic).is_none()) {
+                        marks.push((told.name.as_str(), mark));
+                    }
                 }
             }
-            marks.push((told.name.as_str(), mark));
         }
         changes.topics.retain(|topic| !topic.partitions.is_empty());
         if !changes.topics.is_empty() {

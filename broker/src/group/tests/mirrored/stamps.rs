@@ -183,3 +183,15 @@ fn a_group_is_in_use_only_if_the_journal_would_change_one_of_its_offsets() {
     assert_eq!(copying.settle(60, 6, copying.mark()), Ok(60));
     assert_eq!(copying.settle(70, 7, copying.mark()), Err(ErrorCode::UnknownMemberId));
 }
+
+#[test]
+fn members_stop_the_journal_but_a_past_use_protects_no_offset_that_the_mirror_wrote() {
+    let mut copying = Copying::synchronous();
+    let member = copying.0.stable(vec![joining("")]).remove(0);
+    copying.stop(100);
+    assert_eq!(copying.settle(70, 6, copying.mark()), Err(ErrorCode::UnknownMemberId));
+    copying.0.leave(&[MemberIdentity::default().with_member_id(member.member_id)]);
+    copying.reload();
+    copying.0.settle();
+    assert_eq!(copying.settle(70, 6, copying.mark()), Ok(70));
+}
