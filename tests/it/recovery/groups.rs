@@ -40,7 +40,7 @@ pub async fn with_groups(groups: &[&str]) -> Result<Stage> {
 }
 
 /// The coordinator must be loaded. In version 3 a member joins at once.
-async fn join_classic(broker: &str, group: &str) -> Result<()> {
+pub async fn join_classic(broker: &str, group: &str) -> Result<()> {
     let request = JoinGroupRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_session_timeout_ms(300_000)

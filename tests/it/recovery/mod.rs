@@ -3,7 +3,7 @@
 mod chain;
 mod console;
 mod cuts;
-mod groups;
+pub mod groups;
 mod mistakes;
 mod monitoring;
 mod moving_clients;

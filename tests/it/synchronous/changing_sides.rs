@@ -1,6 +1,9 @@
 //! Production moves while both sites live.
 
+use kagami_tests::transactional::Version;
+
 use super::load::Load;
+use super::teller::*;
 use super::*;
 
 #[tokio::test]
@@ -18,6 +21,8 @@ async fn a_failover_stops_a_living_source_until_an_undo() -> Result<()> {
     ensure_waits(&stage.paris, ORDERS, 0, batch(&["line down"])).await?;
     stage.sites.set_link(LINE);
     await_hold(&stage.sites, PARIS, "blocked").await?;
+    let unsync = stage.sites.run("mirror unsync --cluster paris --mirror dr --force").await?;
+    ensure!(unsync.code == 1 && unsync.errors.contains("HAS TAKEN OVER"), "{unsync:?}");
     ensure_waits(&stage.paris, ORDERS, 0, batch(&["line back"])).await?;
     lose(&mut stage.paris)?;
     revive(&mut stage.paris)?;
@@ -37,9 +42,7 @@ async fn a_failover_stops_a_living_source_until_an_undo() -> Result<()> {
 
 #[tokio::test]
 async fn a_failback_fails_the_produce_that_waits_and_ends_in_sync() -> Result<()> {
-    // Paris must still append the batch, however slow the machine is.
-    let flags = format!("{STRICT} --config mirror.sync.timeout.ms=120000");
-    let mut stage = in_sync(&[(ORDERS, 1)], &flags).await?;
+    let mut stage = in_sync(&[(ORDERS, 1)], PATIENT).await?;
     stage.paris.write(ORDERS, 0, batch(&["shared"])).await?;
     done(&stage, FAILOVER).await?;
     let mut client = stage.paris.client.another();
@@ -88,4 +91,71 @@ async fn a_switchover_there_and_back_ends_in_sync() -> Result<()> {
     }
     ensure!(claims_nothing_lost(&stage).await?, "the claim does not return");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_failback_fences_the_commits_that_wait() -> Result<()> {
+    let mut stage = bank(small(), small(), PATIENT).await?;
+    let one = Teller::in_second_transaction(&stage.paris, "one", Version::One).await?;
+    let two = Teller::in_second_transaction(&stage.paris, "two", Version::Two).await?;
+    let stored = Teller::in_second_transaction(&stage.paris, "stored", Version::Two).await?;
+    let stored = stored.commit_until(&stage.paris, STORED).await?;
+    ensure_settled(&done(&stage, FAILOVER).await?, 1, 2)?;
+    // Two decisions wait for berlin, and so do the markers of the third commit.
+    let mut commits = [one.commit_meanwhile(), two.commit_meanwhile(), stored];
+    stage.paris.faults(1).release(STORED)?;
+    Teller::start(&stage.berlin, "one", Version::One).await?.book(&BOOKS).await?;
+    commits.iter_mut().try_for_each(Commit::ensure_waits)?;
+
+    let told = done(&stage, "mirror failback --cluster paris --from berlin --yes").await?;
+    ensure!(told["sync"]["state"] == "in_sync", "{told:#}");
+    for commit in commits {
+        commit.ensure_fenced().await?;
+    }
+    for (name, count) in [("one", 2), ("two", 1), ("stored", 2)] {
+        ensure_booked(&mut stage.berlin, name, count).await?;
+        ensure_records(&mut stage.paris, name, count).await?;
+        await_offset(&stage.paris, name, count).await?;
+    }
+    stage.sites.kagami("mirror verify --cluster paris").await.map(drop)
+}
+
+#[tokio::test]
+async fn an_undo_lets_a_waiting_commit_succeed_and_the_next_failover_settles_anew() -> Result<()> {
+    let mut stage = bank(small(), small(), PATIENT).await?;
+    let teller = Teller::in_second_transaction(&stage.paris, "teller", Version::One).await?;
+    ensure_settled(&done(&stage, FAILOVER).await?, 0, 1)?;
+    let mut commit = teller.commit_meanwhile();
+    ensure_booked(&mut stage.berlin, "teller", 1).await?;
+    commit.ensure_waits()?;
+
+    done(&stage, "mirror failover --cluster berlin --undo --yes").await?;
+    let mut teller = commit.succeeds().await?;
+    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    ensure_records(&mut stage.berlin, "teller", 2).await?;
+    teller.write(&BOOKS).await?;
+    let _commit = teller.commit_until(&stage.paris, STORED).await?;
+    lose(&mut stage.paris)?;
+    ensure_settled(&done(&stage, FAILOVER).await?, 1, 0)?;
+    ensure_booked(&mut stage.berlin, "teller", 3).await
+}
+
+#[tokio::test]
+async fn exactly_once_work_moves_there_and_back_and_is_still_protected() -> Result<()> {
+    let mut stage = bank(small(), small(), STRICT).await?;
+    for (old, new) in [(PARIS, BERLIN), (BERLIN, PARIS)] {
+        let mut tellers = BusyTellers::start(if old == PARIS { &stage.paris } else { &stage.berlin }).await?;
+        tellers.go_on().await?;
+        stage.sites.kagami(&format!("status --cluster {new} --wait")).await?;
+        let told = done(&stage, &format!("mirror switchover --cluster {new} --from {old} --yes")).await?;
+        ensure!(told["sync"]["state"] == "in_sync", "{told:#}");
+        tellers.ensure_kept_by(if new == PARIS { &mut stage.paris } else { &mut stage.berlin }).await?;
+    }
+    let mut teller = Teller::start(&stage.paris, "one", Version::One).await?;
+    let booked = offset_of(&stage.paris, "one").await?;
+    teller.write(&BOOKS).await?;
+    let _commit = teller.commit_until(&stage.paris, STORED).await?;
+    lose(&mut stage.paris)?;
+    ensure_settled(&done(&stage, FAILOVER).await?, 1, 0)?;
+    ensure_booked(&mut stage.berlin, "one", booked + 1).await
 }

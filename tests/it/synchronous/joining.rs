@@ -1,8 +1,9 @@
 //! The mode is turned on for topics that are in use.
 
 use kagami_tests::status::await_condition;
-use kagami_tests::transactional::{Producer, Refused, Version, read_to_end};
+use kagami_tests::transactional::Version;
 
+use super::teller::*;
 use super::*;
 
 /// The line needs most of a minute for the backlog.
@@ -39,72 +40,33 @@ async fn the_source_does_not_wait_for_a_copy_with_a_backlog() -> Result<()> {
     Ok(())
 }
 
-async fn producer(stage: &Stage, name: &str, version: Version) -> Result<Producer> {
-    Producer::start(stage.paris.client.another(), name, version, 600_000).await
-}
-
-/// The producer can abort, and go on with another topic. Paris may take a transaction until its leader knows the hold.
-async fn await_refusal_of_transactions(stage: &Stage, topic: &'static str, version: Version) -> Result<()> {
-    eventually("paris refuses a transaction", LIMIT, || async {
-        let mut newcomer = producer(stage, "newcomer", version).await?;
-        let sent = newcomer.send(topic, 0, &values("aborted", 1)).await;
-        newcomer.end(false).await?;
-        let Err(error) = sent else { return Ok(None) };
-        ensure!(error.is::<Refused>(), "{error:#}");
-        Ok(Some(()))
-    })
-    .await
-}
-
-async fn committed(side: &mut Side, topic: &str) -> Result<Vec<String>> {
-    Ok(read_to_end(&mut side.client, topic, 0).await?.into_iter().map(|(_, value)| value).collect())
-}
-
 #[tokio::test]
-async fn an_open_transaction_may_end_and_delays_the_claim_and_no_new_one_begins() -> Result<()> {
+async fn an_older_commit_delays_the_claim_and_an_open_transaction_does_not() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.sites.set_link(LINE);
-    stage.mirror(&[(ORDERS, 1)]).await?;
-    let mut old = producer(&stage, "old", Version::Two).await?;
-    old.send(ORDERS, 0, &values("before", 1)).await?;
-    let notice = stage.sites.run(&format!("mirror alter --cluster berlin {STRICT}")).await?;
-    ensure!(notice.code == 0 && format!("{notice:?}").contains("REFUSE TRANSACTIONS"), "{notice:?}");
-    for version in [Version::One, Version::Two] {
-        await_refusal_of_transactions(&stage, ORDERS, version).await?;
-    }
-    old.send(ORDERS, 0, &values("after", 1)).await?;
-    let names_it =
-        |sync: &Value| sync["reason"]["text"].as_str().is_some_and(|why| why.contains("transaction"));
+    stage.mirror(&TOPICS).await?;
+    fill_input(&mut stage).await?;
+    // Paris acknowledges this commit at once, and berlin has no decision for it.
+    let mut older = Teller::start(&stage.paris, "older", Version::Two).await?;
+    older.write(&BOOKS).await?;
+    let marker = stage.paris.place(MARKER, PAYMENTS, 0).await?;
+    older.commit_until(&stage.paris, &marker).await?.succeeds().await?;
+    let mut open = Teller::start(&stage.paris, "open", Version::One).await?;
+    open.write(&BOOKS).await?;
+
+    alter(&stage, PATIENT).await?;
+    await_hold(&stage.sites, PARIS, "holding").await?;
+    let names_it = |sync: &Value| sync["reason"]["text"].as_str().is_some_and(|why| why.contains("commit"));
     await_status(&stage.sites, BERLIN, |status| names_it(&status["mirrors"][0]["sync"])).await?;
+    ensure_synchronous(&mut stage.paris, &mut stage.berlin, PAYMENTS).await?;
     assert_eq!(sync_at_berlin(&stage).await?["state"], "joining");
-    ensure!(!claims_nothing_lost(&stage).await?, "berlin claims that nothing is lost before the commit");
+    ensure!(!claims_nothing_lost(&stage).await?, "berlin claims that nothing is lost, and lacks a marker");
 
-    old.end(true).await?;
+    stage.paris.faults(1).release(&marker)?;
     await_sync(&stage.sites, BERLIN, "in_sync").await?;
-    let refused = old.send(ORDERS, 0, &values("next", 1)).await;
-    ensure!(refused.as_ref().is_err_and(|error| error.is::<Refused>()), "{refused:?}");
+    let _commit = open.commit_until(&stage.paris, STORED).await?;
     lose(&mut stage.paris)?;
-    assert_eq!(done(&stage, FAILOVER).await?["nothing_lost"], true);
-    assert_eq!(committed(&mut stage.berlin, ORDERS).await?, ["before-0", "after-0"]);
-
-    // Nothing holds the topic at berlin.
-    let mut moved = Producer::start(stage.berlin.client.another(), "old", Version::Two, 60_000).await?;
-    moved.send(ORDERS, 0, &values("moved", 1)).await?;
-    moved.end(true).await
-}
-
-#[tokio::test]
-async fn a_plain_record_behind_an_open_transaction_is_acknowledged_and_outlives_the_source() -> Result<()> {
-    let mut stage = Stage::small().await?;
-    stage.sites.set_link(LINE);
-    stage.mirror(&[(ORDERS, 1)]).await?;
-    producer(&stage, "open", Version::Two).await?.send(ORDERS, 0, &values("never committed", 2)).await?;
-    alter(&stage, STRICT).await?;
-    await_refusal_of_transactions(&stage, ORDERS, Version::Two).await?;
-    let offset = stage.paris.write(ORDERS, 0, batch(&["plain"])).await?;
-
-    lose(&mut stage.paris)?;
-    assert_eq!(done(&stage, FAILOVER).await?["nothing_lost"], false);
-    assert_eq!(read_to_end(&mut stage.berlin.client, ORDERS, 0).await?, [(offset, "plain".to_owned())]);
-    Ok(())
+    ensure_settled(&done(&stage, FAILOVER).await?, 1, 0)?;
+    ensure_booked(&mut stage.berlin, "older", 1).await?;
+    ensure_booked(&mut stage.berlin, "open", 1).await
 }

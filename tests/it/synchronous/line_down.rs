@@ -1,9 +1,10 @@
 //! Both sites live, and berlin cannot reach paris.
 
-use kagami_tests::transactional::{Producer, Version, batch_of, read_to_end};
+use kagami_tests::transactional::{Producer, Version, batch_of, read_committed, read_to_end};
 use protocol::record_batch::BatchBuilder;
 
 use super::load::Load;
+use super::teller::*;
 use super::*;
 use crate::share_delivery::member::{self, Member};
 
@@ -72,6 +73,54 @@ async fn nobody_sees_a_record_that_the_copy_lacks_and_other_topics_go_on() -> Re
     );
     await_hold(&stage.sites, PARIS, "holding").await?;
     await_sync(&stage.sites, BERLIN, "in_sync").await.map(drop)
+}
+
+#[tokio::test]
+async fn commits_wait_for_the_line_and_other_transactions_go_on() -> Result<()> {
+    const LOGS: &str = "logs";
+    // All transactions have the same coordinator.
+    let paris = small().with("transaction.state.log.num.partitions", "1");
+    let mut stage = bank(paris, small(), IMPATIENT).await?;
+    stage.paris.client.create_topic(LOGS, 1, 1, &[]).await?;
+    let mut offered = Teller::start(&stage.paris, "offered", Version::One).await?;
+    let mut stored = Teller::start(&stage.paris, "stored", Version::Two).await?;
+    offered.write(&BOOKS).await?;
+    stored.write(&BOOKS).await?;
+    let mut stored = stored.commit_until(&stage.paris, STORED).await?;
+
+    stage.sites.set_link(Link::Refused);
+    let mut offered = offered.commit_meanwhile();
+    // No record waits, only a decision.
+    assert_eq!(await_hold(&stage.sites, PARIS, "blocked").await?.0, 1);
+    let without_marker = stage.paris.replica(1, PAYMENTS, 0)?.len();
+    stage.paris.faults(1).release(STORED)?;
+    eventually("paris appends a marker", LIMIT, || async {
+        Ok((stage.paris.replica(1, PAYMENTS, 0)?.len() > without_marker).then_some(()))
+    })
+    .await?;
+    for (name, version) in [("one", Version::One), ("two", Version::Two)] {
+        let mut other = Teller::start(&stage.paris, name, version).await?;
+        other.book(&[(LOGS, 0)]).await?;
+        other.book(&[(LOGS, 0)]).await?;
+        assert_eq!(bookings(&mut stage.paris, name, (LOGS, 0)).await?, values(name, 2));
+        assert_eq!(offset_of(&stage.paris, name).await?, 2);
+    }
+    offered.ensure_waits()?;
+    stored.ensure_waits()?;
+    for (topic, index) in BOOKS {
+        assert_eq!(read_committed(&mut stage.paris.client, topic, index, 0).await?.values, []);
+    }
+
+    stage.sites.set_link(LINE);
+    offered.succeeds().await?;
+    stored.succeeds().await?;
+    await_hold(&stage.sites, PARIS, "holding").await?;
+    for name in ["offered", "stored"] {
+        ensure_booked(&mut stage.paris, name, 1).await?;
+        await_offset(&stage.berlin, name, 1).await?;
+        ensure_records(&mut stage.berlin, name, 1).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -1,13 +1,18 @@
 //! Synchronous mirroring as an operator and clients see it. Berlin copies from paris over a delayed line.
 
 mod changing_sides;
+mod group_offsets;
 mod hanging_leader;
 mod joining;
+mod journal;
 mod leaving;
 mod line_down;
 mod load;
+mod lost_in_commit;
 mod lost_site;
 mod refusals;
+mod settling;
+mod teller;
 mod unclean_elections;
 
 use std::time::Duration;
@@ -29,11 +34,14 @@ use crate::support::{LIMIT, Side, batch, values, values_of};
 
 const ORDERS: &str = "orders";
 const PAYMENTS: &str = "payments";
+const STATE_TOPIC: &str = "__mirror_state";
 /// An asynchronous copy behind this line always lacks the newest records.
 const LINE: Link = Link::Distant { delay: Duration::from_millis(15) };
 const STRICT: &str = "--config mirror.sync.mode=strict";
 /// Paris soon gives up waiting.
 const IMPATIENT: &str = "--config mirror.sync.mode=strict --config mirror.sync.timeout.ms=1000";
+/// Paris goes on waiting, however slow the machine is.
+const PATIENT: &str = "--config mirror.sync.mode=strict --config mirror.sync.timeout.ms=120000";
 const OFF: &str = "--config mirror.sync.mode=off";
 const FAILOVER: &str = "mirror failover --cluster berlin --all";
 /// Many round trips of the line.

@@ -1,11 +1,15 @@
 //! What would stop paris by mistake, or would promise what cannot be kept, is refused with a reason.
 
 use common::metadata::features::METADATA_FEATURE;
-use common::security::acl::{Operation, Resource};
+use common::names::MIRROR_COMMITS_PREFIX;
+use common::security::acl::{Acl, Operation, Pattern, Resource};
+use kagami_tests::acls;
 use kagami_tests::message;
 use kagami_tests::process::Outcome;
+use kagami_tests::rights::requests::{create_acls, delete_acl};
 use kagami_tests::secured::mirror::{SecuredMirror, admin, rights};
 use kagami_tests::secured::{Protocol, Secured, SecuredSpec};
+use kagami_tests::transactional::{Producer, Version};
 use protocol::Response;
 use protocol::messages::UpdateFeaturesRequest;
 use protocol::outcome::first_error;
@@ -92,8 +96,19 @@ async fn both_clusters_need_metadata_level_3() -> Result<()> {
     Ok(())
 }
 
+async fn await_secured_sync(here: &Secured, is_wanted: impl Fn(&Value) -> bool) -> Result<()> {
+    eventually("the state of the mirror", LIMIT, || async {
+        let status: Value =
+            serde_json::from_str(&here.kagami("admin", &["status", "-o", "json"]).await?.output)?;
+        let sync = &status["mirrors"][0]["sync"];
+        ensure!(is_wanted(sync), "{sync}");
+        Ok(Some(()))
+    })
+    .await
+}
+
 #[tokio::test]
-async fn a_login_needs_alter_on_the_topics() -> Result<()> {
+async fn a_login_needs_alter_on_the_topics_and_rights_on_the_commits() -> Result<()> {
     let (source, here) = (SecuredSpec::new(1, 1).with_authorizer(), SecuredSpec::new(1, 1));
     let _room = slots::take(&[&source.cluster, &here.cluster]).await?;
     let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
@@ -108,16 +123,31 @@ async fn a_login_needs_alter_on_the_topics() -> Result<()> {
     let told = here.kagami("admin", &alter).await?;
     ensure!(is_refusal(&told, "ALTER"), "{told:?}");
     mirror.grant(&[(Operation::Alter, Resource::Topic(ORDERS))]).await?;
+    let [read, change] = [Operation::Read, Operation::Alter].map(|operation| Acl {
+        pattern: Pattern::Prefixed,
+        ..Acl::allow("User:alice", operation, Resource::Topic(MIRROR_COMMITS_PREFIX))
+    });
+    for acl in [&read, &change] {
+        eventually("a refusal that names the prefix", LIMIT, || async {
+            let told = here.kagami("admin", &alter).await?;
+            ensure!(is_refusal(&told, MIRROR_COMMITS_PREFIX), "{told:?}");
+            Ok(Some(()))
+        })
+        .await?;
+        acls::ask(&source, "admin", create_acls(std::slice::from_ref(acl))).await?;
+    }
     mirror.command(&alter).await?;
-    eventually("the mirror is in sync", LIMIT, || async {
-        let status: Value =
-            serde_json::from_str(&here.kagami("admin", &["status", "-o", "json"]).await?.output)?;
-        let sync = &status["mirrors"][0]["sync"];
-        ensure!(sync["state"] == "in_sync", "{sync}");
-        Ok(Some(()))
-    })
-    .await?;
+    await_secured_sync(&here, |sync| sync["state"] == "in_sync").await?;
     mirror.copies().await?;
+
+    let mut producer = Producer::start(admin(&source)?, "teller", Version::Two, 600_000).await?;
+    producer.send(ORDERS, 0, &values("booked", 1)).await?;
+    acls::ask(&source, "admin", delete_acl(&read)).await?;
+    let names_right = |sync: &Value| sync["reason"].to_string().contains(MIRROR_COMMITS_PREFIX);
+    await_secured_sync(&here, |sync| sync["state"] != "in_sync" && names_right(sync)).await?;
+    acls::ask(&source, "admin", create_acls(&[read])).await?;
+    producer.end(true).await?;
+    await_secured_sync(&here, |sync| sync["state"] == "in_sync").await?;
 
     // The mirror's own login cannot free the source.
     let unsync = ["mirror", "unsync", "--mirror", ORDERS, "--force"];
