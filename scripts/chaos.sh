@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # chaos.sh [--minutes N | --faults N] [--seed S] [--no-full-disks] [--money]
+# chaos.sh --money --lost-sites N [--sync] [--seed S]
 # chaos.sh --dance [--sync] [--rounds N | --minutes N] [--seed S]
 #
 # Breaks a cluster of three controllers and three brokers under load: kill -9 of one process or of all brokers at once,
@@ -9,7 +10,8 @@
 # acknowledged, lost, duplicate, inconsistent. The seed in the first line gives the same plan again.
 #
 # A part of the load moves money in transactions, and the books have to balance (docs/development/testing.md). With --money,
-# every fault is kill -9 of one broker.
+# every fault is kill -9 of one broker. With --lost-sites, the line to a copy fails, the whole site dies, and the work goes
+# on at the copy. Only the strict mirror of --sync passes that.
 #
 # With --dance, the command moves production between two such clusters under faults, for 200 rounds unless --rounds says
 # otherwise (docs/development/testing.md). With --sync, the mirrors are strict and no failover may lose a record.
@@ -17,7 +19,7 @@
 # KAGAMI_BIN is a folder with the built programs, `chaos` among them. Without it, the script makes a release build.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
-case ${1:-} in -h | --help) sed -n '2,17s/^# \{0,1\}//p' "$0"; exit ;; esac
+case ${1:-} in -h | --help) sed -n '2,19s/^# \{0,1\}//p' "$0"; exit ;; esac
 [ -z "${KAGAMI_BIN:-}" ] || KAGAMI_BIN=$(realpath "$KAGAMI_BIN")
 cd "$here/.."
 if [ -z "${KAGAMI_BIN:-}" ]; then
@@ -25,7 +27,7 @@ if [ -z "${KAGAMI_BIN:-}" ]; then
   cargo build --release --locked --quiet -p kagami-tests --bin chaos
 fi
 chaos=${KAGAMI_BIN:-target/release}/chaos
-case " $* " in *" --dance "*) exec "$chaos" "$@" ;; esac
+case " $* " in *" --dance "* | *" --lost-sites"*) exec "$chaos" "$@" ;; esac
 history=$(mktemp)
 trap 'rm -f "$history"' EXIT
 "$chaos" --history "$history" "$@"

@@ -3,12 +3,15 @@
 //!
 //! `chaos --dance [--sync] [--rounds N | --minutes M] [--seed S]` does the same for disaster recovery between two such
 //! clusters.
+//!
+//! `chaos --money --lost-sites N [--sync] [--seed S]` moves the money test from a lost site to its copy, N times.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
 // Its output is what it prints.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -37,17 +40,20 @@ struct Arguments {
     /// The money test: kills one broker after the other, and uses both transaction versions.
     #[arg(long)]
     money: bool,
+    /// The money test loses its whole site so many times, and goes on at the copy. Without --sync it must fail.
+    #[arg(long, group = "two_sites", requires = "money", conflicts_with_all = ["faults", "minutes", "no_full_disks"])]
+    lost_sites: Option<NonZeroUsize>,
     /// Writes the clients' history there, an operation a line.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "lost_sites")]
     history: Option<PathBuf>,
     /// The long dance: failovers, failbacks, switchovers, drills and pauses between two clusters, under faults.
-    #[arg(long, conflicts_with_all = ["faults", "no_full_disks", "money", "history"])]
+    #[arg(long, group = "two_sites", conflicts_with_all = ["faults", "no_full_disks", "money", "history"])]
     dance: bool,
     /// Ends the dance after so many rounds.
     #[arg(long, default_value_t = 200, requires = "dance")]
     rounds: usize,
-    /// The dance with strict synchronous mirrors: no failover may lose an acknowledged record.
-    #[arg(long, requires = "dance")]
+    /// The mirrors are strict: no failover may lose an acknowledged record or transaction.
+    #[arg(long, requires = "two_sites")]
     sync: bool,
 }
 
@@ -72,9 +78,10 @@ fn main() -> Result<ExitCode> {
         let (mut terminate, mut interrupt) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         let run = async {
-            match arguments.dance {
-                true => dance::run(options.seed, options.until, mode).await,
-                false => Ok(chaos::run(&options).await?.line()),
+            match arguments.lost_sites {
+                Some(losses) => chaos::lost_site::run(options.seed, losses.get(), mode).await,
+                None if arguments.dance => dance::run(options.seed, options.until, mode).await,
+                None => Ok(chaos::run(&options).await?.line()),
             }
         };
         let outcome = tokio::select! {

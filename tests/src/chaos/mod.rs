@@ -25,6 +25,7 @@ pub use fault::{Action, Fault, Kind, Node, Nodes, Plan};
 use groups::Groups;
 use load::{Outcomes, PARTITIONS, Running, TOPIC};
 use money::Bank;
+pub use money::lost_site;
 use stage::Stage;
 
 /// When a run ends.

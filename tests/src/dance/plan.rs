@@ -24,8 +24,18 @@ pub enum Figure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Asynchronous,
-    /// Each source waits for its copy. Such a mirror refuses drills and pauses, and its topics refuse transactions.
+    /// Each source waits for its copy. Such a mirror refuses drills and pauses.
     Strict,
+}
+
+impl Mode {
+    /// Of `mirror.sync.mode`.
+    pub fn value(self) -> &'static str {
+        match self {
+            Mode::Asynchronous => "off",
+            Mode::Strict => "strict",
+        }
+    }
 }
 
 /// The state of the source during a failover.

@@ -45,6 +45,8 @@ pub struct Books {
     pub bookings: BTreeSet<Booking>,
     /// Orders whose sum is not 0. A reader sees one partition before the other, so an order stays here for a moment.
     pub unbalanced: BTreeMap<OrderId, i64>,
+    /// Orders with a booking that came again.
+    pub repeated: BTreeSet<OrderId>,
 }
 
 impl Books {
@@ -52,11 +54,19 @@ impl Books {
         ensure!(text != VOID, "a reader got a record of an aborted transaction");
         let [partition, offset, account, amount] = numbers(text)[..] else { bail!("{text:?} is no booking") };
         let booking = Booking { order: (partition, offset), account, amount };
-        ensure!(self.bookings.insert(booking), "booked twice: {booking:?}");
+        if !self.bookings.insert(booking) {
+            self.repeated.insert(booking.order);
+            return Ok(());
+        }
         let sum = self.unbalanced.remove(&booking.order).unwrap_or(0) + amount;
         if sum != 0 {
             self.unbalanced.insert(booking.order, sum);
         }
+        Ok(())
+    }
+
+    pub fn ensure_nothing_twice(&self) -> Result<()> {
+        ensure!(self.repeated.is_empty(), "booked twice: {:?}", self.repeated);
         Ok(())
     }
 }
@@ -73,7 +83,9 @@ mod tests {
         assert_eq!(books.unbalanced, BTreeMap::from([((1, 5), -70)]));
         books.enter(&credit.text())?;
         assert!(books.unbalanced.is_empty());
-        assert!(books.enter(&credit.text()).is_err() && books.enter(VOID).is_err());
+        books.ensure_nothing_twice()?;
+        books.enter(&credit.text())?;
+        assert!(books.ensure_nothing_twice().is_err() && books.enter(VOID).is_err());
         Ok(())
     }
 }

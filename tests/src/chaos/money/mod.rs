@@ -4,6 +4,7 @@
 //! partitions of the ledger. An auditor reads the ledger with `read_committed` all the time.
 
 mod books;
+pub mod lost_site;
 mod teller;
 
 use std::collections::BTreeSet;
@@ -45,6 +46,8 @@ pub struct Shared {
     committed: [AtomicUsize; TELLERS],
     aborted: AtomicUsize,
     fenced: AtomicUsize,
+    /// The bookings of each commit that a teller got an answer for.
+    acknowledged: watch::Sender<Vec<Vec<Booking>>>,
     books: watch::Sender<Books>,
 }
 
@@ -55,12 +58,18 @@ pub struct Bank {
 }
 
 impl Bank {
-    /// The tellers take the `versions` in turn.
     pub async fn open(client: &mut Client, seed: u64, versions: &[Version]) -> Result<Bank> {
         for topic in [ORDERS, LEDGER] {
             client.create_topic(topic, PARTITIONS, 3, &[]).await?;
         }
-        let shared = Arc::new(Shared { bootstrap: client.bootstrap(), ..Shared::default() });
+        let mut bank = Bank::start(client.bootstrap(), seed, versions);
+        bank.await_balance().await?;
+        Ok(bank)
+    }
+
+    /// Goes on from what the cluster has. The tellers take the `versions` in turn.
+    fn start(bootstrap: String, seed: u64, versions: &[Version]) -> Bank {
+        let shared = Arc::new(Shared { bootstrap, ..Shared::default() });
         let (mut customer, mut staff, mut seeds) = (JoinSet::new(), JoinSet::new(), Sequence::new(seed));
         for (number, &version) in (0..TELLERS).zip(versions.iter().cycle()) {
             let random = Sequence::new(seeds.number());
@@ -68,24 +77,32 @@ impl Bank {
         }
         staff.spawn(audit(shared.clone()));
         customer.spawn(place_orders(shared.clone(), seeds));
-        let mut bank = Bank { shared, customer, staff };
-        bank.await_balance().await?;
-        Ok(bank)
+        Bank { shared, customer, staff }
     }
 
-    /// Waits until every teller has committed again, and until all orders that the auditor knows now sum to 0.
+    /// Waits for the tellers, and until all orders that the auditor knows now sum to 0.
     pub async fn await_balance(&mut self) -> Result<()> {
-        let before = self.shared.committed.each_ref().map(|count| count.load(SeqCst));
         let open: Vec<OrderId> = self.shared.books.borrow().unbalanced.keys().copied().collect();
+        self.await_commits().await?;
         self.until("the books balance", |shared| {
-            for (number, count) in shared.committed.iter().enumerate() {
-                ensure!(count.load(SeqCst) > before[number], "teller {number} commits nothing");
-            }
             for order in &open {
                 ensure!(
                     !shared.books.borrow().unbalanced.contains_key(order),
                     "half of {order:?} is missing"
                 );
+            }
+            Ok(())
+        })
+        .await?;
+        self.shared.books.borrow().ensure_nothing_twice()
+    }
+
+    /// Waits until every teller has committed again.
+    async fn await_commits(&mut self) -> Result<()> {
+        let before = self.shared.committed.each_ref().map(|count| count.load(SeqCst));
+        self.until("the tellers work", |shared| {
+            for (number, count) in shared.committed.iter().enumerate() {
+                ensure!(count.load(SeqCst) > before[number], "teller {number} commits nothing");
             }
             Ok(())
         })
@@ -105,35 +122,19 @@ impl Bank {
     /// Checks that each order has exactly its two bookings, and that no transaction hangs. Returns a summary.
     pub async fn close(mut self) -> Result<String> {
         let shared = self.shared.clone();
-        shared.takes_no_orders.store(true, SeqCst);
-        self.customer.join_next().await.transpose()?;
+        self.stop_orders().await?;
         // This producer never comes back, so only its time-out can free the ledger.
         let mut silent = Producer::start(&shared.bootstrap, "silent", Version::Two, 5_000).await?;
         silent.send(LEDGER, 0, &[VOID.to_owned()]).await?;
 
-        let mut client = Client::new(&shared.bootstrap);
-        let mut expected = BTreeSet::new();
-        for partition in 0..PARTITIONS {
-            for (offset, order) in read_to_end(&mut client, ORDERS, partition).await? {
-                expected.extend(Booking::of_order(partition, offset, &order)?);
-            }
-        }
+        let expected = ordered_bookings(&shared.bootstrap).await?;
         self.until("the auditor sees all bookings", |shared| {
             ensure_exactly(&expected, &shared.books.borrow())
         })
         .await?;
-        shared.is_closed.store(true, SeqCst);
-        self.staff.join_all().await.into_iter().collect::<Result<()>>()?;
-        eventually("all transactions end", LIMIT, || async {
-            ensure_nothing_open(&shared.bootstrap).await.map(Some)
-        })
-        .await?;
+        self.finish_work().await?;
 
-        let mut books = Books::default();
-        for partition in 0..PARTITIONS {
-            let values = read_to_end(&mut client, LEDGER, partition).await?;
-            values.iter().try_for_each(|(_, value)| books.enter(value))?;
-        }
+        let books = read_ledger(&shared.bootstrap).await?;
         ensure_exactly(&expected, &books)?;
         Ok(format!(
             "money: {} orders booked once, sum {}; {} transactions committed, {} aborted on purpose, {} fenced",
@@ -144,9 +145,46 @@ impl Bank {
             shared.fenced.load(SeqCst),
         ))
     }
+
+    async fn stop_orders(&mut self) -> Result<()> {
+        self.shared.takes_no_orders.store(true, SeqCst);
+        self.customer.join_next().await.transpose()?;
+        Ok(())
+    }
+
+    /// Waits until the tellers have booked their last orders, and no transaction is open.
+    async fn finish_work(self) -> Result<()> {
+        let Bank { shared, staff, .. } = self;
+        shared.is_closed.store(true, SeqCst);
+        staff.join_all().await.into_iter().collect::<Result<()>>()?;
+        eventually("all transactions end", LIMIT, || async {
+            ensure_nothing_open(&shared.bootstrap).await.map(Some)
+        })
+        .await
+    }
+}
+
+async fn ordered_bookings(bootstrap: &str) -> Result<BTreeSet<Booking>> {
+    let (mut client, mut bookings) = (Client::new(bootstrap), BTreeSet::new());
+    for partition in 0..PARTITIONS {
+        for (offset, order) in read_to_end(&mut client, ORDERS, partition).await? {
+            bookings.extend(Booking::of_order(partition, offset, &order)?);
+        }
+    }
+    Ok(bookings)
+}
+
+async fn read_ledger(bootstrap: &str) -> Result<Books> {
+    let (mut client, mut books) = (Client::new(bootstrap), Books::default());
+    for partition in 0..PARTITIONS {
+        let values = read_to_end(&mut client, LEDGER, partition).await?;
+        values.iter().try_for_each(|(_, value)| books.enter(value))?;
+    }
+    Ok(books)
 }
 
 fn ensure_exactly(expected: &BTreeSet<Booking>, books: &Books) -> Result<()> {
+    books.ensure_nothing_twice()?;
     match (expected.difference(&books.bookings).next(), books.bookings.difference(expected).next()) {
         (Some(lost), _) => bail!("not booked: {lost:?}"),
         (_, Some(strange)) => bail!("booked without an order: {strange:?}"),

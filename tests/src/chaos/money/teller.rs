@@ -33,18 +33,24 @@ pub struct Teller {
 }
 
 impl Teller {
+    /// Ends when the bank is closed and no order waits for this teller.
     pub async fn run(mut self) -> Result<()> {
         let mut producer = self.producer().await?;
+        let mut finished_partitions = 0;
         for partition in (0..PARTITIONS).cycle() {
-            if self.shared.is_closed.load(SeqCst) {
+            if finished_partitions == PARTITIONS {
                 break;
             }
-            match self.transact(&mut producer, partition).await {
+            let is_closed = self.shared.is_closed.load(SeqCst);
+            let had_work = self.transact(&mut producer, partition).await;
+            let is_finished = is_closed && matches!(had_work, Ok(false));
+            finished_partitions = if is_finished { finished_partitions + 1 } else { 0 };
+            match had_work {
                 Err(error) if error.downcast_ref().is_some_and(|Refused(_, code)| FENCED.contains(code)) => {
                     self.shared.fenced.fetch_add(1, SeqCst);
                     producer = self.producer().await?;
                 }
-                other => other?,
+                other => other.map(drop)?,
             }
         }
         Ok(())
@@ -55,7 +61,8 @@ impl Teller {
             .await
     }
 
-    async fn transact(&mut self, producer: &mut Producer, partition: i32) -> Result<()> {
+    /// `false`: the partition has no new order.
+    async fn transact(&mut self, producer: &mut Producer, partition: i32) -> Result<bool> {
         let position = producer.stable_offset(ORDERS, partition).await?.unwrap_or(0);
         let read = read_committed(&mut producer.client, ORDERS, partition, position).await?;
         let mut bookings = Vec::new();
@@ -66,7 +73,7 @@ impl Teller {
         }
         if bookings.is_empty() {
             sleep(PAUSE).await;
-            return Ok(());
+            return Ok(false);
         }
         let commits = !self.random.number().is_multiple_of(8);
         for target in 0..PARTITIONS {
@@ -88,6 +95,9 @@ impl Teller {
         }
         let count = if commits { &self.shared.committed[self.number] } else { &self.shared.aborted };
         count.fetch_add(1, SeqCst);
-        Ok(())
+        if commits {
+            self.shared.acknowledged.send_modify(|all| all.push(bookings));
+        }
+        Ok(true)
     }
 }
