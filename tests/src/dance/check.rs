@@ -61,6 +61,8 @@ pub struct GivenUp {
 pub struct Journal {
     pub acknowledged: Vec<Write>,
     pub undecided: Vec<Undecided>,
+    /// Records of acknowledged commits that `read_committed` does not show at the end. Only under strict mirrors.
+    pub hidden: Vec<Record>,
     pub failovers: Vec<Failover>,
     pub given_up: Vec<GivenUp>,
     /// When a site was a copy, and no command could change that.
@@ -83,6 +85,8 @@ pub enum Violation {
     LogsDiffer(String),
     /// An acknowledged record is not at its offset, although no command gave that record up.
     Lost(Write),
+    /// The record is in the log, but not committed, although its commit was acknowledged.
+    CommitUndone(Record),
     CutWithoutSalvage(Site, Record),
     /// A failover took away what consumers could read.
     CutTooDeep(Failover),
@@ -161,6 +165,8 @@ pub fn judge(journal: &Journal, remains: &[Remains]) -> Result<Verdict> {
             verdict.violations.push(Violation::Lost(write.clone()));
         }
     }
+    let undone = journal.hidden.iter().filter(|record| !is_gone(record));
+    verdict.violations.extend(undone.copied().map(Violation::CommitUndone));
     let unsaved = cut.into_iter().filter(|cut| !saved.contains(cut));
     verdict.violations.extend(unsaved.map(|(site, record)| Violation::CutWithoutSalvage(site, record)));
     let too_deep = journal.failovers.iter().filter(|failover| failover.last_mirrored < failover.readable);
@@ -244,6 +250,7 @@ mod tests {
         let journal = Journal {
             undecided: vec![Undecided { site: 1, record: writes[1].record, last_mirrored: 1 }],
             acknowledged: writes.to_vec(),
+            hidden: vec![writes[1].record],
             failovers: vec![Failover { partition: 0, readable: 1, last_mirrored: 1 }],
             given_up: vec![GivenUp { site: 0, partition: 0, from: 1, at: Moment::from_secs(20) }],
             read_only: vec![(1, time(0, 10)), (0, time(20, 30))],
@@ -265,7 +272,7 @@ mod tests {
     #[test]
     fn each_kind_of_violation_is_found() {
         type Spoil = fn(&mut Journal, &mut Remains);
-        let cases: [(&str, Spoil); 12] = [
+        let cases: [(&str, Spoil); 13] = [
             ("LogsDiffer", |_, remains| remains.replicas[1] = log(0, &[10, 11, 13, 14])),
             // Below the last mirrored offset, a salvage file is no excuse.
             ("Lost", |_, remains| {
@@ -276,6 +283,7 @@ mod tests {
             ("Lost", |_, remains| remains.replicas.fill(log(0, &[10, 99, 13, 14]))),
             ("Lost", |_, remains| remains.replicas.fill(log(0, &[10, 12, 13]))),
             ("Lost", |_, remains| remains.replicas.fill(log(0, &[10, 12, 13, 99, 14]))),
+            ("CommitUndone", |journal, _| journal.hidden.push(journal.acknowledged[0].record)),
             ("CutWithoutSalvage(0", |_, remains| remains.salvage[0].clear()),
             ("CutWithoutSalvage(1", |_, remains| remains.salvage[1].clear()),
             ("CutTooDeep", |journal, _| journal.failovers[0].readable = 2),

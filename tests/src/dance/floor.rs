@@ -1,6 +1,6 @@
 //! The two sites of a dance: commands that meet trouble, and what the clusters show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::LIMIT;
 use super::check::{Record, Remains, Site, records};
 use super::defaults::Defaults;
-use super::load::{PARTITIONS, TOPICS};
+use super::load::{PARTITIONS, TOPICS, TRANSACTIONAL};
 use super::plan::{Disaster, Mode, Round, Trouble};
 use super::readiness::{self, ARCHIVE};
 use crate::client::{Client, text};
@@ -23,6 +23,7 @@ use crate::process::{Outcome, last_lines};
 use crate::proxy::Link;
 use crate::sites::{BERLIN, PARIS, Running, Sites, salvage_directory};
 use crate::status::{await_hold, await_sync};
+use crate::transactional::read_to_end;
 use crate::{salvage, segments};
 
 pub const NAMES: [&str; 2] = [PARIS, BERLIN];
@@ -254,6 +255,14 @@ impl Floor {
             Ok(Some(found))
         })
         .await
+    }
+
+    /// Those records of transactions that a `read_committed` consumer does not get at the source.
+    pub async fn hidden(&self, mut records: Vec<Record>) -> Result<Vec<Record>> {
+        let (topic, index) = PARTITIONS[TRANSACTIONAL];
+        let shown = BTreeSet::from_iter(read_to_end(&mut self.client(self.source), topic, index).await?);
+        records.retain(|record| !shown.contains(&(record.offset, record.number.to_string())));
+        Ok(records)
     }
 
     /// As the leaders tell them after a failover.

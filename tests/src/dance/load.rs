@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::check::{Moment, Record, Site, Write, lowest_offset};
-use super::plan::Mode;
 use crate::client::Client;
 use crate::eventually::eventually;
 use crate::random::Random;
@@ -20,7 +19,7 @@ use crate::transactional::{Producer, Version, batch_of};
 pub const TOPICS: [(&str, i32); 2] = [("orders", 3), ("payments", 1)];
 /// The checker names a partition by its place here. The last partition also gets transactions.
 pub const PARTITIONS: [(&str, i32); 4] = [("orders", 0), ("orders", 1), ("orders", 2), ("payments", 0)];
-const TRANSACTIONAL: usize = 3;
+pub const TRANSACTIONAL: usize = 3;
 const RECORDS_PER_BATCH: u64 = 3;
 const PAUSE: Duration = Duration::from_millis(10);
 /// A kill can leave a transaction open. The copy then waits for this time-out.
@@ -31,6 +30,8 @@ struct Shared {
     is_over: AtomicBool,
     next_number: AtomicU64,
     acknowledged: Mutex<Vec<Write>>,
+    /// The first record of each transaction whose commit was acknowledged.
+    committed: Mutex<Vec<Record>>,
 }
 
 pub struct Load {
@@ -39,20 +40,18 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(bootstraps: [String; 2], seed: u64, mode: Mode) -> Load {
+    pub fn start(bootstraps: [String; 2], seed: u64) -> Load {
         let shared = Arc::new(Shared {
             began: Instant::now(),
             is_over: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
             acknowledged: Mutex::default(),
+            committed: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
         for (site, bootstrap) in bootstraps.iter().enumerate() {
             for partition in 0..PARTITIONS.len() {
                 tasks.spawn(shared.clone().write(Client::new(bootstrap), site, partition));
-            }
-            if mode == Mode::Strict {
-                continue;
             }
             // Only transactions that overlap leave an open transaction in a copy.
             for version in [Version::One, Version::Two] {
@@ -94,6 +93,10 @@ impl Load {
         recent.find(|write| write.record.offset >= offsets[write.record.partition]).cloned()
     }
 
+    pub fn committed(&self) -> Vec<Record> {
+        self.shared.committed().clone()
+    }
+
     pub async fn finish(&mut self) -> Result<Vec<Write>> {
         self.shared.is_over.store(true, Ordering::Relaxed);
         while let Some(ended) = self.tasks.join_next().await {
@@ -113,6 +116,10 @@ struct Attempt {
 impl Shared {
     fn acknowledged(&self) -> MutexGuard<'_, Vec<Write>> {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn committed(&self) -> MutexGuard<'_, Vec<Record>> {
+        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn goes_on(&self) -> bool {
@@ -162,7 +169,15 @@ impl Shared {
                     let offset = producer.append(topic, index, &attempt.values).await?;
                     self.note(&attempt, site, TRANSACTIONAL, offset);
                     sleep(PAUSE * random.below(8) as u32).await;
-                    producer.end(random.chance(800)).await?;
+                    let commits = random.chance(800);
+                    producer.end(commits).await?;
+                    if commits {
+                        self.committed().push(Record {
+                            partition: TRANSACTIONAL,
+                            offset,
+                            number: attempt.first,
+                        });
+                    }
                     sleep(PAUSE * random.below(8) as u32).await;
                 }
                 anyhow::Ok(())

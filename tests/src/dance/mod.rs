@@ -35,7 +35,7 @@ struct Dance {
 /// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
 pub async fn run(seed: u64, until: Until, mode: Mode) -> Result<String> {
     let floor = Box::pin(Floor::start(Defaults::of_sites(seed), mode)).await?;
-    let load = Load::start(floor.bootstraps(), seed, mode);
+    let load = Load::start(floor.bootstraps(), seed);
     let mut dance = Dance { floor, load, journal: Journal::default(), read_only_since: Moment::ZERO };
     let outcome = Box::pin(dance.all(seed, until)).await;
     if outcome.is_err() {
@@ -64,14 +64,20 @@ impl Dance {
         self.journal.acknowledged = self.load.finish().await?;
         self.expect_writes_at_copy();
         self.floor.settle().await?;
+        let committed = self.load.committed();
+        let commits = committed.len();
+        ensure!(commits > 0, "no transaction was committed");
+        if self.floor.mode == Mode::Strict {
+            self.journal.hidden = self.floor.hidden(committed).await?;
+        }
         let verdict = check::judge(&self.journal, &self.floor.remains().await?)?;
         let found = &verdict.violations;
         found.iter().take(20).for_each(|violation| note(&format!("{violation:?}")));
         ensure!(found.is_empty(), "{} violations", found.len());
         Ok(format!(
-            "ok {}dance, seed {seed}: {rounds} rounds in {} s, {} commands given again, {} records acknowledged, \
-             {} of them cut and found in salvage files, {} records of open transactions likewise, logs equal, \
-             {} ready copies complete",
+            "ok {}dance, seed {seed}: {rounds} rounds in {} s, {} commands given again, {commits} commits and \
+             {} records acknowledged, {} of these cut and found in salvage files, \
+             {} records of open transactions likewise, logs equal, {} ready copies complete",
             if self.floor.mode == Mode::Strict { "strict " } else { "" },
             self.load.now().as_secs(),
             self.floor.repeated,
