@@ -22,6 +22,7 @@ mod released_verbs;
 mod round_trip;
 mod security;
 mod streams;
+mod streams_lost_site;
 mod switchover;
 mod tiered;
 mod tools;
@@ -107,6 +108,7 @@ pub fn scenarios() -> Vec<Scenario> {
         "tools-quorum", 300, Shared, tools_quorum::run, "Kafka's tools for controllers, features and brokers";
         "nearest-replica", 180, Shared, nearest_replica::run_all, "kcat and Kafka's consumer read from the follower in their rack";
         "streams", 360, Shared, streams::run, "Kafka Streams counts words exactly once through a kill; Kafka's tools read our internal topics";
+        "streams-lost-site", 300, Shared, streams_lost_site::run, "Kafka Streams dies with the source of a strict mirror, and counts exactly once at the copy";
         "dump-tool", 180, Shared, dump_tool::run, "Kafka's dump tool reads our files";
         "compare", 300, Shared, compare::run, "the same requests to Kafka 4.4 and to Kagami: every difference is explained in docs/reference/protocol.md";
         "security-tls", 400, Shared, security::tls::run, "stock clients over TLS, the stores of Java and openssl, names equal to Java's, a change of certificates";
