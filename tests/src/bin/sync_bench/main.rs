@@ -18,7 +18,7 @@ use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::Link;
 use kagami_tests::sites::{BERLIN, PARIS, Sites};
 use kagami_tests::status::{await_hold, await_sync};
-use kagami_tests::transactional::batch_of;
+use kagami_tests::transactional::{Producer, Version, batch_of};
 use producer::{RECORD_BYTES, Timetable};
 use protocol::record_batch::BatchBuilder;
 use serde_json::json;
@@ -39,28 +39,34 @@ enum Part {
     /// Latency at 1,000 records a second; one producer with requests of 1 MB, and the CPU of both brokers for that;
     /// the latency of another topic while the line is down.
     Produce,
+    /// One transaction with a record and a group offset, from its first request to the answer of the commit.
+    Transaction,
     /// The longest time without an acknowledgement when the line falls silent.
     Fallback,
-    /// The failover command, after the source has died.
+    /// The failover command, after the source has died with open transactions.
     Failover,
 }
 
 #[derive(Parser)]
 #[command(about = "Measures synchronous mirroring beside asynchronous mirroring")]
 struct Arguments {
-    #[arg(default_values = ["produce", "fallback", "failover"])]
+    #[arg(default_values = ["produce", "transaction", "fallback", "failover"])]
     parts: Vec<Part>,
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=1000))]
     round_trip_ms: u32,
-    /// Of each mode, in turn. The parts fallback and failover run three times at most.
+    /// Of each mode, in turn. All parts but produce run three times at most.
     #[arg(long, default_value_t = 5)]
     runs: usize,
     /// Of one run of the part produce: two fifths for the latency, two for one producer, one for the other topic.
+    /// A run of the part transaction takes half of this time.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(5..=600))]
     seconds: u32,
     /// Of the part failover.
-    #[arg(long, default_value_t = 1_000)]
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
+    /// Of the part failover.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(0..=1000))]
+    open_transactions: i32,
 }
 
 type Figures = Vec<(&'static str, f64)>;
@@ -69,6 +75,7 @@ type Figures = Vec<(&'static str, f64)>;
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let round_trip = MILLISECOND * arguments.round_trip_ms;
+    let time = Duration::from_secs(arguments.seconds.into());
     let mut all: BTreeMap<&str, BTreeMap<&str, Vec<f64>>> = BTreeMap::new();
     for part in &arguments.parts {
         let modes: &[&str] = if *part == Part::Fallback { &["fallback"] } else { &["off", "strict"] };
@@ -77,11 +84,10 @@ async fn main() -> Result<()> {
             let partitions = if *part == Part::Failover { arguments.partitions } else { 1 };
             let stage = Box::pin(Stage::start(mode, partitions, round_trip)).await?;
             let figures = match part {
-                Part::Produce => {
-                    Box::pin(stage.produce(Duration::from_secs(arguments.seconds.into()))).await?
-                }
+                Part::Produce => Box::pin(stage.produce(time)).await?,
+                Part::Transaction => Box::pin(stage.transactions(time / 2)).await?,
                 Part::Fallback => stage.fall_back().await?,
-                Part::Failover => stage.fail_over().await?,
+                Part::Failover => Box::pin(stage.fail_over(partitions, arguments.open_transactions)).await?,
             };
             let mut line = json!({ "label": "sync", "mode": mode, "round_trip_ms": arguments.round_trip_ms });
             for (name, value) in figures {
@@ -212,6 +218,26 @@ impl Stage {
         ])
     }
 
+    async fn producer(&self, name: &str) -> Result<Producer> {
+        Producer::start(&self.paris.bootstrap(), name, Version::Two, LIMIT.as_millis() as i32).await
+    }
+
+    /// One after the other. The first transaction opens connections and creates internal topics, and does not count.
+    async fn transactions(&self, time: Duration) -> Result<Figures> {
+        let mut producer = self.producer("worker").await?;
+        let (until, mut latencies) = (Instant::now() + time, Vec::new());
+        while latencies.len() < 2 || Instant::now() < until {
+            // Pauses of different length, so that a transaction does not always meet the same phase of a fetch.
+            sleep(self.round_trip * (7 + latencies.len() as u32 % 7) / 7).await;
+            let begin = Instant::now();
+            producer.send(MIRRORED, 0, &["x".repeat(RECORD_BYTES)]).await?;
+            producer.send_offset(MIRRORED, 0, 1).await?;
+            producer.end(true).await?;
+            latencies.push(milliseconds(begin.elapsed()));
+        }
+        Ok(vec![("latency_of_transaction_ms", quantile(latencies.split_off(1), 0.5))])
+    }
+
     /// Of both brokers.
     fn cpu_seconds(&self) -> Result<f64> {
         let mut ticks = 0.0;
@@ -266,7 +292,14 @@ impl Stage {
         ])
     }
 
-    async fn fail_over(mut self) -> Result<Figures> {
+    /// Under `off` the copy ends before the open transactions, so only `strict` has to end them.
+    async fn fail_over(mut self, partitions: i32, open_transactions: i32) -> Result<Figures> {
+        let stage = &self;
+        try_join_all((0..open_transactions).map(|number| async move {
+            let mut producer = stage.producer(&format!("open-{number}")).await?;
+            producer.send(MIRRORED, number % partitions, &["open".to_owned()]).await
+        }))
+        .await?;
         [self.paris.brokers(), self.paris.controllers()]
             .concat()
             .into_iter()
@@ -274,6 +307,7 @@ impl Stage {
         let begin = Instant::now();
         let (code, told) = self.sites.json("mirror failover --cluster berlin --all").await?;
         ensure!(code == 0 && told["nothing_lost"] == (self.mode == "strict"), "{told:#}");
+        ensure!(self.mode != "strict" || told["transactions"]["aborted"] == open_transactions, "{told:#}");
         Ok(vec![("failover_ms", milliseconds(begin.elapsed()))])
     }
 }
