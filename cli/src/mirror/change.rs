@@ -105,9 +105,7 @@ pub async fn alter(arguments: AlterArguments) -> Result<(), Failure> {
     if let Some(mode) = changes.get(MODE) {
         tell_of_mode(&session, mode.as_deref());
     } else if changes.contains_key(TOPICS) {
-        println!(
-            "In the modes strict and fallback, each topic that fits REFUSES TRANSACTIONS at the source."
-        );
+        println!("In the modes strict and fallback, the source waits for this copy in each topic that fits.");
     }
     let value = json!({ "altered": !arguments.dry_run, "keys": Vec::from_iter(changes.keys()) });
     if arguments.dry_run {
