@@ -85,7 +85,7 @@ pub fn open_ranges(producers: &ProducerState) -> impl Iterator<Item = Transactio
 }
 
 /// The markers that the leader of a writable partition owes: a COMMIT for each copied, open transaction that is in
-/// `commits` with exactly its offsets, and an ABORT for each other.
+/// `commits` with exactly its last offset, and an ABORT for each other.
 /// `epoch_at` gives the leader epoch of the batch at an offset, if the log still knows that epoch.
 pub fn owed_markers(
     cuts: &[Cut],
@@ -99,7 +99,8 @@ pub fn owed_markers(
         precedes(stop, first, epoch_at(first))
     });
     let markers = copied.filter_map(|open| {
-        let (id, committed) = (ProducerId(open.producer_id), commits.contains(&open));
+        let id = ProducerId(open.producer_id);
+        let committed = commits.iter().any(|commit| commit.is_same_transaction(&open));
         // A failback copies the marker to the source. Higher epochs would fence the producer or its coordinator there.
         let known = producers.get(id)?;
         Some(Marker {

@@ -19,7 +19,7 @@ use protocol::messages::TransactionalId;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-use super::courier::Courier;
+use super::commit_sender::CommitSender;
 use super::marker_sender::MarkerSender;
 use super::partitions::is_torn;
 use super::shard::{Entry, TransactionShard};
@@ -35,7 +35,7 @@ const OVERDUE_AT_ONCE: usize = 256;
 /// Lives as long as one leadership of one partition.
 pub struct Finisher {
     pub runtime: Arc<CoordinatorRuntime<TransactionShard>>,
-    pub courier: Arc<Courier>,
+    pub commits: Arc<CommitSender>,
     pub markers: Arc<MarkerSender>,
     pub metadata: Arc<MetadataCache>,
     pub clock: Arc<dyn Clock>,
@@ -77,7 +77,7 @@ impl Finisher {
         fault::point("transaction.prepared", self.partition).await;
         if !self.metadata.image().synchronous.holds.is_empty() {
             // Boxed: most transactions have no use for its memory.
-            Box::pin(self.courier.deliver(&entry, self.partition, self.leader_epoch)).await;
+            Box::pin(self.commits.deliver(&entry, self.partition, self.leader_epoch)).await;
         }
         self.markers.write(&entry, self.leader_epoch).await;
         fault::point("transaction.marked", self.partition).await;

@@ -2,11 +2,11 @@
 //!
 //! The coordinator keeps each transactional id in a shard of `__transaction_state`. `steps` decides, `service` runs
 //! the steps for requests, and `finisher` does the work that no client asks for.
-//! `courier` brings a commit to a synchronous copy before its markers leave.
+//! `commit_sender` brings a commit to a synchronous copy before its markers leave.
 //! `verification` is the question that the leader of a partition asks a coordinator.
 
 mod admin;
-mod courier;
+mod commit_sender;
 mod error;
 mod finisher;
 mod marker_sender;

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 use tracing::warn;
 
-use super::courier::Courier;
+use super::commit_sender::CommitSender;
 use super::error::TransactionError;
 use super::finisher::Finisher;
 use super::marker_sender::MarkerSender;
@@ -64,7 +64,7 @@ pub struct TransactionCoordinator {
     locator: Locator,
     metadata: Arc<MetadataCache>,
     producer_ids: Arc<ProducerIds>,
-    courier: Arc<Courier>,
+    commits: Arc<CommitSender>,
     markers: Arc<MarkerSender>,
     clock: Arc<dyn Clock>,
     config: TransactionConfig,
@@ -95,7 +95,7 @@ impl TransactionCoordinator {
                 WRITE_TIMEOUT,
             ),
             locator: Locator { broker, topic },
-            courier: Arc::new(Courier {
+            commits: Arc::new(CommitSender {
                 gathers: Queues::new(peers.clone(), tasks.clone()),
                 metadata: metadata.clone(),
                 replicas,
@@ -370,7 +370,7 @@ impl TransactionCoordinator {
     fn start_finisher(&self, partition: i32, leadership: Leadership) -> DropGuard {
         let finisher = Finisher {
             runtime: self.runtime.clone(),
-            courier: self.courier.clone(),
+            commits: self.commits.clone(),
             markers: self.markers.clone(),
             metadata: self.metadata.clone(),
             clock: self.clock.clone(),

@@ -25,7 +25,7 @@ impl TransactionCoordinator {
         let (deadline, mut images) = (Instant::now() + wait, applied.watch());
         let mut stored = &request.stored[..];
         loop {
-            let offered = self.courier.offered.notified();
+            let offered = self.commits.offered.notified();
             let image = images.borrow_and_update().clone();
             let transaction_partitions =
                 image.topic(TRANSACTION_TOPIC).map_or(0, |it| it.partitions.len() as i32);
@@ -33,7 +33,7 @@ impl TransactionCoordinator {
             let mut has_news = false;
             if let Some(hold) = image.sync_hold(&request.copy_cluster_id, &request.mirror_name) {
                 response.hold_id = hold.id;
-                response.commits = self.courier.with_offers(key_of(hold), |offers| {
+                response.commits = self.commits.with_offers(key_of(hold), |offers| {
                     offers.note_stored(request.request_id, std::mem::take(&mut stored));
                     offers.send()
                 });
@@ -69,8 +69,8 @@ impl TransactionCoordinator {
 
     /// Those in which a record, or a commit of this broker, has waited for the copy longer than the time-out.
     pub fn blocked_partitions(&self, hold: &SyncHold) -> usize {
-        let mut blocked = self.courier.with_offers(key_of(hold), |offers| offers.overdue_partitions());
-        blocked.extend(self.courier.replicas.blocked_partitions(hold));
+        let mut blocked = self.commits.with_offers(key_of(hold), |offers| offers.overdue_partitions());
+        blocked.extend(self.commits.replicas.blocked_partitions(hold));
         blocked.len()
     }
 
@@ -84,7 +84,7 @@ impl TransactionCoordinator {
         let Some(hold) = image.sync_hold(&told.copy_cluster_id, &told.mirror_name) else { return };
         told.blocked_partitions = i32::try_from(self.blocked_partitions(hold)).unwrap_or(i32::MAX);
         let mixed =
-            self.courier.with_offers(key_of(hold), |offers| offers.mixed_topics(self.clock.steady_ms()));
+            self.commits.with_offers(key_of(hold), |offers| offers.mixed_topics(self.clock.steady_ms()));
         let is_outside = |name: &str| image.topic(name).is_some_and(|it| !hold.topics.contains_key(&it.id));
         let mixed = mixed.iter().filter(|name| is_outside(name) && sees(name));
         told.mixed_topics = mixed.map(|name| name.to_string().into()).collect();

@@ -35,7 +35,7 @@ fn report(offset: i64) -> CopyReport {
 
 fn confirm(state: &mut ReplicaState, report: CopyReport, now_ms: i64) -> Confirmation {
     state.apply(ReplicaEvent::CopyReported { report: report.clone(), now_ms });
-    state.confirmation(&report, |offset| offset)
+    state.confirmation(&report)
 }
 
 /// Leads under epoch 5 with follower 2. Both have 0..100 since time 0, and the high watermark is 80.
@@ -85,6 +85,22 @@ fn a_follower_joins_at_the_replicated_mark() {
 }
 
 #[test]
+fn a_leader_speaks_for_a_commit_only_if_the_coordinator_knows_each_possible_successor() {
+    let mut state = holding(hold(7));
+    assert_eq!([0, 1].map(|epoch| state.has_successors_of(PartitionEpoch(epoch))), [false, true]);
+    state.apply(fetched(3, 5, 100, 0));
+    assert!(!state.has_successors_of(PartitionEpoch(1)), "broker 3 may have joined");
+    assert!(!leader(&[1]).has_successors_of(PartitionEpoch(1)), "an eligible replica is not asked");
+}
+
+#[test]
+fn only_a_commit_marker_waits_for_the_copy_and_none_for_a_failback() {
+    let marked =
+        |stage| [true, false].map(|commit| holding(Hold { stage, ..hold(7) }).marked_offset(commit).0);
+    assert_eq!([HoldStage::Waiting, HoldStage::BeforeCut].map(marked), [[80, 100], [100, 100]]);
+}
+
+#[test]
 fn only_the_report_of_the_holds_mirror_under_this_epoch_counts() {
     for wrong in [
         CopyReport { copy_cluster_id: "rome".into(), ..report(100) },
@@ -117,12 +133,11 @@ fn a_new_hold_id_and_a_new_epoch_forget_what_was_confirmed() {
 }
 
 #[test]
-fn the_copy_has_caught_up_at_the_log_end_of_the_holds_beginning_and_behind_all_markers() {
+fn the_copy_has_caught_up_at_the_log_end_of_the_holds_beginning() {
     let mut state = holding(hold(7));
     replicate(&mut state, 120, 0);
     assert_eq!(confirm(&mut state, report(99), 0), Confirmation::Counted);
     assert_eq!(confirm(&mut state, report(100), 0), Confirmation::CaughtUp);
-    assert_eq!(state.confirmation(&report(100), |_| Offset(90)), Confirmation::OpenTransaction);
     state.apply(changed(Some(Hold { stage: HoldStage::Lifted, ..hold(7) }), 0));
     assert_eq!(confirm(&mut state, report(120), 0), Confirmation::Counted);
 }

@@ -27,7 +27,7 @@ const LIFT_AGAIN: Duration = Duration::from_secs(1);
 /// A leader's reasons that end only when the copy confirms, or when the hold is lifted.
 const WAITS_FOR_COPY: [ErrorCode; 2] = [ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::MessageTooLarge];
 
-pub struct Courier {
+pub struct CommitSender {
     pub gathers: Queues<CommitToGather>,
     pub metadata: Arc<MetadataCache>,
     pub replicas: Arc<ReplicaManager>,
@@ -37,8 +37,8 @@ pub struct Courier {
 }
 
 /// One commit on its way to one copy. Its offer ends with it.
-struct Errand<'a> {
-    courier: &'a Courier,
+struct Delivery<'a> {
+    sender: &'a CommitSender,
     id: Uuid,
     route: &'a Route,
     entry: &'a Entry,
@@ -47,7 +47,7 @@ struct Errand<'a> {
     waits_for_copy: Notify,
 }
 
-impl Courier {
+impl CommitSender {
     /// Returns when each copy that this cluster waits for has stored the decision. `shard` names the fault points.
     pub async fn deliver(&self, entry: &Entry, shard: i32, coordinator_epoch: LeaderEpoch) {
         let mut done = Vec::new();
@@ -55,12 +55,12 @@ impl Courier {
             let open = routes(&self.metadata.image(), &entry.transaction);
             let Some(route) = open.into_iter().find(|route| !done.contains(route)) else { return };
             let (id, waits_for_copy) = (Uuid::new_v4(), Notify::new());
-            let errand =
-                Errand { courier: self, id, route: &route, entry, coordinator_epoch, waits_for_copy };
+            let delivery =
+                Delivery { sender: self, id, route: &route, entry, coordinator_epoch, waits_for_copy };
             tokio::select! {
-                () = errand.run(shard) => done.push(route.clone()),
-                () = errand.outdated() => {}
-                () = errand.time_out() => {}
+                () = delivery.run(shard) => done.push(route.clone()),
+                () = delivery.outdated() => {}
+                () = delivery.time_out() => {}
             }
         }
     }
@@ -70,9 +70,9 @@ impl Courier {
     }
 }
 
-impl Errand<'_> {
+impl Delivery<'_> {
     async fn run(&self, shard: i32) {
-        let (Errand { courier, route, .. }, mut pauses) = (self, Pauses::begin());
+        let (Delivery { sender, route, .. }, mut pauses) = (self, Pauses::begin());
         let answers = loop {
             let last_error = match self.gather().await {
                 Ok(answers) => break answers,
@@ -88,11 +88,11 @@ impl Errand<'_> {
         }
         fault::point("transaction.gathered", shard).await;
         let commit = route.decided(self.id, self.entry.transaction.producer.id, answers);
-        let now_ms = courier.clock.steady_ms();
-        let stored = courier.with_offers(route.key(), |offers| offers.offer(route.hold.id, commit, now_ms));
-        courier.offered.notify_waiters();
+        let now_ms = sender.clock.steady_ms();
+        let stored = sender.with_offers(route.key(), |offers| offers.offer(route.hold.id, commit, now_ms));
+        sender.offered.notify_waiters();
         self.waits_for_copy.notify_one();
-        // Only the end of this errand withdraws the offer, and nothing waits here then.
+        // Only the end of this delivery withdraws the offer, and nothing waits here then.
         if stored.await.is_err() {
             return std::future::pending().await;
         }
@@ -100,8 +100,8 @@ impl Errand<'_> {
     }
 
     async fn gather(&self) -> Result<Vec<GatheredCommit>, String> {
-        let Errand { courier, route, .. } = self;
-        let questions = route.questions(&courier.metadata.image());
+        let Delivery { sender, route, .. } = self;
+        let questions = route.questions(&sender.metadata.image());
         let attempts = questions.into_iter().map(|(broker, partitions)| async move {
             let question = CommitToGather {
                 producer_id: self.entry.transaction.producer.id,
@@ -113,7 +113,7 @@ impl Errand<'_> {
                 lift: route.lift.unwrap_or(-1),
                 partitions,
             };
-            let answer = courier.gathers.ask(broker, Some(route.key()), question).await?;
+            let answer = sender.gathers.ask(broker, Some(route.key()), question).await?;
             let code = ErrorCode::from_peer(answer.error_code);
             if WAITS_FOR_COPY.contains(&code) {
                 self.waits_for_copy.notify_one();
@@ -124,33 +124,33 @@ impl Errand<'_> {
     }
 
     async fn outdated(&self) {
-        let mut images = self.courier.metadata.watch();
-        // The courier keeps the sender alive.
+        let mut images = self.sender.metadata.watch();
+        // The cache outlives this wait, so it cannot fail.
         let _ = images.wait_for(|image| !routes(image, &self.entry.transaction).contains(self.route)).await;
     }
 
     /// As for a record that waits: the partitions count as blocked, and the mode `fallback` asks for the lift.
     async fn time_out(&self) {
-        let Errand { courier, route, .. } = self;
+        let Delivery { sender, route, .. } = self;
         self.waits_for_copy.notified().await;
         sleep(Duration::from_millis(route.hold.timeout_ms.unsigned_abs())).await;
-        courier.with_offers(route.key(), |offers| offers.note_overdue(self.id, route.held.clone()));
+        sender.with_offers(route.key(), |offers| offers.note_overdue(self.id, route.held.clone()));
         warn!(
             transactional_id = self.entry.id.as_str(),
             mirror = &*route.hold.mirror,
             "a commit has waited for its synchronous copy longer than the time-out"
         );
         while !route.hold.is_strict {
-            courier.replicas.ask_to_lift(route.hold.clone());
+            sender.replicas.ask_to_lift(route.hold.clone());
             sleep(LIFT_AGAIN).await;
         }
         std::future::pending().await
     }
 }
 
-impl Drop for Errand<'_> {
+impl Drop for Delivery<'_> {
     fn drop(&mut self) {
-        self.courier.with_offers(self.route.key(), |offers| offers.withdraw(self.id));
+        self.sender.with_offers(self.route.key(), |offers| offers.withdraw(self.id));
     }
 }
 
