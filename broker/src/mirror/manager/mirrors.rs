@@ -569,6 +569,10 @@ impl Mirrors {
         self.running.lock().values().map(|mirror| mirror.client.clone()).collect()
     }
 
+    pub fn offsets_retention_ms(&self) -> i64 {
+        self.config.offsets_retention_ms
+    }
+
     pub fn refresh_interval(&self) -> Duration {
         self.config.refresh_interval
     }
