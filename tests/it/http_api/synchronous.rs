@@ -1,6 +1,7 @@
 //! Synchronous mirroring through the API of both clusters.
 
 use kagami_tests::http::get;
+use kagami_tests::transactional::{Producer, Version};
 use serde_json::Value::Null;
 
 use super::*;
@@ -54,11 +55,28 @@ async fn both_sides_tell_their_state_and_claim_only_what_is_known() -> Result<()
     here.restart(1)?;
     await_state(&berlin, "in_sync").await?;
     paris.get_until("/v1/status", holding).await?;
+    keys(json!({"mirror.sync.topics": TOPIC})).await?;
+    source.client.create_topic("audit", 1, 1, &[]).await?;
+    let mut producer = Producer::start(source.client.another(), "teller", Version::One, 600_000).await?;
+    for topic in [TOPIC, "audit"] {
+        producer.send(topic, 0, &["mixed".to_owned()]).await?;
+    }
+    producer.end(true).await?;
+    producer.send(TOPIC, 0, &["open".to_owned()]).await?;
+    assert_eq!(paris.get("/v1/status").await?["holds"][0]["mixed_topics"], json!(["audit"]));
     source.kill(1)?;
+
+    berlin.expect(400, OPERATIONS, json!({"kind": "drill", "no_settle": true})).await?;
+    let skipping = json!({"kind": "failover", "dry_run": true, "no_settle": true});
+    let skipped = berlin.operate(OPERATIONS, skipping, "done").await?;
+    assert_eq!((&skipped["nothing_lost"], &skipped["transactions"]["aborted"]), (&json!(false), &Null));
+    let settled = json!({"committed": 0, "aborted": 1, "mixed": ["audit"], "groups_in_use": []});
     for body in [json!({"kind": "failover", "dry_run": true}), json!({"kind": "failover"})] {
         let ended = berlin.operate(OPERATIONS, body, "done").await?;
         assert_eq!((&ended["nothing_lost"], &ended["sync_topics"]), (&json!(true), &json!([TOPIC])));
+        assert_eq!(ended["transactions"], settled);
     }
-    assert_eq!(here.end(TOPIC, 0).await?, 2);
+    // Four records, and two markers.
+    assert_eq!(here.end(TOPIC, 0).await?, 6);
     Ok(())
 }

@@ -1,6 +1,9 @@
 //! Paris is lost with two open transactions, and something disturbs the settling at berlin.
 
+use kagami_tests::client::{text, topic_name};
+use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::transactional::Version;
+use protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId};
 
 use super::teller::*;
 use super::*;
@@ -37,10 +40,28 @@ async fn await_coordinator_at(berlin: &Side, point: &str) -> Result<i32> {
     .await
 }
 
+async fn join_and_leave(side: &Side, group: &str) -> Result<()> {
+    const LEAVE: i32 = -1;
+    let member = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(text(group)))
+        .with_member_id(text("visitor"));
+    let join = member
+        .clone()
+        .with_rebalance_timeout_ms(300_000)
+        .with_subscribed_topic_names(Some(vec![topic_name(INPUT)]))
+        .with_topic_partitions(Some(Vec::new()));
+    for request in [join, member.with_member_epoch(LEAVE)] {
+        GroupOffset { group, topic: INPUT }.ask(side.client.another(), request).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn leaders_die_at_each_step_and_the_result_is_the_same() -> Result<()> {
     let berlin = ClusterSpec::new(1, 3).with("mirror.state.topic.num.partitions", "1");
     let mut stage = lose_paris_in_two_transactions(berlin).await?;
+    // A member that has left without a commit does not keep the journal's offset out.
+    join_and_leave(&stage.berlin, DECIDED).await?;
     let (brokers, points) = (stage.berlin.cluster.brokers(), [PLANNED, OFFSETS_WRITTEN, RELEASE]);
     for id in &brokers {
         points.iter().try_for_each(|point| stage.berlin.faults(*id).hold(point))?;
@@ -109,6 +130,26 @@ async fn a_group_in_use_keeps_its_offset_and_is_named() -> Result<()> {
     ensure!(told["nothing_lost"] == false && told["groups_in_use"] == json!([DECIDED]), "{told:#}");
     ensure!(transactions["committed"] == 1 && transactions["aborted"] == 1, "{told:#}");
     ensure_records(&mut stage.berlin, DECIDED, 2).await?;
+    // Without the claim, the commit of the settling may be torn too. Its marker is one of the last two.
+    let markers_from = stage.berlin.end(PAYMENTS, 0).await? - 2;
+    let is_settled =
+        |torn: &Value| torn["topic"] == PAYMENTS && torn["last_offset"].as_i64() >= Some(markers_from);
+    ensure!(
+        transactions["possibly_torn"].as_array().is_some_and(|all| all.iter().any(is_settled)),
+        "{told:#}"
+    );
     assert_eq!(offset_of(&stage.berlin, DECIDED).await?, 1);
+    ensure_booked(&mut stage.berlin, OPEN, 1).await
+}
+
+#[tokio::test]
+async fn the_settling_does_not_wait_for_ever_for_a_cut() -> Result<()> {
+    let mut stage = lose_paris_in_two_transactions(small()).await?;
+    stage.berlin.faults(1).hold("mirror.cut.send")?;
+    let failover = stage.sites.spawn(&format!("{FAILOVER} -o json"))?;
+    await_offset(&stage.berlin, DECIDED, 2).await?;
+    stage.berlin.faults(1).release("mirror.cut.send")?;
+    ensure_settled(&serde_json::from_str(&failover.finish().await?.success("the failover")?)?, 1, 1)?;
+    ensure_booked(&mut stage.berlin, DECIDED, 2).await?;
     ensure_booked(&mut stage.berlin, OPEN, 1).await
 }
