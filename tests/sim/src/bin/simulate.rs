@@ -252,7 +252,7 @@ fn check_sync(options: &Options, mutation: Option<synchronous::Mutation>) -> any
 fn find_sync_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {
     let mut missed = Vec::new();
     for &mutation in synchronous::Mutation::ALL {
-        let run = |seed| synchronous::run(seed, Some(mutation), false);
+        let run = |attempt| synchronous::run(mutation.seed(attempt), Some(mutation), false);
         missed.extend(find(&options.of_sync(), &run, mutation.name(), mutation.rule())?);
     }
     Ok(missed)

@@ -203,7 +203,8 @@ impl World {
         }
         let stopped_at =
             image.mirror.cuts.iter().rfind(|cut| cut.kind == CutKind::Stopping).map(|cut| cut.id);
-        for marker in cut::owed_markers(&cuts, &disk.log.producers, |offset| disk.log.epochs.epoch_at(offset))
+        for marker in
+            cut::owed_markers(&cuts, &disk.log.producers, &[], |offset| disk.log.epochs.epoch_at(offset))
         {
             let id = marker.producer.id.0;
             let produce = self.produce_without_client(partition, Some(id));

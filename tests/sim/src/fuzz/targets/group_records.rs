@@ -5,11 +5,11 @@
 
 use broker::coordinator::{Replayed, Shard, StoredRecord};
 use broker::group::GroupShard;
-use common::ids::Offset;
+use common::ids::{LeaderEpoch, Offset};
 use protocol::consumer_offsets::applied_cuts::AppliedCuts;
 use protocol::consumer_offsets::classic_consumer::{Assignment, NamedPartitions, Subscription};
 use protocol::consumer_offsets::consumer_group::*;
-use protocol::consumer_offsets::{GroupValue, Key, OffsetValue};
+use protocol::consumer_offsets::{CopiedStamp, GroupValue, Key, OffsetValue};
 use uuid::Uuid;
 
 use crate::fuzz::{Target, Trail, bound};
@@ -30,7 +30,9 @@ impl Target for GroupRecords {
         });
         let offset = Key::Offset { group: "g", topic: "t", partition: 0 };
         let group = || Key::Group("g").encode();
+        let stamped = OffsetValue { copied_stamp: Some(CopiedStamp::default()), ..Default::default() };
         let records = [
+            (offset.encode(), stamped.encode(None)),
             (offset.encode(), OffsetValue::default().encode(None)),
             (Ok(AppliedCuts::key()), Ok(AppliedCuts { newest_cut_id: 7 }.encode())),
             (group(), GroupValue { members: vec![Default::default()], ..Default::default() }.encode()),
@@ -71,7 +73,14 @@ impl Target for GroupRecords {
         trail.result(Subscription::decode(value));
         trail.result(Assignment::decode(value));
         let mut shard = GroupShard::default();
-        let record = StoredRecord { offset: Offset(0), time_ms: 0, producer: None, key, value: Some(value) };
+        let record = StoredRecord {
+            offset: Offset(0),
+            leader_epoch: LeaderEpoch(0),
+            time_ms: 0,
+            producer: None,
+            key,
+            value: Some(value),
+        };
         if trail.result(shard.replay(&record)) == Some(Replayed::Taken) {
             trail.accept();
             trail.size(value.len());

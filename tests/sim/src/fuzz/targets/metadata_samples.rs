@@ -9,12 +9,14 @@ use common::metadata::pushes::{PushStart, TopicPush};
 use common::metadata::quotas::{Entity, Name, Quota};
 use common::metadata::record::*;
 use common::metadata::scram::ScramCredential;
+use common::metadata::settlements::SettledTopic;
 use common::metadata::synchronous::{HeldTopic, InSync, Lift, SyncHold, SyncMode, SyncRequest};
 use common::metadata::writer_epochs::WriterEpoch;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
 use common::mirror_state::SourceGone;
 use common::security::acl::{Acl, Operation, Origin, Resource};
 use common::security::sasl::ScramHash;
+use protocol::mirror::commits::{SettledTransactions, TransactionRange};
 use uuid::Uuid;
 
 /// The term of the image's last batch.
@@ -350,7 +352,20 @@ fn synchronous() -> Vec<MetadataRecord> {
         topics: [(ORDERS, HeldTopic { since: MetadataOffset(5), partitions: 1 })].into(),
         lift: Some(Lift { id: 6, is_forced: true }),
     };
+    let commits = [(0, vec![TransactionRange { producer_id: 7, first_offset: 2, last_offset: 4 }])].into();
+    let settled =
+        SettledTopic { association: Association(5), commits, is_complete: true, awaits_offsets: true };
+    let transactions = SettledTransactions {
+        mixed_topics: Some(vec!["orders".into()]),
+        groups_in_use: vec!["g".into()],
+        ..Default::default()
+    };
     vec![
+        MetadataRecord::SettledTopic { topic_id: COPIES, settled: Arc::new(settled) },
+        MetadataRecord::SettledTransactions {
+            mirror: "m1".into(),
+            transactions: Some(Arc::new(transactions)),
+        },
         MetadataRecord::SyncRequest { mirror: "m1".into(), request: Some(Arc::new(request)) },
         MetadataRecord::InSync {
             mirror: "m1".into(),

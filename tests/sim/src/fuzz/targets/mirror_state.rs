@@ -3,10 +3,11 @@
 //! An input is the length of the key, the key, and the value.
 
 use broker::mirror::coordinator::record::{decode_key, decode_value, encode_key, encode_value};
-use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord, pushes};
+use broker::mirror::coordinator::{StateEpoch, StateKey, StateRecord, journals, pushes};
 use broker::mirror::push::{Event, LocalRead, Piece, Push, Terms};
-use common::ids::{Association, CutId, LeaderEpoch, Offset, TopicId};
+use common::ids::{Association, CutId, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use common::mirror::reason::ReasonCode;
+use common::mirror::synchronous::journal::{Change, GroupOffset, Part};
 use common::mirror_state::MirrorState;
 use protocol::mirror::push_state::{PushRecord, Run, StoredPush, Stretch, Window, translate};
 use uuid::Uuid;
@@ -50,6 +51,7 @@ impl Target for MirrorStates {
                 [&[key.len() as u8], &key[..], &encode_value(&record)].concat()
             })
             .chain([[&[key.len() as u8], &key[..], &push_value()].concat()])
+            .chain(journal_records())
             .collect()
     }
 
@@ -82,8 +84,39 @@ impl Target for MirrorStates {
             trail.size(stored.record.map.len() + stored.record.window.runs.len());
             resume(stored);
         }
+        if let Some((mirror, change)) = trail.result(journals::decode(key, Some(value))) {
+            trail.accept();
+            let written = journals::encode(&mirror, &change);
+            let read = journals::decode(&written.key, written.value.as_deref());
+            assert_eq!(read, Ok((mirror, change)), "an entry of a journal that was read, written");
+        }
         trail
     }
+}
+
+fn journal_records() -> [Vec<u8>; 3] {
+    let (partition, association) = (TopicIdPartition::new(TopicId(Uuid::max()), 3), Association(7));
+    let offset = GroupOffset {
+        association,
+        offset: 9,
+        metadata: "note".into(),
+        stamp: Default::default(),
+        written_topics: [partition.topic_id].into(),
+        stored_ms: 1,
+    };
+    let changes = [
+        Change::Part {
+            partition,
+            producer_id: 5,
+            part: Some(Part { association, first_offset: 2, last_offset: 4 }),
+        },
+        Change::Offset { group: "g".into(), partition, offset: Some(offset) },
+        Change::MixedTopic { name: "orders".into(), seen_ms: Some(1) },
+    ];
+    changes.map(|change| {
+        let record = journals::encode("m1", &change);
+        [&[record.key.len() as u8], &record.key[..], &record.value.unwrap_or_default()[..]].concat()
+    })
 }
 
 fn push_value() -> Vec<u8> {

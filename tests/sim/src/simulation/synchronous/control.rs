@@ -12,13 +12,15 @@ use common::mirror::synchronous::report::SyncReport;
 use common::mirror::synchronous::step::{Next, Seen, Source};
 use controller::control::activation::raise_epochs;
 use controller::control::mirror::history::Asker;
+use controller::control::mirror::release::{ReleaseRequest, release};
 use controller::control::mirror::synchronous::{alter_hold, follow, lift_after_timeout, report};
 use kagami_tests::client::text;
 use protocol::mirror::synchronous::{DescribedHold, HoldAction, TopicProgress, WantedHold};
 use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 use raft_log::recovery::TERMS_SKIPPED;
 
-use super::replica::end;
+use super::log::end;
+use super::shards::{Shard, TRANSACTION_SHARDS};
 use super::world::{MIRROR, Message, Node, SITES, TOPICS, World, other};
 use super::{Mutation, Situation};
 
@@ -71,6 +73,15 @@ fn is_end_of_proof(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::InSync { in_sync: None, .. })
 }
 
+/// The mutation under which an unclean election in this topic leaves the proof.
+fn keeps_proof(id: TopicId) -> Mutation {
+    match Shard::ALL.into_iter().find(|shard| shard.id().topic_id == id) {
+        Some(Shard::Journal) => Mutation::JournalLossKeepsProof,
+        Some(Shard::Groups) => Mutation::OffsetLossKeepsProof,
+        _ => Mutation::UncleanElectionKeepsProof,
+    }
+}
+
 impl World {
     pub fn commit(&mut self, site: usize, records: Vec<MetadataRecord>) {
         self.commit_on(site, MetadataImage::clone(&self.committed(site)), records);
@@ -82,7 +93,7 @@ impl World {
         }
         let mut following = follow(&image, &records);
         match records[records.len() - 1] {
-            MetadataRecord::PartitionChange { .. } if self.is(Mutation::UncleanElectionKeepsProof) => {
+            MetadataRecord::PartitionChange { topic_id, .. } if self.is(keeps_proof(topic_id)) => {
                 following.clear()
             }
             MetadataRecord::ForgetWriterChains { .. } if self.is(Mutation::RecoveryKeepsProof) => {
@@ -107,6 +118,7 @@ impl World {
         self.trace(|| format!("{} commits {}: {records:?}", SITES[site], image.offset.next()));
         apply(&mut image, records);
         let before = self.committed(site);
+        self.sites[site].shards.follow(&image);
         self.sites[site].history.push(Arc::new(image));
         self.note_commit(site, &before);
     }
@@ -184,30 +196,51 @@ impl World {
     pub fn propose_release(&mut self, node: Node, id: TopicIdPartition) {
         let (Some(image), Some(replica)) = (self.hears(node, id), self.replica(node, id)) else { return };
         let Some(of) = image.topic_by_id(id.topic_id).and_then(|topic| topic.mirror.as_ref()) else { return };
-        let release = MetadataRecord::Release {
-            topic_id: id.topic_id,
-            partition: id.partition,
+        let is_cut = image.partition(id).is_some_and(|partition| partition.mirror.preparing_cut.is_some());
+        let request = ReleaseRequest {
+            id,
+            leader_epoch: replica.state.leader_epoch(),
             association: of.association,
-            offset: end(&replica.log),
-            source_cluster_id: SITES[other(node.site)].to_owned(),
+            offset: is_cut.then(|| end(&replica.log)),
             checked_cut_id: -1,
         };
-        self.commit(node.site, vec![release]);
-        self.note_release(node.site, id);
+        let mut image = MetadataImage::clone(&image);
+        if self.is(Mutation::ReleasedBeforeSettling) {
+            image.synchronous.requests.clear();
+        }
+        if let Ok(records) = release(&image, node.broker, &request) {
+            self.commit(node.site, records);
+            self.note_release(node.site, id);
+        }
     }
 
     /// Now and then a second broker takes itself for the coordinator.
     pub fn coordinate(&mut self, node: Node) {
-        if !self.random.chance(if node.broker.0 == 0 { 400 } else { 60 }) {
+        if self.now_ms < self.plan.blind_until_ms
+            || !self.random.chance(if node.broker.0 == 0 { 400 } else { 60 })
+        {
             return;
         }
         let source = other(node.site);
         if let Some((_, answer)) = ask(&self.committed(source), source, HoldAction::Look, None) {
-            self.send(Message::Looked { to: node, learned: self.broker(node).learned, hold: answer.hold });
+            let ended = |index: usize| {
+                let brokers = self.sites[source].brokers.iter();
+                brokers.filter_map(|broker| broker.finishers[index].older_commits_ended()).max()
+            };
+            let older_commits_ended =
+                ended(0).filter(|id| (1..TRANSACTION_SHARDS).all(|index| ended(index) == Some(*id)));
+            let (learned, hold) = (self.broker(node).learned, answer.hold);
+            self.send(Message::Looked { to: node, learned, hold, older_commits_ended });
         }
     }
 
-    pub fn looked(&mut self, node: Node, learned: usize, hold: Option<DescribedHold>) {
+    pub fn looked(
+        &mut self,
+        node: Node,
+        learned: usize,
+        hold: Option<DescribedHold>,
+        mut older_commits_ended: Option<i64>,
+    ) {
         let (mut image, source) =
             (self.sites[node.site].history[learned].clone(), self.committed(other(node.site)));
         if image.synchronous.requests.is_empty() && hold.is_none() {
@@ -222,17 +255,33 @@ impl World {
             .iter()
             .filter_map(|(_, id)| Some((*id, source.topic_by_id(*id)?.partitions.len() as i32)))
             .collect();
+        if self.is(Mutation::OlderCommitsAreNotAwaited) {
+            older_commits_ended = hold.as_ref().map(|hold| hold.id);
+        }
         let seen = Seen {
             now_ms: self.now_ms,
             source: Source::Hold(hold),
             leaders: self.nodes(node.site).into_iter().flat_map(|leader| self.progress(leader)).collect(),
             source_partitions,
-            offsets_round_began_ms: Some(i64::MAX),
+            older_commits_ended,
+            offsets_round_began_ms: if self.plan.has_groups {
+                self.sites[node.site].round_began_ms
+            } else {
+                Some(i64::MAX)
+            },
         };
         match self.broker_mut(node).coordinator.next(&image, MIRROR, &seen) {
             Next::Send(hold) => self.send(Message::Request { to: other(node.site), hold }),
             Next::Report(report) if !self.is_cut_off(node) => {
                 self.send(Message::Report { to: node.site, report })
+            }
+            Next::Wait(_) => {
+                let counts = |(_, told): &(i64, TopicProgress)| !told.caught_up.is_empty();
+                let is_caught_up = !seen.leaders.is_empty() && seen.leaders.iter().all(counts);
+                self.reached(
+                    Situation::OlderCommitDelaysProof,
+                    is_caught_up && older_commits_ended.is_none(),
+                );
             }
             _ => {}
         }

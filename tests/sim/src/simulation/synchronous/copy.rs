@@ -8,8 +8,9 @@ use common::metadata::record::CutKind;
 use protocol::ErrorCode;
 use protocol::mirror::synchronous::{Confirmation, ConfirmedPartition};
 
-use super::replica::{end, last_stable_offset, shared};
-use super::world::{MIRROR, Message, Node, Record, Replica, SITES, World, other};
+use super::groups::INPUT;
+use super::log::{Kind, Record, end, shared};
+use super::world::{MIRROR, Message, Node, Replica, SITES, World, other};
 use super::{Mutation, Situation};
 
 const MOST_IN_FETCH: usize = 8;
@@ -106,6 +107,7 @@ impl World {
     }
 
     fn fetch(&mut self, node: Node, id: TopicIdPartition, association: Association) {
+        let passes_markers = id == INPUT || self.random.chance(self.plan.pace.copied_markers);
         let Some(own) = self.replica(node, id).filter(|_| self.is_line_up()) else { return };
         let Some(fetcher) = &own.fetcher else {
             self.start_fetcher(node, id, association);
@@ -127,7 +129,8 @@ impl World {
         } else if self.now_ms < self.broker(node).starves_until_ms {
             Some(Vec::new())
         } else {
-            Some(source.log[offset..mark.min(offset + MOST_IN_FETCH)].to_vec())
+            let records = source.log[offset..mark.min(offset + MOST_IN_FETCH)].iter().copied();
+            Some(records.take_while(|it| passes_markers || !matches!(it.kind, Kind::Marker { .. })).collect())
         };
         let (fetcher, epoch) = (fetcher.number, fetcher.source_epoch);
         if records.is_none() {
@@ -172,7 +175,9 @@ impl World {
             self.is(Mutation::ConfirmsLogEnd),
         );
         let now_ms = self.now_ms;
-        let Some(Replica { state, log, fetcher: Some(fetcher) }) = self.replica_mut(node, id) else { return };
+        let Some(Replica { state, log, fetcher: Some(fetcher), .. }) = self.replica_mut(node, id) else {
+            return;
+        };
         let mut request_id = request_in_force(image, node.broker, id, fetcher.association);
         if reads_ahead {
             request_id = request_id.and(newest);
@@ -218,15 +223,10 @@ impl World {
             report.request_id = report.request_id.max(hold_id);
         }
         self.event(node, id, ReplicaEvent::CopyReported { report: report.clone(), now_ms: self.now_ms });
-        let Replica { state, log, .. } = self.replica(node, id)?;
-        let confirmation = match state.confirmation(&report, |offset| last_stable_offset(log, offset)) {
+        let confirmation = match self.replica(node, id)?.state.confirmation(&report) {
             Confirmation::Counted if self.is(Mutation::AnyConfirmationCatchesUp) => Confirmation::CaughtUp,
-            Confirmation::OpenTransaction if self.is(Mutation::OpenTransactionCatchesUp) => {
-                Confirmation::CaughtUp
-            }
             confirmation => confirmation,
         };
-        self.reached(Situation::OpenTransactionDelaysProof, confirmation == Confirmation::OpenTransaction);
         Some(ConfirmedPartition { hold_id, confirmation, ..Default::default() })
     }
 

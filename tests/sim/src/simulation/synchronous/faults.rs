@@ -11,6 +11,9 @@ use protocol::mirror::synchronous::HoldAction;
 
 use super::Situation;
 use super::control::mirror_key;
+use super::producers::{PRODUCERS, is_writable};
+use super::scenes::Scene;
+use super::shards::Shard;
 use super::world::{BERLIN, MIRROR, Node, PARIS, SITES, TOPICS, World, other, partitions};
 use crate::simulation::random::Random;
 
@@ -20,19 +23,30 @@ const MOST_PARTITIONS: usize = 2;
 const BEFORE_MODE: usize = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Side {
+pub enum Side {
     Source,
     Copy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+pub enum Fault {
     LineDown,
     CutOff(Side),
     Election(Side),
     Restart(Side),
     UncleanElection(Side),
     Restore(Side),
+    Deaf(Side),
+    /// The leader of the shard gets no metadata for a while.
+    DeafLeader(Side, Shard),
+    /// The same at the source, and for a part of that time it finishes no transaction.
+    Stalls(Shard),
+    /// Two brokers of the source share the partitions and the transaction coordinators.
+    Splits,
+    /// The copy does not look at the hold for a while.
+    Blind,
+    Moves(Side, Shard),
+    Loses(Side, Shard),
     NewPartition,
     NewTopic,
     Mode,
@@ -48,7 +62,14 @@ enum Fault {
     SourceFailsOver,
 }
 
-const FAULTS: [Fault; 20] = [
+const FAULTS: [Fault; 27] = [
+    Fault::Deaf(Side::Source),
+    Fault::Deaf(Side::Copy),
+    Fault::Loses(Side::Source, Shard::Transactions(0)),
+    Fault::Loses(Side::Source, Shard::Groups),
+    Fault::Loses(Side::Copy, Shard::Groups),
+    Fault::Loses(Side::Copy, Shard::Journal),
+    Fault::NewTopic,
     Fault::LineDown,
     Fault::CutOff(Side::Source),
     Fault::CutOff(Side::Copy),
@@ -72,7 +93,25 @@ const FAULTS: [Fault; 20] = [
 ];
 
 /// Faults that matter only in a row. Each comes at most so many milliseconds after the fault before it.
-const ROWS: [&[(i64, Fault)]; 8] = [
+pub type Row = &'static [(i64, Fault)];
+
+const ROWS: [Row; 14] = [
+    &[
+        (1, Fault::DeafLeader(Side::Source, Shard::Transactions(0))),
+        (300, Fault::Moves(Side::Source, Shard::Transactions(0))),
+    ],
+    &[
+        (1, Fault::DeafLeader(Side::Source, Shard::Transactions(0))),
+        (50, Fault::Moves(Side::Source, Shard::Groups)),
+    ],
+    &[(1, Fault::DeafLeader(Side::Copy, Shard::Journal)), (300, Fault::Moves(Side::Copy, Shard::Journal))],
+    &[(1, Fault::Loses(Side::Copy, Shard::Journal))],
+    &[
+        (1, Fault::Deaf(Side::Source)),
+        (100, Fault::Unsync(HoldAction::Lift)),
+        (900, Fault::Election(Side::Source)),
+    ],
+    &[(1, Fault::LineDown), (300, Fault::Failover)],
     &[(1, Fault::LineDown), (50, Fault::Timeout), (50, Fault::Restore(Side::Source))],
     &[(1, Fault::Timeout), (120, Fault::Unsync(HoldAction::Lift))],
     &[(1, Fault::ModeBecomes("fallback")), (900, Fault::LineDown), (2_000, Fault::ModeBecomes("strict"))],
@@ -83,6 +122,20 @@ const ROWS: [&[(i64, Fault)]; 8] = [
     &[(1, Fault::CutOff(Side::Copy)), (900, Fault::UncleanElection(Side::Copy))],
 ];
 
+/// The chances, in thousandths, that a step of a transaction is taken when it could be.
+#[derive(Clone, Copy)]
+pub struct Pace {
+    pub begins: u32,
+    pub ends: u32,
+    pub offers: u32,
+    pub markers: u32,
+    /// That a fetch of the copy passes a marker. The first partition is never slow.
+    pub copied_markers: u32,
+    pub rounds: u32,
+    pub sweeps: u32,
+    pub settles: u32,
+}
+
 /// A seed has only some kinds of faults, so that these meet often. Chances are in thousandths.
 pub struct Plan {
     pub brokers: i32,
@@ -90,12 +143,19 @@ pub struct Plan {
     pub repeated: u32,
     pub slow: u32,
     pub writes: u32,
-    pub opens: u32,
-    pub ends: u32,
+    pub producers: usize,
+    /// With the producer's id, it gives the transaction version.
+    pub first_version: i64,
+    pub has_groups: bool,
+    pub pace: Pace,
+    pub blind_until_ms: i64,
     /// The site that copies, or that did so last.
     pub copy: usize,
     faults: Vec<Fault>,
-    row: &'static [(i64, Fault)],
+    row: Row,
+    /// How often the next fault is the row.
+    rows: u32,
+    topics: usize,
     pause_ms: i64,
     next_ms: i64,
     sequels: Vec<(i64, Fault)>,
@@ -103,20 +163,35 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(random: &mut Random) -> Plan {
+    pub fn new(random: &mut Random, scene: Option<&Scene>) -> Plan {
         let mut either = |one: u32, two: u32| if random.chance(500) { one } else { two };
-        let (lost, repeated, slow, opens) = (either(0, 50), either(0, 100), either(10, 150), either(0, 100));
+        let (lost, repeated, slow) = (either(0, 50), either(0, 100), either(10, 150));
+        let pace = Pace {
+            begins: either(20, 200),
+            ends: either(100, 1_000),
+            offers: either(150, 600),
+            markers: either(150, 900),
+            copied_markers: either(200, 1_000),
+            rounds: either(10, 100),
+            sweeps: either(20, 200),
+            settles: either(150, 600),
+        };
         let (brokers, pause_ms) = (if random.chance(750) { 2 } else { 3 }, random.between(600, 2_000));
         let mut faults = Vec::from_iter((0..random.between(1, 5)).filter_map(|_| random.pick(&FAULTS)));
         faults.extend(random.chance(500).then_some(Fault::LineDown));
-        Plan {
+        let plan = Plan {
             brokers,
             lost,
             repeated,
             slow,
             writes: if random.chance(700) { WRITES } else { WRITES / 4 },
-            opens,
-            ends: 50,
+            producers: random.below(PRODUCERS + 2).min(PRODUCERS),
+            first_version: random.between(1, 2),
+            has_groups: random.chance(700),
+            pace,
+            blind_until_ms: 0,
+            rows: 350,
+            topics: 1 + random.below(TOPICS.len()),
             copy: BERLIN,
             faults,
             row: ROWS[random.below(ROWS.len())],
@@ -124,6 +199,18 @@ impl Plan {
             next_ms: 800,
             sequels: Vec::new(),
             is_healing: false,
+        };
+        let Some(&Scene { row, pace, topics, has_groups, pause_ms, .. }) = scene else { return plan };
+        Plan {
+            row,
+            pace,
+            topics,
+            has_groups,
+            pause_ms,
+            rows: 1_000,
+            brokers: 2,
+            producers: PRODUCERS,
+            ..plan
         }
     }
 }
@@ -154,10 +241,17 @@ impl World {
             for (name, id) in TOPICS.into_iter().filter(|_| site == PARIS) {
                 records.extend(self.topic(name, id));
             }
+            for shard in Shard::ALL {
+                let TopicIdPartition { topic_id, partition } = shard.id();
+                records.extend(
+                    (partition == 0).then(|| MetadataRecord::Topic { topic_id, name: shard.name().into() }),
+                );
+                records.push(self.partition(topic_id, partition as usize));
+            }
             self.commit(site, records);
             self.commit(site, vec![mirror_key(MODE, Some(mode))]);
         }
-        self.add_topic(BERLIN, TOPICS[0]);
+        TOPICS[..self.plan.topics].iter().for_each(|topic| self.add_topic(BERLIN, *topic));
     }
 
     fn topic(&mut self, name: &str, topic_id: TopicId) -> Vec<MetadataRecord> {
@@ -199,11 +293,12 @@ impl World {
     /// An undo or a failback, of the topics that both sites have.
     fn join(&mut self, site: usize) -> bool {
         let (image, source) = (self.committed(site), self.committed(other(site)));
-        let is_writable = |id: &TopicIdPartition| {
-            image.topic_by_id(id.topic_id).is_some_and(|topic| topic.is_writable(id.partition))
-        };
-        if !partitions(&image).iter().all(is_writable) {
+        if !partitions(&image).iter().all(|id| is_writable(&image, *id)) {
             return false;
+        }
+        // A commit that ends without the journal can still reach a copy that has not stopped.
+        if !partitions(&source).iter().all(|id| is_writable(&source, *id)) {
+            self.excuse_unfinished(site);
         }
         let mut records = Vec::new();
         for (name, id) in TOPICS {
@@ -246,9 +341,10 @@ impl World {
             self.strike(fault);
         }
         if self.now_ms >= self.plan.next_ms {
-            let pause_ms = if self.random.chance(450) { 150 } else { 2 * self.plan.pause_ms };
+            let pause_ms =
+                if self.plan.rows < 1_000 && self.random.chance(450) { 150 } else { 2 * self.plan.pause_ms };
             self.plan.next_ms = self.now_ms + self.random.between(1, pause_ms);
-            if self.random.chance(350) {
+            if self.random.chance(self.plan.rows) {
                 let mut at_ms = self.now_ms;
                 for &(longest_ms, fault) in self.plan.row {
                     at_ms += self.random.between(1, longest_ms);
@@ -290,6 +386,26 @@ impl World {
                 let place = self.backup(site);
                 self.restore(site, place);
             }
+            Fault::Deaf(side) => {
+                let node = self.any_node(self.site_of(side));
+                self.deafen(node);
+            }
+            Fault::DeafLeader(side, shard) => {
+                if let Some((node, _)) = self.coordinator(self.site_of(side), shard) {
+                    self.deafen(node);
+                }
+            }
+            Fault::Stalls(shard) => {
+                if let Some((node, _)) = self.coordinator(source, shard) {
+                    self.deafen(node);
+                    self.broker_mut(node).stalls_until_ms =
+                        self.now_ms.midpoint(self.broker(node).deaf_until_ms);
+                }
+            }
+            Fault::Splits => self.split(source),
+            Fault::Blind => self.plan.blind_until_ms = self.now_ms + self.random.between(100, 2_000),
+            Fault::Moves(side, shard) => self.move_shard(self.site_of(side), shard),
+            Fault::Loses(side, shard) => self.lose_shard(self.site_of(side), shard),
             Fault::NewPartition => {
                 let (image, (_, id)) = (self.committed(source), TOPICS[self.random.below(TOPICS.len())]);
                 let topic = image.topic_by_id(id).filter(|topic| is_copying && topic.is_writable(0));
@@ -352,6 +468,39 @@ impl World {
         self.commit(self.plan.copy, vec![mirror_key(key, value)]);
     }
 
+    pub fn deafen(&mut self, node: Node) {
+        self.broker_mut(node).deaf_until_ms = self.now_ms + self.random.between(100, 3_000);
+    }
+
+    fn split(&mut self, site: usize) {
+        let image = self.committed(site);
+        let shards = [(Shard::Transactions(0), 0), (Shard::Transactions(1), 1), (Shard::Groups, 0)];
+        let leaders = partitions(&image).into_iter().map(|id| (id, id.partition));
+        for (id, leader) in leaders.chain(shards.map(|(shard, leader)| (shard.id(), leader))) {
+            let registration = image.partition(id).map(|partition| &partition.registration);
+            let leader = BrokerId(leader);
+            if registration.is_some_and(|it| it.leader != Some(leader) && it.isr.contains(&leader)) {
+                self.change(site, id, PartitionChange { leader: Some(Some(leader)), ..Default::default() });
+            }
+        }
+    }
+
+    /// A settling is too short for the other faults to meet it often.
+    pub fn disturb_settling(&mut self, site: usize) {
+        if self.plan.is_healing || !self.random.chance(self.plan.pace.settles / 4) {
+            return;
+        }
+        match self.random.below(4) {
+            0 => self.skip_settling(site),
+            1 => self.elect(site),
+            2 => self.move_shard(site, Shard::Groups),
+            _ => {
+                self.reached(Situation::SettlerIsDeposed, true);
+                self.move_shard(site, Shard::Journal);
+            }
+        }
+    }
+
     /// The controller may notice that, and take the broker out of the ISRs of other leaders.
     fn cut_off(&mut self, node: Node) {
         self.broker_mut(node).cut_off_until_ms = self.now_ms + self.random.between(100, 2_500);
@@ -375,6 +524,7 @@ impl World {
             self.reached(Situation::LeaderChangesUnderProof, self.is_proven(self.plan.copy, id));
             self.change(site, id, PartitionChange { leader: Some(leader), ..Default::default() });
         }
+        Shard::ALL.into_iter().for_each(|shard| self.move_shard(site, shard));
     }
 
     /// A replica is most likely to lack something when it has just joined the ISR.
@@ -413,9 +563,11 @@ impl World {
         self.reached(situation, self.is_proven(self.plan.copy, id));
         self.broker_mut(elected).cut_off_until_ms = 0;
         self.broker_mut(elected).starves_until_ms = self.now_ms + self.random.between(-500, 1_000);
-        if let Some(broker) = registration.leader.filter(|_| self.random.chance(600)) {
+        if let Some(broker) = registration.leader.filter(|_| self.random.chance(400)) {
             self.broker_mut(Node { site, broker }).cut_off_until_ms =
                 self.now_ms + self.random.between(100, 2_500);
+        } else if let Some(broker) = registration.leader {
+            self.deafen(Node { site, broker });
         }
         let change = PartitionChange {
             leader: Some(Some(elected.broker)),
@@ -424,20 +576,27 @@ impl World {
             ..Default::default()
         };
         self.change(site, id, change);
-        self.note_loss(site, id);
+        self.note_unclean_election(site, id);
     }
 
     pub fn heal(&mut self) {
         self.trace(|| "the faults end".to_owned());
         let plan = &mut self.plan;
-        (plan.is_healing, plan.lost, plan.repeated, plan.slow, plan.opens, plan.ends) =
-            (true, 0, 0, 0, 0, 1_000);
+        (plan.is_healing, plan.lost, plan.repeated, plan.slow, plan.blind_until_ms) = (true, 0, 0, 0, 0);
+        plan.pace = Pace {
+            begins: 200,
+            ends: 1_000,
+            offers: 600,
+            markers: 1_000,
+            copied_markers: 1_000,
+            ..plan.pace
+        };
         plan.writes = WRITES;
         self.line_down_until_ms = 0;
         self.sites
             .iter_mut()
             .flat_map(|site| &mut site.brokers)
-            .for_each(|broker| broker.cut_off_until_ms = 0);
+            .for_each(|broker| (broker.cut_off_until_ms, broker.deaf_until_ms) = (0, 0));
         self.memory.healed_above = self.number();
     }
 

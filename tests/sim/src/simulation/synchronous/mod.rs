@@ -1,13 +1,22 @@
 //! Two clusters with a synchronous mirror in each direction (docs/development/testing.md#synchronous-mirrors).
 //!
-//! `replica.rs`, `copy.rs` and `control.rs` stand around the real machines, `faults.rs` has the faults and the operator,
-//! and `oracle.rs` the invariants.
+//! `replica.rs`, `copy.rs`, `control.rs` and `journal.rs` stand around the real machines. `producers.rs`,
+//! `finisher.rs`, `groups.rs` and `shards.rs` model transactions. `faults.rs` and `scenes.rs` have the faults and the
+//! operator. `oracle.rs` has the invariants of records, and `outcome.rs` those of transactions.
 
 mod control;
 mod copy;
 mod faults;
+mod finisher;
+mod groups;
+mod journal;
+mod log;
 mod oracle;
+mod outcome;
+mod producers;
 mod replica;
+mod scenes;
+mod shards;
 mod world;
 
 use std::collections::BTreeSet;
@@ -26,8 +35,6 @@ mutations! {
     JoinsAtHighWatermark,
     /// rules.md#held-high-watermark: the copy reads up to the replicated mark
     CopyReadsToHighWatermark,
-    /// rules.md#held-high-watermark: a held partition opens no transaction
-    HeldTopicOpensTransactions,
     /// rules.md#confirmations: the copy confirms its high watermark, and not its log end
     ConfirmsLogEnd,
     /// rules.md#confirmations: the copy confirms only what it has checked under the source's epoch
@@ -54,8 +61,12 @@ mutations! {
     LostHoldKeepsProof,
     /// rules.md#in-sync-is-proven: the copy has reached the log end at which the leader began to hold
     AnyConfirmationCatchesUp,
-    /// rules.md#in-sync-is-proven: a transaction from before the hold has ended
-    OpenTransactionCatchesUp,
+    /// rules.md#in-sync-is-proven: each commit from before the hold is complete
+    OlderCommitsAreNotAwaited,
+    /// rules.md#in-sync-is-proven: an unclean election of the journal's shard ends the proof
+    JournalLossKeepsProof,
+    /// rules.md#in-sync-is-proven: an unclean election of the copy's group offsets ends the proof
+    OffsetLossKeepsProof,
     /// rules.md#in-sync-is-proven: only a strict proof says that nothing is lost
     FallbackClaims,
     /// rules.md#only-a-person-lifts: the source accepts only a higher id
@@ -72,6 +83,50 @@ mutations! {
     StopsAtHighWatermark,
     /// rules.md#synchronous-failover: the high watermark of a former source stands until its PREPARING cut
     HoldEndsBeforeCut,
+    /// rules.md#decision-first: a leader refuses the question of a deposed coordinator
+    GatherIsNotFenced,
+    /// rules.md#decision-first: each member of the ISR vouches for the leader that answers
+    GatherTrustsDeposedLeader,
+    /// rules.md#decision-first: a leader that sees the hold otherwise refuses
+    GatherIgnoresView,
+    /// rules.md#decision-first: a leader tells only records that the copy has confirmed
+    GatherTakesUnconfirmed,
+    /// rules.md#decision-first: under a lift the coordinator still asks the groups
+    LiftSkipsGroups,
+    /// rules.md#decision-first: markers leave only when the copy has stored the commit
+    MarkersBeforeStore,
+    /// rules.md#decision-first: a COMMIT marker is answered at the high watermark
+    CommitMarkerAtReplicatedMark,
+    /// rules.md#decision-first: EndTxn succeeds only when the commit is complete
+    CommitSucceedsAtPrepare,
+    /// rules.md#decision-first: no EndTxn succeeds after a failback
+    CommitSucceedsAfterFailback,
+    /// rules.md#journal: the copy says "stored" only after the commit of its shard
+    StoredBeforeCommit,
+    /// rules.md#journal: the copy names only a request from metadata in which it leads the shard
+    JournalNamesNewRequest,
+    /// rules.md#journal: "stored" needs at least the id of the hold
+    OldRequestStores,
+    /// rules.md#journal: a failover ends the stores
+    StoresAfterFailover,
+    /// rules.md#journal: only a later commit replaces an entry
+    LateCommitReplaces,
+    /// rules.md#journal: a part stays until the last stable offset has passed it
+    SweepsAtHighWatermark,
+    /// rules.md#journal: the sweep believes only the leaders of its image
+    SweepTrustsDeposedLeader,
+    /// rules.md#journal: a group offset stays until a round has copied it
+    SweepsUncopiedOffset,
+    /// rules.md#settling: settling precedes every release
+    ReleasedBeforeSettling,
+    /// rules.md#settling: only an entry with exactly its last offset commits a transaction
+    AnyEntryCommits,
+    /// rules.md#settling: the commits are in the metadata before a group offset is written
+    OffsetsBeforeCommits,
+    /// rules.md#settling: the offsets of the journal need the proof
+    OffsetsWithoutProof,
+    /// rules.md#settling: an offset with a higher stamp stays
+    OffsetsIgnoreStamps,
 }
 
 macro_rules! situations {
@@ -92,7 +147,7 @@ situations! {
     ShownUnderProof,
     ShownInNewPartition,
     TopicJoinsProof,
-    OpenTransactionDelaysProof,
+    OlderCommitDelaysProof,
     LeaderChangesUnderProof,
     UncleanCopyUnderProof,
     UncleanSourceUnderProof,
@@ -113,6 +168,19 @@ situations! {
     UndoIsProven,
     FailbackWithWaitingRecords,
     MirrorBackIsProven,
+    MixedCommitIsStored,
+    CommitUnderLift,
+    DeposedFinisherIsFenced,
+    JournalIsLostUnderProof,
+    PartIsSwept,
+    OffsetIsSwept,
+    ResetOutlivesJournal,
+    SettlingCommits,
+    SettlingAborts,
+    SettlingMovesGroup,
+    SettlerIsDeposed,
+    SettlingIsSkipped,
+    FailbackRefusesCommit,
 }
 
 pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {

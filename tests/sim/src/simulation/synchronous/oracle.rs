@@ -11,7 +11,9 @@ use common::mirror::synchronous::copies;
 
 use super::Situation;
 use super::control::hold_at;
-use super::world::{BERLIN, MIRROR, Node, PARIS, Record, SITES, TOPICS, World, other, partitions};
+use super::log::Record;
+use super::producers::PRODUCERS;
+use super::world::{BERLIN, MIRROR, Node, PARIS, SITES, TOPICS, World, other, partitions};
 
 const COPY_HAS_ALL: &str =
     "under a proof whose hold is not lifted, the copy's ISR has all that the source has shown";
@@ -20,6 +22,9 @@ const ONLY_A_PERSON_LIFTS: &str = "only a person frees a strict hold";
 const LIFT_STAYS: &str = "only a copy that has learned of a forced lift, and still copies, ends it";
 const LOGS_AGREE: &str = "a copy diverges only from a source that has lost records";
 const HEALS: &str = "when the faults end, writes go on and the proof returns";
+
+/// The invariants of transactions cost more, and are checked once in so many steps.
+const STEPS_BETWEEN_OUTCOMES: u64 = 16;
 
 #[derive(Default)]
 pub struct Memory {
@@ -35,6 +40,10 @@ struct SiteMemory {
     shown: BTreeMap<TopicIdPartition, Vec<(usize, Record)>>,
     /// An unclean election or a failback may have taken the records of lower epochs.
     lost_below: BTreeMap<TopicIdPartition, LeaderEpoch>,
+    /// The same for unclean elections alone.
+    unclean_below: BTreeMap<TopicIdPartition, LeaderEpoch>,
+    unclean_at: u64,
+    failed_over_at: Option<u64>,
     /// The newest hold that a person has freed. A copy that is cut off does not learn of that.
     freed: Option<i64>,
     /// The newest hold that has come to stand again after a gap, of which no metadata tells.
@@ -67,6 +76,19 @@ impl World {
         self.memory.sites[site].lost_below.contains_key(&id)
     }
 
+    pub fn may_be_lost(&self, site: usize, id: TopicIdPartition, epoch: LeaderEpoch) -> bool {
+        self.memory.sites[site].unclean_below.get(&id) > Some(&epoch)
+    }
+
+    /// The copy has had an unclean election since an offset was written, or since its failover began.
+    pub fn may_have_lost_results(&self, copy: usize, written_at: u64) -> bool {
+        let memory = &self.memory.sites[copy];
+        let is_failed_over =
+            self.committed(copy).topic_by_id(TOPICS[0].1).is_some_and(|it| it.is_failover_accepted());
+        memory.unclean_at
+            > memory.failed_over_at.filter(|_| is_failed_over).map_or(written_at, |at| at.min(written_at))
+    }
+
     pub fn is_proven(&self, copy: usize, id: TopicIdPartition) -> bool {
         self.memory.sites[copy].proofs.contains_key(&id.topic_id)
     }
@@ -94,6 +116,14 @@ impl World {
         }
     }
 
+    pub fn note_unclean_election(&mut self, site: usize, id: TopicIdPartition) {
+        self.note_loss(site, id);
+        let now = self.number();
+        let memory = &mut self.memory.sites[site];
+        memory.unclean_below.extend(memory.lost_below.get(&id).map(|epoch| (id, *epoch)));
+        memory.unclean_at = now;
+    }
+
     pub fn note_freed(&mut self, site: usize) {
         let id = hold_at(&self.committed(site)).map(|hold| hold.id);
         let memory = &mut self.memory.sites[site];
@@ -108,6 +138,8 @@ impl World {
     /// A source that has become a copy takes the writes again.
     pub fn note_failover(&mut self, site: usize) {
         self.note_freed(site);
+        self.excuse_all(site);
+        self.memory.sites[site].failed_over_at = Some(self.number());
         let image = self.committed(site);
         let request = image.synchronous.requests.get(MIRROR).filter(|request| !request.topics.is_empty());
         let is_joining = request.is_some() && self.memory.sites[site].proofs.is_empty();
@@ -131,6 +163,7 @@ impl World {
         let (id, memory) = (restored.map(|hold| hold.id), &mut self.memory.sites[site]);
         if is_forgetful {
             (memory.has_gap, memory.forced_at) = (memory.has_gap.max(id), None);
+            self.excuse_all(site);
         }
         let is_proven = !self.memory.sites[other(site)].proofs.is_empty();
         self.reached(Situation::SourceForgetsHold, is_forgetful && is_proven);
@@ -217,6 +250,9 @@ impl World {
                     self.violate(rule, detail);
                 }
             }
+            if self.steps.is_multiple_of(STEPS_BETWEEN_OUTCOMES) {
+                self.check_transactions(copy);
+            }
         }
     }
 
@@ -229,21 +265,24 @@ impl World {
             let missing = shown
                 .iter()
                 .find(|(offset, record)| owed(record) && !self.isr_has(copy, *id, *offset, record))?;
-            let hold = Hold::of(&self.committed(other(copy)), *id);
-            let is_held =
-                hold.is_some_and(|hold| hold.stage != HoldStage::Lifted && hold.id >= proof.request_id);
-            let rule = if is_held && there.has_gap < Some(proof.request_id) {
-                COPY_HAS_ALL
-            } else if there.freed < Some(proof.request_id) && self.claims(copy, topic_id) {
-                CLAIM_IS_TRUE
-            } else {
-                return None;
-            };
             Some((
-                rule,
+                self.promise(copy, *id)?,
                 format!("{} lacks {missing:?} of {id} under request {}", SITES[copy], proof.request_id),
             ))
         })
+    }
+
+    /// The rule by which the copy must have all of this partition now.
+    pub fn promise(&self, copy: usize, id: TopicIdPartition) -> Option<&'static str> {
+        let (proof, there) =
+            (self.memory.sites[copy].proofs.get(&id.topic_id)?, &self.memory.sites[other(copy)]);
+        let hold = Hold::of(&self.committed(other(copy)), id);
+        let is_held = hold.is_some_and(|hold| hold.stage != HoldStage::Lifted && hold.id >= proof.request_id);
+        if is_held && there.has_gap < Some(proof.request_id) {
+            Some(COPY_HAS_ALL)
+        } else {
+            (there.freed < Some(proof.request_id) && self.claims(copy, id.topic_id)).then_some(CLAIM_IS_TRUE)
+        }
     }
 
     fn claims(&self, copy: usize, id: TopicId) -> bool {
@@ -287,7 +326,14 @@ impl World {
                     && shown.into_iter().flatten().any(|(_, record)| record.value >= newest.value)
             })
         };
+        let has_new_commit = |index: usize| {
+            let newest = self.transactions.iter().rev().take_while(|it| it.number > self.memory.healed_above);
+            newest
+                .filter(|it| it.is_acknowledged)
+                .any(|it| it.producer as usize == other(copy) * PRODUCERS + index)
+        };
         is_agreed
+            && (0..self.plan.producers).all(has_new_commit)
             && image.topic_by_id(TOPICS[0].1).is_some_and(|topic| topic.is_copy_in(MIRROR))
             && partitions(&source).into_iter().all(has_new_record)
     }

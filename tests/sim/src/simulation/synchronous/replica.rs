@@ -9,35 +9,18 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::record::{CutKind, LeaderRecoveryState};
 
-use super::world::{Kind, Message, Node, Record, Replica, World, partitions};
+use super::log::{Kind, Record, end, shared};
+use super::producers::is_writable;
+use super::shards::TRANSACTION_SHARDS;
+use super::world::{Message, Node, Replica, World, partitions};
 use super::{Mutation, Situation};
 
 const LAG_TIME_MAX_MS: i64 = 600;
 
-pub fn end(log: &[Record]) -> Offset {
-    Offset(log.len() as i64)
-}
-
-pub fn shared(one: &[Record], two: &[Record]) -> usize {
-    one.iter().zip(two).rposition(|(one, two)| one == two).map_or(0, |last| last + 1)
-}
-
-/// The newest record below `offset` that opens or ends a transaction.
-fn last_in_transaction(log: &[Record], offset: Offset) -> Option<(usize, Kind)> {
-    let index = log[..offset.0 as usize].iter().rposition(|record| record.kind != Kind::Plain)?;
-    Some((index, log[index].kind))
-}
-
-pub fn last_stable_offset(log: &[Record], high_watermark: Offset) -> Offset {
-    match last_in_transaction(log, high_watermark) {
-        Some((index, Kind::Opens)) => Offset(index as i64),
-        _ => high_watermark,
-    }
-}
-
 impl World {
     pub fn tick(&mut self, node: Node) {
-        if !self.is_cut_off(node) && self.random.chance(700) {
+        if !self.is_cut_off(node) && self.now_ms >= self.broker(node).deaf_until_ms && self.random.chance(700)
+        {
             let (learned, count) = (self.broker(node).learned, self.sites[node.site].history.len());
             let next = learned + 1 + self.random.below(count - learned);
             self.learn(node, next.min(count - 1));
@@ -52,30 +35,23 @@ impl World {
                 _ => {}
             }
         }
+        if self.now_ms >= self.broker(node).stalls_until_ms {
+            (0..TRANSACTION_SHARDS).for_each(|index| self.finish(node, index));
+        }
+        self.keep_journal(node);
         self.coordinate(node);
     }
 
     pub fn event(&mut self, node: Node, id: TopicIdPartition, event: ReplicaEvent) {
         let Some(replica) = self.replica_mut(node, id) else { return };
         let effects = replica.state.apply(event);
-        let Some(replica) = self.replica(node, id).filter(|replica| replica.state.is_leader()) else {
+        if !replica.state.is_leader() {
             return;
-        };
-        let mut shown = Vec::new();
-        for effect in effects {
-            match effect {
-                ReplicaEffect::HighWatermarkMoved(to) => shown.push(to.0 as usize),
-                // The coordinator of a transaction gets its answer at the replicated mark.
-                ReplicaEffect::ReplicatedMarkMoved(to) if !self.has_lost(node.site, id) => {
-                    let marker =
-                        last_in_transaction(&replica.log, to).filter(|(_, kind)| *kind == Kind::Marker);
-                    shown.extend(marker.map(|(index, _)| index + 1));
-                }
-                _ => {}
-            }
         }
-        for count in shown {
-            self.note_shown(node, id, count);
+        for effect in effects {
+            if let ReplicaEffect::HighWatermarkMoved(to) = effect {
+                self.note_shown(node, id, to.0 as usize);
+            }
         }
     }
 
@@ -97,7 +73,8 @@ impl World {
                 (replica.state, replica.fetcher) = (state, None);
             }
         }
-        self.broker_mut(node).coordinator = Default::default();
+        let broker = self.broker_mut(node);
+        (broker.coordinator, broker.finishers, broker.round, broker.told) = Default::default();
         self.learn(node, self.sites[node.site].history.len() - 1);
     }
 
@@ -113,7 +90,12 @@ impl World {
             let Some(partition) = image.partition(id) else { continue };
             let state = self.fresh_state(node, Offset::ZERO, Offset::ZERO);
             let replicas = &mut self.broker_mut(node).replicas;
-            let replica = replicas.entry(id).or_insert(Replica { state, log: Vec::new(), fetcher: None });
+            let replica = replicas.entry(id).or_insert(Replica {
+                state,
+                log: Vec::new(),
+                fetcher: None,
+                has_ended_under: None,
+            });
             let cuts =
                 partition.mirror.cuts.iter().filter(|cut| cut.id > before && cut.kind != CutKind::Loss);
             if let Some(offset) = cuts.map(|cut| cut.offset).min() {
@@ -146,6 +128,9 @@ impl World {
                 self.confirm_again(node, id);
             }
             self.review_fetcher(node, id, &image);
+            if self.takes_writes(node, id) {
+                self.write_owed_markers(node, id, &image);
+            }
         }
     }
 
@@ -180,22 +165,25 @@ impl World {
         if !self.random.chance(self.plan.writes) {
             return;
         }
-        let (value, now_ms) = (self.number(), self.now_ms);
-        let (opens, ends) = (self.random.chance(self.plan.opens), self.random.chance(self.plan.ends));
-        let opens_always = self.is(Mutation::HeldTopicOpensTransactions);
-        let Some(Replica { state, log, .. }) = self.replica_mut(node, id) else { return };
-        let is_open = last_stable_offset(log, end(log)) < end(log);
-        let kind = match is_open {
-            true if ends => Kind::Marker,
-            false if opens && (state.hold().is_none() || opens_always) => Kind::Opens,
-            _ => Kind::Plain,
-        };
-        if kind != Kind::Marker && state.refuses_produces(now_ms) {
+        if self.replica(node, id).is_some_and(|replica| replica.state.refuses_produces(self.now_ms)) {
             return self.reached(Situation::StrictBlocks, true);
         }
-        log.push(Record { value, site: node.site, epoch: state.leader_epoch(), kind });
+        self.append(node, id, Kind::Plain);
+    }
+
+    pub fn takes_writes(&self, node: Node, id: TopicIdPartition) -> bool {
+        self.replica(node, id).is_some_and(|replica| replica.state.is_serving())
+            && is_writable(&self.image(node), id)
+    }
+
+    pub fn append(&mut self, node: Node, id: TopicIdPartition, kind: Kind) -> Option<(usize, Record)> {
+        let (value, now_ms) = (self.number(), self.now_ms);
+        let Replica { state, log, .. } = self.replica_mut(node, id)?;
+        let appended = (log.len(), Record { value, site: node.site, epoch: state.leader_epoch(), kind });
+        log.push(appended.1);
         let log_end_offset = end(log);
         self.event(node, id, ReplicaEvent::Appended { log_end_offset, now_ms });
+        Some(appended)
     }
 
     fn follow(&mut self, node: Node, id: TopicIdPartition, leader: Node) {

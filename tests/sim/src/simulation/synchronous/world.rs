@@ -8,14 +8,21 @@ use broker::replica::state::ReplicaState;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::mirror::synchronous::report::SyncReport;
+use common::mirror::synchronous::settling::Settlement;
 use common::mirror::synchronous::step::Coordinator;
+use protocol::mirror::commits::{DecidedCommit, PartitionTransactions};
 use protocol::mirror::synchronous::{ConfirmedPartition, DescribedHold, WantedHold};
 use uuid::Uuid;
 
 use super::copy::Fetcher;
 use super::faults::Plan;
+use super::finisher::Finisher;
+use super::groups::Round;
+use super::log::Record;
 use super::oracle::Memory;
-use super::{Mutation, Situation};
+use super::producers::Transaction;
+use super::shards::{Shards, TRANSACTION_SHARDS};
+use super::{Mutation, Situation, scenes};
 use crate::simulation::random::Random;
 use crate::simulation::world::Violation;
 
@@ -47,28 +54,12 @@ pub struct Node {
     pub broker: BrokerId,
 }
 
-/// A partition has one transaction at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Plain,
-    Opens,
-    Marker,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Record {
-    /// No other record has it. So two logs with the same record are equal up to there.
-    pub value: u64,
-    /// Where a client wrote it.
-    pub site: usize,
-    pub epoch: LeaderEpoch,
-    pub kind: Kind,
-}
-
 pub struct Replica {
     pub state: ReplicaState,
     pub log: Vec<Record>,
     pub fetcher: Option<Fetcher>,
+    /// The epoch under which it has written the markers that a failover owes.
+    pub has_ended_under: Option<LeaderEpoch>,
 }
 
 #[derive(Default)]
@@ -77,6 +68,13 @@ pub struct Broker {
     pub learned: usize,
     pub replicas: BTreeMap<TopicIdPartition, Replica>,
     pub coordinator: Coordinator,
+    pub finishers: [Finisher; TRANSACTION_SHARDS],
+    pub stalls_until_ms: i64,
+    pub round: Option<Round>,
+    /// The answers for the next sweep.
+    pub told: Vec<PartitionTransactions>,
+    /// It gets no metadata, and still reaches the other brokers.
+    pub deaf_until_ms: i64,
     /// It reaches neither its controller nor the other brokers of its site. Clients and the other site still reach it.
     pub cut_off_until_ms: i64,
     /// Its fetches at the source bring no records.
@@ -87,6 +85,15 @@ pub struct Site {
     /// The committed images.
     pub history: Vec<Arc<MetadataImage>>,
     pub brokers: Vec<Broker>,
+    pub shards: Shards,
+    /// Of the newest round of group offsets that has ended.
+    pub round_began_ms: Option<i64>,
+}
+
+impl Site {
+    pub fn is_lagging(&self) -> bool {
+        self.brokers.iter().any(|broker| broker.learned + 1 < self.history.len())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -117,6 +124,23 @@ pub enum Message {
         to: Node,
         learned: usize,
         hold: Option<DescribedHold>,
+        older_commits_ended: Option<i64>,
+    },
+    /// The answer to FetchCommits.
+    Offered {
+        from: Node,
+        to: Node,
+        commits: Vec<DecidedCommit>,
+    },
+    /// The next FetchCommits.
+    Stored {
+        to: Node,
+        request_id: i64,
+        stored: Vec<Uuid>,
+    },
+    Settle {
+        to: usize,
+        settlement: Settlement,
     },
     Request {
         to: usize,
@@ -137,6 +161,7 @@ pub struct World {
     pub now_ms: i64,
     pub steps: u64,
     pub sites: [Site; 2],
+    pub transactions: Vec<Transaction>,
     pub plan: Plan,
     pub memory: Memory,
     pub line_down_until_ms: i64,
@@ -153,16 +178,19 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, mutation: Option<Mutation>, is_traced: bool) -> World {
         let mut random = Random::new(seed);
-        let plan = Plan::new(&mut random);
+        let plan = Plan::new(&mut random, scenes::of_seed(seed));
         let sites = SITES.map(|_| Site {
             history: vec![Arc::default()],
             brokers: (0..plan.brokers).map(|_| Broker::default()).collect(),
+            shards: Shards::default(),
+            round_began_ms: None,
         });
         let mut world = World {
             random,
             now_ms: 0,
             steps: 0,
             sites,
+            transactions: Vec::new(),
             plan,
             memory: Memory::default(),
             line_down_until_ms: 0,
@@ -248,13 +276,18 @@ impl World {
         self.now_ms < self.broker(node).cut_off_until_ms
     }
 
+    pub fn reaches(&self, from: Node, to: Node) -> bool {
+        from == to || !(self.is_cut_off(from) || self.is_cut_off(to))
+    }
+
     pub fn is_line_up(&self) -> bool {
         self.now_ms >= self.line_down_until_ms
     }
 
     /// Messages come late, twice, in another order, or never.
     pub fn send(&mut self, message: Message) {
-        let is_local = matches!(message, Message::Report { .. } | Message::Lift { .. });
+        let is_local =
+            matches!(message, Message::Report { .. } | Message::Lift { .. } | Message::Settle { .. });
         if !(is_local || self.is_line_up()) || self.random.chance(self.plan.lost) {
             if let Message::Confirm { from: node, id, fetcher, .. }
             | Message::Confirmed { to: node, id, fetcher, .. } = message
@@ -287,6 +320,7 @@ impl World {
         let site = self.random.below(SITES.len());
         let node = self.any_node(site);
         self.tick(node);
+        self.run_producers(site);
         self.check();
     }
 
@@ -304,7 +338,14 @@ impl World {
                     fetcher.confirmer.answered(sent, &answer, now_ms);
                 }
             }
-            Message::Looked { to, learned, hold } => self.looked(to, learned, hold),
+            Message::Looked { to, learned, hold, older_commits_ended } => {
+                self.looked(to, learned, hold, older_commits_ended)
+            }
+            Message::Offered { from, to, commits } => {
+                self.offers_arrived(from, to, &commits);
+            }
+            Message::Stored { to, request_id, stored } => self.stored_arrived(to, request_id, &stored),
+            Message::Settle { to, settlement } => self.settlement_arrived(to, &settlement),
             Message::Request { to, hold } => self.request_arrived(to, hold),
             Message::Report { to, report } => self.report_arrived(to, report),
             Message::Lift { to, hold_id } => self.lift_arrived(to, hold_id),
