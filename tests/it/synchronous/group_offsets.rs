@@ -43,10 +43,10 @@ async fn the_later_commit_wins_whether_a_round_or_the_journal_has_brought_it() -
     let _commit = lowered.commit_until(&stage.paris, STORED).await?;
 
     lose(&mut stage.paris)?;
-    // The stamps and the journal must come from the disk.
-    lose(&mut stage.berlin)?;
-    revive(&mut stage.berlin)?;
-    stage.berlin.await_start().await?;
+    // The stamps and the journal must come from the disk. A kill of the only replica would end the proof.
+    stage.berlin.stop(1)?;
+    stage.berlin.restart(1)?;
+    stage.berlin.end(ORDERS, 0).await?;
     ensure_settled(&done(&stage, FAILOVER).await?, 1, 0)?;
     for (name, offset) in plain.into_iter().chain([("excluded", 0)]) {
         assert_eq!(offset_of(&stage.berlin, name).await? as i64, offset, "{name}");

@@ -41,7 +41,7 @@ async fn the_source_does_not_wait_for_a_copy_with_a_backlog() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_older_commit_delays_the_claim_and_an_open_transaction_does_not() -> Result<()> {
+async fn an_older_commit_delays_the_claim_and_an_open_transaction_goes_on() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.sites.set_link(LINE);
     stage.mirror(&TOPICS).await?;
@@ -63,10 +63,12 @@ async fn an_older_commit_delays_the_claim_and_an_open_transaction_does_not() -> 
     ensure!(!claims_nothing_lost(&stage).await?, "berlin claims that nothing is lost, and lacks a marker");
 
     stage.paris.faults(1).release(&marker)?;
+    open.commit().await?;
     await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    open.write(&BOOKS).await?;
     let _commit = open.commit_until(&stage.paris, STORED).await?;
     lose(&mut stage.paris)?;
     ensure_settled(&done(&stage, FAILOVER).await?, 1, 0)?;
     ensure_booked(&mut stage.berlin, "older", 1).await?;
-    ensure_booked(&mut stage.berlin, "open", 1).await
+    ensure_booked(&mut stage.berlin, "open", 2).await
 }

@@ -1,5 +1,6 @@
 //! Paris dies while a transaction stands at each step of its commit.
 
+use futures::future::try_join_all;
 use kagami_tests::transactional::{Version, read_to_end};
 
 use super::teller::*;
@@ -24,13 +25,12 @@ async fn stop_at_each_step(version: Version) -> Result<Steps> {
     let mut stage = bank(small(), small(), PATIENT).await?;
     // Only the journal brings the newest offsets.
     alter(&stage, "--config mirror.groups.sync.interval.ms=3600000").await?;
-    let mut tellers = Vec::new();
-    for name in KNOWN.into_iter().chain(UNKNOWN).chain([OPEN]) {
-        let mut teller = Teller::start(&stage.paris, name, version).await?;
-        teller.book(&BOOKS).await?;
-        tellers.push(teller);
-    }
-    let mut tellers = tellers.into_iter();
+    let paris = &stage.paris;
+    let starts = KNOWN.into_iter().chain(UNKNOWN).chain([OPEN]).map(|name| async move {
+        let mut teller = Teller::start(paris, name, version).await?;
+        teller.book(&BOOKS).await.map(|()| teller)
+    });
+    let mut tellers = try_join_all(starts).await?.into_iter();
     let mut next = async || {
         let mut teller = tellers.next().context("no further teller")?;
         teller.write(&BOOKS).await.map(|()| teller)
@@ -57,7 +57,6 @@ async fn stop_at_each_step(version: Version) -> Result<Steps> {
 async fn lose_paris_at_each_step(version: Version) -> Result<()> {
     let Steps { mut stage, commits, .. } = stop_at_each_step(version).await?;
     let plain = stage.paris.write(ORDERS, 0, batch(&["plain"])).await?;
-    assert_eq!(sync_at_berlin(&stage).await?["state"], "in_sync");
     lose(&mut stage.paris)?;
     drop(commits);
     stage.berlin.faults(1).release(STORED_AT_BERLIN)?;

@@ -95,7 +95,7 @@ async fn await_no_hold(stage: &Stage, site: &str) -> Result<()> {
 
 /// Kills all processes of a site.
 fn lose(side: &mut Side) -> Result<()> {
-    [side.cluster.brokers(), side.cluster.controllers()].concat().into_iter().try_for_each(|id| side.kill(id))
+    [side.awake_brokers(), side.cluster.controllers()].concat().into_iter().try_for_each(|id| side.kill(id))
 }
 
 fn revive(side: &mut Side) -> Result<()> {
