@@ -322,7 +322,9 @@ impl Job {
             self.offsets_asked = Some((request_id, next_ms));
             mirrors.hurry_group_offsets(&self.mirror);
         }
-        Reason::new(ReasonCode::SyncJoining, "a full round of group offsets has not ended")
+        let is_open = mirrors.group_offsets(&self.mirror).is_some_and(|told| told.open_transaction.is_some());
+        let why = if is_open { "waits for an open transaction" } else { "has not ended" };
+        Reason::new(ReasonCode::SyncJoining, format!("a full round of group offsets {why}"))
     }
 
     /// A report that fails is made again in a later round.
