@@ -51,7 +51,7 @@ const SCENES: [Scene; 14] = [
         topics: 1,
         has_groups: true,
         pause_ms: 3_000,
-        shows: &[Mutation::GatherIgnoresView, Mutation::LiftSkipsGroups],
+        shows: &[Mutation::GatherIgnoresView, Mutation::LiftSkipsGroups, Mutation::OffsetsWithoutProof],
     },
     Scene {
         row: &[(1, Fault::Blind), (20, Fault::Unsync(HoldAction::Lift))],
@@ -71,6 +71,7 @@ const SCENES: [Scene; 14] = [
             Mutation::CommitSucceedsAfterFailback,
             Mutation::StoresAfterFailover,
             Mutation::OffsetsBeforeCommits,
+            Mutation::ReleasedBeforeSettling,
             Mutation::HoldEndsBeforeCut,
         ],
     },
@@ -134,8 +135,12 @@ const SCENES: [Scene; 14] = [
     ),
     of_records(&[(1, Fault::Election(Side::Copy)), (10, Fault::Failover)], &[Mutation::StopsAtHighWatermark]),
     of_records(
-        &[(1, Fault::CutOff(Side::Source)), (200, Fault::Restart(Side::Source))],
-        &[Mutation::LeaderLearnsHoldLate],
+        &[
+            (1, Fault::CutOff(Side::Source)),
+            (200, Fault::Restart(Side::Source)),
+            (900, Fault::UncleanElection(Side::Source)),
+        ],
+        &[Mutation::LeaderLearnsHoldLate, Mutation::ConfirmsUncheckedLog],
     ),
 ];
 
