@@ -40,8 +40,13 @@ async fn the_source_does_not_wait_for_a_copy_with_a_backlog() -> Result<()> {
     Ok(())
 }
 
+async fn await_reason(stage: &Stage, words: &str) -> Result<()> {
+    let has_them = |sync: &Value| sync["reason"]["text"].as_str().is_some_and(|why| why.contains(words));
+    await_status(&stage.sites, BERLIN, |status| has_them(&status["mirrors"][0]["sync"])).await.map(drop)
+}
+
 #[tokio::test]
-async fn an_older_commit_delays_the_claim_and_an_open_transaction_goes_on() -> Result<()> {
+async fn older_transactions_go_on_and_delay_the_claim() -> Result<()> {
     let mut stage = Stage::small().await?;
     stage.sites.set_link(LINE);
     stage.mirror(&TOPICS).await?;
@@ -56,13 +61,13 @@ async fn an_older_commit_delays_the_claim_and_an_open_transaction_goes_on() -> R
 
     alter(&stage, PATIENT).await?;
     await_hold(&stage.sites, PARIS, "holding").await?;
-    let names_it = |sync: &Value| sync["reason"]["text"].as_str().is_some_and(|why| why.contains("commit"));
-    await_status(&stage.sites, BERLIN, |status| names_it(&status["mirrors"][0]["sync"])).await?;
+    await_reason(&stage, "older commits").await?;
     ensure_synchronous(&mut stage.paris, &mut stage.berlin, PAYMENTS).await?;
     assert_eq!(sync_at_berlin(&stage).await?["state"], "joining");
     ensure!(!claims_nothing_lost(&stage).await?, "berlin claims that nothing is lost, and lacks a marker");
 
     stage.paris.faults(1).release(&marker)?;
+    await_reason(&stage, "open transaction").await?;
     open.commit().await?;
     await_sync(&stage.sites, BERLIN, "in_sync").await?;
     open.write(&BOOKS).await?;
