@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::books::Booking;
@@ -100,14 +100,9 @@ impl Story {
             sleep(WORK).await;
             bank.await_commits().await.with_context(place)?;
             self.lose_source(&mut bank).await.with_context(place)?;
-            let settled = self.fail_over().await.with_context(place)?;
+            self.fail_over().await.with_context(place)?;
             self.compare_with_copy(&bank).await.with_context(place)?;
-            note(&format!(
-                "{:.1?}: {lost} is lost, and the failover has committed {} and aborted {} open transactions",
-                began.elapsed(),
-                settled["committed"],
-                settled["aborted"],
-            ));
+            note(&format!("{:.1?}: {lost} is lost", began.elapsed()));
             bank = Bank::start(self.bootstrap(), seed.wrapping_add(loss as u64), &VERSIONS);
         }
         bank.await_commits().await?;
@@ -153,16 +148,18 @@ impl Story {
         Ok(())
     }
 
-    /// Returns what the command tells of open transactions.
-    async fn fail_over(&mut self) -> Result<Value> {
+    async fn fail_over(&mut self) -> Result<()> {
         self.source = 1 - self.source;
         let line = format!("mirror failover --cluster {} --mirror dr --all", NAMES[self.source]);
         let (code, told) = self.sites.json(&line).await?;
         ensure!(code == 0 && told["nothing_lost"] == (self.mode == Mode::Strict), "kagami {line}: {told:#}");
         json_schema::check(told["command"].as_str().context("the output names no command")?, &told);
-        let transactions = told["transactions"].clone();
-        ensure!(self.mode != Mode::Strict || transactions["mixed"] == json!([]), "kagami {line}: {told:#}");
-        Ok(transactions)
+        if self.mode == Mode::Strict {
+            let settled = &told["transactions"];
+            ensure!(settled["mixed"] == json!([]), "kagami {line}: {told:#}");
+            note(&format!("the failover tells {settled}"));
+        }
+        Ok(())
     }
 
     /// Before new tellers begin: they would book a missing order again, and so hide the loss.
