@@ -80,7 +80,10 @@ pub fn open_ranges(producers: &ProducerState) -> impl Iterator<Item = Transactio
     producers.open_transactions().map(|(first, id)| TransactionRange {
         producer_id: id.0,
         first_offset: first.0,
-        last_offset: producers.get(id).and_then(|known| known.last_batch()).map_or(-1, |last| last.last_offset.0),
+        last_offset: producers
+            .get(id)
+            .and_then(|known| known.last_batch())
+            .map_or(-1, |last| last.last_offset.0),
     })
 }
 

@@ -33,7 +33,7 @@ structure! {
         stamp: OffsetStamp,
     }
 
-    /// From a transaction coordinator of the source to a leader there.
+    /// From a transaction coordinator of the source to a replica there.
     pub struct GatherCommitsRequest {
         commits: Vec<CommitToGather>,
     }
@@ -53,9 +53,12 @@ structure! {
         partitions: Vec<PartitionToGather>,
     }
 
+    /// A deposed leader may lack records of the transaction. So the sender asks each member of the ISR.
     pub struct PartitionToGather {
         topic_id: Uuid,
         partition_index: i32,
+        /// A broker that knows another epoch refuses. A follower adds nothing to the answer.
+        partition_epoch: i32 = -1,
     }
 
     pub struct GatherCommitsResponse {
@@ -153,5 +156,12 @@ structure! {
         mixed_topics: Option<Vec<StrBytes>>,
         /// These groups keep their own offsets, although the journal has newer ones.
         groups_in_use: Vec<StrBytes>,
+    }
+}
+
+impl TransactionRange {
+    /// The last batch names a transaction. Retention can take the first batch from one replica and not from another.
+    pub fn is_same_transaction(&self, other: &TransactionRange) -> bool {
+        (self.producer_id, self.last_offset) == (other.producer_id, other.last_offset)
     }
 }

@@ -34,14 +34,14 @@ pub mod write_mirror_states;
 pub use add_topics_to_mirror::{AddTopicsToMirrorRequest, AddTopicsToMirrorResponse};
 pub use alter_fence::{AlterFenceRequest, AlterFenceResponse};
 pub use check_mirror_source::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
-pub use copied_offsets::CopiedOffsets;
-pub use create_mirror::{CreateMirrorRequest, CreateMirrorResponse};
-pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
-pub use describe_drain::{DescribeDrainRequest, DescribeDrainResponse};
 pub use commits::{
     FetchCommitsRequest, FetchCommitsResponse, GatherCommitsRequest, GatherCommitsResponse,
     ListOpenTransactionsRequest, ListOpenTransactionsResponse,
 };
+pub use copied_offsets::CopiedOffsets;
+pub use create_mirror::{CreateMirrorRequest, CreateMirrorResponse};
+pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
+pub use describe_drain::{DescribeDrainRequest, DescribeDrainResponse};
 pub use describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 pub use last_mirrored_offsets::{LastMirroredOffsetsRequest, LastMirroredOffsetsResponse};
 pub use list_mirrors::{ListMirrorsRequest, ListMirrorsResponse};

@@ -151,7 +151,8 @@ impl Coordinator {
                     return joining("have not confirmed all that the source had", missing);
                 }
                 if seen.older_commits_ended != Some(request.id) {
-                    let detail = "the source's transaction coordinators have not completed their older commits";
+                    let detail =
+                        "the source's transaction coordinators have not completed their older commits";
                     return Next::Wait(Reason::new(ReasonCode::SyncJoining, detail));
                 }
                 self.caught_up = Some((request.id, seen.now_ms));
