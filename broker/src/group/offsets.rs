@@ -66,7 +66,8 @@ impl GroupShard {
         let mut allowed = match &settled {
             Some(Err(why)) => Err(*why),
             Some(Ok(_)) => allowed,
-            None => allowed.and_then(|()| self.admit_offsets(soft, at, &request.group_id, marked)),
+            None => allowed
+                .and_then(|()| self.admit_offsets(soft, at, &request.group_id, marked, permit.is_some())),
         };
         let mut outcome = Outcome::default();
         let mut key_bytes = 0;

@@ -23,29 +23,52 @@ pub struct LastUses(HashMap<Arc<str>, Use>);
 
 impl LastUses {
     pub fn was_used_after(&self, group: &str, steady_ms: i64) -> bool {
-        self.0.get(group).is_some_and(|last| last.steady_ms > steady_ms)
+        self.0.get(group).is_some_and(|used| used.last.steady_ms > steady_ms)
     }
 }
 
 struct Use {
-    steady_ms: i64,
-    metadata_offset: i64,
+    last: Moment,
+    /// Of a commit outside of any transaction.
+    last_plain_commit: Option<Moment>,
     /// The metadata offset when this use began.
     began: i64,
 }
 
+#[derive(Clone, Copy)]
+struct Moment {
+    steady_ms: i64,
+    metadata_offset: i64,
+}
+
+/// Which past use keeps a mirror out for `mirror.groups.idle.ms`.
+#[derive(Clone, Copy)]
+pub(super) enum PastUse {
+    Any,
+    /// A refused round is repeated, but a failover writes once. Members that have stayed after a switchover, and the
+    /// use that a new coordinator assumes, must not make the group repeat its transactions.
+    PlainCommit,
+}
+
 impl Use {
     fn now(at: &At<'_, Timer>) -> Use {
-        Use { steady_ms: at.steady_ms, metadata_offset: at.image.offset.0, began: at.image.offset.0 }
+        let last = Moment { steady_ms: at.steady_ms, metadata_offset: at.image.offset.0 };
+        Use { last, last_plain_commit: None, began: at.image.offset.0 }
     }
 
     fn go_on(&mut self, at: &At<'_, Timer>) {
-        let began = if at.steady_ms - self.steady_ms < USE_ENDS_MS { self.began } else { at.image.offset.0 };
-        *self = Use { began, ..Use::now(at) };
+        let now = Use::now(at);
+        *self = if at.steady_ms - self.last.steady_ms < USE_ENDS_MS {
+            Use { last: now.last, ..*self }
+        } else {
+            Use { last_plain_commit: self.last_plain_commit, ..now }
+        };
     }
+}
 
+impl Moment {
     /// `mirror add` ends a rehearsal and deletes its results. So a use before that command protects no offset.
-    fn stops(&self, mark: &CopiedOffsets, steady_ms: i64) -> bool {
+    fn stops(self, mark: &CopiedOffsets, steady_ms: i64) -> bool {
         self.metadata_offset >= mark.association && steady_ms - self.steady_ms < mark.idle_ms
     }
 }
@@ -89,6 +112,7 @@ impl GroupShard {
         at: &At<'_, Timer>,
         group: &str,
         topics: impl IntoIterator<Item = (&'a str, &'a BTreeMap<i32, Bytes>)>,
+        is_transactional: bool,
     ) -> Result<(), ErrorCode> {
         let mut marks = Vec::new();
         for (topic, tagged_fields) in topics {
@@ -99,18 +123,22 @@ impl GroupShard {
         }
         if marks.is_empty() {
             self.note_use(soft, group, at);
+            if let Some(used) = soft.last_uses.0.get_mut(group).filter(|_| !is_transactional) {
+                used.last_plain_commit = Some(used.last);
+            }
             return Ok(());
         }
-        self.check_unused(soft, at, group, &marks)
+        self.check_unused(soft, at, group, &marks, PastUse::Any)
     }
 
-    /// `marks` has each mark with the name of its topic. Without a mark only members and transactions count.
+    /// `marks` has each mark with the name of its topic.
     pub(super) fn check_unused(
         &self,
         soft: &mut AllMembers,
         at: &At<'_, Timer>,
         group: &str,
         marks: &[(&str, CopiedOffsets)],
+        past: PastUse,
     ) -> Result<(), ErrorCode> {
         let mirrors = marks.iter().filter_map(|(topic, _)| at.image.topic(topic)?.mirror.as_ref());
         let newest_undo = mirrors.filter(|of| of.undo).map(|of| of.association.0).max();
@@ -119,7 +147,11 @@ impl GroupShard {
             soft.last_uses.0.remove(group);
         }
         // The consumers of a test often outlive the undo. Their last heartbeats and commits protect no offset.
-        let last_use = soft.last_uses.0.get(group).filter(|last| Some(last.began) >= newest_undo);
+        let used = soft.last_uses.0.get(group).filter(|used| Some(used.began) >= newest_undo);
+        let last_use = used.and_then(|used| match past {
+            PastUse::Any => Some(used.last),
+            PastUse::PlainCommit => used.last_plain_commit,
+        });
         let was_used =
             last_use.is_some_and(|last| marks.iter().any(|(_, mark)| last.stops(mark, at.steady_ms)));
         let in_transaction = self.groups.get(group).is_some_and(|group| !group.pending.is_empty());

@@ -17,6 +17,7 @@ use protocol::mirror::CopiedOffsets;
 use protocol::mirror::commits::{CommitOffset, GatheredCommit, OffsetStamp};
 use protocol::mirror::copied_offsets::WantedStamps;
 
+use super::admission::PastUse;
 use crate::coordinator::At;
 use crate::group::rebalance::text;
 use crate::group::shard::{AllMembers, Committed, GroupShard, Timer};
@@ -124,19 +125,15 @@ impl GroupShard {
             for partition in &told.partitions {
                 let stamp = copied_stamp(told, partition)?.ok_or(ErrorCode::InvalidRequest)?.stamp;
                 let own = offsets.and_then(|offsets| offsets.get(partition.partition_index));
-                let own = own.filter(|own| own.is_of(topic.id));
-                if own.as_ref().is_none_or(|own| own.gives_way(topic, partition, stamp)) {
+                if own.is_none_or(|own| !own.is_of(topic.id) || own.gives_way(topic, partition, stamp)) {
                     changed.partitions.push(partition.clone());
-                    // A new coordinator only assumes a recent use. So such a use protects no offset of the mirror.
-                    if own.is_some_and(|own| own.stamp_at_source(topic).is_none()) {
-                        marks.push((told.name.as_str(), mark));
-                    }
                 }
             }
+            marks.push((told.name.as_str(), mark));
         }
         changes.topics.retain(|topic| !topic.partitions.is_empty());
         if !changes.topics.is_empty() {
-            self.check_unused(soft, at, &request.group_id, &marks)?;
+            self.check_unused(soft, at, &request.group_id, &marks, PastUse::PlainCommit)?;
         }
         Ok(changes)
     }

@@ -90,7 +90,7 @@ impl GroupCoordinator {
                 shard.draft_share(soft, at, id, |draft| draft.alter_offsets(topics)).and_then(|drafted| {
                     let tags =
                         topics.iter().map(|topic| (topic.topic_name.as_str(), &topic.unknown_tagged_fields));
-                    shard.admit_offsets(soft, at, id, tags)?;
+                    shard.admit_offsets(soft, at, id, tags, false)?;
                     Ok(drafted)
                 });
             conclude(drafted, caller)

@@ -255,7 +255,7 @@ fn an_offset_of_a_copy_expires_only_after_a_full_round_or_if_the_mirror_copies_n
         copying
             .0
             .leader
-            .run(|shard, soft, at, caller| answered(caller, shard.admit_offsets(soft, at, GROUP, []))),
+            .run(|shard, soft, at, caller| answered(caller, shard.admit_offsets(soft, at, GROUP, [], false))),
     );
     assert_eq!(copying.expire(0), 10);
     copying.0.leader.wait_ms(RETENTION_MS);

@@ -106,6 +106,12 @@ async fn attempt(
     if !plan.offsets.is_empty() {
         let (peers, groups) = (&mirroring.peers, groups_of(image, mirror)?);
         for group in write_settled(peers, mirroring.broker, image, mirror, &groups, &plan.offsets).await? {
+            // The journal is about to go, and a person needs these offsets to mend the group.
+            let offsets =
+                Vec::from_iter(plan.offsets.get(&group).into_iter().flatten().filter_map(|(id, at)| {
+                    Some(format!("{},{},{}", image.topic_by_id(id.topic_id)?.name, id.partition, at.offset))
+                }));
+            warn!(%mirror, ?group, offsets = offsets.join(" "), "a group in use lacks the offsets of its transactions");
             plan.settlement.note_group_in_use(&group);
         }
     }

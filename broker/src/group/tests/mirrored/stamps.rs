@@ -106,11 +106,15 @@ impl Copying {
     /// A round has brought offset 50 with stamp 5.
     fn synchronous() -> Copying {
         let mut copying = Copying::new();
-        let topics = BTreeMap::from([(topic_id(1), Association(copying.mark().association))]);
-        let requests = &mut Arc::make_mut(&mut copying.0.leader.image).synchronous.requests;
-        requests.insert("m".into(), Arc::new(SyncRequest { topics, ..SyncRequest::default() }));
+        copying.ask_source_to_wait();
         assert_eq!(copying.send(&stamped(50, 5, copying.mark())), TAKEN);
         copying
+    }
+
+    fn ask_source_to_wait(&mut self) {
+        let topics = BTreeMap::from([(topic_id(1), Association(self.mark().association))]);
+        let requests = &mut Arc::make_mut(&mut self.0.leader.image).synchronous.requests;
+        requests.insert("m".into(), Arc::new(SyncRequest { topics, ..SyncRequest::default() }));
     }
 
     /// Gives the offset afterwards.
@@ -185,13 +189,21 @@ fn a_group_is_in_use_only_if_the_journal_would_change_one_of_its_offsets() {
 }
 
 #[test]
-fn members_stop_the_journal_but_a_past_use_protects_no_offset_that_the_mirror_wrote() {
-    let mut copying = Copying::synchronous();
+fn members_stop_the_journal_but_not_after_they_have_left() {
+    // As after a switchover: the offset is this cluster's own, and a member is here while the topic is a copy.
+    let mut copying = Copying::new();
+    copying.stop(100);
+    copying.release();
+    copying.commit(30, -1);
+    copying.add(100);
+    copying.ask_source_to_wait();
     let member = copying.0.stable(vec![joining("")]).remove(0);
+    copying.hear_member();
     copying.stop(100);
     assert_eq!(copying.settle(70, 6, copying.mark()), Err(ErrorCode::UnknownMemberId));
     copying.0.leave(&[MemberIdentity::default().with_member_id(member.member_id)]);
+    assert_eq!(copying.settle(70, 6, copying.mark()), Ok(70));
     copying.reload();
     copying.0.settle();
-    assert_eq!(copying.settle(70, 6, copying.mark()), Ok(70));
+    assert_eq!(copying.settle(80, 7, copying.mark()), Ok(80), "a new coordinator only assumes a use");
 }
