@@ -3,6 +3,7 @@
 mod acls;
 mod batch_samples;
 mod checkpoint;
+mod copied_offsets;
 mod group_records;
 mod http_headers;
 mod index;

@@ -19,6 +19,7 @@ use protocol::{
 };
 
 use super::batch_samples;
+use super::copied_offsets;
 use super::message_samples::{bodies, spoken, versions, words};
 use super::metadata_samples;
 use crate::fuzz::{Target, Trail, bound};
@@ -119,6 +120,7 @@ impl Target for Requests {
             }
         }
         seeds.extend(produce_requests());
+        seeds.extend(copied_offsets::requests());
         seeds
     }
 
@@ -174,6 +176,7 @@ impl Target for Requests {
             produced(&body, version, &mut trail);
         }
         let Some(request) = trail.result(decode_request(key, version, body)) else { return trail };
+        copied_offsets::read_request(&request, &mut trail);
         trail.accept();
         trail.size(input.len());
         // As a broker sends it on.

@@ -14,6 +14,7 @@ use protocol::messages::{FetchResponse, TopicName};
 use protocol::{ApiKey, Response, StrBytes, decode_response};
 
 use super::batch_samples;
+use super::copied_offsets;
 use super::message_samples::{bodies, spoken, versions, words};
 use crate::fuzz::{Target, Trail, bound};
 use crate::simulation::random::Random;
@@ -68,6 +69,7 @@ fn interpret(response: &Response, version: i16, trail: &mut Trail) {
                 trail.result(codec::from_read_state(&topic, partition).map_err(|error| format!("{error:?}")));
             }
         }
+        Response::OffsetFetch(response) => copied_offsets::read_response(response, trail),
         _ => {}
     }
 }
@@ -90,6 +92,10 @@ impl Target for Responses {
             }
         }
         seeds.extend(fetch_responses());
+        let stamped = copied_offsets::response();
+        seeds.extend(versions(ApiKey::OffsetFetch).filter_map(|version| {
+            Some(input_of(ApiKey::OffsetFetch, version, &encode_response_frame(&stamped, version, 7).ok()?))
+        }));
         seeds
     }
 
