@@ -60,6 +60,7 @@ pub enum Fault {
     Undo,
     Failback,
     SourceFailsOver,
+    Switchover,
 }
 
 const FAULTS: [Fault; 27] = [
@@ -122,6 +123,13 @@ const ROWS: [Row; 14] = [
     &[(1, Fault::CutOff(Side::Copy)), (900, Fault::UncleanElection(Side::Copy))],
 ];
 
+const SWITCHOVERS: [Row; 4] = [
+    &[(1, Fault::Switchover)],
+    &[(1, Fault::Switchover), (500, Fault::Election(Side::Source)), (500, Fault::Election(Side::Copy))],
+    &[(1, Fault::DeafLeader(Side::Source, Shard::Transactions(0))), (50, Fault::Switchover)],
+    &[(1, Fault::Switchover), (6_000, Fault::LineDown), (300, Fault::Failover)],
+];
+
 /// The chances, in thousandths, that a step of a transaction is taken when it could be.
 #[derive(Clone, Copy)]
 pub struct Pace {
@@ -151,6 +159,7 @@ pub struct Plan {
     pub blind_until_ms: i64,
     /// The site that copies, or that did so last.
     pub copy: usize,
+    pub switches: bool,
     faults: Vec<Fault>,
     row: Row,
     /// How often the next fault is the row.
@@ -163,7 +172,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(random: &mut Random, scene: Option<&Scene>) -> Plan {
+    pub fn new(random: &mut Random, scene: Option<&Scene>, switches: bool) -> Plan {
         let mut either = |one: u32, two: u32| if random.chance(500) { one } else { two };
         let (lost, repeated, slow) = (either(0, 50), either(0, 100), either(10, 150));
         let pace = Pace {
@@ -193,6 +202,7 @@ impl Plan {
             rows: 350,
             topics: 1 + random.below(TOPICS.len()),
             copy: BERLIN,
+            switches,
             faults,
             row: ROWS[random.below(ROWS.len())],
             pause_ms,
@@ -200,6 +210,10 @@ impl Plan {
             sequels: Vec::new(),
             is_healing: false,
         };
+        if switches {
+            let row = SWITCHOVERS[random.below(SWITCHOVERS.len())];
+            return Plan { row, rows: 450, producers: plan.producers.max(1), ..plan };
+        }
         let Some(&Scene { row, pace, topics, has_groups, pause_ms, .. }) = scene else { return plan };
         Plan {
             row,
@@ -215,7 +229,7 @@ impl Plan {
     }
 }
 
-fn is_copy(image: &MetadataImage, id: TopicId) -> bool {
+pub fn is_copy(image: &MetadataImage, id: TopicId) -> bool {
     image.topic_by_id(id).is_some_and(|topic| topic.is_copy_in(MIRROR))
 }
 
@@ -291,7 +305,7 @@ impl World {
     }
 
     /// An undo or a failback, of the topics that both sites have.
-    fn join(&mut self, site: usize) -> bool {
+    pub fn join(&mut self, site: usize) -> bool {
         let (image, source) = (self.committed(site), self.committed(other(site)));
         if !partitions(&image).iter().all(|id| is_writable(&image, *id)) {
             return false;
@@ -321,6 +335,7 @@ impl World {
         }
         self.note_failover(site);
         self.commit(site, records);
+        self.give_up_switchover();
         true
     }
 
@@ -370,6 +385,11 @@ impl World {
         self.trace(|| format!("{fault:?}; the copy is {}", SITES[copy]));
         let is_copying = is_copy(&self.committed(copy), TOPICS[0].1);
         match fault {
+            Fault::NewPartition | Fault::NewTopic | Fault::FalseFailback | Fault::Undo | Fault::Failback
+                if self.switchover.is_some() => {}
+            Fault::Switchover => {
+                self.begin_switchover();
+            }
             Fault::LineDown => self.line_down_until_ms = self.now_ms + self.random.between(100, 2_000),
             Fault::CutOff(side) => {
                 let node = self.any_node(self.site_of(side));
@@ -427,6 +447,7 @@ impl World {
             Fault::Timeout => self.set(TIMEOUT_MS, &["1000", "1100", "1200"]),
             Fault::Unsync(action) => self.unsync(source, action),
             Fault::Failover => {
+                self.note_lost_source(copy);
                 if self.fail_over(copy) {
                     let sequel = if self.random.chance(500) { Fault::Undo } else { Fault::Failback };
                     self.later(sequel, 3_000);
@@ -603,6 +624,9 @@ impl World {
     /// The operator makes one site the source and the other its copy, and copies anew what has diverged. The holds are
     /// left to the clusters.
     fn mend(&mut self) {
+        if self.switchover.is_some() {
+            return;
+        }
         let copy = self.plan.copy;
         self.fail_over(other(copy));
         if std::mem::take(&mut self.memory.has_diverged) {

@@ -24,19 +24,24 @@ use super::{Mutation, Situation};
 /// The journal's clock is so much faster, so that a run sees entries grow old.
 const CLOCK: i64 = 100;
 
-/// The answer to ListOpenTransactions.
+/// The answer to ListOpenTransactions. Under each second epoch, retention has left the leader only the last
+/// batch of each open transaction.
 pub fn told(
     id: TopicIdPartition,
     epoch: LeaderEpoch,
     log: &[Record],
     stable: Offset,
 ) -> PartitionTransactions {
+    let mut open = open_transactions(log);
+    if epoch.0 % 2 == 1 {
+        open.iter_mut().for_each(|range| range.first_offset = range.last_offset);
+    }
     PartitionTransactions {
         topic_id: id.topic_id.0,
         partition_index: id.partition,
         leader_epoch: epoch.0,
         last_stable_offset: stable.0,
-        open: open_transactions(log),
+        open,
     }
 }
 
@@ -163,6 +168,14 @@ impl World {
             let known = Vec::from_iter(journal.commits_in(id, topic.association).map(|it| it.producer_id));
             let open = told.open.iter().filter(|open| known.contains(&open.producer_id));
             topic.commits.insert(id.partition, open.copied().collect());
+        }
+        for told in answers.iter().filter(|_| self.is(Mutation::FirstOffsetMustMatch)) {
+            let id = TopicIdPartition::new(TopicId(told.topic_id), told.partition_index);
+            let Some(topic) = plan.settlement.topics.get_mut(&id.topic_id) else { continue };
+            let known = Vec::from_iter(journal.commits_in(id, topic.association));
+            if let Some(commits) = topic.commits.get_mut(&id.partition) {
+                commits.retain(|commit| known.contains(commit) && told.open.contains(commit));
+            }
         }
         Some(plan)
     }

@@ -2,7 +2,8 @@
 //!
 //! `replica.rs`, `copy.rs`, `control.rs` and `journal.rs` stand around the real machines. `producers.rs`,
 //! `finisher.rs`, `groups.rs` and `shards.rs` model transactions. `faults.rs` and `scenes.rs` have the faults and the
-//! operator. `oracle.rs` has the invariants of records, and `outcome.rs` those of transactions.
+//! operator, and `switchover.rs` drives a switchover. `oracle.rs` has the invariants of records, and `outcome.rs` those
+//! of transactions.
 
 mod control;
 mod copy;
@@ -17,6 +18,7 @@ mod producers;
 mod replica;
 mod scenes;
 mod shards;
+mod switchover;
 mod world;
 
 use std::collections::BTreeSet;
@@ -83,6 +85,8 @@ mutations! {
     StopsAtHighWatermark,
     /// rules.md#synchronous-failover: the high watermark of a former source stands until its PREPARING cut
     HoldEndsBeforeCut,
+    /// rules.md#synchronous-failover: the journal does not replace the last round of a switchover
+    TakesOverWithoutRound,
     /// rules.md#decision-first: a leader refuses the question of a deposed coordinator
     GatherIsNotFenced,
     /// rules.md#decision-first: each member of the ISR vouches for the leader that answers
@@ -121,6 +125,8 @@ mutations! {
     ReleasedBeforeSettling,
     /// rules.md#settling: only an entry with exactly its last offset commits a transaction
     AnyEntryCommits,
+    /// rules.md#settling: the first offset of a transaction need not match
+    FirstOffsetMustMatch,
     /// rules.md#settling: the commits are in the metadata before a group offset is written
     OffsetsBeforeCommits,
     /// rules.md#settling: the offsets of the journal need the proof
@@ -181,6 +187,10 @@ situations! {
     SettlerIsDeposed,
     SettlingIsSkipped,
     FailbackRefusesCommit,
+    SwitchoverDrainsUnderProof,
+    SwitchoverGoesBack,
+    SwitchoverIsGivenUp,
+    SwitchedSourceIsLostUnderProof,
 }
 
 pub fn run(seed: u64, mutation: Option<Mutation>, trace: bool) -> Outcome {
@@ -193,7 +203,15 @@ pub fn run_and_watch(seed: u64, mutation: Option<Mutation>, trace: bool) -> (Out
         world.step();
     }
     world.heal();
-    while world.violation.is_none() && !world.is_healed() {
+    let mut last_copy = None;
+    while world.violation.is_none() {
+        if world.is_healed() {
+            // One more switchover must succeed, and end in sync.
+            if !world.plan.switches || *last_copy.get_or_insert(world.plan.copy) != world.plan.copy {
+                break;
+            }
+            world.begin_switchover();
+        }
         world.step();
         if world.steps > FAULTY_STEPS + HEALING_STEPS {
             world.never_heals();

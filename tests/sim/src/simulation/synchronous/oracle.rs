@@ -12,7 +12,9 @@ use common::mirror::synchronous::copies;
 use super::Situation;
 use super::control::hold_at;
 use super::log::Record;
+use super::outcome::Broken;
 use super::producers::PRODUCERS;
+use super::switchover::Switchover;
 use super::world::{BERLIN, MIRROR, Node, PARIS, SITES, TOPICS, World, other, partitions};
 
 const COPY_HAS_ALL: &str =
@@ -21,6 +23,7 @@ const CLAIM_IS_TRUE: &str = "a failover says that nothing is lost only if that i
 const ONLY_A_PERSON_LIFTS: &str = "only a person frees a strict hold";
 const LIFT_STAYS: &str = "only a copy that has learned of a forced lift, and still copies, ends it";
 const LOGS_AGREE: &str = "a copy diverges only from a source that has lost records";
+const SWITCHOVER_KEEPS_RECORDS: &str = "a switchover loses no record, and the old source needs no cut";
 const HEALS: &str = "when the faults end, writes go on and the proof returns";
 
 /// The invariants of transactions cost more, and are checked once in so many steps.
@@ -32,6 +35,8 @@ pub struct Memory {
     /// Records with a higher value were written after the last fault.
     pub healed_above: u64,
     pub has_diverged: bool,
+    /// The site to which a switchover has moved the writes, until the next change of sides.
+    switched_to: Option<usize>,
 }
 
 #[derive(Default)]
@@ -118,6 +123,7 @@ impl World {
 
     pub fn note_unclean_election(&mut self, site: usize, id: TopicIdPartition) {
         self.note_loss(site, id);
+        self.excuse_switchover();
         let now = self.number();
         let memory = &mut self.memory.sites[site];
         memory.unclean_below.extend(memory.lost_below.get(&id).map(|epoch| (id, *epoch)));
@@ -144,6 +150,26 @@ impl World {
         let request = image.synchronous.requests.get(MIRROR).filter(|request| !request.topics.is_empty());
         let is_joining = request.is_some() && self.memory.sites[site].proofs.is_empty();
         self.reached(Situation::FailoverWhileJoining, is_joining);
+    }
+
+    pub fn excuse_switchover(&mut self) {
+        if let Some(switchover) = &mut self.switchover {
+            switchover.may_lose = true;
+        }
+    }
+
+    pub fn note_switchover(&mut self, drains_under_proof: bool) {
+        let earlier = self.memory.switched_to.replace(other(self.plan.copy));
+        self.reached(Situation::SwitchoverGoesBack, earlier == Some(self.plan.copy));
+        self.reached(Situation::SwitchoverDrainsUnderProof, drains_under_proof);
+    }
+
+    pub fn note_lost_source(&mut self, copy: usize) {
+        let is_switched = self.memory.switched_to.take() == Some(other(copy));
+        self.reached(
+            Situation::SwitchedSourceIsLostUnderProof,
+            is_switched && self.claims(copy, TOPICS[0].1),
+        );
     }
 
     pub fn note_failback(&mut self, site: usize) {
@@ -304,6 +330,28 @@ impl World {
     pub fn note_release(&mut self, site: usize, id: TopicIdPartition) {
         let has_records = self.memory.sites[other(site)].shown.contains_key(&id);
         self.reached(Situation::ReleasedWithNothingLost, has_records && self.claims(site, id.topic_id));
+        let switchover = self.switchover.as_ref().filter(|_| site == self.plan.copy);
+        if let Some(compared_at) = switchover.and_then(Switchover::promised_at)
+            && let Err((rule, detail)) = self
+                .check_switched_records(site, id)
+                .and_then(|()| self.check_switched_transactions(site, id, compared_at))
+        {
+            self.violate(rule, detail);
+        }
+    }
+
+    /// It rests on no proof, so it holds in each mode.
+    fn check_switched_records(&self, copy: usize, id: TopicIdPartition) -> Broken {
+        let there = &self.memory.sites[other(copy)];
+        let owed = |record: &Record| there.lost_below.get(&id).is_none_or(|epoch| record.epoch >= *epoch);
+        let shown = there.shown.get(&id).into_iter().flatten().copied().filter(|(_, record)| owed(record));
+        let last = self.leader(other(copy), id).and_then(|it| it.log.iter().copied().enumerate().next_back());
+        match shown.chain(last).find(|(offset, record)| !self.isr_has(copy, id, *offset, record)) {
+            Some(missing) => {
+                Err((SWITCHOVER_KEEPS_RECORDS, format!("{} lacks {missing:?} of {id}", SITES[copy])))
+            }
+            None => Ok(()),
+        }
     }
 
     pub fn is_healed(&self) -> bool {
@@ -333,6 +381,7 @@ impl World {
                 .any(|it| it.producer as usize == other(copy) * PRODUCERS + index)
         };
         is_agreed
+            && self.switchover.is_none()
             && (0..self.plan.producers).all(has_new_commit)
             && image.topic_by_id(TOPICS[0].1).is_some_and(|topic| topic.is_copy_in(MIRROR))
             && partitions(&source).into_iter().all(has_new_record)

@@ -21,8 +21,11 @@ const OFFSETS_FOLLOW: &str = "under a proof, a transaction that a failover keeps
 const RESET_STAYS: &str = "a failover keeps a newer offset that a round has copied";
 const ONLY_DECIDED: &str = "the copy commits nothing that the source has not decided";
 const NO_INPUT_IS_SKIPPED: &str = "no group skips input whose results in synchronous topics are missing";
+const SWITCHOVER_KEEPS_COMMITS: &str = "a switchover keeps each decided commit whole, and nothing else";
+const SWITCHOVER_KEEPS_OFFSETS: &str =
+    "after a switchover each group has the offset that it had at the source";
 
-type Broken = Result<(), (&'static str, String)>;
+pub type Broken = Result<(), (&'static str, String)>;
 type Logs<'a> = BTreeMap<TopicIdPartition, &'a [Record]>;
 
 /// What readers and groups find at the copy.
@@ -100,6 +103,36 @@ impl World {
                 && !records.any(|(id, _, of)| self.may_be_lost(it.site, *id, of.epoch))
         };
         self.transactions.iter().filter(is_judged).collect()
+    }
+
+    /// At the release of a partition. The markers of the source have ended each transaction, so no settlement counts.
+    pub fn check_switched_transactions(&self, copy: usize, id: TopicIdPartition, compared_at: u64) -> Broken {
+        let logs = Logs::from_iter(self.leader(copy, id).map(|leader| (id, &leader.log[..])));
+        let outcome = Outcome::new(&logs, &BTreeMap::new(), BTreeMap::new());
+        for transaction in self.judged(copy) {
+            let (kept, lost) = outcome.count(transaction, |of| logs.contains_key(&of));
+            let wrong = if transaction.is_decided { lost } else { kept };
+            if wrong > 0 {
+                return Err((SWITCHOVER_KEEPS_COMMITS, format!("{transaction:?} in {id}")));
+            }
+        }
+        let [here, there] = [copy, other(copy)].map(|site| self.sites[site].shards.groups.newest());
+        for group in GROUPS.into_iter().filter(|_| id == INPUT) {
+            let mut pending = there.pending.values().filter(|(of, _)| *of == group).map(|(_, entry)| entry);
+            let is_of = |entry: &Entry, it: &Transaction| it.number as i64 == entry.offset && it.site != copy;
+            let decided =
+                pending.find(|entry| self.transactions.iter().any(|it| is_of(entry, it) && it.is_decided));
+            // The fence does not stop a plain commit.
+            let owed = decided.or(there.offsets.get(group)).filter(|entry| entry.written_at < compared_at);
+            let (Some(owed), own) = (owed, here.offsets.get(group)) else { continue };
+            // The journal can have an offset that the source has lost.
+            let is_excused =
+                |entry: &Entry| self.transactions.iter().any(|it| is_of(entry, it) && it.is_excused);
+            if !is_excused(owed) && own.is_none_or(|own| own.offset != owed.offset && !is_excused(own)) {
+                return Err((SWITCHOVER_KEEPS_OFFSETS, format!("{group} has {own:?}, and had {owed:?}")));
+            }
+        }
+        Ok(())
     }
 
     pub fn check_transactions(&mut self, copy: usize) {

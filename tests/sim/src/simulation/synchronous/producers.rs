@@ -90,7 +90,9 @@ impl World {
         }
         let (site, image) = (coordinator.site, self.committed(coordinator.site));
         let (all, known) = (partitions(&image), self.image(coordinator));
-        if !all.iter().all(|id| is_writable(&image, *id) && is_writable(&known, *id)) {
+        if !known.fences.is_empty()
+            || !all.iter().all(|id| is_writable(&image, *id) && is_writable(&known, *id))
+        {
             return None;
         }
         let shards = &self.sites[site].shards;

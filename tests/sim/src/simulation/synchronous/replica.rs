@@ -7,6 +7,7 @@ use broker::replica::state::{
 };
 use common::ids::*;
 use common::metadata::MetadataImage;
+use common::metadata::fences::FenceStage;
 use common::metadata::record::{CutKind, LeaderRecoveryState};
 
 use super::log::{Kind, Record, end, shared};
@@ -162,7 +163,7 @@ impl World {
     }
 
     fn produce(&mut self, node: Node, id: TopicIdPartition) {
-        if !self.random.chance(self.plan.writes) {
+        if !self.random.chance(self.plan.writes) || self.fence_at(node, id).is_some() {
             return;
         }
         if self.replica(node, id).is_some_and(|replica| replica.state.refuses_produces(self.now_ms)) {
@@ -171,9 +172,11 @@ impl World {
         self.append(node, id, Kind::Plain);
     }
 
+    /// Of transactions and their markers, which pass a closing fence.
     pub fn takes_writes(&self, node: Node, id: TopicIdPartition) -> bool {
         self.replica(node, id).is_some_and(|replica| replica.state.is_serving())
             && is_writable(&self.image(node), id)
+            && self.fence_at(node, id).is_none_or(|stage| stage == FenceStage::Closing)
     }
 
     pub fn append(&mut self, node: Node, id: TopicIdPartition, kind: Kind) -> Option<(usize, Record)> {

@@ -8,6 +8,7 @@ use super::faults::{Fault, Pace, Row, Side};
 use super::shards::Shard;
 
 const SEEDS_FOR_ONE_SCENE: u64 = 4;
+const SEEDS_FOR_ONE_WITH_SWITCHOVERS: u64 = 6;
 const FIRST: Shard = Shard::Transactions(0);
 const UNCLEAN_COPY: Row = &[(1, Fault::CutOff(Side::Copy)), (900, Fault::UncleanElection(Side::Copy))];
 const BUSY: Pace = Pace {
@@ -153,9 +154,17 @@ pub fn of_seed(seed: u64) -> Option<&'static Scene> {
         .then(|| &SCENES[(seed / SEEDS_FOR_ONE_SCENE) as usize % SCENES.len()])
 }
 
+/// These seeds are odd, so none plays a scene.
+pub fn switches(seed: u64) -> bool {
+    seed % SEEDS_FOR_ONE_WITH_SWITCHOVERS == 1
+}
+
 impl Mutation {
     /// The seed for one attempt to find the mutation.
     pub fn seed(self, attempt: u64) -> u64 {
+        if self == Mutation::TakesOverWithoutRound {
+            return attempt * SEEDS_FOR_ONE_WITH_SWITCHOVERS + 1;
+        }
         let scene = SCENES.iter().position(|scene| scene.shows.contains(&self));
         scene.map_or(attempt, |scene| (attempt * SCENES.len() as u64 + scene as u64) * SEEDS_FOR_ONE_SCENE)
     }

@@ -146,6 +146,7 @@ impl World {
         let is_proven = !self.committed(site).synchronous.in_sync.is_empty();
         self.reached(Situation::JournalIsLostUnderProof, is_proven && shard == Shard::Journal);
         self.deafen(Node { site, broker: old });
+        self.excuse_switchover();
         let leader = Some(Some(BrokerId((old.0 + 1) % self.plan.brokers)));
         for (leader, state) in
             [(leader, LeaderRecoveryState::Recovering), (None, LeaderRecoveryState::Recovered)]

@@ -22,6 +22,7 @@ use super::log::Record;
 use super::oracle::Memory;
 use super::producers::Transaction;
 use super::shards::{Shards, TRANSACTION_SHARDS};
+use super::switchover::Switchover;
 use super::{Mutation, Situation, scenes};
 use crate::simulation::random::Random;
 use crate::simulation::world::Violation;
@@ -163,6 +164,7 @@ pub struct World {
     pub sites: [Site; 2],
     pub transactions: Vec<Transaction>,
     pub plan: Plan,
+    pub switchover: Option<Switchover>,
     pub memory: Memory,
     pub line_down_until_ms: i64,
     /// By the time of arrival.
@@ -178,7 +180,7 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, mutation: Option<Mutation>, is_traced: bool) -> World {
         let mut random = Random::new(seed);
-        let plan = Plan::new(&mut random, scenes::of_seed(seed));
+        let plan = Plan::new(&mut random, scenes::of_seed(seed), scenes::switches(seed));
         let sites = SITES.map(|_| Site {
             history: vec![Arc::default()],
             brokers: (0..plan.brokers).map(|_| Broker::default()).collect(),
@@ -192,6 +194,7 @@ impl World {
             sites,
             transactions: Vec::new(),
             plan,
+            switchover: None,
             memory: Memory::default(),
             line_down_until_ms: 0,
             messages: BTreeMap::new(),
@@ -317,6 +320,7 @@ impl World {
             self.deliver(message);
         }
         self.disturb();
+        self.drive_switchover();
         let site = self.random.below(SITES.len());
         let node = self.any_node(site);
         self.tick(node);
