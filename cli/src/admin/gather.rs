@@ -368,6 +368,7 @@ impl Gathered {
             // Before the settling, only the mirror's coordinator knows the transactions.
             let mut agreeing = parts.iter().flatten().filter(|part| part.request_id == newest.request_id);
             claim.transactions = agreeing.find_map(|part| part.failover.as_ref()?.transactions.clone());
+            claim.nothing_lost &= claim.transactions.as_ref().is_none_or(|it| it.groups_in_use.is_empty());
         }
         SyncStatus { failover, ..join_sync(&parts, !self.lacks_broker) }
     }

@@ -243,6 +243,7 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
     if include_settling {
         let mut mirrors = brokers.iter().flat_map(|broker| &broker.mirrors);
         let told = mirrors.find_map(|mirror| mirror.sync.as_ref()?.failover.as_ref()?.transactions.as_ref());
+        operation.nothing_lost &= told.is_none_or(|told| told.groups_in_use.is_empty());
         operation.transactions = told.map(Into::into);
     }
     if is_preview {

@@ -86,7 +86,7 @@ pub struct Transactions {
     aborted: Option<i32>,
     /// Topics that are not synchronous, and that transactions of synchronous topics have used.
     mixed: Option<Vec<String>>,
-    /// The first 100 groups that keep their own offsets, because they have members here. Empty in a dry run.
+    /// The first 100 groups that keep their own offsets, because they are in use here.
     groups_in_use: Vec<String>,
 }
 

@@ -33,7 +33,7 @@ impl Codec<OffsetCommitRequest> for CommitCodec {
             .with_member_id(reader.string()?)
             .with_group_instance_id(reader.nullable_string()?)
             .with_topics(reader.array(TOPIC_BYTES, read_committed_topic)?)
-            .with_unknown_tagged_fields(read_mirror_tag(&mut reader, |_| Ok(Settling::tagged_fields()))?);
+            .with_unknown_tagged_fields(read_mirror_tag(&mut reader, Settling::read)?);
         Ok((request, reader.left()))
     }
 

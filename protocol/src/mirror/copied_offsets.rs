@@ -116,6 +116,23 @@ impl Settling {
         tagged(Bytes::new())
     }
 
+    /// The coordinator only tells whether the group is in use, also before the failover.
+    pub fn of_dry_run() -> TaggedFields {
+        tagged(Bytes::from_static(&[1]))
+    }
+
+    pub fn is_dry_run(tagged_fields: &TaggedFields) -> bool {
+        tagged_fields.get(&i32::from(TAG)).is_some_and(|content| !content.is_empty())
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<TaggedFields, DecodeError> {
+        if reader.left() == 0 {
+            Ok(Settling::tagged_fields())
+        } else {
+            reader.u8().map(|_| Settling::of_dry_run())
+        }
+    }
+
     pub fn is_in(tagged_fields: &TaggedFields) -> bool {
         tagged_fields.contains_key(&i32::from(TAG))
     }
@@ -156,6 +173,8 @@ mod tests {
         let fetch = OffsetFetchRequest::default().with_groups(vec![group]);
         for version in [9, 10] {
             assert_eq!(sent::<_, CommitCodec>(&commit, version), commit);
+            let dry_run = commit.clone().with_unknown_tagged_fields(Settling::of_dry_run());
+            assert!(Settling::is_dry_run(&sent::<_, CommitCodec>(&dry_run, version).unknown_tagged_fields));
             assert_eq!(sent::<_, FetchCodec>(&fetch, version), fetch);
         }
         assert_eq!(OffsetStamp::find(&stamp.tagged_fields()), Ok(Some(stamp)));

@@ -64,6 +64,7 @@ async fn lose_paris_at_each_step(version: Version) -> Result<()> {
     // The two commits that have all their markers are not open.
     let (committed, aborted) = (KNOWN.len() - 2, UNKNOWN.len() + 1);
     ensure_settled(&done(&stage, &format!("{FAILOVER} --dry-run")).await?, committed, aborted)?;
+    assert!(offset_of(&stage.berlin, "stored").await? < 2, "the dry run has written an offset");
     let told = done(&stage, FAILOVER).await?;
     ensure_settled(&told, committed, aborted)?;
     let nothing = json!([]);

@@ -125,6 +125,8 @@ async fn a_group_in_use_keeps_its_offset_and_is_named() -> Result<()> {
     for group in [DECIDED, OPEN] {
         join_classic(&stage.berlin.bootstrap(), group).await?;
     }
+    let told = done(&stage, &format!("{FAILOVER} --dry-run")).await?;
+    ensure!(told["nothing_lost"] == false && told["groups_in_use"] == json!([DECIDED]), "{told:#}");
     let told = done(&stage, FAILOVER).await?;
     let transactions = &told["transactions"];
     ensure!(told["nothing_lost"] == false && told["groups_in_use"] == json!([DECIDED]), "{told:#}");

@@ -15,7 +15,7 @@ use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, Of
 use protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use protocol::mirror::CopiedOffsets;
 use protocol::mirror::commits::{CommitOffset, GatheredCommit, OffsetStamp};
-use protocol::mirror::copied_offsets::WantedStamps;
+use protocol::mirror::copied_offsets::{Settling, WantedStamps};
 
 use super::admission::PastUse;
 use crate::coordinator::At;
@@ -116,10 +116,11 @@ impl GroupShard {
         request: &OffsetCommitRequest,
     ) -> Result<OffsetCommitRequest, ErrorCode> {
         let (group, mut changes, mut marks) = (self.group(&request.group_id), request.clone(), Vec::new());
+        let is_dry_run = Settling::is_dry_run(&request.unknown_tagged_fields);
         for (told, changed) in request.topics.iter().zip(&mut changes.topics) {
             let mark = CopiedOffsets::find(&told.unknown_tagged_fields).ok().flatten();
             let mark = mark.ok_or(ErrorCode::InvalidRequest)?;
-            let topic = settling_topic(at.image, &told.name, &mark)?;
+            let topic = settling_topic(at.image, &told.name, &mark, is_dry_run)?;
             let offsets = group.and_then(|group| group.topics.get(&told.name));
             changed.partitions.clear();
             for partition in &told.partitions {
@@ -135,6 +136,9 @@ impl GroupShard {
         if !changes.topics.is_empty() {
             self.check_unused(soft, at, &request.group_id, &marks, PastUse::PlainCommit)?;
         }
+        if is_dry_run {
+            changes.topics.clear();
+        }
         Ok(changes)
     }
 }
@@ -144,11 +148,16 @@ fn settling_topic<'a>(
     image: &'a MetadataImage,
     name: &str,
     mark: &CopiedOffsets,
+    is_dry_run: bool,
 ) -> Result<&'a TopicImage, ErrorCode> {
     if image.offset.0 < mark.metadata_offset {
         return Err(ErrorCode::CoordinatorLoadInProgress);
     }
     let topic = image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let is_same = topic.mirror.as_ref().is_some_and(|of| of.association.0 == mark.association);
-    if is_same && image.awaits_settling(topic) { Ok(&**topic) } else { Err(ErrorCode::FencedStateEpoch) }
+    if is_same && (is_dry_run || image.awaits_settling(topic)) {
+        Ok(&**topic)
+    } else {
+        Err(ErrorCode::FencedStateEpoch)
+    }
 }

@@ -14,6 +14,7 @@ use common::mirror::synchronous::settling::{
 use common::process::fault;
 use protocol::ErrorCode;
 use protocol::mirror::commits::SettledTransactions;
+use protocol::mirror::copied_offsets::{Settling, TaggedFields};
 use protocol::proto::controller::{ProposeMirrorRequest, propose_mirror_request as wire};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
@@ -68,8 +69,29 @@ pub async fn preview(
     if topics.is_empty() || !mirroring.states.coordinates_mirror(mirror) {
         return None;
     }
-    let plan = timeout(PREVIEW_PATIENCE, planned(mirroring, image, mirror, &topics)).await.ok()?.ok()?;
-    Some(plan.settlement.transactions)
+    let dry_run = async {
+        let mut plan = planned(mirroring, image, mirror, &topics).await.ok()?;
+        for group in send_offsets(mirroring, image, mirror, &plan, Settling::of_dry_run()).await.ok()? {
+            plan.settlement.note_group_in_use(&group);
+        }
+        Some(plan.settlement.transactions)
+    };
+    timeout(PREVIEW_PATIENCE, dry_run).await.ok()?
+}
+
+/// Gives the groups that are in use.
+async fn send_offsets(
+    mirroring: &Mirroring,
+    image: &MetadataImage,
+    mirror: &str,
+    plan: &Plan,
+    tags: TaggedFields,
+) -> Result<Vec<Arc<str>>, String> {
+    if plan.offsets.is_empty() {
+        return Ok(Vec::new());
+    }
+    let groups = groups_of(image, mirror)?;
+    write_settled(&mirroring.peers, mirroring.broker, image, mirror, &groups, &plan.offsets, &tags).await
 }
 
 async fn planned(
@@ -103,17 +125,14 @@ async fn attempt(
     if let Some(first) = plan.first_step(image) {
         return propose(mirroring, controller, mirror, &first).await;
     }
-    if !plan.offsets.is_empty() {
-        let (peers, groups) = (&mirroring.peers, groups_of(image, mirror)?);
-        for group in write_settled(peers, mirroring.broker, image, mirror, &groups, &plan.offsets).await? {
-            // The journal is about to go, and a person needs these offsets to mend the group.
-            let offsets =
-                Vec::from_iter(plan.offsets.get(&group).into_iter().flatten().filter_map(|(id, at)| {
-                    Some(format!("{},{},{}", image.topic_by_id(id.topic_id)?.name, id.partition, at.offset))
-                }));
-            warn!(%mirror, ?group, offsets = offsets.join(" "), "a group in use lacks the offsets of its transactions");
-            plan.settlement.note_group_in_use(&group);
-        }
+    for group in send_offsets(mirroring, image, mirror, &plan, Settling::tagged_fields()).await? {
+        // The journal is about to go, and a person needs these offsets to mend the group.
+        let lines = plan.offsets.get(&group).into_iter().flatten().filter_map(|(id, at)| {
+            Some(format!("{},{},{}", image.topic_by_id(id.topic_id)?.name, id.partition, at.offset))
+        });
+        let offsets = Vec::from_iter(lines).join(" ");
+        warn!(%mirror, ?group, offsets, "a group in use lacks the offsets of its transactions");
+        plan.settlement.note_group_in_use(&group);
     }
     fault::point("mirror.settle.offsets", mirror).await;
     propose(mirroring, controller, mirror, &plan.settlement).await

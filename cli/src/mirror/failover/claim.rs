@@ -132,7 +132,7 @@ impl Claim {
                 _ if self.transactions.is_skipped() => "--no-settle aborts committed transactions".to_owned(),
                 _ if self.transactions.has_group_in_use() => {
                     let text =
-                        format!("the cluster claims nothing for {topics}, because a group was in use here");
+                        format!("the cluster claims nothing for {topics}, because a group is in use here");
                     return vec![("NOT PROVEN", text)];
                 }
                 _ => format!("the cluster cannot show that {source} has waited for this copy until the end"),

@@ -75,8 +75,8 @@ impl Settled {
         });
         let in_use = named(&self.groups_in_use).map(|groups| {
             format!(
-                "these groups were in use here, keep their own offsets, and may repeat input. The log of the mirror's \
-                 coordinator has the offsets of their transactions: {groups}"
+                "these groups are in use here, keep their own offsets, and may repeat input. In a failover the mirror's \
+                 coordinator logs the offsets of their transactions: {groups}"
             )
         });
         let rows = [("transactions", Some(text)), ("MIXED", mixed), ("IN USE", in_use)];

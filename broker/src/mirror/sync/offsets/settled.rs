@@ -9,7 +9,7 @@ use common::metadata::MetadataImage;
 use common::mirror::synchronous::journal::GroupOffset;
 use futures::stream::{self, StreamExt};
 use protocol::mirror::commits::OffsetStamp;
-use protocol::mirror::copied_offsets::Settling;
+use protocol::mirror::copied_offsets::TaggedFields;
 
 use super::WRITES_AT_ONCE;
 use super::here::Here;
@@ -18,7 +18,7 @@ use super::report::Cause;
 use crate::coordinator::Peers;
 
 /// Writes the offsets of a settling plan, except those of excluded groups. Gives the groups that keep their own offsets,
-/// because they are in use. After an error, repeat the call with a newer image.
+/// because they are in use. After an error, repeat the call with a newer image. `tags` are those of `Settling`.
 pub async fn write_settled(
     peers: &Peers,
     broker: BrokerId,
@@ -26,6 +26,7 @@ pub async fn write_settled(
     mirror: &str,
     config: &MirrorGroups,
     offsets: &BTreeMap<Arc<str>, Vec<(TopicIdPartition, GroupOffset)>>,
+    tags: &TaggedFields,
 ) -> Result<Vec<Arc<str>>, String> {
     let topics = Topics::synchronous(image, mirror);
     let here = Here { peers, broker, image, topics: &topics, idle_ms: config.idle_ms };
@@ -35,7 +36,7 @@ pub async fn write_settled(
             let group = Group { id: id.clone(), is_share: false };
             let positions = Vec::from_iter(offsets.iter().map(|(id, offset)| (*id, position(offset))));
             writes.push(async move {
-                let written = here.write(&group, &positions, Settling::tagged_fields()).await;
+                let written = here.write(&group, &positions, tags.clone()).await;
                 (group.id, written)
             });
         }
