@@ -10,7 +10,6 @@ use protocol::mirror::commits::OffsetStamp;
 
 use super::log::{Record, last_stable_offset};
 use super::shards::Shard;
-use super::switchover::Switchover;
 use super::world::{MIRROR, Node, TOPICS, World, other, partitions};
 
 /// An application writes the first topic, or both.
@@ -112,8 +111,7 @@ impl World {
 
     fn begin_round(&mut self, node: Node) -> Option<Round> {
         let (image, source) = (self.image(node), other(node.site));
-        let is_awaited =
-            is_joining(&image, MIRROR) || self.switchover.as_ref().is_some_and(Switchover::awaits_round);
+        let is_awaited = is_joining(&image, MIRROR) || self.switchover_awaits_round();
         if !self.is_line_up() || !(is_awaited || self.random.chance(self.plan.pace.rounds)) {
             return None;
         }

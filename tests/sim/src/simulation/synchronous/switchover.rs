@@ -43,10 +43,6 @@ struct Comparison {
 }
 
 impl Switchover {
-    pub fn awaits_round(&self) -> bool {
-        self.comparison.is_some() && self.confirmed.is_none()
-    }
-
     /// When the logs were compared, if the copy has taken over and must have all.
     pub fn promised_at(&self) -> Option<u64> {
         self.comparison.as_ref().filter(|_| self.has_taken_over && !self.may_lose).map(|it| it.at)
@@ -56,6 +52,13 @@ impl Switchover {
 impl World {
     pub fn fence_at(&self, node: Node, id: TopicIdPartition) -> Option<FenceStage> {
         self.image(node).fence_stage(id.topic_id)
+    }
+
+    pub fn switchover_awaits_round(&self) -> bool {
+        let comparison = self.switchover.as_ref().and_then(|switchover| switchover.comparison.as_ref());
+        comparison.is_some_and(|compared| self.sites[self.plan.copy].round_began_ms <= Some(compared.at_ms))
+            && self.plan.has_groups
+            && !self.is(Mutation::TakesOverWithoutRound)
     }
 
     fn fence(&self, site: usize) -> Option<Fence> {
@@ -167,8 +170,7 @@ impl World {
             switchover.may_lose = false;
             return Some(());
         };
-        let needs_round = self.plan.has_groups && !self.is(Mutation::TakesOverWithoutRound);
-        if needs_round && self.sites[copy].round_began_ms <= Some(compared.at_ms) {
+        if self.switchover_awaits_round() {
             return None;
         }
         let Some(ticket) = self.fence(copy).map(|mark| mark.version.0) else {
