@@ -140,11 +140,13 @@ impl Delivery<'_> {
             mirror = &*route.hold.mirror,
             "a commit has waited for its synchronous copy longer than the time-out"
         );
-        while !route.hold.is_strict {
+        if route.hold.is_strict {
+            return std::future::pending().await;
+        }
+        loop {
             sender.replicas.ask_to_lift(route.hold.clone());
             sleep(LIFT_AGAIN).await;
         }
-        std::future::pending().await
     }
 }
 

@@ -183,6 +183,7 @@ mod tests {
             (answer(5, Confirmation::CaughtUp), 50),
             (answer(9, Confirmation::NotCounted), 100),
             (answer(7, Confirmation::Counted), 200),
+            (answer(7, Confirmation::NotCounted), 400),
             (refusal, 500),
         ] {
             confirmer.answered(sent(7, 10), &answer, now_ms);

@@ -28,7 +28,8 @@ fn told(shard: &GroupShard, image: &MetadataImage, wanted: Option<WantedStamps>)
         .with_topics(None)
         .with_unknown_tagged_fields(wanted.map(WantedStamps::tagged_fields).unwrap_or_default());
     let answer = shard.fetch(image, &request, false);
-    OffsetStamp::find(&answer.topics[0].partitions[0].unknown_tagged_fields).unwrap()
+    let topic = answer.topics.iter().find(|topic| topic.name.as_str() == TOPIC).unwrap();
+    OffsetStamp::find(&topic.partitions[0].unknown_tagged_fields).unwrap()
 }
 
 /// It has `TOPIC` with one partition, and `__consumer_offsets`.
@@ -197,6 +198,7 @@ fn members_stop_the_journal_but_not_after_they_have_left() {
     copying.commit(30, -1);
     copying.add(100);
     copying.ask_source_to_wait();
+    copying.0.settle();
     let member = copying.0.stable(vec![joining("")]).remove(0);
     copying.hear_member();
     copying.stop(100);
