@@ -11,6 +11,7 @@ use common::metadata::image::TopicImage;
 use common::mirror::synchronous::settling::{
     Plan, Settlement, are_stopped, groups_of, plan, to_settle, unsettled,
 };
+use common::names::OFFSETS_TOPIC;
 use common::process::fault;
 use protocol::ErrorCode;
 use protocol::mirror::commits::SettledTransactions;
@@ -71,6 +72,10 @@ pub async fn preview(
     }
     let dry_run = async {
         let mut plan = planned(mirroring, image, mirror, &topics).await.ok()?;
+        // Without that topic no group is in use, and a dry run must not create it.
+        if image.topic(OFFSETS_TOPIC).is_none() {
+            plan.offsets.clear();
+        }
         for group in send_offsets(mirroring, image, mirror, &plan, Settling::of_dry_run()).await.ok()? {
             plan.settlement.note_group_in_use(&group);
         }
