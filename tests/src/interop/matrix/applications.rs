@@ -80,7 +80,7 @@ pub struct Program {
 /// What one group did with one partition in one cluster.
 #[derive(Default)]
 struct Reading {
-    lowest: Option<i64>,
+    offsets: BTreeSet<i64>,
     uncommitted: Option<i64>,
     /// The group's offset, by the time at which this scenario heard of the commit.
     committed: BTreeMap<Instant, i64>,
@@ -188,7 +188,7 @@ impl Applications {
                 let (key, offset) = ((name.to_owned(), partition.parse()?), offset.parse()?);
                 self.read.entry(key.clone()).or_default().insert((offset, (*value).to_owned()));
                 let reading = self.stay.readings.entry(key).or_default();
-                reading.lowest = Some(reading.lowest.map_or(offset, |lowest| lowest.min(offset)));
+                reading.offsets.insert(offset);
                 reading.uncommitted = Some(offset + 1);
             }
             ("committed", _) => {
@@ -318,13 +318,16 @@ impl Applications {
     /// A group repeats only what it has committed since the last full round began.
     pub fn check_repetitions(&self, before: &Stay, round_began: Instant) -> Result<()> {
         for (key @ (group, _), before) in &before.readings {
-            let lowest = self.stay.readings.get(key).and_then(|after| after.lowest);
+            let lowest = self.stay.readings.get(key).and_then(|after| after.offsets.first().copied());
             // Kafka stores the start offset of a share group only with the next acknowledgement.
             let unstored = usize::from(group.ends_with("share"));
             let copied = before.committed.range(..round_began).nth_back(unstored).map(|(_, offset)| *offset);
             ensure!(
                 copied.is_some() && lowest >= copied,
-                "{key:?} goes on at {lowest:?}, and had committed {copied:?} before the last full round"
+                "{key:?} goes on at {lowest:?}, and had committed {copied:?} before the last full round. \
+                 Its first record before was {:?}, and it had read that of the restart: {:?}",
+                before.offsets.first(),
+                lowest.map(|lowest| before.offsets.contains(&lowest))
             );
         }
         Ok(())
