@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use protocol::messages::ListGroupsRequest;
+use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use protocol::messages::{DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest};
 use tokio::process::Command;
 
 use super::LIMIT;
-use crate::client::Client;
+use crate::client::{Client, text};
 use crate::foreign::script;
 use crate::interop::note;
 use crate::process::Conversation;
@@ -80,10 +81,12 @@ pub struct Program {
 /// What one group did with one partition in one cluster.
 #[derive(Default)]
 struct Reading {
-    offsets: BTreeSet<i64>,
+    lowest: Option<i64>,
     uncommitted: Option<i64>,
     /// The group's offset, by the time at which this scenario heard of the commit.
     committed: BTreeMap<Instant, i64>,
+    /// Of a share group, as the source has told it after the last full round began.
+    start_offset: Option<i64>,
 }
 
 /// What the applications have told since the last change of sides. Keys are a name, or a name and a partition.
@@ -188,7 +191,7 @@ impl Applications {
                 let (key, offset) = ((name.to_owned(), partition.parse()?), offset.parse()?);
                 self.read.entry(key.clone()).or_default().insert((offset, (*value).to_owned()));
                 let reading = self.stay.readings.entry(key).or_default();
-                reading.offsets.insert(offset);
+                reading.lowest = Some(reading.lowest.map_or(offset, |lowest| lowest.min(offset)));
                 reading.uncommitted = Some(offset + 1);
             }
             ("committed", _) => {
@@ -315,19 +318,44 @@ impl Applications {
         }
     }
 
+    /// One record without its acknowledgement keeps the start offset of a share group, until its lock ends. No mirror can
+    /// copy more than the source tells. `source` is the only broker of its cluster.
+    pub async fn note_start_offsets(&mut self, source: &str) -> Result<()> {
+        let mut client = Client::new(source);
+        let shared = self.stay.readings.iter_mut().filter(|((group, _), _)| group.ends_with("share"));
+        for ((group, partition), reading) in shared {
+            let asked = DescribeShareGroupOffsetsRequestGroup::default()
+                .with_group_id(GroupId(text(group)))
+                .with_topics(None);
+            let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+            let answer = client.connection(source).await?.ask(request).await?;
+            let topics = answer.groups.iter().flat_map(|group| &group.topics);
+            let mut told = topics.flat_map(|topic| &topic.partitions);
+            let told = told.find(|told| told.partition_index == *partition && told.start_offset >= 0);
+            reading.start_offset = told.map(|told| told.start_offset);
+        }
+        Ok(())
+    }
+
     /// A group repeats only what it has committed since the last full round began.
     pub fn check_repetitions(&self, before: &Stay, round_began: Instant) -> Result<()> {
         for (key @ (group, _), before) in &before.readings {
-            let lowest = self.stay.readings.get(key).and_then(|after| after.offsets.first().copied());
+            let lowest = self.stay.readings.get(key).and_then(|after| after.lowest);
             // Kafka stores the start offset of a share group only with the next acknowledgement.
             let unstored = usize::from(group.ends_with("share"));
             let copied = before.committed.range(..round_began).nth_back(unstored).map(|(_, offset)| *offset);
+            let held_back = before.start_offset.filter(|start| Some(*start) < copied);
+            if let Some(start) = held_back {
+                note(&format!(
+                    "{key:?} had committed {copied:?}, and the source told the start offset {start}"
+                ));
+            }
+            let copied = held_back.or(copied);
             ensure!(
                 copied.is_some() && lowest >= copied,
                 "{key:?} goes on at {lowest:?}, and had committed {copied:?} before the last full round. \
-                 Its first record before was {:?}, and it had read that of the restart: {:?}",
-                before.offsets.first(),
-                lowest.map(|lowest| before.offsets.contains(&lowest))
+                 The source told the start offset {:?}",
+                before.start_offset
             );
         }
         Ok(())

@@ -129,6 +129,7 @@ async fn from_kafka(
     };
     // An open transaction of the script stops the rounds.
     let round_began = mirror.recent_round().await?;
+    applications.note_start_offsets(&source).await?;
     let programs = applications.programs[..MOVING].iter_mut();
     try_join_all(programs.map(|program| scripted::write_what_is_copied(program, &copy))).await?;
 
