@@ -318,8 +318,8 @@ impl Applications {
         }
     }
 
-    /// One record without its acknowledgement keeps the start offset of a share group, until its lock ends. No mirror can
-    /// copy more than the source tells. `source` is the only broker of its cluster.
+    /// If a share group repeats too much, this tells whether the source or the mirror has held its offset back.
+    /// `source` is the only broker of its cluster.
     pub async fn note_start_offsets(&mut self, source: &str) -> Result<()> {
         let mut client = Client::new(source);
         let shared = self.stay.readings.iter_mut().filter(|((group, _), _)| group.ends_with("share"));
@@ -344,13 +344,6 @@ impl Applications {
             // Kafka stores the start offset of a share group only with the next acknowledgement.
             let unstored = usize::from(group.ends_with("share"));
             let copied = before.committed.range(..round_began).nth_back(unstored).map(|(_, offset)| *offset);
-            let held_back = before.start_offset.filter(|start| Some(*start) < copied);
-            if let Some(start) = held_back {
-                note(&format!(
-                    "{key:?} had committed {copied:?}, and the source told the start offset {start}"
-                ));
-            }
-            let copied = held_back.or(copied);
             ensure!(
                 copied.is_some() && lowest >= copied,
                 "{key:?} goes on at {lowest:?}, and had committed {copied:?} before the last full round. \
