@@ -85,7 +85,7 @@ struct Reading {
     uncommitted: Option<i64>,
     /// The group's offset, by the time at which this scenario heard of the commit.
     committed: BTreeMap<Instant, i64>,
-    /// Of a share group, as the source has told it after the last full round began.
+    /// Of a share group, as Kafka has told it before the last full round began.
     start_offset: Option<i64>,
 }
 
@@ -318,7 +318,8 @@ impl Applications {
         }
     }
 
-    /// If a share group repeats too much, this tells whether the source or the mirror has held its offset back.
+    /// A mirror copies the start offset of a share group, and Kafka's can be far behind the acknowledgements. If a
+    /// fetch brings only a transaction's marker, librdkafka never acknowledges it, and its lock lasts 30 s.
     /// `source` is the only broker of its cluster.
     pub async fn note_start_offsets(&mut self, source: &str) -> Result<()> {
         let mut client = Client::new(source);
@@ -332,7 +333,7 @@ impl Applications {
             let topics = answer.groups.iter().flat_map(|group| &group.topics);
             let mut told = topics.flat_map(|topic| &topic.partitions);
             let told = told.find(|told| told.partition_index == *partition && told.start_offset >= 0);
-            reading.start_offset = told.map(|told| told.start_offset);
+            reading.start_offset = Some(told.with_context(|| format!("{answer:?}"))?.start_offset);
         }
         Ok(())
     }
@@ -341,14 +342,13 @@ impl Applications {
     pub fn check_repetitions(&self, before: &Stay, round_began: Instant) -> Result<()> {
         for (key @ (group, _), before) in &before.readings {
             let lowest = self.stay.readings.get(key).and_then(|after| after.lowest);
-            // Kafka stores the start offset of a share group only with the next acknowledgement.
+            // The start offset of a share group may be stored only with the next acknowledgement.
             let unstored = usize::from(group.ends_with("share"));
-            let copied = before.committed.range(..round_began).nth_back(unstored).map(|(_, offset)| *offset);
+            let committed = before.committed.range(..round_began).nth_back(unstored);
+            let copied = before.start_offset.or(committed.map(|(_, offset)| *offset));
             ensure!(
                 copied.is_some() && lowest >= copied,
-                "{key:?} goes on at {lowest:?}, and had committed {copied:?} before the last full round. \
-                 The source told the start offset {:?}",
-                before.start_offset
+                "{key:?} goes on at {lowest:?}, and was at {copied:?} before the last full round"
             );
         }
         Ok(())

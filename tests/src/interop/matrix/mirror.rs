@@ -101,15 +101,20 @@ impl Mirror<'_> {
         Ok(())
     }
 
-    /// When the last full round began, at the earliest.
-    pub async fn recent_round(&self) -> Result<Instant> {
-        let round = self.full_round(&mut Client::new(self.server)).await?;
-        let (began, _) = round.context("no full round")?;
-        ensure!(began.elapsed() < OLDEST_ROUND, "the last full round began {:?} ago", began.elapsed());
-        Ok(began)
+    /// Waits for a full round that begins after this call. Gives its earliest beginning.
+    pub async fn next_round(&self, applications: &mut Applications) -> Result<Instant> {
+        let (called, mut client) = (Instant::now(), Client::new(self.server));
+        loop {
+            applications.go_on().await?;
+            let (began, _) = self.full_round(&mut client).await?.context("no full round")?;
+            ensure!(began.elapsed() < OLDEST_ROUND, "the last full round began {:?} ago", began.elapsed());
+            if began > called {
+                return Ok(began);
+            }
+        }
     }
 
-    /// The same for a source that is gone. Waits until the mirror has noticed that.
+    /// When the last full round began, at the earliest. Waits until the mirror has noticed that its source is gone.
     pub async fn last_round(&self, killed: Instant) -> Result<Instant> {
         let began = eventually("a round that fails", LIMIT, || async {
             let (asked, told) = (Instant::now(), self.group_offsets().await?);

@@ -127,9 +127,9 @@ async fn from_kafka(
         true => mirror.await_punctual_rounds(&mut applications).await,
         false => Ok(()),
     };
-    // An open transaction of the script stops the rounds.
-    let round_began = mirror.recent_round().await?;
     applications.note_start_offsets(&source).await?;
+    // An open transaction of the script stops the rounds.
+    let round_began = mirror.next_round(&mut applications).await?;
     let programs = applications.programs[..MOVING].iter_mut();
     try_join_all(programs.map(|program| scripted::write_what_is_copied(program, &copy))).await?;
 
