@@ -273,6 +273,20 @@ pub struct MirrorGroups {
 }
 
 impl MirrorGroups {
+    /// Reads only the keys of groups, so it needs no secret of the source.
+    pub fn from_values(values: &BTreeMap<String, String>) -> Result<MirrorGroups, ConfigError> {
+        let int = |key: &str| number::<i32>(key, value_or_default(values, key));
+        let patterns = |key: &str| Patterns::parse(key, value_or_default(values, key));
+        Ok(MirrorGroups {
+            include: patterns(GROUPS_INCLUDE)?,
+            exclude: patterns(GROUPS_EXCLUDE)?,
+            wait_exclude: patterns(GROUPS_WAIT_EXCLUDE)?,
+            idle_ms: int("mirror.groups.idle.ms")?.into(),
+            sync_interval_ms: int("mirror.groups.sync.interval.ms")?,
+            wait_max_ms: int("mirror.groups.wait.max.ms")?.into(),
+        })
+    }
+
     pub fn is_chosen(&self, group: &str) -> bool {
         self.include.is_match(group) && !self.exclude.is_match(group)
     }
@@ -329,13 +343,7 @@ impl MirrorConfig {
     /// Reads the values that the metadata log holds for a mirror.
     pub fn from_values(values: &BTreeMap<String, String>) -> Result<MirrorConfig, ConfigError> {
         validate_mirror_configs(values)?;
-        let value = |key: &str| match values.get(key) {
-            Some(value) => value.trim(),
-            None => find(MIRROR_CONFIGS, key).and_then(|def| def.default).unwrap_or_default(),
-        };
-        fn number<N: std::str::FromStr>(key: &str, value: &str) -> Result<N, ConfigError> {
-            value.parse().map_err(|_| ConfigError::invalid(key, value, "allowed is a number"))
-        }
+        let value = |key: &str| value_or_default(values, key);
         let int = |key: &str| number::<i32>(key, value(key));
         let patterns = |key: &str| Patterns::parse(key, value(key));
         Ok(MirrorConfig {
@@ -351,16 +359,20 @@ impl MirrorConfig {
             fetch_response_max_bytes: int("mirror.fetch.response.max.bytes")?,
             fetch_wait_max_ms: int("mirror.fetch.wait.max.ms")?,
             topic_properties_exclude: TopicPropertiesExclude(patterns(TOPIC_PROPERTIES_EXCLUDE)?),
-            groups: MirrorGroups {
-                include: patterns(GROUPS_INCLUDE)?,
-                exclude: patterns(GROUPS_EXCLUDE)?,
-                wait_exclude: patterns(GROUPS_WAIT_EXCLUDE)?,
-                idle_ms: int("mirror.groups.idle.ms")?.into(),
-                sync_interval_ms: int("mirror.groups.sync.interval.ms")?,
-                wait_max_ms: int("mirror.groups.wait.max.ms")?.into(),
-            },
+            groups: MirrorGroups::from_values(values)?,
         })
     }
+}
+
+fn value_or_default<'a>(values: &'a BTreeMap<String, String>, key: &str) -> &'a str {
+    match values.get(key) {
+        Some(value) => value.trim(),
+        None => find(MIRROR_CONFIGS, key).and_then(|def| def.default).unwrap_or_default(),
+    }
+}
+
+fn number<N: std::str::FromStr>(key: &str, value: &str) -> Result<N, ConfigError> {
+    value.parse().map_err(|_| ConfigError::invalid(key, value, "allowed is a number"))
 }
 
 pub fn mirror_config_def(key: &str) -> Option<&'static ConfigDef> {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use protocol::mirror::commits::{PartitionTransactions, SettledTransactions, TransactionRange};
 
 use super::journal::{GroupOffset, Journal};
-use crate::config::MirrorConfig;
 use crate::config::mirror::MirrorGroups;
 use crate::ids::{LeaderEpoch, TopicId, TopicIdPartition};
 use crate::metadata::MetadataImage;
@@ -112,14 +111,9 @@ pub fn plan(
     Plan { settlement: Settlement { topics: settled, transactions }, offsets, silent }
 }
 
-/// Reads only the keys of groups, because a failover must not need a secret of the source. Any address stands in.
 pub fn groups_of(image: &MetadataImage, mirror: &str) -> Result<MirrorGroups, String> {
-    let stored =
-        image.config(ConfigResourceType::Mirror, mirror).into_iter().flat_map(|stored| stored.iter());
-    let of_groups = stored.filter(|(key, _)| key.starts_with("mirror.groups."));
-    let mut values = BTreeMap::from_iter(of_groups.map(|(key, value)| (key.clone(), value.clone())));
-    values.insert("bootstrap.servers".to_owned(), "source:9092".to_owned());
-    MirrorConfig::from_values(&values).map(|config| config.groups).map_err(|error| error.to_string())
+    let stored = image.config(ConfigResourceType::Mirror, mirror).cloned().unwrap_or_default();
+    MirrorGroups::from_values(&stored).map_err(|error| error.to_string())
 }
 
 /// Why no partition of the topic takes writes yet.
