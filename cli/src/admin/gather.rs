@@ -366,9 +366,11 @@ impl Gathered {
         let mut failover = newest.and_then(|part| part.failover.clone());
         if let (Some(newest), Some(claim)) = (newest, &mut failover) {
             // Before the settling, only the mirror's coordinator knows the transactions.
-            let mut agreeing = parts.iter().flatten().filter(|part| part.request_id == newest.request_id);
-            claim.transactions = agreeing.find_map(|part| part.failover.as_ref()?.transactions.clone());
-            claim.nothing_lost &= claim.transactions.as_ref().is_none_or(|it| it.groups_in_use.is_empty());
+            let agreeing = parts.iter().flatten().filter(|part| part.request_id == newest.request_id);
+            let told =
+                agreeing.filter_map(|part| part.failover.as_ref()).find(|it| it.transactions.is_some());
+            claim.nothing_lost &= told.is_none_or(|told| told.nothing_lost);
+            claim.transactions = told.and_then(|told| told.transactions.clone());
         }
         SyncStatus { failover, ..join_sync(&parts, !self.lacks_broker) }
     }

@@ -241,10 +241,11 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         report => report?.brokers,
     };
     if include_settling {
-        let mut mirrors = brokers.iter().flat_map(|broker| &broker.mirrors);
-        let told = mirrors.find_map(|mirror| mirror.sync.as_ref()?.failover.as_ref()?.transactions.as_ref());
-        operation.nothing_lost &= told.is_none_or(|told| told.groups_in_use.is_empty());
-        operation.transactions = told.map(Into::into);
+        let mirrors = brokers.iter().flat_map(|broker| &broker.mirrors);
+        let mut claims = mirrors.filter_map(|mirror| mirror.sync.as_ref()?.failover.as_ref());
+        let told = claims.find(|claim| claim.transactions.is_some());
+        operation.nothing_lost &= told.is_some_and(|told| told.nothing_lost);
+        operation.transactions = told.and_then(|told| told.transactions.as_ref()).map(Into::into);
     }
     if is_preview {
         operation.copy = Some(MirrorStatus::of(&operation.mirror, &brokers));

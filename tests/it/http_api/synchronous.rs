@@ -7,6 +7,7 @@ use serde_json::Value::Null;
 use super::*;
 
 const UNSYNC: &str = "POST /v1/holds/dr/unsync";
+const PREVIEW: &str = "mirror.settle.preview";
 
 async fn await_state(api: &Api, state: &str) -> Result<Value> {
     api.get_until("/v1/status", |status| status["mirrors"][0]["sync"]["state"] == state).await
@@ -70,6 +71,10 @@ async fn both_sides_tell_their_state_and_claim_only_what_is_known() -> Result<()
     let skipping = json!({"kind": "failover", "dry_run": true, "no_settle": true});
     let skipped = berlin.operate(OPERATIONS, skipping, "done").await?;
     assert_eq!((&skipped["nothing_lost"], &skipped["transactions"]["aborted"]), (&json!(false), &Null));
+    here.faults(1).hold(PREVIEW)?;
+    let unanswered = berlin.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
+    assert_eq!((&unanswered["nothing_lost"], &unanswered["transactions"]), (&json!(false), &Null));
+    here.faults(1).release(PREVIEW)?;
     let settled = json!({"committed": 0, "aborted": 1, "mixed": ["audit"], "groups_in_use": []});
     for body in [json!({"kind": "failover", "dry_run": true}), json!({"kind": "failover"})] {
         let ended = berlin.operate(OPERATIONS, body, "done").await?;

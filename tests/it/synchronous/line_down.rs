@@ -165,7 +165,7 @@ async fn a_new_partition_waits_from_its_first_record_and_a_new_topic_has_no_prom
     assert_eq!(stage.paris.end(ORDERS, 1).await?, 0);
     stage.paris.client.create_topic("orders-new", 1, 1, &[]).await?;
     stage.paris.write("orders-new", 0, batch(&["no promise"])).await?;
-    let preview = done(&stage, &format!("{FAILOVER} --dry-run")).await?;
+    let preview = preview(&stage).await?;
     ensure!(preview["nothing_lost"] == true && preview["sync_topics"] == json!([ORDERS]), "{preview:#}");
 
     stage.sites.set_link(LINE);

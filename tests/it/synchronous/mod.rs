@@ -77,9 +77,17 @@ async fn done(stage: &Stage, line: &str) -> Result<Value> {
     Ok(told)
 }
 
-/// Whether the preview of a failover says that nothing is lost.
+/// A dry run of the failover that the mirror's coordinator has answered in time.
+async fn preview(stage: &Stage) -> Result<Value> {
+    eventually("the answer of the mirror's coordinator", LIMIT, || async {
+        let told = done(stage, &format!("{FAILOVER} --dry-run")).await?;
+        Ok((told["sync_topics"] == json!([]) || !told["groups_in_use"].is_null()).then_some(told))
+    })
+    .await
+}
+
 async fn claims_nothing_lost(stage: &Stage) -> Result<bool> {
-    let preview = done(stage, &format!("{FAILOVER} --dry-run")).await?;
+    let preview = preview(stage).await?;
     preview["nothing_lost"].as_bool().with_context(|| format!("{preview:#}"))
 }
 

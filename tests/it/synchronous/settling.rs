@@ -9,6 +9,7 @@ use super::teller::*;
 use super::*;
 use crate::recovery::groups::join_classic;
 
+const PREVIEW: &str = "mirror.settle.preview";
 const PLANNED: &str = "mirror.settle.planned";
 const OFFSETS_WRITTEN: &str = "mirror.settle.offsets";
 /// The settlement is in the metadata, and no marker is written.
@@ -119,13 +120,27 @@ async fn skipping_aborts_no_transaction_whose_offset_is_written_already() -> Res
 }
 
 #[tokio::test]
+async fn a_dry_run_proves_nothing_while_the_coordinator_does_not_answer() -> Result<()> {
+    let stage = in_sync(&[(ORDERS, 1)], STRICT).await?;
+    let dry_run = format!("{FAILOVER} --dry-run");
+    stage.berlin.faults(1).hold(PREVIEW)?;
+    let told = done(&stage, &dry_run).await?;
+    ensure!(told["nothing_lost"] == false && told["groups_in_use"].is_null(), "{told:#}");
+    let page = stage.sites.kagami(&dry_run).await?;
+    ensure!(page.contains("NOT PROVEN") && !page.contains("may be missing"), "{page}");
+    stage.berlin.faults(1).release(PREVIEW)?;
+    ensure!(claims_nothing_lost(&stage).await?, "the claim does not return");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_group_in_use_keeps_its_offset_and_is_named() -> Result<()> {
     let mut stage = lose_paris_in_two_transactions(small()).await?;
     // The journal has nothing new for the second group.
     for group in [DECIDED, OPEN] {
         join_classic(&stage.berlin.bootstrap(), group).await?;
     }
-    let told = done(&stage, &format!("{FAILOVER} --dry-run")).await?;
+    let told = preview(&stage).await?;
     ensure!(told["nothing_lost"] == false && told["groups_in_use"] == json!([DECIDED]), "{told:#}");
     let told = done(&stage, FAILOVER).await?;
     let transactions = &told["transactions"];

@@ -324,7 +324,11 @@ impl Floor {
             "mirror failover --cluster {} --mirror dr --all --dry-run -o json",
             NAMES[1 - self.source]
         );
-        let preview = self.sites.run_until(&line, |outcome| outcome.code == 0).await?.output;
+        let is_answered = |output: &str| {
+            serde_json::from_str::<serde_json::Value>(output)
+                .is_ok_and(|told| !told["groups_in_use"].is_null())
+        };
+        let preview = self.sites.run_until(&line, |it| it.code == 0 && is_answered(&it.output)).await?.output;
         ensure!(serde_json::from_str::<serde_json::Value>(&preview)?["nothing_lost"] == true, "{preview}");
         Ok(())
     }

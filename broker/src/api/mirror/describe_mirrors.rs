@@ -64,6 +64,8 @@ pub async fn handle(
             && sees(Resource::Mirror(&name))
         {
             claim.transactions = Box::pin(settler::preview(mirroring, &image, &name)).await;
+            // The client may not see a group, and then learns of it only by this field.
+            claim.nothing_lost &= claim.transactions.as_ref().is_none_or(|it| it.groups_in_use.is_empty());
         }
         if request.include_readiness && described.error_code == ErrorCode::None.code() {
             described.readiness = Some(mirroring.readiness(&image, &described, &sees));

@@ -71,6 +71,7 @@ pub async fn preview(
         return None;
     }
     let dry_run = async {
+        fault::point("mirror.settle.preview", mirror).await;
         let mut plan = planned(mirroring, image, mirror, &topics).await.ok()?;
         // Without that topic no group is in use, and a dry run must not create it.
         if image.topic(OFFSETS_TOPIC).is_none() {

@@ -26,6 +26,8 @@ pub struct Claim {
     mode: SyncMode,
     /// The claim is from after the last release.
     is_final: bool,
+    /// The records are proven, but the mirror's coordinator has not told whether the settling would be complete.
+    lacks_preview: bool,
 }
 
 impl Claim {
@@ -51,12 +53,19 @@ impl Claim {
             transactions,
             mode,
             is_final,
+            lacks_preview: false,
         }
     }
 
     /// For a failover whose end is not known.
     pub fn unproven(&self) -> Claim {
         Claim { topics: self.topics.clone(), mode: self.mode, is_final: true, ..Default::default() }
+    }
+
+    /// For a look that has asked what the settling would do.
+    pub fn require_preview(&mut self) {
+        self.lacks_preview = self.nothing_lost && !self.is_final && !self.transactions.is_known();
+        self.nothing_lost &= !self.lacks_preview;
     }
 
     /// What `--no-settle` will make of this claim.
@@ -130,6 +139,13 @@ impl Claim {
             let why = match self.mode {
                 SyncMode::Fallback => format!("in the mode fallback, {source} may have gone on alone"),
                 _ if self.transactions.is_skipped() => "--no-settle aborts committed transactions".to_owned(),
+                _ if self.lacks_preview => {
+                    let text = format!(
+                        "the records of {topics} are in sync, but the mirror's coordinator has not told whether the \
+                         groups can take the offsets of their transactions"
+                    );
+                    return vec![("NOT PROVEN", text)];
+                }
                 _ if self.transactions.has_group_in_use() => {
                     let text =
                         format!("the cluster claims nothing for {topics}, because a group is in use here");

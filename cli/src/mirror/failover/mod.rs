@@ -153,6 +153,9 @@ impl Preview {
             no_settle: false,
             look,
         };
+        if cuts == FAILOVER_PREVIEW {
+            seen.claim.require_preview();
+        }
         seen.leave_open_transactions_to_settling();
         Ok(seen)
     }

@@ -37,6 +37,10 @@ impl Settled {
         (self.committed, self.aborted) == (Some(0), None)
     }
 
+    pub fn is_known(&self) -> bool {
+        self.groups_in_use.is_some()
+    }
+
     pub fn has_group_in_use(&self) -> bool {
         self.groups_in_use.as_ref().is_some_and(|groups| !groups.is_empty())
     }
