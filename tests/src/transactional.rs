@@ -357,12 +357,21 @@ pub fn committed_in(mut fetched: Fetched, offset: i64) -> Result<Read> {
 /// All committed values of a partition, with their offsets. Waits until no transaction is open there.
 pub async fn read_to_end(client: &mut Client, topic: &str, partition: i32) -> Result<Vec<(i64, String)>> {
     let deadline = Instant::now() + STUCK;
+    // A former leader answers a Fetch too, and its high watermark can be old. Only the leader answers ListOffsets.
+    let end = loop {
+        match client.end_offset(topic, partition, false).await {
+            Ok(end) => break end,
+            Err(error) => ensure!(Instant::now() < deadline, "{error:#}"),
+        }
+        client.forget_leaders();
+        sleep(RETRY).await;
+    };
     let (mut values, mut offset) = (Vec::new(), 0);
     loop {
         let read = read_committed(client, topic, partition, offset).await?;
         values.extend(read.values);
         offset = read.next_offset;
-        if read.is_at_end {
+        if read.is_at_end && offset >= end {
             return Ok(values);
         }
         ensure!(Instant::now() < deadline, "a transaction hangs at offset {offset} of {topic}-{partition}");
