@@ -1,7 +1,9 @@
 //! The pure steps and the controller together, against leaders and a Kafka that answer as the test says.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 
+use common::config::mirror::MirrorGroups;
 use common::ids::TopicIdPartition;
 use common::metadata::deletions::{Deletions, OwnRetention};
 use common::metadata::features::METADATA_FEATURE;
@@ -14,10 +16,10 @@ use common::metadata::snapshot;
 use common::mirror::borrowing::Shown;
 use common::mirror::operation::switchover::Ends;
 use common::mirror::operation::to_kafka::{
-    Answers, Difference, Groups, Homeward, KafkaTopic, Log, Memory, Next, PushStanding, Question, Rules,
+    Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory, Next, PushStanding, Question, Rules,
     joining,
 };
-use common::security::acl::{Operation, Policy, Resource};
+use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
 use protocol::mirror::describe_drain::{KnownCoordinator, PartitionEnd};
 use protocol::mirror::operations::PushChange;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
@@ -26,6 +28,7 @@ use protocol::mirror::push_state::{DescribedPush, TopicConsumers};
 use protocol::mirror::{DescribeDrainResponse, PlanMirrorRequest, StartMirrorOperationRequest};
 
 use super::*;
+use crate::control::mirror::acls::{self, AclChanges};
 use crate::control::mirror::fence::lift_expired;
 use crate::control::mirror::topics::{TopicState, add_topics};
 use crate::control::testing::*;
@@ -46,6 +49,10 @@ struct World {
     /// Of both partitions here. Kafka's logs begin at 0.
     log_start: i64,
     policy: Option<Policy>,
+    /// If the mirror copies groups, Kafka has an offset of the group `g`.
+    groups: Option<MirrorGroups>,
+    configs_at_kafka: Shown,
+    acls_at_kafka: BTreeSet<Acl>,
     consent: OperationConsent,
     carried: RefCell<Vec<Difference>>,
 }
@@ -69,6 +76,9 @@ impl World {
             operations: 0,
             log_start: 0,
             policy: None,
+            groups: None,
+            configs_at_kafka: Shown::default(),
+            acls_at_kafka: BTreeSet::new(),
             consent: OperationConsent::default(),
             carried: RefCell::default(),
         }
@@ -146,7 +156,7 @@ impl World {
                 let topic = KafkaTopic {
                     id: self.kafka_id,
                     partitions: 2,
-                    configs: Some(Shown::default()),
+                    configs: Some(self.configs_at_kafka.clone()),
                     ..Default::default()
                 };
                 answers.kafka = Some(Ok([("t".into(), topic)].into()));
@@ -159,9 +169,10 @@ impl World {
             Question::Groups => answers.groups = Some(Ok(Groups::default())),
             Question::Consumers => answers.consumers = Some(Ok(vec![self.consumers.clone()])),
             Question::Round => answers.round = Some(Ok(())),
-            Question::Acls => answers.acls = Some(Ok(Ok(Default::default()))),
+            Question::Acls => answers.acls = Some(Ok(Ok(self.acls_at_kafka.clone()))),
             Question::Rules => {
-                answers.rules = Some(Ok(Rules { policy: self.policy.clone(), ..Default::default() }))
+                let (policy, groups) = (self.policy.clone(), self.groups.clone());
+                answers.rules = Some(Ok(Rules { policy, groups, ..Default::default() }))
             }
             Question::Logs => {
                 let log = Log { start: self.log_start, shared_offset: END, ..Default::default() };
@@ -171,9 +182,13 @@ impl World {
                 answers.carried = Some(Ok(vec![ErrorCode::None; differences.len()]));
                 self.carried.borrow_mut().extend(differences);
             }
-            Question::GroupSides { .. } | Question::MayChangeAcls | Question::TopicNames => {
-                panic!("nothing differs")
+            Question::GroupSides { .. } => {
+                let group = GroupAtKafka { offsets: Some([("t".into(), 0)].into()), ..Default::default() };
+                let sides = GroupSides { at_kafka: [("g".into(), group)].into(), ..Default::default() };
+                answers.group_sides = Some(Ok(sides));
             }
+            Question::MayChangeAcls => answers.may_change_acls = Some(Ok(true)),
+            Question::TopicNames => panic!("no ACL has a prefix"),
             Question::Ends => answers.ends = Some(Ok(self.ends())),
             Question::Survey(request) => {
                 let push = Some(PlannedPush { start: Some(PushStart::default()), ..Default::default() });
@@ -411,6 +426,74 @@ fn kafka_deletes_only_what_the_caller_may_delete_here() {
         let is_named = notes.iter().any(|note| note.reason.text.contains("You lack DELETE on topic t"));
         assert_eq!(is_named, deletions == 0);
     }
+}
+
+fn reader(user: &str) -> Acl {
+    Acl::allow(user, Operation::Read, Resource::Topic("t"))
+}
+
+/// Both clusters have the ACL `shared`, and only this cluster lets `User:new` read. The caller consents to changes.
+fn granting(shared: Acl) -> World {
+    let mut world = deleting(4);
+    (world.log_start, world.policy) = (0, Some(Policy::default()));
+    // The first ACL on a resource would never go to Kafka.
+    world.acls_at_kafka = BTreeSet::from([reader("User:old"), shared]);
+    let here = world.acls_at_kafka.iter().cloned().chain([reader("User:new")]);
+    let records = here.map(|acl| MetadataRecord::Acl { acl, origin: Origin::operator() }).collect();
+    replay(&mut world.image, records);
+    world
+}
+
+#[test]
+fn each_change_of_a_group_a_config_or_an_acl_needs_the_callers_own_permission() {
+    let config = Difference::Config { topic: "t".into(), key: "retention.ms", value: Some("1000".into()) };
+    let group = Difference::Offsets {
+        group: "g".into(),
+        coordinator: String::new(),
+        partitions: vec![("t".into(), 0)],
+        is_whole: true,
+    };
+    let acl = Difference::Acl { acl: reader("User:new"), is_added: true };
+    for (operation, resource, carried) in [
+        (Operation::AlterConfigs, Resource::Topic("t"), vec![config]),
+        (Operation::Delete, Resource::Group("g"), vec![group]),
+        (Operation::Alter, Resource::Cluster, vec![acl]),
+        (Operation::Delete, Resource::Group("other"), Vec::new()),
+    ] {
+        let mut world = granting(Acl::allow("User:anna", operation, resource));
+        world.groups = Some(MirrorGroups::from_values(&Default::default()).unwrap());
+        let deleted = MetadataRecord::DeletedOffsets { topic_id: topic_id(1), group: "g".into() };
+        replay(&mut world.image, vec![deleted]);
+        let own = [("cleanup.policy", "delete"), ("retention.ms", "9000")];
+        world.configs_at_kafka.own = own.map(|(key, value)| (key.into(), value.into())).into();
+        set_config(&mut world.image, ConfigResourceType::Topic, "t", "retention.ms", Some("1000"));
+        let step = world.run(Kind::SwitchoverToKafka).step;
+        assert_eq!((step, world.carried.take()), (Step::Preparing, carried));
+    }
+}
+
+#[test]
+fn a_second_trip_does_not_grant_again_what_kafka_has_revoked() {
+    let may_change_acls = || Acl::allow("User:anna", Operation::Alter, Resource::Cluster);
+    let (mut first, acl) = (granting(may_change_acls()), reader("User:new"));
+    assert_eq!(first.run(Kind::SwitchoverToKafka).step, Step::Preparing);
+    assert_eq!(first.carried.take(), [Difference::Acl { acl: acl.clone(), is_added: true }]);
+
+    // The mirror copies again. One ACL sync finds the ACL at Kafka, and a later one does not.
+    let mut settings = settings();
+    (settings.acl.policy, settings.acl.max_acls) = (Some(Policy::default()), 10);
+    for (copy, withdraw) in [(vec![acl.clone()], Vec::new()), (Vec::new(), vec![acl])] {
+        let changes = AclChanges { mirror: "m".to_owned(), copy, withdraw };
+        let (records, _) = acls::sync(&first.image, &settings, &changes).unwrap();
+        replay(&mut first.image, records);
+    }
+
+    let mut second = granting(may_change_acls());
+    second.image.acls = first.image.acls;
+    let progress = second.run(Kind::SwitchoverToKafka);
+    assert_eq!((progress.step, second.carried.borrow().len()), (Step::Preparing, 0));
+    let notes = progress.preview.unwrap().notes;
+    assert!(notes.iter().any(|note| note.reason.code.as_str() == ReasonCode::RemovedAtSource.name()));
 }
 
 #[test]
