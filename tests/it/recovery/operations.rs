@@ -377,7 +377,7 @@ async fn an_empty_partition_that_begins_again_beside_a_deleted_topic_hears_its_s
     stage.mirror(&[(ORDERS, 1), ("test", 1)]).await?;
     stage.paris.delete_topic("test").await?;
     stage.berlin.set_config(MIRROR_RESOURCE, DR, "mirror.fetch.backoff.ms", "200").await?;
-    // Longer than an earlier answer counts as fresh.
+    // The source must not turn silent. A partition that begins again has 5 s for its first answer.
     tokio::time::sleep(std::time::Duration::from_secs(7)).await;
     let hears = |all: &[crate::support::Partition]| all.iter().any(|one| one.topic == ORDERS && one.lag == 0);
     stage.berlin.await_described(DR, "the source is heard", hears).await.map(drop)

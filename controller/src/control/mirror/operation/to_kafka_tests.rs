@@ -16,8 +16,8 @@ use common::metadata::snapshot;
 use common::mirror::borrowing::Shown;
 use common::mirror::operation::switchover::Ends;
 use common::mirror::operation::to_kafka::{
-    Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory, Next, PushStanding, Question, Rules,
-    joining,
+    Answers, Difference, GroupAtKafka, GroupSides, Groups, Homeward, KafkaTopic, Log, Memory, Next,
+    PushStanding, Question, Rules, joining,
 };
 use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
 use protocol::mirror::describe_drain::{KnownCoordinator, PartitionEnd};
