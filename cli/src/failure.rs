@@ -60,7 +60,7 @@ impl Failure {
     pub fn may_still_happen(self, status_command: &str) -> Failure {
         match self {
             Failure::TimedOut(why) => Failure::TimedOut(format!(
-                "{why}. The cluster may still carry this out. Look: {status_command}"
+                "{why}. The cluster may still carry this out. To check, run: {status_command}"
             )),
             other => other,
         }
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn only_a_change_that_timed_out_may_still_happen() {
         let told = Failure::timed_out("no answer").may_still_happen("kagami status --cluster b").to_string();
-        assert!(told.ends_with("may still carry this out. Look: kagami status --cluster b"), "{told}");
+        assert!(told.ends_with("may still carry this out. To check, run: kagami status --cluster b"), "{told}");
         assert_eq!(Failure::refused("no").may_still_happen("kagami status --cluster b").to_string(), "no");
     }
 

@@ -142,8 +142,8 @@ async fn await_leaders(
         )));
     }
     let ended = format!(
-        "the pause of mirror {mirror} has ended before all leaders confirmed it: {left}. \
-         Look: kagami mirror history {flags}"
+        "the pause of mirror {mirror} has ended before all leaders confirmed it: {left}. To see what ended \
+         it, run: kagami mirror history {flags}"
     );
     if length.is_some() { Ok(Some(ended)) } else { Err(Failure::refused(ended)) }
 }

@@ -70,7 +70,8 @@ pub async fn await_in_sync(session: &mut Session, mirror: &str) -> Result<(), Fa
         if session.time_left().is_zero() {
             let wait = output::next(format!("{} --wait", session.site().status_command()));
             return Err(Failure::timed_out(format!(
-                "mirror {mirror} copies, but is not known to be in sync. {waits_for} The cluster goes on. Look: {wait}"
+                "mirror {mirror} copies, but is not known to be in sync. {waits_for} The cluster keeps \
+                 trying. To wait longer, run: {wait}"
             )));
         }
         progress.show(&waits_for);

@@ -95,7 +95,7 @@ async fn update(session: &mut Session, raises: &[Raise], validate_only: bool) ->
     if response.error_code == protocol::ErrorCode::InvalidUpdateVersion.code() {
         let next = output::next(session.site().status_command());
         *message.get_or_insert_default() +=
-            &format!(" Start all nodes with the new program first. Look: {next}");
+            &format!(" Start all nodes with the new program first. To check the nodes, run: {next}");
     }
     Failure::check("feature levels", response.error_code, message.as_deref())
 }

@@ -64,8 +64,8 @@ pub async fn check(
     let uncovered = Losses::of_following(&plan).beyond(kinds, shown.as_ref());
     let Some((_, loss)) = uncovered.described().next() else { return Ok(()) };
     let why = format!(
-        "the mirror stays paused, because no consent covers the {loss}. Look: `kagami mirror resume --mirror {mirror} \
-         --dry-run`"
+        "the mirror stays paused, because no consent covers the {loss}. To see what would be deleted, run \
+         `kagami mirror resume --mirror {mirror} --dry-run`"
     );
     Err(ApiError::new(ErrorCode::InvalidRequest, why))
 }

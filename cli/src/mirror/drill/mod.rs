@@ -320,7 +320,7 @@ impl Run {
         }
         drop(interrupts);
         interrupt::last_line(format!(
-            "The drill may not be over. Look: {}",
+            "The drill may not be over. To check, run: {}",
             self.session.site().status_command()
         ));
         self.report.tested = Some(positive(now_ms().saturating_sub(self.report.began_ms)));

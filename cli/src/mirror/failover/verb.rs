@@ -113,14 +113,14 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         began = Instant::now();
     }
     let status = session.site().status_command();
-    interrupt::last_line(format!("If the cluster has accepted the failover, it goes on. Look: {status}"));
+    interrupt::last_line(format!("If the cluster has accepted the failover, it goes on. To check, run: {status}"));
     let mut before = match confirmed {
         Some(before) => before,
         None => Preview::last(&mut session, &mirror, &selection, &command).await?.with_no_settle(no_settle),
     };
     submit(&mut session, &mirror, &before, &command).await?;
     let missing = shown::sentence(&before.report());
-    interrupt::last_line(format!("The failover goes on. Missing: {missing}. Look: {status}"));
+    interrupt::last_line(format!("The failover goes on. Missing: {missing}. To follow the failover, run: {status}"));
     if let Some(seen) = drill_seen.or(number_in_drill(&before)) {
         Box::pin(tell_end_of_drill(&mut session, &mirror, seen, &mut before)).await;
     }
@@ -155,8 +155,9 @@ async fn tell_end_of_drill(session: &mut Session, mirror: &str, seen: i64, befor
     if history::read(session, Some(mirror)).await.is_ok_and(|entries| has_drill_ended(&entries, seen)) {
         before.look.head.drill = None;
         eprintln!(
-            "warning: the drill has ended meanwhile, and its end may have truncated what its tests wrote. This \
-             command does not count those records. Look: kagami mirror history {}",
+            "warning: the drill has ended meanwhile, and its end may have truncated what its tests wrote. \
+             This command does not count those records. To see when the drill ended, run: kagami mirror \
+             history {}",
             session.site().flags()
         );
     }
@@ -204,7 +205,7 @@ async fn tell_end(
     if !standing.left.is_empty() {
         println!("{}", screen::so_far(&over.report(), &places.source));
         let status = output::next(session.site().status_command());
-        return println!("{} writable. The failover goes on. Look: {status}", standing.share());
+        return println!("{} writable. The failover goes on. To follow it, run: {status}", standing.share());
     }
     if before.is_done() {
         let entries = history::read(session, Some(mirror)).await.unwrap_or_default();

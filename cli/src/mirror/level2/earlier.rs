@@ -55,7 +55,8 @@ async fn unless_copy_took_over_last(
     if at_source.is_in_drill(topics) {
         let status = output::next(pair.source.site().status_command());
         return Some(format!(
-            "{source} is only in a drill. End the drill, or make its failover final. Look: {status}"
+            "{source} is only in a drill. End the drill, or make its failover final. To see the drill, \
+             run: {status}"
         ));
     }
     let told = Box::pin(direction::ask(&mut pair.copy, &pair.mirror, &Default::default(), topics)).await;

@@ -115,8 +115,8 @@ impl Obstacle {
                 )
             }
             Obstacle::FenceAtCopy { .. } => format!(
-                "{copy} refuses writes, because a switchover to a third cluster has not ended. Nothing was changed. \
-                 Look: {}",
+                "{copy} refuses writes, because a switchover to a third cluster has not ended. Nothing was \
+                 changed. To see that switchover, run: {}",
                 output::next(pair.copy.site().status_command())
             ),
             Obstacle::PartlyFailedOver => format!(

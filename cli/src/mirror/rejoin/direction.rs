@@ -95,8 +95,9 @@ impl Sides<'_> {
         let (name, other) = (self.here.site().name(), self.there.site().name());
         let status = output::next(self.there.site().status_command());
         Err(Failure::refused(format!(
-            "{other} is only in a drill, so a failback would truncate the records of production at {name}. Nothing was \
-             changed. End the drill, or make its failover final. Look: {status}"
+            "{other} is only in a drill, so a failback would truncate the records of production at {name}. \
+             Nothing was changed. End the drill, or make its failover final. To see the drill, run: \
+             {status}"
         )))
     }
 

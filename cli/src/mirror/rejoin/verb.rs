@@ -102,7 +102,7 @@ impl Rejoin {
         let told = consent.ask(session, question, told, look_again).await?;
         self.shown = consent.will_ask().then(|| told.plan.clone());
         let status = session.site().status_command();
-        interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. Look: {status}"));
+        interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. To check, run: {status}"));
         let command = match &self.drill {
             Some(drill) if drill.is_all => Command::end_of_drill("undo", drill.id),
             _ => Command::new(verb).having_seen(history_seen),
@@ -132,7 +132,7 @@ impl Rejoin {
             lines(&[older.rows(), cuts.rows(now_ms), earlier.rows_as_earlier()].concat())
         );
         if !standing.left.is_empty() {
-            println!("The {verb} goes on. Look: {}", output::next(status));
+            println!("The {verb} goes on. To follow it, run: {}", output::next(status));
         }
         command.ended(session, &mirror, standing.ended(), took, &cuts.remark()).await;
         standing.check()?;

@@ -72,7 +72,7 @@ impl Failback {
             Box::pin(self.consent.ask(kagami, ("this cluster's name", name), preview, look_again)).await?;
         }
         let status = kagami.site().status_command();
-        interrupt::last_line(format!("If the cluster has accepted the failback, it goes on. Look: {status}"));
+        interrupt::last_line(format!("If the cluster has accepted the failback, it goes on. To check, run: {status}"));
         let began = Instant::now();
         let watched = Box::pin(start.carry_out(kagami, running, &mut shown)).await?;
         let (partitions, took) = (watched.preview(kagami).partitions(), began.elapsed());

@@ -35,7 +35,8 @@ async fn mirrors_of(kagami: &mut Session) -> Result<Vec<ListedMirror>, Failure> 
     if !stores_operations(kagami).await? {
         let upgrade = output::next(format!("kagami quorum upgrade {flags} --dry-run"));
         return Err(Failure::refused(format!(
-            "failing back to Apache Kafka needs metadata level 3 at {name}. Nothing was changed. Look: {upgrade}"
+            "failing back to Apache Kafka needs metadata level 3 at {name}. Nothing was changed. To see \
+             whether the level can be raised, run: {upgrade}"
         )));
     }
     list_mirrors(kagami).await

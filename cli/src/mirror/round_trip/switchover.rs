@@ -111,7 +111,8 @@ impl Switchover {
                     return Ok(());
                 }
                 let status = self.kagami.site().status_command();
-                interrupt::last_line(format!("interrupted. The switchover may have begun. Look: {status}"));
+                interrupt::last_line(format!("interrupted. The switchover may have begun. To see which cluster accepts writes, run: \
+                     {status}"));
                 Watched::start(&mut self.kagami, request).await?
             }
         };
@@ -182,7 +183,8 @@ impl Switchover {
             if is_pressed && is_interrupted {
                 let status = self.kagami.site().status_command();
                 return Err(Failure::Interrupted(format!(
-                    "interrupted. The cluster goes on. Look: {status}"
+                    "interrupted. The cluster completes or cancels the switchover by itself. To see which \
+                     cluster accepts writes, run: {status}"
                 )));
             }
             if is_pressed {

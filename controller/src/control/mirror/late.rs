@@ -103,8 +103,8 @@ pub fn require_unopposed(
     };
     let Some(entry) = opposing else { return Ok(()) };
     let why = format!(
-        "another command (`{}`) came after this command began, and this request may take it back. If you still \
-         want this, run the command again. Look: `kagami mirror history`",
+        "another command (`{}`) came after this command began, and this request may take it back. If you \
+         still want this, run the command again. To see the other command, run `kagami mirror history`",
         entry.verb
     );
     refuse(ErrorCode::InvalidRequest, why)
