@@ -172,7 +172,7 @@ impl Choice {
     fn check_removal(&self, rows: &[Row]) -> Result<(), Failure> {
         if self.permission.is_none() && rows.iter().any(|(acl, _)| acl.permission == Permission::Deny) {
             return Err(Failure::usage(
-                "nothing was deleted: a DENY matches, and without the DENY a client may gain rights. \
+                "nothing was deleted: a DENY matches, and without the DENY a client may gain permissions. \
                  Add --permission allow or --permission deny",
             ));
         }

@@ -36,7 +36,7 @@ pub async fn require_alter(
         return Err(Failure::code(
             "the cluster",
             code,
-            Some("this user lacks the right ALTER on the cluster"),
+            Some("this user lacks the permission ALTER on the cluster"),
         ));
     }
     Ok(cluster)

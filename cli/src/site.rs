@@ -185,10 +185,10 @@ impl Site {
         }
         let (source, copy) = (self.name(), copy.name());
         Err(Failure::refused(format!(
-            "the reverse mirror would give your login for {source} to {copy}, which you have named only by its \
-             address. Nothing was changed. If that cluster is yours, write its file NAME.properties and give NAME \
-             instead of the address, or create the reverse mirror there with `kagami mirror create`. Then repeat \
-             this command"
+            "the reverse mirror would give your credentials for {source} to {copy}, which you have named \
+             only by its address. Nothing was changed. If that cluster is yours, write its file \
+             NAME.properties and give NAME instead of the address, or create the reverse mirror there with \
+             `kagami mirror create`. Then repeat this command"
         )))
     }
 

@@ -303,7 +303,7 @@ impl Watched {
         }
         let why = reason.as_ref().map_or("another command has cancelled this one".to_owned(), |reason| {
             let command = reason.command.as_deref().filter(|line| !line.contains('$'));
-            let mend = command.map(|line| format!(". To mend it: {line}")).unwrap_or_default();
+            let mend = command.map(|line| format!(". To fix it, run: {line}")).unwrap_or_default();
             format!("{} [{}]{mend}", sentence(reason), reason.code.as_str())
         });
         let has_written = reason.as_ref().and_then(code) == Some(ReasonCode::ProbeAccepted);

@@ -32,9 +32,9 @@ pub fn asks_source_to_wait(changes: &Stored) -> bool {
 pub fn tell_of_mode(session: &Session, value: Option<&str>) {
     let wait = output::next(format!("{} --wait", session.site().status_command()));
     let without_copy = match mode_named(value) {
-        SyncMode::Strict => "If this cluster or the line is lost, PRODUCERS AT THE SOURCE WAIT",
+        SyncMode::Strict => "If this cluster or the network link is lost, PRODUCERS AT THE SOURCE WAIT",
         SyncMode::Fallback => {
-            "If this cluster or the line is lost, the source goes on alone after a time-out"
+            "If this cluster or the network link is lost, the source goes on alone after a time-out"
         }
         SyncMode::Off => {
             return println!(

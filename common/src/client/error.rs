@@ -27,11 +27,11 @@ pub enum ClientError {
     #[error("TLS with {address} failed: {reason}")]
     Tls { address: String, reason: String },
 
-    #[error("the login at {address} failed: {reason}")]
+    #[error("authentication at {address} failed: {reason}")]
     Login { address: String, reason: LoginFailure },
 
     /// Unlike after a refusal, a later try may work.
-    #[error("the login at {address} waits for its issuer: {reason}")]
+    #[error("authentication at {address} waits for the issuer of its credentials: {reason}")]
     IssuerAway { address: String, reason: String },
 
     #[error("{address} did not answer {api} within {} ms; the connection is given up, connect again", .timeout.as_millis())]

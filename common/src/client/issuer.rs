@@ -48,7 +48,7 @@ impl IssuerError {
         if reach.is_none() {
             return IssuerError::Away(format!("{address} gives no credentials: {why}"));
         }
-        tracing::warn!(address, why, "the issuer of a mirror's login gives no credentials");
+        tracing::warn!(address, why, "the issuer of a mirror's credentials provides none");
         IssuerError::Away(format!("{address} gives no credentials; the broker's log says why"))
     }
 }

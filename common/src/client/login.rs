@@ -31,7 +31,7 @@ pub enum LoginFailure {
         "the listener does not offer {wanted} (of the mechanisms that Kagami knows, it offers: {offered})"
     )]
     Mechanism { wanted: &'static str, offered: String },
-    #[error("the listener expects no login now; check security.protocol")]
+    #[error("the listener expects no SASL authentication now; check security.protocol")]
     NotExpected,
     #[error("the server answered {}", .0.name())]
     Code(ErrorCode),
@@ -116,7 +116,7 @@ impl Connection {
             }
             Account::Iam(account) => {
                 account.keys.doubt();
-                "signature; check the right kafka-cluster:Connect, the region, and this machine's clock"
+                "signature; check the permission kafka-cluster:Connect, the region, and this machine's clock"
             }
             Account::Kerberos(_) => "Kerberos ticket; check the service name, and the clocks",
         };

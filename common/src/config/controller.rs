@@ -205,8 +205,8 @@ fn admin_listener(
         tls.is_some_and(|tls| like.security_protocol.uses_sasl() || tls.client_auth == ClientAuth::Required);
     if !is_secured && !is_loopback(&address.host) {
         let reason = format!(
-            "without TLS and a login the host must be a loopback address. For another host, give the listener {} \
-             SASL_SSL, or SSL with ssl.client.auth=required",
+            "without TLS and authentication the host must be a loopback address. For another host, give \
+             the listener {} SASL_SSL, or SSL with ssl.client.auth=required",
             like.name
         );
         return Err(ConfigError::inconsistent(KEY, address, reason));

@@ -146,7 +146,7 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
                 Answer::Response(response.into())
             }
             Ok(sasl) => {
-                refuse(&sasl, version, ErrorCode::IllegalSaslState, Some("the node expects no login now"))
+                refuse(&sasl, version, ErrorCode::IllegalSaslState, Some("the node expects no SASL authentication now"))
                     .map_or(Answer::Nothing, Answer::Response)
             }
             Err(error) => error.into(),

@@ -52,6 +52,6 @@ async fn case_02_a_missing_right_is_named_and_a_repeated_create_compares_the_pas
     }
     let by_alice = format!("acl add {acl} --dry-run");
     let refused = source.kagami("alice", &by_alice.split(' ').collect::<Vec<_>>()).await?;
-    ensure!(refused.errors.contains("lacks the right ALTER"), "{refused:?}");
+    ensure!(refused.errors.contains("lacks the permission ALTER"), "{refused:?}");
     Ok(())
 }

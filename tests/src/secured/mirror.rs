@@ -182,7 +182,7 @@ impl SecuredMirror<'_> {
         self.grant(&[(Operation::Describe, Resource::Topic(self.name))]).await?;
         self.add().await?;
         let complaints = [
-            "the right DESCRIBE_CONFIGS",
+            "the permission DESCRIBE_CONFIGS",
             "TOPIC_AUTHORIZATION_FAILED",
             "lacks DESCRIBE on the cluster",
             "lacks DESCRIBE on topic __consumer_offsets",

@@ -268,7 +268,7 @@ async fn survey_topics(
 /// Notes what this cluster has under the topic's name. The error is why the topic cannot be added.
 fn compare(call: &Call, mirror: &str, id: Option<TopicId>, topic: &mut SurveyedTopic) -> Result<(), String> {
     if !call.may_quietly(Operation::AlterConfigs, Resource::Topic(&topic.name)) {
-        return Err("you lack the right ALTER_CONFIGS on this name here".to_owned());
+        return Err("you lack the permission ALTER_CONFIGS on this topic name in this cluster".to_owned());
     }
     let id = id.ok_or(if call.image.metadata_level() < STAND_IN_LEVEL {
         topics::NEEDS_LEVEL

@@ -105,7 +105,8 @@ fn trouble_of(error: ErrorCode) -> LeaderTrouble {
         | ErrorCode::NotLeaderOrFollower
         | ErrorCode::KafkaStorageError => LeaderTrouble::Silent,
         ErrorCode::TopicAuthorizationFailed => LeaderTrouble::Refused(
-            "ConfirmCopies: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the rights READ and ALTER on the topic"
+            "ConfirmCopies: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the permissions READ and \
+             ALTER on the topic"
                 .to_owned(),
         ),
         error => LeaderTrouble::Refused(format!("ConfirmCopies: {}", error.name())),

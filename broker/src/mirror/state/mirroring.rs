@@ -245,7 +245,8 @@ impl MirrorPartition {
             }
             FetchStop::Denied => {
                 let why =
-                    "Fetch: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the right READ on the topic";
+                    "Fetch: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the permission READ on the \
+                     topic";
                 self.pause(
                     Action::CheckSource,
                     SourceFailure::CouldNotAsk(why.to_owned()).to_string(),

@@ -173,7 +173,7 @@ fn check(answer: &FetchCommitsResponse, request: &FetchCommitsRequest) -> Result
         ErrorCode::TopicAuthorizationFailed => {
             let name = format!("{MIRROR_COMMITS_PREFIX}{}", request.copy_cluster_id.as_str());
             let why =
-                format!("the mirror's login needs READ and ALTER on the topic name {name} at the source");
+                format!("the mirror's user needs READ and ALTER on the topic name {name} at the source");
             Err(Reason::new(ReasonCode::SyncRefused, why))
         }
         error => {

@@ -59,7 +59,7 @@ pub fn check_secrets(values: &Values) -> Result<(), ConfigError> {
             JAAS,
             "this security.protocol needs a login module with its options",
         ),
-        (has_sasl, MECHANISM, "this security.protocol needs the mechanism of the login"),
+        (has_sasl, MECHANISM, "this security.protocol needs a SASL mechanism"),
         (asks_for_tokens, TOKEN_URL, "OAUTHBEARER needs the URL of the token server"),
         (values.contains_key(KEY), CHAIN, "a private key needs its certificate"),
         (values.contains_key(CHAIN), KEY, "a certificate needs its private key"),

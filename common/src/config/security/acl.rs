@@ -25,7 +25,7 @@ pub(super) const KEYS: &[ConfigDef] = &[
         CLASS,
         ValueType::String,
         Some(""),
-        "Kafka's StandardAuthorizer. Empty: no rights are checked.",
+        "Kafka's StandardAuthorizer. Empty: no permissions are checked.",
     ),
     ConfigDef::new(MAX_ACLS, types::POSITIVE_INT, Some("200000"), "The most ACLs that the cluster keeps."),
     ConfigDef::new(

@@ -107,7 +107,7 @@ fn credentials(
     parse: fn(&str) -> Result<Credentials, &'static str>,
 ) -> Result<Credentials, ConfigError> {
     let text =
-        settings.text(JAAS).ok_or_else(|| settings.missing(JAAS, "a login needs username and password"))?;
+        settings.text(JAAS).ok_or_else(|| settings.missing(JAAS, "authentication needs username and password"))?;
     parse(text).map_err(|allowed| settings.invalid_secret(JAAS, allowed))
 }
 

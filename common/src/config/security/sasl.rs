@@ -33,7 +33,7 @@ pub(super) const KEYS: &[ConfigDef] = &[
         FAILURE_DELAY,
         types::NATURAL_INT,
         Some("100"),
-        "A client hears of a refused login only after this time.",
+        "A client hears of a failed authentication only after this time.",
     ),
     ConfigDef::new(
         MAX_SESSION,
@@ -76,7 +76,7 @@ pub(super) const KEYS: &[ConfigDef] = &[
         "The issuer's public keys: an https or http URL, or file:/PATH.",
     ),
     ConfigDef::new(SUBJECT_CLAIM, ValueType::String, Some("sub"), "The claim that holds the user's name."),
-    ConfigDef::new(MAX_FRAME, types::NATURAL_INT, Some("65536"), "The largest request during a login."),
+    ConfigDef::new(MAX_FRAME, types::NATURAL_INT, Some("65536"), "The largest request during authentication."),
 ];
 
 /// The default has no mechanism, and so lets no client in.

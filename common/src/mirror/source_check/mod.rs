@@ -291,7 +291,7 @@ fn way_back(survey: &SourceSurvey) -> Finding {
     }
     (
         Grade::Warn,
-        "a `failback` pushes to Kafka. It needs Kafka 3.6 or later, and a login that may write there"
+        "a `failback` pushes to Kafka. It needs Kafka 3.6 or later, and a user that may write there"
             .to_owned(),
     )
 }

@@ -151,7 +151,7 @@ impl Finding {
     /// The first few details, and the number of the others.
     pub fn detail_lines(&self) -> Vec<String> {
         let more =
-            (self.details.len() > SHOWN).then(|| format!("and {} more", number(self.details.len() - SHOWN)));
+            (self.details.len() > SHOWN).then(|| format!("and {} more (the JSON output lists up to {LISTED})", number(self.details.len() - SHOWN)));
         self.details.iter().take(SHOWN).map(Detail::line).chain(more).collect()
     }
 
@@ -248,8 +248,8 @@ impl From<&DescribedReason> for Finding {
         };
         let text = match (detail, reason.more) {
             (detail, ..=0) => detail.to_owned(),
-            ("", more) => format!("and {} more", number(more)),
-            (detail, more) => format!("{detail} (and {} more)", number(more)),
+            ("", more) => format!("and {} more of this kind", number(more)),
+            (detail, more) => format!("{detail} (and {} more of this kind)", number(more)),
         };
         let topics = BTreeSet::from_iter(reason.topic.as_deref().map(str::to_owned));
         let is_told = !topics.is_empty() || !text.is_empty();

@@ -122,7 +122,7 @@ impl Coordinator {
             // The source tells the next request what is in the way, or takes the topic again.
             Some(_) if shows_all => return lost,
             Some(topic) => {
-                let detail = "the mirror's login may not see the topic there";
+                let detail = "the mirror's user may not see the topic at the source";
                 return Next::Wait(Reason::new(ReasonCode::SyncUnknown, detail).of_topic(topic.name.clone()));
             }
             None => {}

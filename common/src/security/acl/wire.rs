@@ -15,7 +15,7 @@ use super::{
 };
 
 pub const NO_AUTHORIZER: &str =
-    "this node checks no rights: set authorizer.class.name on all brokers and controllers";
+    "this node checks no permissions: set authorizer.class.name on all brokers and controllers";
 
 const ANY: i8 = 1;
 const MATCH: i8 = 2;

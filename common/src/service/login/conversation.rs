@@ -55,9 +55,9 @@ pub enum Failure {
     NotEnabled,
     #[error("a connection cannot change its mechanism")]
     OtherMechanism,
-    #[error("the client sent {} before the login was complete; check its security.protocol", .0.name())]
+    #[error("the client sent {} before authentication was complete; check its security.protocol", .0.name())]
     OutOfOrder(ApiKey),
-    #[error("the client sent bytes that are no request of a login")]
+    #[error("the client sent bytes that are not a SASL authentication request")]
     Malformed,
 }
 

@@ -157,8 +157,8 @@ async fn answer_forwarded(
         WARNED.call_once(|| {
             tracing::warn!(
                 broker = request.broker_id,
-                "a broker checks rights, but the listener of this controller checks none: \
-                 set authorizer.class.name and super.users on all controllers"
+                "a broker checks permissions, but the listener of this controller checks none: set \
+                 authorizer.class.name and super.users on all controllers"
             );
         });
     }

@@ -148,7 +148,7 @@ fn the_command_makes_private_files_and_replaces_none() -> Result<()> {
         ("client alice", 1, "exists already"),
         ("client ca", 1, "exists already"),
         ("client ../alice", 2, "letters"),
-        ("client broker-7", 2, "rights of a node"),
+        ("client broker-7", 2, "permissions of a node"),
         ("client bob --days 0", 2, "--days"),
         ("node 7 --host a --cluster-id ID", 2, "broker-7"),
         ("node broker-7 --host a:1 --cluster-id ID", 2, "without a port"),

@@ -19,7 +19,7 @@ use crate::secured::mirror::{SecuredMirror, admin};
 use crate::secured::{Protocol, Secured, SecuredSpec};
 
 const LIMIT: Duration = Duration::from_secs(60);
-const WAITS: &str = "waits for its issuer";
+const WAITS: &str = "waits for the issuer";
 
 type Variables = Vec<(&'static str, String)>;
 

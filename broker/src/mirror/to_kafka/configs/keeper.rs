@@ -131,7 +131,7 @@ fn shown<'a>(views: &'a Views, topic: &str) -> Result<Vec<&'a Shown>, ErrorCode>
 fn complaint((topic, borrowed): &Entry, error: Result<ErrorCode, &SourceFailure>) -> Option<BorrowChange> {
     let trouble = match error {
         Ok(ErrorCode::TopicAuthorizationFailed) => {
-            "the mirror's login lacks ALTER_CONFIGS or DESCRIBE_CONFIGS on the topic".to_owned()
+            "the mirror's user lacks ALTER_CONFIGS or DESCRIBE_CONFIGS on the topic".to_owned()
         }
         Ok(error) => format!("Kafka answers {}", error.name()),
         Err(failure) if borrowed.trouble.is_empty() => printable(&failure.to_string()),

@@ -226,7 +226,8 @@ impl<'a> Leaving<'a> {
         if !memory.has_rights {
             let lacks = |(topic, right): &MissingRight| {
                 let detail =
-                    format!("{right} on the topic. A login that may only read needs --writers-stopped");
+                    format!("{right} on the topic. If the mirror's user may only read, stop all producers at \
+                         Kafka and use --writers-stopped");
                 Reason::new(ReasonCode::KafkaRightMissing, detail).of_topic(topic.clone())
             };
             let missing = Vec::from_iter(of_kafka(&answers.rights, Question::Rights)?.iter().map(lacks));

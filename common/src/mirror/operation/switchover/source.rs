@@ -291,7 +291,7 @@ fn require_counted(plan: &[PlannedTopic], has_taken_over: bool) -> Turn<()> {
             Some(partition) => &partition.error_message,
             None => continue,
         };
-        let detail = format!("what the way back deletes: {}", why.as_deref().unwrap_or_default());
+        let detail = format!("what the reverse mirror would delete: {}", why.as_deref().unwrap_or_default());
         return Err(Next::Wait(Reason::new(ReasonCode::NotKnown, detail).of_topic(topic.name.as_str())));
     }
     Ok(())
