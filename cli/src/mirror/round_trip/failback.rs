@@ -86,7 +86,8 @@ impl Failback {
             choice.unwrap_or_default()
         ));
         let here = kagami.site().name();
-        println!("Production still runs at {here}. Keep writers away from {name}. To bring it home: {home}");
+        println!("Production still runs at {here}. Do not let producers write to {name} yet. To move production \
+             to {name}, run: {home}");
         Ok(())
     }
 
@@ -226,6 +227,7 @@ pub async fn cancel_push(
         return dry_run::done(&line, json!({ "cancelled": false }));
     }
     let line =
-        format!("Mirror {mirror} pushes nothing to {name}. What was pushed stays, and a failback goes on.");
+        format!("Mirror {mirror} pushes nothing to {name}. The pushed records stay there. To continue the \
+             push, run the failback again.");
     output::done(&line, json!({ "cancelled": !topics.is_empty() }))
 }

@@ -79,8 +79,8 @@ impl Preview {
             lines(&Vec::from_iter([(label, sentence(reason))].into_iter().chain(command)))
         };
         let whole = self.told.topics.iter().filter(|topic| topic.is_copied_whole).map(|topic| {
-            let why = "cannot go on from its log here, for example because it has another id at Kafka. The brokers \
-                       save it, delete it here, and copy it whole";
+            let why = "cannot continue from its log in Kagami, for example because it has another topic id at \
+                 Kafka. Kagami's brokers save that log, delete it, and copy the whole topic from Kafka";
             lines(&[("note", format!("{} {why}", topic.name.as_str()))])
         });
         let losses = Losses::of_list(&self.loss);

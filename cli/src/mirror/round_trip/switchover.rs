@@ -48,7 +48,7 @@ pub async fn go_home(
     mut kagami: Session,
 ) -> Result<(), Failure> {
     if arguments.writers_stopped {
-        return Err(Failure::usage("--writers-stopped is not for a switchover to Apache Kafka"));
+        return Err(Failure::usage("--writers-stopped is not for a switchover to Apache Kafka. Leave the flag out"));
     }
     let mirrors = Box::pin(mirrors_of(&mut kagami)).await?;
     // An older cluster would ignore the flag.
@@ -246,8 +246,9 @@ impl Switchover {
             let failback = output::next(format!("kagami mirror failback {flags} {from}"));
             show_step(5, "-", &format!("{kafka} stays fenced. When the clients have moved: {failback}"));
             println!(
-                "Until you go home, take {kafka}'s addresses out of the clients' bootstrap lists, or keep its brokers \
-                 out of their reach. A client that starts can still find {kafka}."
+                "Until you switch back to {kafka}, take {kafka}'s addresses out of the clients' bootstrap \
+                 lists, or keep its brokers out of their reach. A client that starts can still find \
+                 {kafka}."
             );
             return Ok(());
         }
@@ -264,7 +265,8 @@ impl Switchover {
         standing.check().map_err(|failure| and(failure, &format!("{kafka} takes writes")))?;
         step_done(5, &format!("{} copies from {kafka}: {} MIRRORING", kagami.name(), standing.share())).await;
         println!(
-            "Start the consumers anew at {kafka}. Restart each that still runs: its position does not hold there."
+            "Start the consumers at {kafka}. Restart each that still runs, because its position is not \
+             valid at {kafka}."
         );
         if let left @ 1.. = watched.preview(&self.kagami).not_carried_over() {
             println!(

@@ -45,7 +45,7 @@ async fn a_group_member_here_stops_the_way_home_and_counts_no_more_when_it_has_l
 
     leave(&trip.berlin, group, member).await?;
     let printed = trip.sites.kagami(GO_HOME).await?;
-    ensure!(printed.contains("Start the consumers anew at paris"), "{printed}");
+    ensure!(printed.contains("Start the consumers at paris"), "{printed}");
     // Long before the end of mirror.groups.idle.ms.
     group.commit(&trip.paris, 5, -1).await?;
     group.becomes(&trip.berlin, 5).await?;

@@ -232,7 +232,7 @@ async fn a_dry_run_names_each_change_and_makes_none(kafka: Kafka) -> Result<()> 
     trip.paris.write(topic, 0, "shared", 5).await?;
     trip.mirror().await?;
     let refusal = trip.refused(FAIL_BACK).await?;
-    ensure!(refusal.contains("nothing to give back"), "{refusal}");
+    ensure!(refusal.contains("nothing to fail back"), "{refusal}");
     trip.leave().await?;
     let (fenced, new) = (trip.paris.configs(topic).await?, trip.name("new"));
     trip.berlin.write(topic, 0, "here", 3).await?;

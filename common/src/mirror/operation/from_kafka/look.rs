@@ -63,7 +63,7 @@ impl Look {
             let why = match self.topics.get(copy.name.as_str()).filter(|topic| topic.id == copy.topic_id) {
                 None => "Kafka does not have a topic with the id of the copy. First fail that topic over",
                 Some(topic) if topic.partitions.len() != copy.partitions as usize => {
-                    "a topic has another number of partitions at Kafka than here"
+                    "the topic has a different number of partitions at Kafka than in Kagami"
                 }
                 Some(_) => continue,
             };

@@ -306,7 +306,7 @@ impl<'a> Leaving<'a> {
         if is_known || (self.is_forced() && !self.operation.validate_only) {
             return Ok(());
         }
-        Err(wait(ReasonCode::NotKnown, "whether a client writes at Kafka. Its logs must stand still for 5 s"))
+        Err(wait(ReasonCode::NotKnown, "whether a client writes at Kafka. Kafka's end offsets must stay the same for 5 s"))
     }
 
     /// In the order of the topics.
@@ -408,12 +408,12 @@ impl<'a> Leaving<'a> {
     fn require_fence(&self) -> Turn<(i64, Vec<BorrowChange>)> {
         let lost = |why: &str| Reason::new(ReasonCode::FenceLost, why);
         let ticket =
-            self.ticket().ok_or_else(|| self.fail(lost("another command has withdrawn the ticket"), None))?;
+            self.ticket().ok_or_else(|| self.fail(lost("another command has cancelled the takeover"), None))?;
         let mut seals = Vec::new();
         for topic in self.names() {
             match self.borrowed(topic).filter(|fence| fence.is_fence() && fence.stage != BorrowStage::Lost) {
                 Some(fence) => seals.push(borrowing::about(topic, fence, BorrowAction::Seal)),
-                None => return Err(self.fail(lost("somebody has lifted it at Kafka").of_topic(topic), None)),
+                None => return Err(self.fail(lost("somebody has lifted it at Kafka, so producers can write there again").of_topic(topic), None)),
             }
         }
         match borrowing::unsettled(self.image, &self.operation.mirror, self.names()) {

@@ -24,7 +24,7 @@ pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], bootstrap: &
             text: changed(key).into(),
         }));
         let lift =
-            Reason::new(ReasonCode::KafkaStaysFenced, "if this cluster is lost, lift the fence by hand");
+            Reason::new(ReasonCode::KafkaStaysFenced, "if the Kagami cluster is lost, lift the fence by hand");
         preview.notes.push(note(&lift.of_topic(name.as_str()).mended_by(lift_command(
             bootstrap,
             name,

@@ -14,8 +14,8 @@ use crate::mirror::reason::{Reason, ReasonCode, Refusal};
 const QUIET_MS: i64 = 6_000;
 /// So long after the check began, a fetch can still be the last one of a consumer that has stopped.
 const LAST_FETCH_MS: i64 = 2_000;
-const WAY_OUT: &str = "Stop them, and start them anew at Kafka after the switchover. A member that was killed counts \
-                       until its session time-out. With --force they go on, and can skip or repeat records";
+const WAY_OUT: &str = "Stop them, and start them again at Kafka after the switchover. A member that was killed counts until \
+     its session time-out. With --force they go on, and can skip or repeat records";
 
 /// What all brokers tell of one topic.
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl Homeward<'_> {
         let told = match answers.consumers.as_ref().ok_or(super::Stop::Ask(Question::Consumers))? {
             Ok(told) => told,
             Err(refusal) if self.is_forced() => {
-                let detail = format!("whether consumers still read here: {}", refusal.reason.detail);
+                let detail = format!("whether consumers still read from Kagami: {}", refusal.reason.detail);
                 preview.warn(Reason::new(ReasonCode::NotChecked, detail));
                 return Ok(());
             }
@@ -75,7 +75,7 @@ impl Homeward<'_> {
             if self.is_forced() {
                 if is_read {
                     let detail =
-                        format!("restart those of {name} at Kafka, or they can skip or repeat records");
+                        format!("restart the consumers of {name} at Kafka, or they can skip or repeat records");
                     preview.warn(reason(ReasonCode::ConsumersRun, detail));
                 }
             } else if is_read {
@@ -86,7 +86,8 @@ impl Homeward<'_> {
                 let reason = reason(ReasonCode::ConsumersRun, WAY_OUT.to_owned());
                 preview.obstruct(if goes_on { reason.into() } else { passing(reason) });
             } else if reading.is_early {
-                let detail = "whether consumers read here, because the brokers have only begun to watch";
+                let detail = "whether consumers read from Kagami, because its brokers have only just begun to watch \
+                     for fetches";
                 preview.obstruct(passing(reason(ReasonCode::NotKnown, detail.to_owned())));
             }
         }

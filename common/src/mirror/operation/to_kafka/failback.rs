@@ -253,12 +253,12 @@ impl Homeward<'_> {
                 format!("gets an abort marker as a pad for each offset without a record: {now} so far");
             preview.change(ChangeKind::Pads, name, text);
         } else if pads > 0 {
-            let text = format!("gets {} to shut out the earlier push", counted(pads, "abort marker"));
+            let text = format!("gets {} to fence the producer of the earlier push", counted(pads, "abort marker"));
             preview.change(ChangeKind::Pads, name, text);
         }
         if repairs > tombstones {
             let text =
-                format!("gets the newest record here again for {}", counted(repairs - tombstones, "key"));
+                format!("gets Kagami's newest record again for {}", counted(repairs - tombstones, "key"));
             preview.change(ChangeKind::Repairs, name, text);
         }
         let directory = all.iter().find_map(|one| one.salvage_directory.as_deref());
@@ -283,8 +283,8 @@ impl Homeward<'_> {
             warn(
                 ReasonCode::LeftAtSource,
                 format!(
-                    "{tail} of {name} stay there. Groups that go on here never read them. The leaders \
-                     save them in {directory}"
+                    "{tail} of {name} stay there. Groups that continue in Kagami never read them. The \
+                     leaders save them in {directory}"
                 ),
             );
         }
@@ -292,7 +292,7 @@ impl Homeward<'_> {
             warn(
                 ReasonCode::StaysHere,
                 format!(
-                    "{} of {name}, which the retention or DeleteRecords has already removed here",
+                    "{} of {name}, which the retention or DeleteRecords has already removed from Kagami",
                     counted(expired, "offset")
                 ),
             );
@@ -316,7 +316,7 @@ impl Homeward<'_> {
         for group in &groups.copied {
             if let count @ 1.. = group.offsets.iter().filter(reads_tail).count() {
                 let words =
-                    format!(", in {}, unless it moves on here first", counted(count as i64, "partition"));
+                    format!(", in {}, unless it first commits newer offsets in Kagami", counted(count as i64, "partition"));
                 preview.warn_of_group(ReasonCode::ReadsTail, &group.id, &words);
             }
         }
@@ -362,7 +362,7 @@ impl Homeward<'_> {
             let results = answer(&answers.created, || Question::Create { wanted, validate_only: false })?;
             require_none(results.iter().filter_map(|result| result.clone().err()))?;
             return Err(
-                passing(Reason::new(ReasonCode::NotKnown, "Kafka creates topics or partitions")).into()
+                passing(Reason::new(ReasonCode::NotKnown, "Kafka is still creating topics or partitions")).into()
             );
         }
         if self.borrow(kafka, memory, proposal)? {
@@ -393,7 +393,7 @@ impl Homeward<'_> {
                     .or_else(|| Some(recorded?.start_of(id.partition)))
             };
             let Some(starts) = partitions(topic).map(start).collect::<Option<Vec<PushStart>>>() else {
-                let reason = Reason::new(ReasonCode::NotKnown, "a leader has not told where its push begins");
+                let reason = Reason::new(ReasonCode::NotKnown, "a leader has not reported where its push begins");
                 return Err(passing(reason.of_topic(topic.name.clone())).into());
             };
             proposal.pushes.push(PushChange {
@@ -416,7 +416,7 @@ impl Homeward<'_> {
             }
             let reason = standing.and_then(|one| one.reason.clone());
             let reason =
-                reason.unwrap_or_else(|| Reason::new(ReasonCode::NotPushing, "its leader has not begun"));
+                reason.unwrap_or_else(|| Reason::new(ReasonCode::NotPushing, "its leader has not begun to push"));
             let detail = format!("{}-{}: {}", topic.name, id.partition, reason.detail);
             let reason = Reason { detail, ..reason }.of_topic(topic.name.clone());
             Some(if standing.is_some_and(|one| one.has_failed) { reason.into() } else { passing(reason) })

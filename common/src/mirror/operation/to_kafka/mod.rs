@@ -225,7 +225,7 @@ impl<'a> Homeward<'a> {
             partitions(topic).any(|id| told.get(&id).is_some_and(|standing| standing.is_pushing))
         };
         if let Some(topic) = self.topics().find(sends) {
-            let reason = Reason::new(ReasonCode::NotKnown, "a leader has not stopped yet");
+            let reason = Reason::new(ReasonCode::NotKnown, "a leader has not stopped pushing yet");
             return Err(passing(reason.of_topic(topic.name.clone())).into());
         }
         self.require_settled_configs()?;
@@ -256,9 +256,9 @@ pub fn stop_push(operation: &MirrorOperation, image: &MetadataImage) -> StepProp
 pub fn cancel(operation: &MirrorOperation, image: &MetadataImage) -> Result<StepProposal, Refusal> {
     let too_late = |way_out: &str| Err(Reason::new(ReasonCode::TooLateToCancel, way_out).into());
     match (operation.kind, operation.progress.step) {
-        (Kind::CancelPush, _) => too_late("the push has stopped. A failback goes on with it"),
+        (Kind::CancelPush, _) => too_late("the push has stopped. To continue it, run the failback again"),
         (_, Step::Starting) => too_late("the push has begun. To stop it, run the failback with --cancel"),
-        (_, Step::Sealed | Step::Preparing) => too_late("Kafka takes the writes. Switch back afterwards"),
+        (_, Step::Sealed | Step::Preparing) => too_late("Kafka takes the writes. To return to Kagami, run another switchover when this one has ended"),
         (_, Step::Cancelling) => Ok(operation.proposal()),
         _ => {
             let mut proposal = operation.proposal();

@@ -74,7 +74,8 @@ impl Homeward<'_> {
                     self.not_pushing(topic, told).into_iter().for_each(|refusal| preview.refuse(refusal))
                 }
                 None if choice.joins(topic) => preview
-                    .wait(absent("fits the patterns, and has not joined the push. A failback tells why")),
+                    .wait(absent("matches the mirror's patterns, but is not pushed yet. To see why, run the \
+                         failback with --dry-run")),
                 None => preview.refuse(absent("needs a failback first").into()),
             }
         }
@@ -82,8 +83,8 @@ impl Homeward<'_> {
             let borrowed = self.image.borrowed.get(&self.operation.mirror, &topic.name);
             if borrowed.is_some_and(|borrowed| borrowed.stage == BorrowStage::Lost) {
                 let why = format!(
-                    "somebody has changed a config of {} that the push needs, so Kafka may have changed batches. A \
-                     repeated failback sets it again",
+                    "somebody has changed a config of {} that the push needs, so Kafka may have changed \
+                     batches. Repeat the failback to set the config again",
                     topic.name
                 );
                 preview.refuse(Reason::new(ReasonCode::Refused, why).of_topic(topic.name.clone()).into());
@@ -155,7 +156,7 @@ impl Homeward<'_> {
                 || format!("Kafka has not confirmed the last {} offsets", one.push.lag.max(0)),
                 ToString::to_string,
             ),
-            None => "its leader does not tell".to_owned(),
+            None => "its leader has not reported the state of the push".to_owned(),
         };
         Reason::new(code, format!("{name}-{}: {why}", id.partition)).of_topic(name)
     }
@@ -332,7 +333,8 @@ impl Homeward<'_> {
             // Kafka has its own configs again, and would change the next batches.
             (_, Step::Confirmed) => proposal.progress.step = Step::Cancelling,
             (Kind::SwitchoverToKafka, Step::Cancelling) => {
-                let why = "the switchover was given up, and Kafka has not lent its configs again. Repeat the failback";
+                let why = "the switchover was given up, and the topic configs that the push needs are not set at \
+                     Kafka again. Repeat the failback";
                 proposal.progress.reason = Some(Reason::new(ReasonCode::NotPushing, why).described());
                 proposal.progress.state = state;
             }

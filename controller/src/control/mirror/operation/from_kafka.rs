@@ -38,7 +38,7 @@ pub(super) fn begin(
     let mistakes = [
         (options.duration_ms > LONGEST_MS, "a fence lasts at most one hour"),
         (options.peer_name.contains(char::is_control), "the name of the other cluster is not printable"),
-        (options.move_clients, "Apache Kafka cannot send its clients away"),
+        (options.move_clients, "Apache Kafka cannot redirect its clients to another cluster"),
         (
             operation.consent.delete_local_records,
             "a switchover truncates nothing: leave out delete_local_records",
@@ -86,7 +86,7 @@ fn taken_over(
     };
     let Some(all) = all.filter(|all| !all.is_empty()) else { return Ok(None) };
     if all.iter().any(|(_, stage)| *stage == BorrowStage::Lost) {
-        let why = "this cluster has taken over, and somebody has lifted the fence at Kafka since then";
+        let why = "Kagami has taken over, and somebody has lifted the fence at Kafka since then";
         return Err(Reason::new(ReasonCode::FenceLost, why).into());
     }
     Ok(Some(all.into_iter().map(|(topic, _)| topic).collect()))
@@ -100,7 +100,7 @@ pub(super) fn cancel(
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let proposal = match operation.progress.step {
         Step::Releasing => {
-            let why = "this cluster has taken over. A failback or an undo lifts the fence at Kafka";
+            let why = "Kagami has taken over. A failback or an undo lifts the fence at Kafka";
             return Err(Reason::new(ReasonCode::TooLateToCancel, why).into());
         }
         Step::Cancelling => return Ok(Vec::new()),

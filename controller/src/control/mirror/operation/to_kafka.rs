@@ -48,7 +48,7 @@ fn obstacle(image: &MetadataImage, operation: &MirrorOperation, topic: &TopicIma
         Kind::CancelPush => return None,
         _ if image.drilled_by(topic).is_some() => (ReasonCode::Drill, "holds the records of a drill"),
         _ if !every_partition_writable(topic) => {
-            (ReasonCode::Refused, "is a read-only copy here, so it has nothing to give back")
+            (ReasonCode::Refused, "is a read-only copy in Kagami, so there is nothing to fail back")
         }
         // Pads would make up for all holes since the push began, and no preview has counted them.
         Kind::FailbackToKafka
@@ -107,7 +107,7 @@ pub(super) fn begin(
     match operation.kind {
         Kind::FailbackToKafka if operation.topics.is_empty() => {
             let why = match copied(image, &name).next() {
-                Some(_) => "this cluster copies from Kafka, so it has nothing to give back",
+                Some(_) => "Kagami still copies from Kafka, so there is nothing to fail back",
                 None => "no topic of this source has been failed over to this cluster. Name the topics",
             };
             return Err(invalid(why.to_owned()));
@@ -117,7 +117,7 @@ pub(super) fn begin(
             operation.progress.state = State::Done;
         }
         Kind::SwitchoverToKafka if operation.topics.is_empty() => {
-            return Err(Reason::new(ReasonCode::NotPushing, "a failback begins it").into());
+            return Err(Reason::new(ReasonCode::NotPushing, "run a failback to start it").into());
         }
         // Kafka takes the writes of these topics already, so they come first.
         Kind::SwitchoverToKafka if operation.topics.iter().any(|topic| sealed(topic.topic_id)) => {

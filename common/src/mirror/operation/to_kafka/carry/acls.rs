@@ -15,7 +15,7 @@ use crate::security::acl::{Acl, Include, Origin, Pattern, Permission, ResourceTy
 const MOST_NAMED: usize = 100;
 
 const NOT_CHOSEN: &str = "The mirror does not copy such ACLs";
-const NOT_DELETED_HERE: &str = "This cluster has not recorded a deletion of it";
+const NOT_DELETED_HERE: &str = "Kagami has not recorded a deletion of it";
 const DELETED_AT_KAFKA: &str = "It is still in force at Kagami, and Kafka does not get it again";
 const OF_OTHER_MIRROR: &str = "Another mirror has copied it from its own source";
 const OWN_USER: &str = "It can change the permissions of the mirror's own user";
@@ -108,9 +108,9 @@ impl Homeward<'_> {
             });
         }
         for (side, count) in
-            ["Kafka", "this cluster"].into_iter().zip(left_counts).filter(|one| one.1 > MOST_NAMED)
+            ["Kafka", "Kagami"].into_iter().zip(left_counts).filter(|one| one.1 > MOST_NAMED)
         {
-            let more = format!("only {side} has {} more", count - MOST_NAMED);
+            let more = format!("only {side} has {} more. To see them, list the ACLs of both clusters", count - MOST_NAMED);
             plan.remarks.push((Reason::new(ReasonCode::AclsDiffer, more), None));
         }
         Ok(())

@@ -49,7 +49,7 @@ impl Item {
             Left::NeedsConsent => "This needs --carry-deletions-and-acls".to_owned(),
             Left::NotShown => "The preview did not show this change".to_owned(),
             Left::CallerLacksPermission => {
-                format!("You lack {} in this cluster", on_resource(operation, resource))
+                format!("You lack {} in the Kagami cluster", on_resource(operation, resource))
             }
             Left::MirrorLacksPermission => {
                 format!("The mirror's user lacks {} at Kafka", on_resource(operation, resource))
@@ -72,7 +72,7 @@ impl Plan {
             // The code, the topic and the group decide who may see a note.
             let (reason, group) = match &item.difference {
                 Difference::Acl { acl, is_added } => {
-                    let side = if *is_added { "this cluster" } else { "Kafka" };
+                    let side = if *is_added { "Kagami" } else { "Kafka" };
                     (Reason::new(ReasonCode::AclsDiffer, format!("only {side} has {acl}. {why}")), None)
                 }
                 Difference::Offsets { .. } => (
