@@ -194,7 +194,7 @@ impl Questions<'_> {
         if !here.copied.iter().flat_map(|(_, positions)| positions.keys()).all(is_mapped) {
             return Err(passing(Reason::new(
                 ReasonCode::GroupNotPushed,
-                "a leader has not told its map of offsets",
+                "a leader has not reported how its offsets map to Kafka's",
             )));
         }
         let logs = if here.copied.is_empty() { Logs::new() } else { Box::pin(sides::logs(round)).await? };

@@ -65,7 +65,7 @@ async fn locate(
             Some(error) => return Err(failure(error.name())),
             None => {}
         }
-        let topic_id = metadata.id_of(topic).ok_or_else(|| failure("it tells no id"))?;
+        let topic_id = metadata.id_of(topic).ok_or_else(|| failure("it reports no topic id"))?;
         for index in (0..).take(topic.partitions.len()) {
             let id = TopicIdPartition::new(topic_id, index);
             let leader = metadata.leader_of(name, id)?;

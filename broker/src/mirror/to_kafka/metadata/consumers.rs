@@ -22,7 +22,7 @@ pub async fn at_brokers(
     let offsets = image.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
     let coordinators =
         offsets.map(|partition| partition.registration.leader).collect::<Option<BTreeSet<_>>>();
-    let mut brokers = coordinators.ok_or_else(|| not_known("some groups here have no coordinator"))?;
+    let mut brokers = coordinators.ok_or_else(|| not_known("some groups in Kagami have no coordinator"))?;
     for partition in image.pushes_of(mirror).flat_map(|(topic, _)| &topic.partitions) {
         brokers.extend(partition.registration.isr.iter().copied());
     }
@@ -37,7 +37,7 @@ pub async fn at_brokers(
     let mut parts = Vec::new();
     for (broker, answer) in brokers.into_iter().zip(join_all(calls).await) {
         let told = answer.ok().and_then(|answer| answer.mirrors.into_iter().next()?.consumers);
-        parts.extend(told.ok_or_else(|| not_known(format!("broker {broker} does not tell its consumers")))?);
+        parts.extend(told.ok_or_else(|| not_known(format!("broker {broker} has not reported its consumers")))?);
     }
     Ok(parts)
 }

@@ -95,7 +95,7 @@ impl Round<'_> {
         };
         let leaders = offsets.partitions.iter().map(|partition| partition.registration.leader);
         let leaders = leaders.collect::<Option<BTreeSet<_>>>();
-        let leaders = leaders.ok_or_else(|| not_known("some groups here have no coordinator"))?;
+        let leaders = leaders.ok_or_else(|| not_known("some groups in Kagami have no coordinator"))?;
         let named = self.topics.iter().filter_map(|id| self.image.topic_by_id(*id));
         let named = named.map(|topic| (topic.name.clone(), topic.id, topic.partitions.len() as i32));
         let topics = Topics::default().with_coming(named.collect());
@@ -104,7 +104,7 @@ impl Round<'_> {
             calls.push(read_at(Node::Here(self.peers, leader), filter, &topics, with_left));
         }
         for read in join_all(calls).await {
-            for (group, positions) in read.map_err(|why| not_known(format!("the groups here: {why}")))? {
+            for (group, positions) in read.map_err(|why| not_known(format!("the groups in Kagami: {why}")))? {
                 match (group.is_share, filter.is_chosen(&group.id)) {
                     (true, _) => here.left.push((group.id, "it is a share group")),
                     (_, false) => here.left.push((group.id, "the mirror's filter leaves it out")),

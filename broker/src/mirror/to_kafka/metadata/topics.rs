@@ -155,7 +155,7 @@ pub async fn acls(client: &SourceClient) -> Result<Result<BTreeSet<Acl>, String>
         listing.resources.iter().map(|resource| resource.resource_name.len() * resource.acls.len());
     Ok(match ErrorCode::from_peer(listing.error_code) {
         ErrorCode::None if name_bytes.sum::<usize>() > MOST_NAME_BYTES => {
-            Err("Kafka has too many".to_owned())
+            Err("Kafka has too many ACLs to compare".to_owned())
         }
         ErrorCode::None => Ok(wire::listed(&listing).flatten().map(|listed| listed.acl).collect()),
         ErrorCode::SecurityDisabled => Err("Kafka has no authorizer".to_owned()),

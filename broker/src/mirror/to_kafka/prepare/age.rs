@@ -27,7 +27,7 @@ pub async fn written_since_ms(
     let Some((copy, release)) = here.topic.mirror.as_ref().zip(release) else { return Ok(None) };
     let key = StateKey { mirror: copy.mirror.clone(), topic_id: here.topic.id, partition };
     let Some(Ok(record)) = states.read(vec![key]).await.pop() else {
-        return Err(not_known("the coordinator does not tell the time of the failover"));
+        return Err(not_known("the mirror coordinator has not reported the time of the failover"));
     };
     let stop =
         record.filter(|one| one.association == release.association && one.state == MirrorState::Stopped);

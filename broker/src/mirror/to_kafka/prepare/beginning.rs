@@ -114,7 +114,7 @@ impl Preparing<'_> {
             }
             if scope != start.repair {
                 let detail =
-                    "a cleaner has worked since the preview, so other keys can differ. Repeat the failback";
+                    "log compaction has run since the preview, so other keys can differ. Repeat the failback";
                 return Err(refusal(ReasonCode::RepairRefused, detail));
             }
             complete::require(&self.deps.states, &here, kafka, position.there.start).await?;
@@ -127,7 +127,7 @@ impl Preparing<'_> {
     fn here(&self, start: &PushStart) -> Result<Here, Refusal> {
         let image = self.deps.metadata.image();
         let found = image.topic_by_id(self.id.topic_id).zip(self.deps.replicas.partition(self.id));
-        let (topic, partition) = found.ok_or_else(|| not_known("its log is not open here"))?;
+        let (topic, partition) = found.ok_or_else(|| not_known("its log is not open in Kagami"))?;
         let earlier = self.earlier.filter(|earlier| earlier.producer_id == self.push.producer_id);
         Ok(Here {
             topic: topic.clone(),

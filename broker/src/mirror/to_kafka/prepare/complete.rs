@@ -34,8 +34,8 @@ pub async fn require(
         },
     };
     let detail = format!(
-        "{why}. You can leave the topic out with --topic. If Kafka shall have only the records that are here, delete the \
-         topic at Kafka first"
+        "{why}. You can leave the topic out with --topic. If Kafka should have only Kagami's records, \
+         delete the topic at Kafka first"
     );
     Err(refusal(ReasonCode::CopyIncomplete, detail))
 }
@@ -55,7 +55,7 @@ fn lack_in_log(here: &Here, kafka_start: i64) -> Option<String> {
     let start_point = mirror.start.map_or(0, |start| start.offset.0.max(start.replaced.0));
     // Retention of a topic that also compacts deletes keys on purpose.
     if log_start > kafka_start && (start_point > kafka_start || !config.compact) {
-        return Some(format!("the log here begins at offset {log_start}, and at Kafka at {kafka_start}"));
+        return Some(format!("the log in Kagami begins at offset {log_start}, and at Kafka at {kafka_start}"));
     }
     if let Some(damage) = here.partition.damage() {
         return Some(format!("the leader {damage}"));
@@ -77,7 +77,7 @@ async fn had_caught_up(states: &MirrorStateService, here: &Here) -> Result<Optio
     }
     let key = StateKey { mirror: copy.mirror.clone(), topic_id: here.topic.id, partition };
     let Some(Ok(record)) = states.read(vec![key]).await.pop() else {
-        return Err(not_known("the coordinator does not tell how far the copy had come"));
+        return Err(not_known("the mirror coordinator has not reported how far the copy had come"));
     };
     Ok(record.filter(|record| record.association == copy.association).and_then(|record| {
         let heard = record.heard?;

@@ -157,8 +157,8 @@ impl Here {
             None if self.force => Ok(there.start.max(local.log_start.0).min(begin.0)),
             None => {
                 let detail = format!(
-                    "both logs were equal up to offset {begin}, and now share no batch. With --force, all records at \
-                     Kafka count as its tail"
+                    "both logs were equal up to offset {begin}, and now share no batch. With --force, all \
+                     records at Kafka count as records that were never copied"
                 );
                 Err(refusal(ReasonCode::SourceDiffers, detail))
             }
@@ -185,8 +185,8 @@ impl Here {
             if there.end < window.kafka_end || confirmed.is_overwritten {
                 let is_unseen = confirmed.last_pushed.is_none() && there.start > pushed_from;
                 if is_unseen || confirmed.has_unmapped && earlier.map.len() >= FULL_MAP {
-                    let detail = "its log does not show which of them are left. Delete the topic at Kafka, and push \
-                                  it whole";
+                    let detail = "its log does not show which of them are left. Delete the topic at Kafka, and \
+                         repeat the failback to push all of it";
                     return Err(refusal(ReasonCode::PushLost, detail));
                 }
                 let Some((kafka_end, lacking)) = confirmed.last_pushed else { return Ok(None) };
@@ -242,7 +242,8 @@ impl Here {
                 });
                 if is_aborted_there && header.is_transactional() && header.records_count > 0 {
                     let detail = format!(
-                        "the transaction of producer {} at offset {}. Delete the topic at Kafka, and push it whole",
+                        "the transaction of producer {} at offset {}. Delete the topic at Kafka, and \
+                         repeat the failback to push all of it",
                         header.producer_id, header.base_offset
                     );
                     return Err(refusal(ReasonCode::TransactionDiffers, detail));

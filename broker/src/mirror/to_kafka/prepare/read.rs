@@ -175,7 +175,7 @@ impl Log<'_> {
             _ if wanted.is_empty() => return Ok(None),
             Log::Here(log) => {
                 let log = log.clone();
-                blocking(move || chunk_here(&log, wanted).map_err(|why| format!("the log here: {why}")))
+                blocking(move || chunk_here(&log, wanted).map_err(|why| format!("the log in Kagami: {why}")))
                     .await?
             }
             Log::AllAt(kafka) => kafka.chunk(wanted, Reach::HighWatermark).await?,

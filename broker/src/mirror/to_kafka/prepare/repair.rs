@@ -85,7 +85,7 @@ pub async fn find(
 fn too_many(what: &str) -> Refusal {
     refusal(
         ReasonCode::RepairRefused,
-        format!("the partition {what}. Delete the topic at Kafka, and push it whole"),
+        format!("the partition {what}. Delete the topic at Kafka, and repeat the failback to push all of it"),
     )
 }
 
@@ -111,7 +111,7 @@ async fn compare(
             return Ok(None);
         }
         if table.has_tombstones() {
-            let copies = kafka.client.copies().ok_or_else(|| not_known("the other partitions here"))?;
+            let copies = kafka.client.copies().ok_or_else(|| not_known("the other partitions in Kagami"))?;
             table = Box::pin(siblings::spare_moved_keys(copies, here.partition.id(), table)).await?;
         }
         table.add_to(&mut repairs);

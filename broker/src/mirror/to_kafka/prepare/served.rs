@@ -22,14 +22,14 @@ pub async fn check(
     now_ms: i64,
 ) -> Result<(), Refusal> {
     if here.kafka_topic_id.is_some_and(|id| !id.is_zero() && id != kafka.place.topic_id) {
-        return Err(gone("the topic at Kafka was made anew"));
+        return Err(gone("the topic at Kafka was deleted and created again"));
     }
     let Some(record) = &here.earlier else {
         return Err(later(ReasonCode::NotPushing, "nothing is recorded of the partition"));
     };
     let confirmed = record.window.kafka_end;
     if there.end < confirmed {
-        return Err(gone(format!("its log ends at offset {}, and has ended at {confirmed}", there.end)));
+        return Err(gone(format!("its log ends at offset {}, but Kafka had confirmed the push up to {confirmed}", there.end)));
     }
     // Kafka has deleted the pushed offsets below this offset here.
     let deleted = record
@@ -43,8 +43,8 @@ pub async fn check(
         let count = move || log.retained_below(Offset(below), end, now_ms).map_err(|error| error.to_string());
         if blocking(count).await? > 0 {
             return Err(gone(format!(
-                "its log begins at offset {}, and retention here still keeps records below. Delete the topic at \
-                 Kafka, and push it whole",
+                "its log begins at offset {}, and Kagami's retention still keeps older records. Delete the \
+                 topic at Kafka, and repeat the failback to push all of it",
                 there.start
             )));
         }

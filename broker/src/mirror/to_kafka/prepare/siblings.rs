@@ -35,7 +35,7 @@ impl Transport for Leader<'_> {
             request.with_replica_state(ReplicaState::default().with_replica_id(ANY_REPLICA_READER.into()));
         match self.0.call(self.1, Request::Fetch(request), PEER_TIMEOUT).await.map_err(not_known)? {
             Response::Fetch(answer) => Ok(answer),
-            _ => Err(not_known("a broker here gives another answer to Fetch")),
+            _ => Err(not_known("a Kagami broker gives an unexpected answer to Fetch")),
         }
     }
 }
@@ -47,7 +47,7 @@ pub async fn spare_moved_keys(
     mut table: Table,
 ) -> Result<Table, Refusal> {
     let topic = copies.metadata.image().topic_by_id(own.topic_id).cloned();
-    let topic = topic.ok_or_else(|| not_known("the topic is deleted here"))?;
+    let topic = topic.ok_or_else(|| not_known("the topic was deleted in Kagami"))?;
     for index in (0..).take(topic.partitions.len()).filter(|index| *index != own.partition) {
         if !table.has_tombstones() {
             break;
@@ -64,7 +64,7 @@ async fn read_sibling(
     index: i32,
     mut table: Table,
 ) -> Result<Table, Refusal> {
-    let unread = |why: String| not_known(format!("the keys of partition {index} here: {why}"));
+    let unread = |why: String| not_known(format!("the keys of partition {index} in Kagami: {why}"));
     let registration = topic.partitions.get(index as usize).map(|partition| &partition.registration);
     let led = registration.and_then(|registration| Some((registration.leader?, registration.leader_epoch)));
     let (leader, epoch) = led.ok_or_else(|| unread("it has no leader".to_owned()))?;
@@ -107,6 +107,6 @@ async fn describe(
     let mut untold = None;
     let told = copies.describe(topic, vec![(index, from)], &mut untold).await.pop();
     told.ok_or_else(|| {
-        not_known(untold.unwrap_or_else(|| format!("partition {index} here is not described")))
+        not_known(untold.unwrap_or_else(|| format!("partition {index} in Kagami is not described")))
     })
 }

@@ -96,7 +96,7 @@ impl Survey<'_> {
         let (id, there) = topic_at_kafka(kafka, &topic.name)?.unwrap_or((TopicId::ZERO, 0));
         let here = topic.partitions.len();
         if there > here {
-            let detail = format!("{there} there, and {here} here. Add partitions here first");
+            let detail = format!("{there} at Kafka, and {here} in Kagami. Add partitions in Kagami first");
             return Err(refusal(ReasonCode::KafkaHasMorePartitions, detail));
         }
         Ok(PlannedPushTopic { kafka_topic_id: id.0, kafka_partitions: there as i32 })
@@ -139,7 +139,7 @@ impl Survey<'_> {
                 }
                 let Some(partition) = self.replicas.partition(id).filter(|one| one.status().is_leader())
                 else {
-                    answers.push((id, Err(not_known("its log is not open here"))));
+                    answers.push((id, Err(not_known("its log is not open in Kagami"))));
                     continue;
                 };
                 let facts = MirrorFacts::of_topic(topic, self.broker, index);
@@ -175,7 +175,7 @@ impl Survey<'_> {
         let records = self.states.read_pushes(keys).await;
         for (here, stored) in pushed.into_iter().zip(records) {
             let Ok(stored) = stored else {
-                answers.push((here.partition.id(), Err(not_known("the coordinator does not tell its push"))));
+                answers.push((here.partition.id(), Err(not_known("the mirror coordinator has not reported the state of its push"))));
                 continue;
             };
             let earlier =

@@ -232,7 +232,7 @@ impl Push {
 
     fn fail_after_cut(&mut self) -> Action {
         let to = self.record.window.to;
-        let detail = format!("the log was cut below offset {to}, which the push had reached");
+        let detail = format!("the log was truncated below offset {to}, which the push had reached");
         self.fail(failure(ReasonCode::PushRecordsGone, to, detail))
     }
 
@@ -240,14 +240,14 @@ impl Push {
         let Some(StoredPush { leader_epoch, version, record, held_offsets }) = stored else {
             if self.stored.is_some() {
                 return self
-                    .set_back(Some(Reason::new(ReasonCode::Coordinator, "the record of the push is gone")));
+                    .set_back(Some(Reason::new(ReasonCode::Coordinator, "the stored state of the push is gone")));
             }
             self.version = 0;
             return self.enter(Phase::Preparing, Action::Prepare { earlier: None });
         };
         (self.version, self.held_offsets) = (version, held_offsets);
         if (record.push_id, leader_epoch) > (self.terms.push_id, self.terms.leader_epoch.0) {
-            return self.set_back(Some(Reason::new(ReasonCode::NotKnown, "a later leader has the push")));
+            return self.set_back(Some(Reason::new(ReasonCode::NotKnown, "a newer leader has taken over the push")));
         }
         if record.push_id < self.terms.push_id {
             let earlier = Some(record).filter(|record| record.producer_id == self.terms.producer_id);
@@ -358,7 +358,7 @@ impl Push {
             && lag_ms >= retention_ms
             && offset >= self.record.repaired_below
         {
-            let detail = format!("the cleaner has emptied offset {offset}, which may have had a tombstone");
+            let detail = format!("log compaction has removed the record at offset {offset}, which may have had a tombstone");
             return self.fail(failure(ReasonCode::PushTooLate, offset, detail));
         }
         if self.read.end > from {
@@ -462,7 +462,7 @@ impl Push {
         }
         let detail = match (step, error) {
             (Step::Batch { piece, .. }, _) => {
-                format!("the batch at offset {} here: {}", piece.offset, error.name())
+                format!("the batch at offset {} in Kagami: {}", piece.offset, error.name())
             }
             (Step::Pads { .. }, ClusterAuthorizationFailed) => NO_RIGHT_TO_PAD.to_owned(),
             (Step::Pads { .. }, _) => format!("a pad: {}", error.name()),

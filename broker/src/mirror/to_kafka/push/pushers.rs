@@ -291,9 +291,9 @@ async fn serve_records(states: Arc<MirrorStateService>, mut accesses: Gathering<
 fn reason_of(error: StoreError) -> Reason {
     let detail = match error {
         StoreError::Unavailable(why) => why,
-        StoreError::Unreadable(why) => format!("the record of the push cannot be read: {why}"),
+        StoreError::Unreadable(why) => format!("the stored state of the push cannot be read: {why}"),
         StoreError::FencedLeaderEpoch | StoreError::FencedStateEpoch | StoreError::FencedAssociation => {
-            "another leader has stored a window".to_owned()
+            "another leader has stored the progress of the push".to_owned()
         }
     };
     Reason::new(ReasonCode::Coordinator, detail)
