@@ -92,7 +92,9 @@ fn client_name(text: &str) -> Result<String, &'static str> {
         return Err("use 1 to 64 letters, digits and . _ - @");
     }
     if NodeName::parse(text).is_some() {
-        return Err("a client with this name would have the permissions of a node; use `kagami certificate node`");
+        return Err(
+            "a client with this name would have the permissions of a node; use `kagami certificate node`",
+        );
     }
     Ok(text.to_owned())
 }

@@ -117,7 +117,10 @@ mod tests {
     #[test]
     fn only_a_change_that_timed_out_may_still_happen() {
         let told = Failure::timed_out("no answer").may_still_happen("kagami status --cluster b").to_string();
-        assert!(told.ends_with("may still carry this out. To check, run: kagami status --cluster b"), "{told}");
+        assert!(
+            told.ends_with("may still carry this out. To check, run: kagami status --cluster b"),
+            "{told}"
+        );
         assert_eq!(Failure::refused("no").may_still_happen("kagami status --cluster b").to_string(), "no");
     }
 

@@ -123,7 +123,10 @@ pub async fn run(arguments: AddArguments) -> Result<(), Failure> {
         let request = arguments.preview_request(mirror, &chosen);
         return Err(Box::pin(explained(&mut session, &request, failure)).await);
     }
-    interrupt::last_line(format!("The copying goes on. To follow it, run: {}", session.site().status_command()));
+    interrupt::last_line(format!(
+        "The copying goes on. To follow it, run: {}",
+        session.site().status_command()
+    ));
     let partitions = chosen.iter().map(|topic| (topic.name.clone(), topic.partitions)).collect();
     let names: Vec<String> = chosen.into_iter().map(|topic| topic.name).collect();
     let waited = match arguments.wait {

@@ -147,7 +147,10 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
     }
     let look = output::next(session.site().status_command());
     let later = if stopped.is_some() { "" } else { " The brokers add each new topic that matches." };
-    output::done(&format!("Added {topics}.{later} To follow the copying, run: {look}"), json!({ "added": names }))
+    output::done(
+        &format!("Added {topics}.{later} To follow the copying, run: {look}"),
+        json!({ "added": names }),
+    )
 }
 
 /// The first copy can take days, so the command waits only for the first checks. The mirror exists whatever they find.

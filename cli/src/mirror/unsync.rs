@@ -110,10 +110,15 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
         return Ok(());
     }
     let status = session.site().status_command();
-    interrupt::last_line(format!("interrupted. The cluster may have carried it out. To check, run: {status}"));
+    interrupt::last_line(format!(
+        "interrupted. The cluster may have carried it out. To check, run: {status}"
+    ));
     (request.copy_cluster_id, request.validate_only) = (hold.copy_cluster_id.clone(), false);
     send(&mut session, request).await.map_err(session.open_end())?;
-    let line = format!("{here} acknowledges writes without the copy. To see its state, run: {}", output::next(status));
+    let line = format!(
+        "{here} acknowledges writes without the copy. To see its state, run: {}",
+        output::next(status)
+    );
     output::done(&line, json!({ "lifted": true, "deleted": delete }))
 }
 

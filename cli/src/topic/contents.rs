@@ -139,8 +139,8 @@ async fn count(session: &mut Session, topic: &str, is_dry_run: bool) -> Result<(
     let found = metadata.topics.first().ok_or_else(|| Failure::not_told(&what))?;
     Failure::check(&what, found.error_code, None)?;
     if is_dry_run && allows(found.topic_authorized_operations, Operation::Delete) == Some(false) {
-        let why = "this user lacks DELETE on the topic. DELETE on the cluster would do, but the cluster does not \
-             report that permission";
+        let why = "this user lacks DELETE on the topic. DELETE on the cluster would do, but the cluster \
+                   does not report that permission";
         return Err(Failure::code(&what, ErrorCode::TopicAuthorizationFailed.code(), Some(why)));
     }
     let session = &*session;

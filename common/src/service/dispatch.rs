@@ -145,10 +145,13 @@ async fn dispatch<S: Service>(service: Arc<S>, session: Arc<Session>, mut frame:
                 }
                 Answer::Response(response.into())
             }
-            Ok(sasl) => {
-                refuse(&sasl, version, ErrorCode::IllegalSaslState, Some("the node expects no SASL authentication now"))
-                    .map_or(Answer::Nothing, Answer::Response)
-            }
+            Ok(sasl) => refuse(
+                &sasl,
+                version,
+                ErrorCode::IllegalSaslState,
+                Some("the node expects no SASL authentication now"),
+            )
+            .map_or(Answer::Nothing, Answer::Response),
             Err(error) => error.into(),
         }
     } else {

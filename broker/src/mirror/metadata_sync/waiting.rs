@@ -33,9 +33,8 @@ impl WaitingTopics {
     }
 
     pub fn lacks_configs(&self, topic: &str) {
-        let why =
-            "the source does not tell its configs; the mirror's user needs the permission DESCRIBE_CONFIGS \
-             there";
+        let why = "the source does not tell its configs; the mirror's user needs the permission \
+                   DESCRIBE_CONFIGS there";
         self.reasons.lock().insert(topic.into(), why.to_owned());
     }
 

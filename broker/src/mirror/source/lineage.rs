@@ -224,8 +224,8 @@ pub async fn epoch_ends(
                 .find(|partition| partition.partition == at.partition);
             match found {
                 Some(end) if end.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
-                    let why = "OffsetForLeaderEpoch: before Kafka 2.3, the mirror's user needs the permission \
-                         CLUSTER_ACTION on the cluster for this comparison";
+                    let why = "OffsetForLeaderEpoch: before Kafka 2.3, the mirror's user needs the \
+                               permission CLUSTER_ACTION on the cluster for this comparison";
                     Err(SourceFailure::CouldNotAsk(why.to_owned()))
                 }
                 Some(end) if end.error_code != 0 => {

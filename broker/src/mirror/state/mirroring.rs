@@ -244,9 +244,8 @@ impl MirrorPartition {
                 self.fail(reason, at, out);
             }
             FetchStop::Denied => {
-                let why =
-                    "Fetch: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the permission READ on the \
-                     topic";
+                let why = "Fetch: TOPIC_AUTHORIZATION_FAILED; the mirror's user needs the permission READ \
+                           on the topic";
                 self.pause(
                     Action::CheckSource,
                     SourceFailure::CouldNotAsk(why.to_owned()).to_string(),

@@ -113,14 +113,18 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         began = Instant::now();
     }
     let status = session.site().status_command();
-    interrupt::last_line(format!("If the cluster has accepted the failover, it goes on. To check, run: {status}"));
+    interrupt::last_line(format!(
+        "If the cluster has accepted the failover, it goes on. To check, run: {status}"
+    ));
     let mut before = match confirmed {
         Some(before) => before,
         None => Preview::last(&mut session, &mirror, &selection, &command).await?.with_no_settle(no_settle),
     };
     submit(&mut session, &mirror, &before, &command).await?;
     let missing = shown::sentence(&before.report());
-    interrupt::last_line(format!("The failover goes on. Missing: {missing}. To follow the failover, run: {status}"));
+    interrupt::last_line(format!(
+        "The failover goes on. Missing: {missing}. To follow the failover, run: {status}"
+    ));
     if let Some(seen) = drill_seen.or(number_in_drill(&before)) {
         Box::pin(tell_end_of_drill(&mut session, &mirror, seen, &mut before)).await;
     }

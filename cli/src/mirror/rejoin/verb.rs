@@ -102,7 +102,9 @@ impl Rejoin {
         let told = consent.ask(session, question, told, look_again).await?;
         self.shown = consent.will_ask().then(|| told.plan.clone());
         let status = session.site().status_command();
-        interrupt::last_line(format!("If the cluster has accepted the {verb}, it goes on. To check, run: {status}"));
+        interrupt::last_line(format!(
+            "If the cluster has accepted the {verb}, it goes on. To check, run: {status}"
+        ));
         let command = match &self.drill {
             Some(drill) if drill.is_all => Command::end_of_drill("undo", drill.id),
             _ => Command::new(verb).having_seen(history_seen),

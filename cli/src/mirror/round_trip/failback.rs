@@ -72,7 +72,9 @@ impl Failback {
             Box::pin(self.consent.ask(kagami, ("this cluster's name", name), preview, look_again)).await?;
         }
         let status = kagami.site().status_command();
-        interrupt::last_line(format!("If the cluster has accepted the failback, it goes on. To check, run: {status}"));
+        interrupt::last_line(format!(
+            "If the cluster has accepted the failback, it goes on. To check, run: {status}"
+        ));
         let began = Instant::now();
         let watched = Box::pin(start.carry_out(kagami, running, &mut shown)).await?;
         let (partitions, took) = (watched.preview(kagami).partitions(), began.elapsed());
@@ -86,8 +88,10 @@ impl Failback {
             choice.unwrap_or_default()
         ));
         let here = kagami.site().name();
-        println!("Production still runs at {here}. Do not let producers write to {name} yet. To move production \
-             to {name}, run: {home}");
+        println!(
+            "Production still runs at {here}. Do not let producers write to {name} yet. To move production \
+             to {name}, run: {home}"
+        );
         Ok(())
     }
 
@@ -226,8 +230,9 @@ pub async fn cancel_push(
         let line = format!("The push of {} to {name} would stop.", words::count(topics.len(), "topic"));
         return dry_run::done(&line, json!({ "cancelled": false }));
     }
-    let line =
-        format!("Mirror {mirror} pushes nothing to {name}. The pushed records stay there. To continue the \
-             push, run the failback again.");
+    let line = format!(
+        "Mirror {mirror} pushes nothing to {name}. The pushed records stay there. To continue the \
+             push, run the failback again."
+    );
     output::done(&line, json!({ "cancelled": !topics.is_empty() }))
 }

@@ -48,7 +48,9 @@ pub async fn go_home(
     mut kagami: Session,
 ) -> Result<(), Failure> {
     if arguments.writers_stopped {
-        return Err(Failure::usage("--writers-stopped is not for a switchover to Apache Kafka. Leave the flag out"));
+        return Err(Failure::usage(
+            "--writers-stopped is not for a switchover to Apache Kafka. Leave the flag out",
+        ));
     }
     let mirrors = Box::pin(mirrors_of(&mut kagami)).await?;
     // An older cluster would ignore the flag.
@@ -111,8 +113,10 @@ impl Switchover {
                     return Ok(());
                 }
                 let status = self.kagami.site().status_command();
-                interrupt::last_line(format!("interrupted. The switchover may have begun. To see which cluster accepts writes, run: \
-                     {status}"));
+                interrupt::last_line(format!(
+                    "interrupted. The switchover may have begun. To see which cluster accepts writes, run: \
+                     {status}"
+                ));
                 Watched::start(&mut self.kagami, request).await?
             }
         };

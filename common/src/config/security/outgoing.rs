@@ -106,8 +106,9 @@ fn credentials(
     settings: &Settings<'_>,
     parse: fn(&str) -> Result<Credentials, &'static str>,
 ) -> Result<Credentials, ConfigError> {
-    let text =
-        settings.text(JAAS).ok_or_else(|| settings.missing(JAAS, "authentication needs username and password"))?;
+    let text = settings
+        .text(JAAS)
+        .ok_or_else(|| settings.missing(JAAS, "authentication needs username and password"))?;
     parse(text).map_err(|allowed| settings.invalid_secret(JAAS, allowed))
 }
 

@@ -76,7 +76,12 @@ pub(super) const KEYS: &[ConfigDef] = &[
         "The issuer's public keys: an https or http URL, or file:/PATH.",
     ),
     ConfigDef::new(SUBJECT_CLAIM, ValueType::String, Some("sub"), "The claim that holds the user's name."),
-    ConfigDef::new(MAX_FRAME, types::NATURAL_INT, Some("65536"), "The largest request during authentication."),
+    ConfigDef::new(
+        MAX_FRAME,
+        types::NATURAL_INT,
+        Some("65536"),
+        "The largest request during authentication.",
+    ),
 ];
 
 /// The default has no mechanism, and so lets no client in.

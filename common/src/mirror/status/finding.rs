@@ -150,8 +150,9 @@ impl Finding {
 
     /// The first few details, and the number of the others.
     pub fn detail_lines(&self) -> Vec<String> {
-        let more =
-            (self.details.len() > SHOWN).then(|| format!("and {} more (the JSON output lists up to {LISTED})", number(self.details.len() - SHOWN)));
+        let more = (self.details.len() > SHOWN).then(|| {
+            format!("and {} more (the JSON output lists up to {LISTED})", number(self.details.len() - SHOWN))
+        });
         self.details.iter().take(SHOWN).map(Detail::line).chain(more).collect()
     }
 

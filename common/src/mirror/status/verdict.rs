@@ -28,7 +28,11 @@ pub fn code(reason: &DescribedReason) -> Option<ReasonCode> {
 /// A reason can hold what a source has sent, which must not steer the terminal.
 pub fn sentence(reason: &DescribedReason) -> String {
     let topic = reason.topic.as_deref().map(|topic| format!("{topic}: ")).unwrap_or_default();
-    let more = if reason.more > 0 { format!(" (and {} more of this kind)", number(reason.more)) } else { String::new() };
+    let more = if reason.more > 0 {
+        format!(" (and {} more of this kind)", number(reason.more))
+    } else {
+        String::new()
+    };
     format!("{topic}{}{more}", reason.text.as_str()).replace(char::is_control, " ")
 }
 

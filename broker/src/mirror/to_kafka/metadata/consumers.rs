@@ -37,7 +37,9 @@ pub async fn at_brokers(
     let mut parts = Vec::new();
     for (broker, answer) in brokers.into_iter().zip(join_all(calls).await) {
         let told = answer.ok().and_then(|answer| answer.mirrors.into_iter().next()?.consumers);
-        parts.extend(told.ok_or_else(|| not_known(format!("broker {broker} has not reported its consumers")))?);
+        parts.extend(
+            told.ok_or_else(|| not_known(format!("broker {broker} has not reported its consumers")))?,
+        );
     }
     Ok(parts)
 }

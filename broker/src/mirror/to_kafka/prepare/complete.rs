@@ -55,7 +55,9 @@ fn lack_in_log(here: &Here, kafka_start: i64) -> Option<String> {
     let start_point = mirror.start.map_or(0, |start| start.offset.0.max(start.replaced.0));
     // Retention of a topic that also compacts deletes keys on purpose.
     if log_start > kafka_start && (start_point > kafka_start || !config.compact) {
-        return Some(format!("the log in Kagami begins at offset {log_start}, and at Kafka at {kafka_start}"));
+        return Some(format!(
+            "the log in Kagami begins at offset {log_start}, and at Kafka at {kafka_start}"
+        ));
     }
     if let Some(damage) = here.partition.damage() {
         return Some(format!("the leader {damage}"));

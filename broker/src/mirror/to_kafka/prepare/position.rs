@@ -185,8 +185,8 @@ impl Here {
             if there.end < window.kafka_end || confirmed.is_overwritten {
                 let is_unseen = confirmed.last_pushed.is_none() && there.start > pushed_from;
                 if is_unseen || confirmed.has_unmapped && earlier.map.len() >= FULL_MAP {
-                    let detail = "its log does not show which of them are left. Delete the topic at Kafka, and \
-                         repeat the failback to push all of it";
+                    let detail = "its log does not show which of them are left. Delete the topic at Kafka, \
+                                  and repeat the failback to push all of it";
                     return Err(refusal(ReasonCode::PushLost, detail));
                 }
                 let Some((kafka_end, lacking)) = confirmed.last_pushed else { return Ok(None) };

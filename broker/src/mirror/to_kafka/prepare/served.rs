@@ -29,7 +29,10 @@ pub async fn check(
     };
     let confirmed = record.window.kafka_end;
     if there.end < confirmed {
-        return Err(gone(format!("its log ends at offset {}, but Kafka had confirmed the push up to {confirmed}", there.end)));
+        return Err(gone(format!(
+            "its log ends at offset {}, but Kafka had confirmed the push up to {confirmed}",
+            there.end
+        )));
     }
     // Kafka has deleted the pushed offsets below this offset here.
     let deleted = record

@@ -175,7 +175,10 @@ impl Survey<'_> {
         let records = self.states.read_pushes(keys).await;
         for (here, stored) in pushed.into_iter().zip(records) {
             let Ok(stored) = stored else {
-                answers.push((here.partition.id(), Err(not_known("the mirror coordinator has not reported the state of its push"))));
+                answers.push((
+                    here.partition.id(),
+                    Err(not_known("the mirror coordinator has not reported the state of its push")),
+                ));
                 continue;
             };
             let earlier =

@@ -239,15 +239,18 @@ impl Push {
     fn loaded(&mut self, stored: Option<StoredPush>) -> Action {
         let Some(StoredPush { leader_epoch, version, record, held_offsets }) = stored else {
             if self.stored.is_some() {
-                return self
-                    .set_back(Some(Reason::new(ReasonCode::Coordinator, "the stored state of the push is gone")));
+                return self.set_back(Some(Reason::new(
+                    ReasonCode::Coordinator,
+                    "the stored state of the push is gone",
+                )));
             }
             self.version = 0;
             return self.enter(Phase::Preparing, Action::Prepare { earlier: None });
         };
         (self.version, self.held_offsets) = (version, held_offsets);
         if (record.push_id, leader_epoch) > (self.terms.push_id, self.terms.leader_epoch.0) {
-            return self.set_back(Some(Reason::new(ReasonCode::NotKnown, "a newer leader has taken over the push")));
+            return self
+                .set_back(Some(Reason::new(ReasonCode::NotKnown, "a newer leader has taken over the push")));
         }
         if record.push_id < self.terms.push_id {
             let earlier = Some(record).filter(|record| record.producer_id == self.terms.producer_id);
@@ -358,7 +361,7 @@ impl Push {
             && lag_ms >= retention_ms
             && offset >= self.record.repaired_below
         {
-            let detail = format!("log compaction has removed the record at offset {offset}, which may have had a tombstone");
+            let detail = format!("compaction has emptied offset {offset}, which may have had a tombstone");
             return self.fail(failure(ReasonCode::PushTooLate, offset, detail));
         }
         if self.read.end > from {

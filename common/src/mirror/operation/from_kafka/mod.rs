@@ -225,9 +225,10 @@ impl<'a> Leaving<'a> {
         look.require_topics(&self.topics, ReasonCode::NotReady).map_err(Next::Wait)?;
         if !memory.has_rights {
             let lacks = |(topic, right): &MissingRight| {
-                let detail =
-                    format!("{right} on the topic. If the mirror's user may only read, stop all producers at \
-                         Kafka and use --writers-stopped");
+                let detail = format!(
+                    "{right} on the topic. If the mirror's user may only read, stop all producers at \
+                         Kafka and use --writers-stopped"
+                );
                 Reason::new(ReasonCode::KafkaRightMissing, detail).of_topic(topic.clone())
             };
             let missing = Vec::from_iter(of_kafka(&answers.rights, Question::Rights)?.iter().map(lacks));
@@ -306,7 +307,10 @@ impl<'a> Leaving<'a> {
         if is_known || (self.is_forced() && !self.operation.validate_only) {
             return Ok(());
         }
-        Err(wait(ReasonCode::NotKnown, "whether a client writes at Kafka. Kafka's end offsets must stay the same for 5 s"))
+        Err(wait(
+            ReasonCode::NotKnown,
+            "whether a client writes at Kafka. Kafka's end offsets must stay the same for 5 s",
+        ))
     }
 
     /// In the order of the topics.
@@ -407,13 +411,20 @@ impl<'a> Leaving<'a> {
     /// Gives the ticket, and the changes that make the fence permanent.
     fn require_fence(&self) -> Turn<(i64, Vec<BorrowChange>)> {
         let lost = |why: &str| Reason::new(ReasonCode::FenceLost, why);
-        let ticket =
-            self.ticket().ok_or_else(|| self.fail(lost("another command has cancelled the takeover"), None))?;
+        let ticket = self
+            .ticket()
+            .ok_or_else(|| self.fail(lost("another command has cancelled the takeover"), None))?;
         let mut seals = Vec::new();
         for topic in self.names() {
             match self.borrowed(topic).filter(|fence| fence.is_fence() && fence.stage != BorrowStage::Lost) {
                 Some(fence) => seals.push(borrowing::about(topic, fence, BorrowAction::Seal)),
-                None => return Err(self.fail(lost("somebody has lifted it at Kafka, so producers can write there again").of_topic(topic), None)),
+                None => {
+                    return Err(self.fail(
+                        lost("somebody has lifted it at Kafka, so producers can write there again")
+                            .of_topic(topic),
+                        None,
+                    ));
+                }
             }
         }
         match borrowing::unsettled(self.image, &self.operation.mirror, self.names()) {

@@ -23,8 +23,10 @@ pub(super) fn of(topics: &[TopicStanding], fences: &[BorrowChange], bootstrap: &
             name: name.clone(),
             text: changed(key).into(),
         }));
-        let lift =
-            Reason::new(ReasonCode::KafkaStaysFenced, "if the Kagami cluster is lost, lift the fence by hand");
+        let lift = Reason::new(
+            ReasonCode::KafkaStaysFenced,
+            "if the Kagami cluster is lost, lift the fence by hand",
+        );
         preview.notes.push(note(&lift.of_topic(name.as_str()).mended_by(lift_command(
             bootstrap,
             name,

@@ -173,7 +173,10 @@ impl<'a> Half<'a> {
     fn there<'b>(&self, peer: &'b SwitchoverView) -> Turn<&'b [TopicStanding]> {
         let id = |topic: &TopicStanding| topic.topic_id;
         if !peer.topics.iter().map(id).eq(self.topics.iter().map(id)) {
-            return Err(wait(ReasonCode::WaitsForPeer, "the mirror's user needs READ on all these topics in the other cluster"));
+            return Err(wait(
+                ReasonCode::WaitsForPeer,
+                "the mirror's user needs READ on all these topics in the other cluster",
+            ));
         }
         Ok(&peer.topics)
     }

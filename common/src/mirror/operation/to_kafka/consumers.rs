@@ -14,8 +14,9 @@ use crate::mirror::reason::{Reason, ReasonCode, Refusal};
 const QUIET_MS: i64 = 6_000;
 /// So long after the check began, a fetch can still be the last one of a consumer that has stopped.
 const LAST_FETCH_MS: i64 = 2_000;
-const WAY_OUT: &str = "Stop them, and start them again at Kafka after the switchover. A member that was killed counts until \
-     its session time-out. With --force they go on, and can skip or repeat records";
+const WAY_OUT: &str = "Stop them, and start them again at Kafka after the switchover. A member that was \
+                       killed counts until its session time-out. With --force they go on, and can skip or \
+                       repeat records";
 
 /// What all brokers tell of one topic.
 #[derive(Default)]
@@ -74,8 +75,9 @@ impl Homeward<'_> {
             let is_read = !reading.groups.is_empty() || reading.fetch.is_some();
             if self.is_forced() {
                 if is_read {
-                    let detail =
-                        format!("restart the consumers of {name} at Kafka, or they can skip or repeat records");
+                    let detail = format!(
+                        "restart the consumers of {name} at Kafka, or they can skip or repeat records"
+                    );
                     preview.warn(reason(ReasonCode::ConsumersRun, detail));
                 }
             } else if is_read {
@@ -86,8 +88,8 @@ impl Homeward<'_> {
                 let reason = reason(ReasonCode::ConsumersRun, WAY_OUT.to_owned());
                 preview.obstruct(if goes_on { reason.into() } else { passing(reason) });
             } else if reading.is_early {
-                let detail = "whether consumers read from Kagami, because its brokers have only just begun to watch \
-                     for fetches";
+                let detail = "whether consumers read from Kagami, because its brokers have only just begun \
+                              to watch for fetches";
                 preview.obstruct(passing(reason(ReasonCode::NotKnown, detail.to_owned())));
             }
         }

@@ -253,7 +253,8 @@ impl Homeward<'_> {
                 format!("gets an abort marker as a pad for each offset without a record: {now} so far");
             preview.change(ChangeKind::Pads, name, text);
         } else if pads > 0 {
-            let text = format!("gets {} to fence the producer of the earlier push", counted(pads, "abort marker"));
+            let text =
+                format!("gets {} to fence the producer of the earlier push", counted(pads, "abort marker"));
             preview.change(ChangeKind::Pads, name, text);
         }
         if repairs > tombstones {
@@ -315,8 +316,10 @@ impl Homeward<'_> {
         };
         for group in &groups.copied {
             if let count @ 1.. = group.offsets.iter().filter(reads_tail).count() {
-                let words =
-                    format!(", in {}, unless it first commits newer offsets in Kagami", counted(count as i64, "partition"));
+                let words = format!(
+                    ", in {}, unless it first commits newer offsets in Kagami",
+                    counted(count as i64, "partition")
+                );
                 preview.warn_of_group(ReasonCode::ReadsTail, &group.id, &words);
             }
         }
@@ -361,9 +364,11 @@ impl Homeward<'_> {
             memory.survey = None;
             let results = answer(&answers.created, || Question::Create { wanted, validate_only: false })?;
             require_none(results.iter().filter_map(|result| result.clone().err()))?;
-            return Err(
-                passing(Reason::new(ReasonCode::NotKnown, "Kafka is still creating topics or partitions")).into()
-            );
+            return Err(passing(Reason::new(
+                ReasonCode::NotKnown,
+                "Kafka is still creating topics or partitions",
+            ))
+            .into());
         }
         if self.borrow(kafka, memory, proposal)? {
             return Ok(());
@@ -393,7 +398,8 @@ impl Homeward<'_> {
                     .or_else(|| Some(recorded?.start_of(id.partition)))
             };
             let Some(starts) = partitions(topic).map(start).collect::<Option<Vec<PushStart>>>() else {
-                let reason = Reason::new(ReasonCode::NotKnown, "a leader has not reported where its push begins");
+                let reason =
+                    Reason::new(ReasonCode::NotKnown, "a leader has not reported where its push begins");
                 return Err(passing(reason.of_topic(topic.name.clone())).into());
             };
             proposal.pushes.push(PushChange {
@@ -415,8 +421,8 @@ impl Homeward<'_> {
                 return None;
             }
             let reason = standing.and_then(|one| one.reason.clone());
-            let reason =
-                reason.unwrap_or_else(|| Reason::new(ReasonCode::NotPushing, "its leader has not begun to push"));
+            let reason = reason
+                .unwrap_or_else(|| Reason::new(ReasonCode::NotPushing, "its leader has not begun to push"));
             let detail = format!("{}-{}: {}", topic.name, id.partition, reason.detail);
             let reason = Reason { detail, ..reason }.of_topic(topic.name.clone());
             Some(if standing.is_some_and(|one| one.has_failed) { reason.into() } else { passing(reason) })

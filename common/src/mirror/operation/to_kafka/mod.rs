@@ -258,7 +258,9 @@ pub fn cancel(operation: &MirrorOperation, image: &MetadataImage) -> Result<Step
     match (operation.kind, operation.progress.step) {
         (Kind::CancelPush, _) => too_late("the push has stopped. To continue it, run the failback again"),
         (_, Step::Starting) => too_late("the push has begun. To stop it, run the failback with --cancel"),
-        (_, Step::Sealed | Step::Preparing) => too_late("Kafka takes the writes. To return to Kagami, run another switchover when this one has ended"),
+        (_, Step::Sealed | Step::Preparing) => too_late(
+            "Kafka takes the writes. To return to Kagami, run another switchover when this one has ended",
+        ),
         (_, Step::Cancelling) => Ok(operation.proposal()),
         _ => {
             let mut proposal = operation.proposal();

@@ -73,9 +73,10 @@ impl Homeward<'_> {
                 Some(_) => {
                     self.not_pushing(topic, told).into_iter().for_each(|refusal| preview.refuse(refusal))
                 }
-                None if choice.joins(topic) => preview
-                    .wait(absent("matches the mirror's patterns, but is not pushed yet. To see why, run the \
-                         failback with --dry-run")),
+                None if choice.joins(topic) => preview.wait(absent(
+                    "matches the mirror's patterns, but is not pushed yet. To see why, run the \
+                         failback with --dry-run",
+                )),
                 None => preview.refuse(absent("needs a failback first").into()),
             }
         }
@@ -333,8 +334,8 @@ impl Homeward<'_> {
             // Kafka has its own configs again, and would change the next batches.
             (_, Step::Confirmed) => proposal.progress.step = Step::Cancelling,
             (Kind::SwitchoverToKafka, Step::Cancelling) => {
-                let why = "the switchover was given up, and the topic configs that the push needs are not set at \
-                     Kafka again. Repeat the failback";
+                let why = "the switchover was given up, and the topic configs that the push needs are not \
+                           set at Kafka again. Repeat the failback";
                 proposal.progress.reason = Some(Reason::new(ReasonCode::NotPushing, why).described());
                 proposal.progress.state = state;
             }

@@ -107,10 +107,12 @@ impl Homeward<'_> {
                 left: left.map(Left::ByRule),
             });
         }
-        for (side, count) in
-            ["Kafka", "Kagami"].into_iter().zip(left_counts).filter(|one| one.1 > MOST_NAMED)
+        for (side, count) in ["Kafka", "Kagami"].into_iter().zip(left_counts).filter(|one| one.1 > MOST_NAMED)
         {
-            let more = format!("only {side} has {} more. To see them, list the ACLs of both clusters", count - MOST_NAMED);
+            let more = format!(
+                "only {side} has {} more. To see them, list the ACLs of both clusters",
+                count - MOST_NAMED
+            );
             plan.remarks.push((Reason::new(ReasonCode::AclsDiffer, more), None));
         }
         Ok(())

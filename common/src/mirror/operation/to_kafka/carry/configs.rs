@@ -12,7 +12,8 @@ use crate::security::acl::Operation;
 
 const EXCLUDED: &str = "The key is in mirror.topic.properties.exclude";
 const IS_FENCE: &str = "With this value Kafka would refuse all records";
-const DELETES_OWN_RECORDS: &str = "Kafka has records of this topic that Kagami never had, and the new value could delete them";
+const DELETES_OWN_RECORDS: &str =
+    "Kafka has records of this topic that Kagami never had, and the new value could delete them";
 
 /// The keys that delete more at Kafka, if Kafka gets all these values or only the harmless ones.
 pub(super) fn stricter_keys(there: &Shown, mut plan: ConfigPlan) -> BTreeSet<&'static str> {

@@ -42,7 +42,9 @@ impl Homeward<'_> {
                 if deleted.contains(group) {
                     remark(
                         ReasonCode::NotChecked,
-                        format!("group {group} was deleted in Kagami, and its offsets at Kafka cannot be read"),
+                        format!(
+                            "group {group} was deleted in Kagami, and its offsets at Kafka cannot be read"
+                        ),
                     );
                 }
                 continue;

@@ -14,8 +14,8 @@ use crate::metadata::image::TopicImage;
 use crate::metadata::record::OffsetRange;
 use crate::mirror::reason::{Reason, ReasonCode};
 
-const BEHIND_OWN_RECORDS: &str = "Kafka has records before them that Kagami never had or has let expire, and the command deletes those \
-     too";
+const BEHIND_OWN_RECORDS: &str = "Kafka has records before them that Kagami never had or has let expire, \
+                                  and the command deletes those too";
 
 /// One partition, in Kafka's offsets.
 #[derive(Debug)]
