@@ -4,7 +4,8 @@
 # Each part measures the two systems in turn, RUNS times (default 3), on the same machine, with the same generator and
 # the same data, and ends with the ratios (ratios.py). One part at a time; a run in which other processes used more than
 # 0.2 core (foreign_cores) is no figure for a record. Needs a release build (KAGAMI_BIN: another one), a JDK, Maven,
-# python3, a C compiler and librdkafka's headers.
+# python3, a C compiler and librdkafka's headers. COMPRESSIONS ("none zstd") chooses the backlogs of `mirror`.
+# With SYSTEMS=kagami, `lag` leaves out MirrorMaker 2.
 set -euo pipefail
 here=$(cd -- "$(dirname -- "${BASH_SOURCE[0]}")" && pwd -P)
 export KAFKA_HARNESS=$here/../kafka KAGAMI_BIN=${KAGAMI_BIN:-$here/../../target/release}
@@ -46,7 +47,7 @@ tuned_for_throughput() { # COMPRESSION
 # paused while a backlog is written, so the processes stay warm. The first backlog does not count.
 p_mirror() {
   local mirror="'$KAGAMI_BIN/kagami' mirror" at="--bootstrap-server $G --mirror m >/dev/null" compression mm2 warm backlog
-  for compression in none zstd; do
+  for compression in ${COMPRESSIONS:-none zstd}; do
     kafka_up A "$P"; kafka_up B $((P + 100)); kagami_up G $((P + 200))
     "$KAGAMI_BIN/kagami" topic create --bootstrap-server $A --topic backlog --partitions 8 >/dev/null
     sh -c "$mirror create --source $A $at && $mirror add --topic backlog --wait $at && $mirror pause $at"
@@ -71,7 +72,9 @@ p_lag() {
   "$KAGAMI_BIN/kagami" mirror add --bootstrap-server $G --mirror m --topic "$topic" --wait >/dev/null
   bench --label warm --out /dev/null --bootstrap $A lag --dest $G --topic "$topic" --seconds 30 || true
   for ((r = 0; r < RUNS; r++)); do bench --label kagami --bootstrap $A --nodes "$W/G" lag --dest $G --topic "$topic"; done
-  kagami_down G; kafka_up B $((P + 100))
+  kagami_down G
+  [ "${SYSTEMS:-}" != kagami ] || { kafka_down A; return; }
+  kafka_up B $((P + 100))
   MM2_MODE=standalone MM2_TASKS=2 MM2_PROPS=producer.override.linger.ms=0 "$KAFKA_HARNESS/mm2-up.sh" "$W/mm2" $A $B "$topic"
   sleep 5
   bench --label warm --out /dev/null --bootstrap $A lag --dest $B --topic "$topic" --seconds 60 || true

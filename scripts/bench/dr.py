@@ -2,7 +2,8 @@
 
 failover    The source is killed, and one of the copy's three brokers is dead. A Java producer is already trying to
             write to the first, the middle and the last partition. Times count from the start of the command's process.
-            The command ends when the last partition takes writes. With --brokers 1, the copy has one living broker.
+            The command reports when the last partition was writable (took_ms, which lacks the start of the process),
+            and ends when it has the failover's report. With --brokers 1, the copy has one living broker.
 failback    Both sites have written since the failover. Measures the command, which ends when all partitions are
             MIRRORING, and compares the copied bytes with the bytes that only the new source has.
 switchover  A Java producer writes 2,000 records/s to 12 partitions. The pause lasts from its last acknowledgement at
@@ -158,9 +159,10 @@ def failover(options, java):
                 berlin.kill("broker-3")
             probed = {partitions[0], partitions[size // 2], partitions[-1]}
             runs = [fail_over_once(java, paris, berlin, probed) for _ in range(options.runs)]
-            names = ["first acknowledged write", "a write to each probed partition", "the last partition takes writes"]
+            names = ["first acknowledged write", "a write to each probed partition", "the last partition is writable",
+                     "the command ends with its report"]
             report(f"failover of {size} partitions", names, runs)
-            each = " ".join(f"{last * 1000:.0f} ({stolen * 1000:.0f})" for *_, last, stolen in runs)
+            each = " ".join(f"{last * 1000:.0f} ({stolen * 1000:.0f})" for *_, last, _, stolen in runs)
             print(f"  each run (and CPU time that the host withheld), ms: {each}", flush=True)
             if options.brokers == 3:
                 berlin.cluster("start", "broker-3")
@@ -173,14 +175,14 @@ def fail_over_once(java, paris, berlin, probed):
     java.ask("try", berlin.bootstrap, *probed)
     _, stolen_before = bench.machine()
     began = time.time()
-    berlin.kagami("mirror failover --all")
+    writable = berlin.kagami("mirror failover --all")["took_ms"] / 1000
     ended = time.time()
     _, stolen = bench.machine()
     opened = java.ask("opened")
     paris.start()
     paris.await_isr(1)
     berlin.kagami("mirror failover --all --undo --yes")
-    return min(opened) - began, max(opened) - began, ended - began, stolen - stolen_before
+    return min(opened) - began, max(opened) - began, writable, ended - began, stolen - stolen_before
 
 
 def failback(options, java):
@@ -201,7 +203,7 @@ def failback(options, java):
         paris.await_copy()
         complete = time.time() - began
         paris.kagami("mirror verify")
-        print(f"failback of {options.partitions} partitions, each with a record to save and cut, 1 run\n"
+        print(f"failback of {options.partitions} partitions, each with a record to save and truncate, 1 run\n"
               f"  MIRRORING after {mirroring:.2f} s, no lag after {complete:.2f} s\n"
               f"  copied {paris.copied_bytes() / 1e6:.2f} MB; the difference was "
               f"{(berlin.log_bytes() - shared) / 1e6:.2f} MB, and both sites shared {shared / 1e6:.1f} MB", flush=True)

@@ -119,6 +119,8 @@ def idle(stack):
     print(f"idle: a broker and a controller without topics take {empty:.2f} % of a core")
     for name, share, goal in zip(("here", "at the source"), shares, (5, 1)):
         print(f"idle: {partitions} mirrored partitions {name}: {share - empty:.2f} % more (goal: {goal})")
+    for name, cluster in zip(("without topics", f"with {partitions} mirrored partitions"), clusters):
+        print(f"idle: a broker and a controller {name} use {cluster.resident_mib():.0f} MiB together")
 
 
 def memory(stack):

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # neighbours.sh [--smoke] [--work DIR] [--port-base N] [PART...]     what mirrors cost the rest of a cluster
 #
-#   idle      CPU of 10,000 idle mirrored partitions, here and at the source
+#   idle      CPU of 10,000 idle mirrored partitions, here and at the source, and their memory here
 #   memory    resident memory for ten sources with 1,000 partitions each
 #   hung      p99 from producer to consumer of a replicated topic, while a source hangs
 #   flood     the same while a source floods

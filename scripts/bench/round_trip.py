@@ -313,9 +313,10 @@ def backlog(options: argparse.Namespace) -> None:
                 print(f"{mover.name}, median of {len(runs)} x {options.mib} MiB: {rate:.0f} MB/s, {own:.2f} CPU s/GB "
                       f"and {kafka:.2f} at Kafka, {memory:.0f} MB resident; other processes took {foreign:.2f} cores",
                       flush=True)
-                survive_kill(trip, mover, max(records // 4, 4000))
-                if way == "push":
-                    fill_hole(trip, mover, min(records // 4, 50_000))
+                if not options.rates_only:
+                    survive_kill(trip, mover, max(records // 4, 4000))
+                    if way == "push":
+                        fill_hole(trip, mover, min(records // 4, 50_000))
             for site in trip.paris, trip.berlin:
                 bench.drop_topic(site.bootstrap, way)
 
@@ -394,7 +395,9 @@ def pause(options: argparse.Namespace) -> None:
                 offsets = {index: run for index in range(options.partitions) if index % 100 == group}
                 commit(trip.berlin.bootstrap, f"group-{group}", "wide", offsets or {0: run})
             pauses.append(trip.paris.kagami("mirror switchover --from berlin --yes --timeout 300")["pause_ms"])
-            trip.berlin.kagami("mirror switchover --from paris --yes --timeout 300")
+            print(f"run {run}: {pauses[-1]} ms", flush=True)
+            if run < options.runs:
+                trip.berlin.kagami("mirror switchover --from paris --yes --timeout 300")
         print(f"switchover to Kafka, {options.partitions:,} partitions, 100 groups: pauses of {pauses} ms", flush=True)
 
 
@@ -406,6 +409,7 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=3, help="of each backlog and of the pause (%(default)s)")
     parser.add_argument("--mib", type=int, default=1024, help="of a backlog (%(default)s)")
     parser.add_argument("--movers", default="push,mirror-maker,exactly-once", help="(%(default)s)")
+    parser.add_argument("--rates-only", action="store_true", help="backlog leaves out the kill and the pads")
     parser.add_argument("--seconds", type=int, default=30, help="of gain's backlog, and of its watch (%(default)s)")
     parser.add_argument("--partitions", type=int, default=1000, help="of the pause (%(default)s)")
     parser.add_argument("--port", type=int, default=29800, help="the first of 100, a multiple of 10 (%(default)s)")
