@@ -115,13 +115,14 @@ pub fn warn(site: &Site, request: &Request, preview: &Preview) -> bool {
 
 /// Refuses if the preview has an obstacle.
 pub fn require_possible(site: &Site, request: &Request, preview: &Preview) -> Result<(), Failure> {
+    // The cluster has decided. The rest only chooses the words.
+    if preview.obstacles().next().is_none() {
+        return Ok(());
+    }
     let (older, access) = (Older::of(&preview.plan), site.access());
     preview::require_none(request, preview.hindrances(), &access)?;
     let local = local_records(&preview.plan, site.name());
-    // For a topic that waits, the cluster accepts --recopy alone.
-    let is_agreed = request.consent.delete_local_records
-        || (request.consent.recopy && preview.obstacles().next().is_none());
-    if let Some(records) = local.as_ref().filter(|_| !is_agreed) {
+    if let Some(records) = local.filter(|_| !request.consent.delete_local_records) {
         return Err(Failure::refused(format!(
             "the add would delete {records}. Nothing was changed.\n  To keep them, leave these topics out.\n  To save \
              them in salvage files and then delete them, add --delete-local-records"

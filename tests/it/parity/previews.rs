@@ -1,7 +1,9 @@
 //! The dry run of the command and that of HTTP give the same numbers and codes, and both predict the real run.
 
 use kagami_tests::eventually::eventually;
+use protocol::ErrorCode;
 use serde_json::json;
+use uuid::Uuid;
 
 use super::*;
 use crate::support::{LIMIT, Wanted, batch};
@@ -14,6 +16,19 @@ async fn mirrored() -> Result<(Site, Site)> {
     let (paris, mut berlin) = (Site::of(source), Site::of(here));
     berlin.api.mirror(&paris.side).await?;
     berlin.side.await_end(TOPIC, 0, 1).await?;
+    Ok((paris, berlin))
+}
+
+/// Both clusters also have the writable topic `twin`. Its logs have one topic id, and share no record.
+async fn with_twin() -> Result<(Site, Site)> {
+    let (mut paris, mut berlin) = mirrored().await?;
+    let id = paris.side.client.create_topic("twin", 1, 1, &[]).await?;
+    paris.side.write("twin", 0, batch(&["paris"])).await?;
+    let mut pair = Pair { source: paris.side, here: berlin.side };
+    pair.create_here("twin", 1).await?;
+    (paris.side, berlin.side) = (pair.source, pair.here);
+    ensure!(berlin.side.client.topic_id("twin").await? == id, "the topic has another id");
+    berlin.side.write("twin", 0, batch(&["berlin", "berlin"])).await?;
     Ok((paris, berlin))
 }
 
@@ -81,15 +96,7 @@ async fn both_dry_runs_of_a_switchover_an_undo_and_a_failback_have_the_same_plan
 
 #[tokio::test]
 async fn no_interface_begins_an_add_that_would_hang_or_a_drill_of_a_failed_partition() -> Result<()> {
-    let (mut paris, mut berlin) = mirrored().await?;
-    // Both logs have one topic id, and share no record.
-    let id = paris.side.client.create_topic("twin", 1, 1, &[]).await?;
-    paris.side.write("twin", 0, batch(&["paris"])).await?;
-    let mut pair = Pair { source: paris.side, here: berlin.side };
-    pair.create_here("twin", 1).await?;
-    (paris.side, berlin.side) = (pair.source, pair.here);
-    ensure!(berlin.side.client.topic_id("twin").await? == id, "the topic has another id");
-    berlin.side.write("twin", 0, batch(&["berlin", "berlin"])).await?;
+    let (mut paris, mut berlin) = with_twin().await?;
     for (dry_run, flag) in [(true, "--dry-run"), (false, "")] {
         let add = json!({"kind": "add", "topics": ["twin"], "dry_run": dry_run});
         let stored = berlin.api.operate(OPERATIONS, add, "failed").await?;
@@ -122,4 +129,38 @@ async fn no_interface_begins_an_add_that_would_hang_or_a_drill_of_a_failed_parti
     let real = berlin.api.operate(OPERATIONS, json!({"kind": "drill"}), "failed").await?;
     assert_eq!(plan["findings"], json!([[real["reason"]["code"], "not_ready", [TOPIC]]]));
     Ok(())
+}
+
+#[tokio::test]
+async fn the_dry_run_of_an_add_predicts_the_real_run_for_a_topic_that_waits_already() -> Result<()> {
+    let (_paris, mut berlin) = with_twin().await?;
+    // The request of KIP-1279 lets a partition wait.
+    assert_eq!(berlin.side.try_add(MIRROR, "twin", Uuid::nil(), false).await?, ErrorCode::None);
+    let waits = |told: &Value| told["partitions"].to_string().contains("--recopy");
+    berlin.api.get_until("/v1/mirrors/dr/partitions", waits).await?;
+
+    let add = |consent: &Value, dry_run: bool| {
+        json!({"kind": "add", "topics": ["twin"], "consent": consent, "dry_run": dry_run})
+    };
+    for (dry_run, flag) in [(true, "--dry-run"), (false, "")] {
+        for (consent, code) in [
+            (json!({}), "source_differs"),
+            (json!({"delete_local_records": true}), "source_differs"),
+            (json!({"recopy": true, "up_to": []}), "needs_consent"),
+        ] {
+            let stored = berlin.api.operate(OPERATIONS, add(&consent, dry_run), "failed").await?;
+            assert_eq!(stored["reason"]["code"], code, "{stored}");
+        }
+        for consent in ["", "--delete-local-records"] {
+            let (code, told) = berlin.command(&format!("mirror add --topic twin {consent} {flag}")).await?;
+            ensure!(code == 1 && told.to_string().contains("--recopy"), "{told}");
+        }
+    }
+
+    let (code, told) = berlin.command("mirror add --topic twin --recopy --dry-run").await?;
+    ensure!(code == 0, "{told}");
+    for dry_run in [true, false] {
+        berlin.api.operate(OPERATIONS, add(&json!({"recopy": true}), dry_run), "done").await?;
+    }
+    berlin.side.await_end("twin", 0, 1).await
 }

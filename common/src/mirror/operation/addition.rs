@@ -6,14 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::ErrorCode;
 use protocol::mirror::PlanMirrorRequest;
 use protocol::mirror::operations::StepProposal;
-use protocol::mirror::plan_mirror::PlannedTopic;
+use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 
 use super::end::{first_uncut, unprepared};
 use super::{Observed, Question, Stop, cut_kind, kinds, plan_of, require_none, shown};
+use crate::ids::Offset;
 use crate::metadata::MetadataImage;
+use crate::metadata::image::TopicImage;
 use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic};
+use crate::metadata::record::OffsetRange;
 use crate::mirror::direction::{self, Force};
-use crate::mirror::loss::{Loss, LossKind, LossKinds, Losses};
+use crate::mirror::loss::{Consent, Loss, LossKind, LossKinds, Losses};
 use crate::mirror::reason::{Reason, ReasonCode, Refusal};
 
 pub(super) fn check(
@@ -36,34 +39,50 @@ pub(super) fn check(
     let at_stake = plan.iter().filter(|topic| is_at_stake(operation, image, topic.name.as_str()));
     let shown = shown(operation);
     require_none(at_stake.filter_map(|topic| {
-        let is_copy = image.topic(topic.name.as_str()).is_some_and(|here| here.is_copy_in(&operation.mirror));
-        match is_copy && operation.kind == Kind::Add {
-            true => refusal_of_waiting(operation, topic, shown.as_ref()),
-            false => refusal(operation, topic, shown.as_ref()),
+        let copy = image.topic(topic.name.as_str()).filter(|here| here.is_copy_in(&operation.mirror));
+        match copy.filter(|_| operation.kind == Kind::Add) {
+            Some(copy) => {
+                let earlier = |index| stored_consent(copy, index).unwrap_or_default();
+                refusal_of_waiting(operation, topic, shown.as_ref(), earlier)
+            }
+            None => refusal(operation, topic, shown.as_ref()),
         }
     }))
 }
 
-/// An add of a copy only hands its consent to the leaders that wait for it. Its dry run tells if they would go on
-/// waiting.
+/// A copy whose partitions are all cut has nothing left to lose or to wait for.
 pub(super) fn is_at_stake(operation: &MirrorOperation, image: &MetadataImage, name: &str) -> bool {
-    image.topic(name).is_none_or(|topic| {
-        !topic.is_copy_in(&operation.mirror)
-            || (first_uncut(topic).is_some() && (operation.kind != Kind::Add || operation.validate_only))
-    })
+    image.topic(name).is_none_or(|topic| !topic.is_copy_in(&operation.mirror) || first_uncut(topic).is_some())
 }
 
-/// For the dry run of an add of a topic that waits in the mirror already.
+fn stored_consent(copy: &TopicImage, index: i32) -> Option<Consent> {
+    let partition = copy.partitions.get(usize::try_from(index).ok()?)?;
+    Some(Consent::stored(copy.mirror.as_deref()?, &partition.mirror))
+}
+
+fn covers_cut(consent: &Consent, planned: &PlannedPartition) -> bool {
+    let is_recopy = planned.keeps_up_to == 0 && consent.kinds().has(LossKind::Unshared);
+    let kind = if is_recopy { LossKind::Unshared } else { LossKind::Local };
+    let from = Offset(planned.log_end_offset.saturating_sub(planned.records_to_delete));
+    consent.covers(&Loss::of_cut(kind, OffsetRange { from, end: Offset(planned.log_end_offset) })).is_ok()
+}
+
+/// For an add of a topic that waits in the mirror already. `earlier` gives the consent that a partition has stored.
 fn refusal_of_waiting(
     operation: &MirrorOperation,
     topic: &PlannedTopic,
     shown: Option<&Losses>,
+    earlier: impl Fn(i32) -> Consent,
 ) -> Option<Refusal> {
     let kinds = kinds(operation);
-    // Such an add changes nothing, and scripts repeat it.
+    // Such an add lets no leader cut more, and scripts repeat it. So it is refused only if it would never end.
     if !kinds.allows_a_cut() {
+        let lasts = |one: &Refusal| !one.may_pass() && one.reason.code != ReasonCode::ReadOnlySource;
+        let mut open = topic.clone();
+        open.partitions.retain(|one| one.records_to_delete > 0 && !covers_cut(&earlier(one.partition_index), one));
         return Refusal::of_planned_topic(topic)
-            .or_else(|| lacking_consent(topic, LossKind::Local, kinds, shown));
+            .or_else(|| obstacles(topic).find(lasts))
+            .or_else(|| lacking_consent(&open, LossKind::Local, kinds, shown));
     }
     // A partition that waits has told its count, so `recopy` alone lets it delete its whole log.
     let takes_whole_logs =
@@ -264,33 +283,57 @@ fn refusal_for_older(topic: &PlannedTopic) -> (ErrorCode, String) {
 
 #[cfg(test)]
 mod tests {
-    use protocol::mirror::plan_mirror::PlannedPartition;
-
     use super::*;
+
+    fn planned(partition: PlannedPartition) -> PlannedTopic {
+        let partitions = vec![PlannedPartition { log_end_offset: 5, older_records: 0, ..partition }];
+        PlannedTopic { partitions, ..Default::default() }
+    }
+
+    fn cut(keeps_up_to: i64) -> PlannedPartition {
+        PlannedPartition { keeps_up_to, records_to_delete: 5 - keeps_up_to, ..Default::default() }
+    }
 
     /// As a topic that is new in the mirror, and as one that waits there.
     fn is_refused(recopy: bool, partition: PlannedPartition) -> [bool; 2] {
         let mut add = MirrorOperation { kind: Kind::Add, ..Default::default() };
         add.consent.recopy = recopy;
-        let partitions = vec![PlannedPartition { log_end_offset: 5, older_records: 0, ..partition }];
-        let topic = PlannedTopic { partitions, ..Default::default() };
-        [refusal(&add, &topic, None).is_some(), refusal_of_waiting(&add, &topic, None).is_some()]
+        let topic = planned(partition);
+        let waiting = refusal_of_waiting(&add, &topic, None, |_| Consent::Nothing);
+        [refusal(&add, &topic, None).is_some(), waiting.is_some()]
     }
 
     #[test]
-    fn a_topic_that_waits_may_be_added_again_but_takes_no_consent_for_uncounted_records() {
-        let waits = || PlannedPartition { reason_code: "source_differs".into(), ..Default::default() };
-        assert_eq!(is_refused(false, waits()), [true, false]);
-        assert_eq!(is_refused(true, waits()), [true, true]);
+    fn a_topic_that_waits_may_be_added_again_only_if_its_wait_can_end_by_itself() {
+        let waits = |code: &'static str| PlannedPartition { reason_code: code.into(), ..Default::default() };
+        let silent = || PlannedPartition { error_code: ErrorCode::NetworkException.code(), ..Default::default() };
+        assert_eq!(is_refused(false, waits("source_differs")), [true, true]);
+        assert_eq!(is_refused(false, waits("read_only_source")), [false, false]);
+        assert_eq!(is_refused(false, silent()), [true, false]);
+        assert_eq!(is_refused(true, silent()), [true, true], "no consent stays for uncounted records");
+    }
+
+    #[test]
+    fn a_repeated_add_counts_on_the_consent_that_a_partition_has_stored() {
+        let add = MirrorOperation { kind: Kind::Add, ..Default::default() };
+        let (local, recopy) = (LossKinds::only(LossKind::Local), LossKinds::only(LossKind::Unshared));
+        let shown = Loss::of_cut(LossKind::Local, OffsetRange { from: Offset(3), end: Offset(5) });
+        for (earlier, keeps_up_to, passes) in [
+            (Consent::Nothing, 3, false),
+            (Consent::Any(local), 3, true),
+            (Consent::new(local, Some(shown.clone())), 3, true),
+            (Consent::new(local, Some(shown)), 2, false),
+            (Consent::Any(recopy), 0, true),
+            (Consent::Any(recopy), 3, false),
+        ] {
+            let found = refusal_of_waiting(&add, &planned(cut(keeps_up_to)), None, |_| earlier.clone());
+            let wanted = (!passes).then_some(ReasonCode::NeedsConsent);
+            assert_eq!(found.map(|one| one.reason.code), wanted, "{earlier:?} {keeps_up_to}");
+        }
     }
 
     #[test]
     fn recopy_alone_covers_only_the_whole_log_of_a_topic_that_waits() {
-        let cut = |keeps_up_to: i64| PlannedPartition {
-            keeps_up_to,
-            records_to_delete: 5 - keeps_up_to,
-            ..Default::default()
-        };
         assert_eq!(is_refused(true, cut(0)), [true, false]);
         assert_eq!(is_refused(true, cut(3)), [true, true]);
         assert_eq!(is_refused(false, cut(0)), [true, true]);
