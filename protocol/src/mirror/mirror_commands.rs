@@ -136,6 +136,8 @@ structure! {
         0 => newest_number: i64 = -1,
         /// The metadata level lets each new failover leave a report.
         90 => keeps_reports: bool,
+        /// The controller's time, from which a reader takes the age of an entry. -1: not told.
+        91 => now_ms: i64 = -1,
     }
 
     pub struct HistoryEntry {

@@ -7,8 +7,8 @@ use std::ops::Range;
 use common::ids::Offset;
 use common::metadata::commands::is_release;
 use common::metadata::record::ConfigResourceType;
-use protocol::mirror::DescribeMirrorHistoryRequest;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
+use protocol::mirror::{DescribeMirrorHistoryRequest, DescribeMirrorHistoryResponse};
 use protocol::{ApiKey, ErrorCode, Response};
 
 use super::configs::SourceConfigs;
@@ -80,37 +80,30 @@ impl Plan {
         if !topics.iter().flat_map(|topic| &topic.partitions).any(may_expire) {
             return;
         }
-        let released = if self.request.undo { self.released_here() } else { self.released_at_source().await };
-        let now_ms = self.mirroring.clock.now_ms();
+        let ages = if self.request.undo { self.released_here() } else { self.released_at_source().await };
         for topic in topics {
-            let at_ms = released.get(topic.name.as_str());
-            topic.failed_over_ms_ago = at_ms.map_or(-1, |at_ms| now_ms.saturating_sub(*at_ms).max(0));
+            topic.failed_over_ms_ago = ages.get(topic.name.as_str()).copied().unwrap_or(-1);
         }
     }
 
-    /// When each topic was last made writable. A history has its oldest entry first.
+    /// How long ago each topic was last made writable. A history has its oldest entry first.
     fn released_here(&self) -> HashMap<String, i64> {
-        let mut times = HashMap::new();
+        let (mut ages, now_ms) = (HashMap::new(), self.mirroring.clock.now_ms());
         for entry in self.image.commands.iter().filter(|entry| *entry.mirror == *self.mirror) {
             let topics = entry.released.iter().flatten().filter_map(|id| self.image.topic_by_id(*id));
-            times.extend(topics.map(|topic| (topic.name.to_string(), entry.at_ms)));
+            ages.extend(topics.map(|topic| (topic.name.to_string(), age_ms(entry.at_ms, now_ms))));
         }
-        times
+        ages
     }
 
     async fn released_at_source(&self) -> HashMap<String, i64> {
-        let mut times = HashMap::new();
         if self.client.serves(ApiKey::DescribeMirrorHistory).await != Ok(true) {
-            return times;
+            return HashMap::new();
         }
-        let answer = self.client.call(DescribeMirrorHistoryRequest::default().into()).await;
-        let Ok((Response::DescribeMirrorHistory(history), _)) = answer else { return times };
-        for entry in history.entries.iter().filter(|entry| is_release(&entry.verb, entry.released.as_deref()))
-        {
-            let topics = entry.released.as_ref().unwrap_or(&entry.topics);
-            times.extend(topics.iter().map(|name| (name.to_string(), entry.at_ms)));
+        match self.client.call(DescribeMirrorHistoryRequest::default().into()).await {
+            Ok((Response::DescribeMirrorHistory(history), _)) => ages_in(&history),
+            _ => HashMap::new(),
         }
-        times
     }
 
     /// Whether the mirror will replace the policy that is in force here.
@@ -127,5 +120,38 @@ impl Plan {
         let logs =
             Compared { client, address: &address, at: &at, topic_id: one.id.topic_id, local: &*one.local };
         logs.first_gap(there).await
+    }
+}
+
+/// Both times are the source's, so the clocks of the two clusters need not agree. An older source tells no age.
+fn ages_in(history: &DescribeMirrorHistoryResponse) -> HashMap<String, i64> {
+    let mut ages = HashMap::new();
+    for entry in history.entries.iter().filter(|entry| is_release(&entry.verb, entry.released.as_deref())) {
+        let topics = entry.released.as_ref().unwrap_or(&entry.topics);
+        ages.extend(topics.iter().map(|name| (name.to_string(), age_ms(entry.at_ms, history.now_ms))));
+    }
+    ages
+}
+
+/// -1: not known. An entry from the future shows that a clock is wrong, and must not pass for a new one.
+fn age_ms(at_ms: i64, now_ms: i64) -> i64 {
+    if now_ms < 0 { -1 } else { now_ms.saturating_sub(at_ms).max(-1) }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::mirror::mirror_commands::HistoryEntry;
+
+    use super::*;
+
+    #[test]
+    fn the_age_of_a_failover_at_the_source_comes_from_the_clock_of_the_source() {
+        let age = |now_ms| {
+            let released = Some(vec!["orders".into()]);
+            let entry = HistoryEntry { verb: "failover".into(), at_ms: 1_000, released, ..Default::default() };
+            let history = DescribeMirrorHistoryResponse { entries: vec![entry], now_ms, ..Default::default() };
+            ages_in(&history)["orders"]
+        };
+        assert_eq!([1_250, 1_000, 400, -1].map(age), [250, 0, -1, -1]);
     }
 }

@@ -8,6 +8,7 @@ use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use common::metadata::mirror_mode::Overdue;
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::report::shown::sentence;
+use common::process::clock::{Clock, SystemClock};
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::service::gate::Denied;
@@ -215,7 +216,8 @@ fn answer(
         return Err(ControlError::new(ErrorCode::UnknownMirror, why).into());
     }
     let keeps_reports = image.metadata_level() >= FAILOVER_REPORTS_LEVEL;
-    Ok(DescribeMirrorHistoryResponse { entries, keeps_reports, ..Default::default() })
+    let now_ms = SystemClock::new().now_ms();
+    Ok(DescribeMirrorHistoryResponse { entries, keeps_reports, now_ms, ..Default::default() })
 }
 
 fn entry(call: &Call, image: &MetadataImage, command: &MirrorCommand, with_report: bool) -> HistoryEntry {
