@@ -2,14 +2,15 @@
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::acls::kagami;
+use kagami_tests::group_offset::GroupOffset;
 use kagami_tests::login::{Issuer, claims};
 use kagami_tests::secured::{Protocol, Secured, SecuredSpec, jaas, password};
 use serde_json::Value::Null;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{Api, OPERATIONS};
-use crate::support::slots;
+use super::{Api, OPERATIONS, TOPIC};
+use crate::support::{Side, slots};
 
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
@@ -219,5 +220,47 @@ async fn a_mirror_whose_copies_expire_needs_delete_on_its_topics_and_on_those_th
         let (status, answer) = alice.send(OPERATIONS, body).await?;
         ensure!(status < 300, "{body}: {answer}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_broker_checks_what_a_controller_passes_on_and_hides_the_groups_of_the_source() -> Result<()> {
+    let (spec, of_source) = (SecuredSpec::new(1, 1), super::spec(1));
+    let _room = slots::take(&[&spec.cluster, &of_source]).await?;
+    let mut source = Side::launch(of_source)?;
+    // Only the broker has an authorizer.
+    let mut secured = format(spec, &[("authorizer.class.name", "-")])?;
+    secured.launch().await?;
+    source.await_start().await?;
+    source.client.create_topic(TOPIC, 1, 1, &[]).await?;
+    for group in ["billing", "payroll"] {
+        GroupOffset { group, topic: TOPIC }.commit(&source.bootstrap(), 1, -1).await?;
+    }
+    let api = Api::of(&secured.cluster, 101);
+    let (admin, alice) = (basic(&api, "admin"), basic(&api, "alice"));
+    admin.get_until("/v1/mirrors", |_| true).await?;
+    let configs = json!({"bootstrap.servers": source.bootstrap(), "mirror.acl.include": "NONE"});
+    admin.expect(201, "PUT /v1/mirrors/dr", json!({"configs": configs})).await?;
+    let sees = async |client: &Api, wanted: serde_json::Value| {
+        let is_wanted = |told: &serde_json::Value| {
+            let rows = told["groups"].as_array().into_iter().flatten();
+            rows.map(|row| json!([row["group"], row["source"]["offset"]])).collect::<serde_json::Value>() == wanted
+        };
+        client.get_until("/v1/mirrors/dr/groups", is_wanted).await.map(drop)
+    };
+    let allow = async |right: &str| {
+        kagami(&secured, &format!("acl add --principal User:alice --operation {right}")).await
+    };
+
+    sees(&admin, json!([["billing", 1], ["payroll", 1]])).await?;
+    for route in ["partitions", "groups", "source-topics"] {
+        alice.expect(403, &format!("GET /v1/mirrors/dr/{route}"), Null).await?;
+    }
+    for right in ["describe --mirror dr", "alter --mirror dr", "describe --group billing"] {
+        allow(right).await?;
+    }
+    sees(&alice, json!([["billing", null]])).await?;
+    allow("describe --topic orders").await?;
+    sees(&alice, json!([["billing", 1]])).await?;
     Ok(())
 }

@@ -91,6 +91,13 @@ async fn partitions_groups_comparisons_pauses_and_the_history_are_those_of_the_c
     api.expect(409, PAUSE, json!({})).await?;
     assert_eq!(site.command("mirror pause").await?.0, 1);
 
+    // Nobody waits for a group that the mirror excludes.
+    GroupOffset { group: "local", topic: TOPIC }.commit(&source.bootstrap(), 1, -1).await?;
+    let local = "/v1/mirrors/dr/groups/local";
+    api.get_until(local, |told| told["group"]["arrival"] == "not_arrived").await?;
+    api.expect(200, "PUT /v1/mirrors/dr", json!({"configs": {"mirror.groups.exclude": "local"}})).await?;
+    api.get_until(local, |told| told["group"]["arrival"] == "not_expected").await?;
+
     source.kill(1)?;
     let late = api.get("/v1/mirrors/dr/groups?not_arrived=true").await?;
     assert_eq!(
