@@ -244,7 +244,8 @@ async fn a_broker_checks_what_a_controller_passes_on_and_hides_the_groups_of_the
     let sees = async |client: &Api, wanted: serde_json::Value| {
         let is_wanted = |told: &serde_json::Value| {
             let rows = told["groups"].as_array().into_iter().flatten();
-            rows.map(|row| json!([row["group"], row["source"]["offset"]])).collect::<serde_json::Value>() == wanted
+            rows.map(|row| json!([row["group"], row["source"]["offset"]])).collect::<serde_json::Value>()
+                == wanted
         };
         client.get_until("/v1/mirrors/dr/groups", is_wanted).await.map(drop)
     };

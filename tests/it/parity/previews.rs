@@ -139,9 +139,7 @@ async fn the_dry_run_of_an_add_predicts_the_real_run_for_a_topic_that_waits_alre
     let waits = |told: &Value| told["partitions"].to_string().contains("--recopy");
     berlin.api.get_until("/v1/mirrors/dr/partitions", waits).await?;
 
-    let add = |consent: &Value, dry_run: bool| {
-        json!({"kind": "add", "topics": ["twin"], "consent": consent, "dry_run": dry_run})
-    };
+    let add = |consent: &Value, dry_run: bool| json!({"kind": "add", "topics": ["twin"], "consent": consent, "dry_run": dry_run});
     for (dry_run, flag) in [(true, "--dry-run"), (false, "")] {
         for (consent, code) in [
             (json!({}), "source_differs"),

@@ -148,8 +148,10 @@ mod tests {
     fn the_age_of_a_failover_at_the_source_comes_from_the_clock_of_the_source() {
         let age = |now_ms| {
             let released = Some(vec!["orders".into()]);
-            let entry = HistoryEntry { verb: "failover".into(), at_ms: 1_000, released, ..Default::default() };
-            let history = DescribeMirrorHistoryResponse { entries: vec![entry], now_ms, ..Default::default() };
+            let entry =
+                HistoryEntry { verb: "failover".into(), at_ms: 1_000, released, ..Default::default() };
+            let history =
+                DescribeMirrorHistoryResponse { entries: vec![entry], now_ms, ..Default::default() };
             ages_in(&history)["orders"]
         };
         assert_eq!([1_250, 1_000, 400, -1].map(age), [250, 0, -1, -1]);

@@ -79,7 +79,8 @@ fn refusal_of_waiting(
     if !kinds.allows_a_cut() {
         let lasts = |one: &Refusal| !one.may_pass() && one.reason.code != ReasonCode::ReadOnlySource;
         let mut open = topic.clone();
-        open.partitions.retain(|one| one.records_to_delete > 0 && !covers_cut(&earlier(one.partition_index), one));
+        open.partitions
+            .retain(|one| one.records_to_delete > 0 && !covers_cut(&earlier(one.partition_index), one));
         return Refusal::of_planned_topic(topic)
             .or_else(|| obstacles(topic).find(lasts))
             .or_else(|| lacking_consent(&open, LossKind::Local, kinds, shown));
@@ -306,7 +307,8 @@ mod tests {
     #[test]
     fn a_topic_that_waits_may_be_added_again_only_if_its_wait_can_end_by_itself() {
         let waits = |code: &'static str| PlannedPartition { reason_code: code.into(), ..Default::default() };
-        let silent = || PlannedPartition { error_code: ErrorCode::NetworkException.code(), ..Default::default() };
+        let silent =
+            || PlannedPartition { error_code: ErrorCode::NetworkException.code(), ..Default::default() };
         assert_eq!(is_refused(false, waits("source_differs")), [true, true]);
         assert_eq!(is_refused(false, waits("read_only_source")), [false, false]);
         assert_eq!(is_refused(false, silent()), [true, false]);
