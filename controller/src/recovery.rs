@@ -2,19 +2,24 @@
 
 mod restore;
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use common::config::{ConfigError, ControllerConfig};
+use common::ids::BrokerId;
+use common::metadata::{MetadataImage, snapshot};
 use common::network::grpc::{Transport, TransportError};
 use common::process::properties_file::{self, PropertiesFileError};
 use common::process::storage::{self, DirectoryLock, MetaProperties, StorageError};
 pub use raft_log::VoterId;
-use raft_log::recovery;
+use raft_log::recovery::{self, NewerState};
 pub use raft_log::recovery::{Plan, Position, RecoveryError, StoppedVoter};
 use thiserror::Error;
 
 pub use self::restore::{RestoreError, restore};
+use crate::control::restore::comparable_end;
 pub use crate::control::restore::{Newest, Refusal, Remains};
+use crate::quorum::listener::MetadataListener;
 use crate::server::{announced_address, configured_voters, voter_id};
 
 #[derive(Debug, Error)]
@@ -137,10 +142,36 @@ impl StoppedController {
         recovery::find_living(&self.transport, &self.cluster_id, &found, &self.configured).await
     }
 
-    /// Makes this one the only voter, as planned.
-    pub async fn recover(&self, plan: &Plan, now_ms: i64) -> Result<StoppedVoter, RecoveryError> {
+    /// The metadata in this controller's log, to be compared with these snapshots.
+    pub async fn metadata(
+        &self,
+        brokers: &[(BrokerId, MetadataImage)],
+    ) -> Result<MetadataImage, RecoveryError> {
+        let end_index = comparable_end(&self.inspect().await?, brokers);
+        let listener = MetadataListener::new();
+        recovery::replay(&self.directory, &self.cluster_id, self.voter, end_index, &*listener).await?;
+        if let Some(reason) = listener.failure() {
+            return Err(RecoveryError::Io(io::Error::other(reason)));
+        }
+        let mut image = MetadataImage::clone(&listener.image());
+        // The log may end before the record that names the cluster.
+        image.cluster_id = Some(self.cluster_id.as_str().into());
+        Ok(image)
+    }
+
+    /// Makes this one the only voter, as planned. If `newest` is a broker's snapshot, the quorum begins with it.
+    pub async fn recover(
+        &self,
+        plan: &Plan,
+        newest: Option<&Newest<'_>>,
+        now_ms: i64,
+    ) -> Result<StoppedVoter, RecoveryError> {
         self.check(plan).await?;
-        recovery::recover(&self.directory, &self.cluster_id, self.voter, plan, now_ms).await
+        let newer = newest.filter(|newest| newest.broker.is_some()).map(|newest| {
+            let image = newest.restored(storage::random_uuid().0.as_u64_pair().1);
+            NewerState { state: snapshot::write(&image), term: image.term.0 }
+        });
+        recovery::recover(&self.directory, &self.cluster_id, self.voter, plan, newer, now_ms).await
     }
 }
 

@@ -5,8 +5,11 @@
 //! store gets, in one write, a vote above all that were known, the number of this recovery, and a
 //! membership of the survivor alone at the end of its log. Voters that were given up, those with less in
 //! their logs as well, are refused by that number (`lineage`), and come back formatted anew.
+//!
+//! If the caller has a newer state than the survivor, that state replaces the log, as in a restore.
 
 mod plan;
+mod replay;
 mod restore;
 mod separation;
 
@@ -26,6 +29,7 @@ use openraft::{EntryPayload, LogIdOptionExt as _, Membership};
 use uuid::Uuid;
 
 pub use plan::{Plan, Position, RecoveryError, StoppedVoter, TERMS_SKIPPED, check};
+pub use replay::replay;
 pub use restore::{Beginning, check_all_lost, restore};
 pub use separation::{check_address, separate};
 
@@ -67,6 +71,15 @@ impl fmt::Display for Recovered {
         }
         Ok(())
     }
+}
+
+/// A state that contains all that the kept voter knows to be committed, and more.
+#[derive(Debug)]
+pub struct NewerState {
+    /// What the listener loads as its snapshot.
+    pub state: Vec<u8>,
+    /// The newest term in `state`.
+    pub term: u64,
 }
 
 /// Reads a stopped voter's store. `data_dir` is that of its configuration.
@@ -125,11 +138,12 @@ pub fn recover<'a>(
     cluster_id: &'a str,
     voter: VoterId,
     plan: &'a Plan,
+    newer: Option<NewerState>,
     at_ms: i64,
 ) -> BoxFuture<'a, Result<StoppedVoter, RecoveryError>> {
     Box::pin(async move {
         let store = open(data_dir, cluster_id, voter).await?;
-        let outcome = write(&store, data_dir, voter, plan, at_ms).await;
+        let outcome = write(&store, data_dir, voter, plan, newer, at_ms).await;
         close(store).await;
         outcome?;
         inspect(data_dir, cluster_id, voter).await
@@ -141,21 +155,35 @@ async fn write(
     data_dir: &Path,
     voter: VoterId,
     plan: &Plan,
+    newer: Option<NewerState>,
     at_ms: i64,
 ) -> Result<(), RecoveryError> {
     let Read { found, membership, covered } = read(store, data_dir, voter)?;
     check(&found, plan)?;
     fill_gap(store, covered).await?;
-    let number = plan::number(&found, plan, Uuid::new_v4().as_u64_pair().1)?;
+    let random = Uuid::new_v4().as_u64_pair().1;
+    let mut number = plan::number(&found, plan, random)?;
+    if let Some(newer) = &newer {
+        number = number.max(plan::number_above(newer.term, random)?);
+    }
     let node = membership.membership().get_node(&voter).cloned().unwrap_or_else(|| BasicNode::new(""));
     let nodes = BTreeMap::from([(voter, node)]);
     let alone = Membership::new(vec![BTreeSet::from([voter])], nodes).map_err(io::Error::other)?;
-    let log_id = LogId::new(LeaderId::new(Term(number), voter).to_committed(), found.position.end_index);
-    let entry: Entry = Entry::new(log_id, EntryPayload::Membership(alone));
     let given_up = found.voters.iter().map(|(id, _)| *id).filter(|id| *id != voter).collect();
     let recovered = Recovered { number, at_ms, given_up, kept: Some(found.position) };
     tracing::warn!("{recovered}");
-    store.recover(recovered, Vote::new(Term(number), voter), entry).await?;
+    let (vote, end_index) = (Vote::new(Term(number), voter), found.position.end_index);
+    if let Some(NewerState { state, .. }) = newer {
+        // The snapshot makes this voter the only one, so the marks come first. After a crash before the snapshot, the
+        // voter cannot lead, and the recovery can be repeated.
+        store.write_vote(&vote).await?;
+        store.save_recovered(recovered.clone()).await?;
+        restore::begin_with(store, data_dir, state, end_index, voter, alone, recovered).await?;
+    } else {
+        let log_id = LogId::new(LeaderId::new(Term(number), voter).to_committed(), end_index);
+        let entry: Entry = Entry::new(log_id, EntryPayload::Membership(alone));
+        store.recover(recovered, vote, entry).await?;
+    }
     Ok(())
 }
 
@@ -289,13 +317,79 @@ mod tests {
         let node_ids: Vec<u64> = found.voters.iter().map(|(id, _)| id.node_id).collect();
         assert_eq!(node_ids, [1, 2, 4]);
         let plan = Plan { keep: 1, lost: BTreeSet::from([2, 4]), survivors: Vec::new() };
-        let after = recover(directory.path(), CLUSTER, voter(1), &plan, 1).await.unwrap();
+        let after = recover(directory.path(), CLUSTER, voter(1), &plan, None, 1).await.unwrap();
         assert_eq!(after.position.end_index, 1_002);
         assert_eq!(after.voters.len(), 1);
         let store = Store::open(&quorum, &identity).unwrap();
         let entries = store.read(0, u64::MAX).unwrap();
         assert_eq!(entries.iter().map(|entry| entry.log_id().index).collect::<Vec<_>>(), [1_001]);
         close(store).await;
+    }
+
+    #[tokio::test]
+    async fn a_newer_state_replaces_the_log_so_that_a_new_voter_gets_it_too() {
+        let directory = tempfile::tempdir().unwrap();
+        let quorum = directory.path().join("quorum");
+        let identity = Identity { cluster_id: CLUSTER.into(), voter: voter(1) };
+        let store = Store::open(&quorum, &identity).unwrap();
+        log(&store, &[1, 2, 3], 5).await;
+        close(store).await;
+
+        let plan = Plan { keep: 1, lost: BTreeSet::from([2, 3]), survivors: Vec::new() };
+        let newer = NewerState { state: b"newer".to_vec(), term: 5_000 * common::ids::Term::STEP };
+        let after = recover(directory.path(), CLUSTER, voter(1), &plan, Some(newer), 1).await.unwrap();
+        assert_eq!(Term(after.recovery).number(), 5_000 + TERMS_SKIPPED);
+        assert_eq!((after.term, after.voters.len()), (after.recovery, 1));
+        let store = Store::open(&quorum, &identity).unwrap();
+        let entries = store.read(0, u64::MAX).unwrap();
+        assert_eq!(entries.iter().map(|entry| entry.log_id().index).collect::<Vec<_>>(), [6]);
+        let snapshots = Snapshots::open(quorum.join("snapshots"), store.clone()).unwrap();
+        let (_, file) = snapshots.current().unwrap();
+        assert_eq!(snapshots.read(&file).await.unwrap().1, b"newer");
+        close(store).await;
+    }
+
+    /// Notes the index of each snapshot and payload that it gets.
+    #[derive(Default)]
+    struct Indices(parking_lot::Mutex<Vec<u64>>);
+
+    impl crate::Listener for Indices {
+        fn commit(&self, index: u64, _term: u64, _payload: bytes::Bytes) {
+            self.0.lock().push(index);
+        }
+
+        fn load_snapshot(&self, index: u64, _term: u64, _data: &[u8]) -> Result<(), String> {
+            self.0.lock().push(index);
+            Ok(())
+        }
+
+        fn snapshot(&self) -> Vec<u8> {
+            Vec::new()
+        }
+
+        fn leader_change(&self, _leadership: crate::Leadership) {}
+    }
+
+    #[tokio::test]
+    async fn a_replay_gives_the_snapshot_and_then_the_payloads_below_its_end() {
+        let directory = tempfile::tempdir().unwrap();
+        let quorum = directory.path().join("quorum");
+        let identity = Identity { cluster_id: CLUSTER.into(), voter: voter(1) };
+        let store = Store::open(&quorum, &identity).unwrap();
+        log(&store, &[1, 2, 3], 700).await;
+        let snapshots = Snapshots::open(quorum.join("snapshots"), store.clone()).unwrap();
+        let meta = SnapshotMeta {
+            last_log_id: Some(log_id(1, 10)),
+            last_membership: StoredMembership::new(Some(log_id(1, 0)), membership(&[1, 2, 3])),
+        };
+        snapshots.save(meta, Box::new(|| b"state".to_vec())).await.unwrap();
+        close(store).await;
+
+        for (end_index, expected_end) in [(0, 11), (600, 600), (u64::MAX, 700)] {
+            let seen = Indices::default();
+            replay(directory.path(), CLUSTER, voter(1), end_index, &seen).await.unwrap();
+            assert_eq!(seen.0.into_inner(), (10..expected_end).collect::<Vec<u64>>());
+        }
     }
 
     #[tokio::test]

@@ -5,12 +5,18 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use common::ids::DirectoryId;
-use controller::recovery::{Plan, Position, StoppedController, StoppedVoter, VoterId};
+use common::ids::{BrokerId, DirectoryId};
+use controller::recovery::{Newest, Plan, Position, Remains, StoppedController, StoppedVoter, VoterId};
 use serde_json::json;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::storage::restore::{id_and_file, read_brokers};
+
+const WITHOUT_SNAPSHOTS: &str = "\
+Warning: no snapshot of a broker was given, so the recovery keeps only what this controller knows.
+  If this controller has missed a switchover or a failover, the cluster forgets it, and both sites can accept writes.
+  To prevent that, copy metadata.snapshot from the first log directory of each broker, and add --broker ID=FILE.";
 
 #[derive(Args)]
 #[command(after_help = examples!(
@@ -31,6 +37,13 @@ pub struct RecoverArgs {
     /// or the value that this command printed on its machine. It leaves the quorum too.
     #[arg(long, value_name = "ID@TERM:END|DIRECTORY", requires = "keep")]
     survivor: Vec<String>,
+    /// For each broker: a copy of metadata.snapshot from its first log directory. The recovery keeps the newest
+    /// metadata. Without these files, it can forget a switchover or a failover.
+    #[arg(long, value_name = "ID=FILE", value_parser = id_and_file, requires = "keep")]
+    broker: Vec<(BrokerId, PathBuf)>,
+    /// With --broker: brokers whose disks are gone too.
+    #[arg(long, value_name = "ID,...", value_delimiter = ',', requires = "keep")]
+    lost_broker: Vec<i32>,
     /// Make the change. It cannot be undone.
     #[arg(long, requires = "keep")]
     confirm: bool,
@@ -51,6 +64,11 @@ pub async fn run(arguments: RecoverArgs) -> Result<(), Failure> {
     }
     let plan = Plan { keep, lost: arguments.lost.iter().copied().collect(), survivors };
     let missing = controller.check(&plan).await.map_err(refused)?;
+    let remains = remains(&arguments, &controller).await?;
+    let newest = remains.as_ref().map(choose).transpose()?;
+    if arguments.broker.is_empty() {
+        eprintln!("{WITHOUT_SNAPSHOTS}");
+    }
     if !arguments.confirm || arguments.dry_run {
         for address in missing {
             eprintln!("Not found: {address}");
@@ -59,14 +77,44 @@ pub async fn run(arguments: RecoverArgs) -> Result<(), Failure> {
         return show(&arguments, controller.cluster_id(), &found, done);
     }
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
-    let after =
-        controller.recover(&plan, i64::try_from(now_ms).unwrap_or(i64::MAX)).await.map_err(refused)?;
+    let now_ms = i64::try_from(now_ms).unwrap_or(i64::MAX);
+    let after = controller.recover(&plan, newest.as_ref(), now_ms).await.map_err(refused)?;
     let done = format!("recovered (recovery {}): this controller is the only voter", after.recovery);
     show(&arguments, controller.cluster_id(), &found, &done)
 }
 
 fn refused(error: impl std::fmt::Display) -> Failure {
     Failure::refused(error.to_string())
+}
+
+/// The metadata of this controller and of the brokers. `None`: the command line names no broker.
+async fn remains(
+    arguments: &RecoverArgs,
+    controller: &StoppedController,
+) -> Result<Option<Remains>, Failure> {
+    if arguments.broker.is_empty() && arguments.lost_broker.is_empty() {
+        return Ok(None);
+    }
+    let brokers = read_brokers(&arguments.broker)?;
+    let backup = controller.metadata(&brokers).await.map_err(refused)?;
+    let lost_brokers = arguments.lost_broker.iter().copied().map(BrokerId).collect();
+    Ok(Some(Remains { backup, brokers, lost_brokers }))
+}
+
+/// Finds the newest metadata, and says whose it is.
+fn choose(remains: &Remains) -> Result<Newest<'_>, Failure> {
+    let newest = remains.newest_in_recovery().map_err(refused)?;
+    let (offset, own) = (newest.image.offset.0, remains.backup.offset.0);
+    match newest.broker {
+        Some(id) => println!(
+            "The recovery uses the snapshot of broker {id}, which is newer than this controller's metadata: offset \
+             {offset}, not {own}."
+        ),
+        None => println!("No given snapshot is newer than this controller's metadata: offset {offset}."),
+    }
+    let broker = newest.broker.map(|id| id.0);
+    output::fields(json!({ "newest": { "offset": offset, "controller_offset": own, "broker": broker } }));
+    Ok(newest)
 }
 
 /// How far another survivor reaches: as it was shown, or as its directory says.

@@ -3,7 +3,7 @@
 
 mod first_users;
 #[cfg(feature = "embedded")]
-mod restore;
+pub mod restore;
 #[cfg(feature = "embedded")]
 mod separate;
 

@@ -33,7 +33,7 @@ pub struct Restore {
     lost_broker: Vec<i32>,
 }
 
-fn id_and_file(text: &str) -> Result<(BrokerId, PathBuf), &'static str> {
+pub fn id_and_file(text: &str) -> Result<(BrokerId, PathBuf), &'static str> {
     let parsed = text.split_once('=').and_then(|(id, file)| Some((BrokerId(id.parse().ok()?), file.into())));
     parsed.ok_or("write ID=FILE, for example 1=broker-1.snapshot")
 }
@@ -46,13 +46,17 @@ fn read(path: &Path) -> Result<MetadataImage, Failure> {
         .map_err(|error| Failure::refused(format!("{} is no usable snapshot: {error}", path.display())))
 }
 
+/// The snapshots that `--broker` names.
+pub fn read_brokers(files: &[(BrokerId, PathBuf)]) -> Result<Vec<(BrokerId, MetadataImage)>, Failure> {
+    files.iter().map(|(id, file)| Ok((*id, read(file)?))).collect()
+}
+
 impl Restore {
     pub async fn run(self, config: &Path, dry_run: bool) -> Result<(), Failure> {
         let backup = self.restore.ok_or_else(|| Failure::usage("give --cluster-id or --restore"))?;
-        let brokers = self.broker.iter().map(|(id, file)| Ok((*id, read(file)?)));
         let remains = Remains {
             backup: read(&backup)?,
-            brokers: brokers.collect::<Result<_, Failure>>()?,
+            brokers: read_brokers(&self.broker)?,
             lost_brokers: self.lost_broker.into_iter().map(BrokerId).collect(),
         };
         let newest = remains.newest().map_err(|error| Failure::refused(error.to_string()))?;

@@ -2,13 +2,14 @@
 //!
 //! A backup is older than the brokers' logs. With the backup alone, a newer topic would be unknown, a topic that was
 //! failed over would be a copy again, and a replica that has left the ISR could lead. So each broker's own snapshot
-//! takes part, and the newest snapshot counts.
+//! takes part, and the newest snapshot counts. In a recovery, the survivor's log stands in place of the backup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::ids::{BrokerId, PartitionEpoch, ProducerId, Term};
 use common::metadata::{History, MetadataImage};
+use raft_log::recovery::StoppedVoter;
 use thiserror::Error;
 
 use super::feature;
@@ -19,15 +20,18 @@ const SKIPPED_OFFSETS: i64 = 100_000_000;
 const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
 const SKIPPED_PARTITION_EPOCHS: i32 = 100_000;
 
+const BACKUP: &str = "the backup";
+const SURVIVOR: &str = "this controller's log";
+
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum Refusal {
     #[error("the backup holds no cluster")]
     Empty,
-    #[error("the snapshot of broker {0} belongs to another cluster than the backup")]
-    OtherCluster(BrokerId),
+    #[error("the snapshot of broker {0} belongs to another cluster than {1}")]
+    OtherCluster(BrokerId, &'static str),
     #[error(
         "{0} and {1} have different histories, because a restore or a recovery lies between them. Give only files \
-         of the history that is to go on. A broker's snapshot can stand in place of the backup"
+         of the history that is to go on. In a restore, a broker's snapshot can stand in place of the backup"
     )]
     OtherHistory(String, String),
     #[error("broker {0} is named twice")]
@@ -44,6 +48,7 @@ pub enum Refusal {
 /// Everything that is left of the metadata.
 #[derive(Debug, Default)]
 pub struct Remains {
+    /// In a recovery: the metadata of the survivor.
     pub backup: MetadataImage,
     pub brokers: Vec<(BrokerId, MetadataImage)>,
     pub lost_brokers: Vec<BrokerId>,
@@ -58,13 +63,31 @@ pub struct Newest<'a> {
     pub image: &'a MetadataImage,
 }
 
+/// The index below which a survivor's log is compared with the brokers' snapshots.
+///
+/// A broker has only what was committed. If it knows a later term, the leader of that term may have replaced the
+/// survivor's uncommitted entries. Those that the leader has kept are in the broker's snapshot.
+pub fn comparable_end(survivor: &StoppedVoter, brokers: &[(BrokerId, MetadataImage)]) -> u64 {
+    let is_overtaken = brokers.iter().any(|(_, image)| image.term.0 > survivor.position.last_term);
+    if is_overtaken { survivor.committed_end_index } else { survivor.position.end_index }
+}
+
 impl Remains {
     pub fn newest(&self) -> Result<Newest<'_>, Refusal> {
+        self.choose(BACKUP)
+    }
+
+    /// The same choice, with refusals that speak of the survivor.
+    pub fn newest_in_recovery(&self) -> Result<Newest<'_>, Refusal> {
+        self.choose(SURVIVOR)
+    }
+
+    fn choose(&self, backup_name: &'static str) -> Result<Newest<'_>, Refusal> {
         let cluster_id = self.backup.cluster_id.as_deref().ok_or(Refusal::Empty)?;
         let mut newest = Newest { cluster_id, broker: None, image: &self.backup };
         for (id, image) in &self.brokers {
             if image.cluster_id != self.backup.cluster_id {
-                return Err(Refusal::OtherCluster(*id));
+                return Err(Refusal::OtherCluster(*id, backup_name));
             }
             if image.offset > newest.image.offset {
                 newest = Newest { cluster_id, broker: Some(*id), image };
@@ -74,7 +97,10 @@ impl Remains {
         for (broker, image) in of_brokers.chain([(None, &self.backup)]) {
             // A term that the newest snapshot has forgotten is only very old.
             if let History::Other(Some(_)) = newest.image.history(image.offset, image.term) {
-                return Err(Refusal::OtherHistory(name(broker), name(newest.broker)));
+                return Err(Refusal::OtherHistory(
+                    name(broker, backup_name),
+                    name(newest.broker, backup_name),
+                ));
             }
         }
         self.check_named(newest.image)?;
@@ -94,8 +120,8 @@ impl Remains {
     }
 }
 
-fn name(broker: Option<BrokerId>) -> String {
-    broker.map_or_else(|| "the backup".to_owned(), |id| format!("the snapshot of broker {id}"))
+fn name(broker: Option<BrokerId>, backup_name: &str) -> String {
+    broker.map_or_else(|| backup_name.to_owned(), |id| format!("the snapshot of broker {id}"))
 }
 
 impl Newest<'_> {
@@ -118,6 +144,9 @@ impl Newest<'_> {
 
 #[cfg(test)]
 mod tests {
+    use raft_log::VoterId;
+    use raft_log::recovery::Position;
+
     use super::*;
     use crate::control::producer_id;
     use crate::control::testing::with_brokers;
@@ -132,14 +161,14 @@ mod tests {
     #[test]
     fn the_newest_snapshot_counts_if_all_brokers_are_named_and_share_its_history() {
         let foreign = MetadataImage { cluster_id: Some("there".into()), ..after(9, 7) };
-        let other_history = Refusal::OtherHistory(name(None), name(Some(BrokerId(1))));
+        let other_history = Refusal::OtherHistory(name(None, BACKUP), name(Some(BrokerId(1)), BACKUP));
         for (brokers, lost, expected) in [
             (vec![(1, after(6, 7)), (2, after(9, 7))], vec![], Ok(Some(BrokerId(2)))),
             (vec![(1, after(2, 7))], vec![2], Ok(None)),
             (vec![], vec![1, 2], Ok(None)),
             (vec![(1, after(9, 7))], vec![], Err(Refusal::NotNamed("2".into()))),
             (vec![(1, after(9, 7))], vec![1, 2], Err(Refusal::Twice(BrokerId(1)))),
-            (vec![(1, foreign)], vec![2], Err(Refusal::OtherCluster(BrokerId(1)))),
+            (vec![(1, foreign)], vec![2], Err(Refusal::OtherCluster(BrokerId(1), BACKUP))),
             (vec![(1, after(9, 8))], vec![2], Err(other_history)),
         ] {
             let remains = Remains {
@@ -150,6 +179,41 @@ mod tests {
             assert_eq!(remains.newest().map(|newest| newest.broker), expected);
         }
         assert_eq!(Remains::default().newest().unwrap_err(), Refusal::Empty);
+    }
+
+    #[test]
+    fn a_recovery_takes_a_brokers_snapshot_only_if_it_continues_the_survivors_log() {
+        let foreign = MetadataImage { cluster_id: Some("there".into()), ..after(9, 7) };
+        let other_history = Refusal::OtherHistory(SURVIVOR.into(), "the snapshot of broker 1".into());
+        for (of_broker, expected) in [
+            (after(9, 7), Ok(Some(BrokerId(1)))),
+            (after(5, 7), Ok(None)),
+            (after(2, 7), Ok(None)),
+            (foreign, Err(Refusal::OtherCluster(BrokerId(1), SURVIVOR))),
+            (after(9, 8), Err(other_history)),
+        ] {
+            let brokers = vec![(BrokerId(1), of_broker)];
+            let remains = Remains { backup: after(5, 7), brokers, lost_brokers: vec![BrokerId(2)] };
+            assert_eq!(remains.newest_in_recovery().map(|newest| newest.broker), expected);
+        }
+    }
+
+    #[test]
+    fn uncommitted_entries_of_a_survivor_count_unless_a_broker_knows_a_later_term() {
+        let survivor = StoppedVoter {
+            voter: VoterId::default(),
+            position: Position { node_id: 101, last_term: 7, end_index: 100 },
+            term: 9,
+            committed_end_index: 98,
+            voters: Vec::new(),
+            configurations: Vec::new(),
+            recovery: 0,
+            given_up: 0,
+        };
+        for (term, expected) in [(6, 100), (7, 100), (8, 98)] {
+            let brokers = [(BrokerId(1), after(1, 6)), (BrokerId(2), after(9, term))];
+            assert_eq!(comparable_end(&survivor, &brokers), expected, "term {term}");
+        }
     }
 
     #[test]

@@ -58,7 +58,12 @@ impl MetadataListener {
     /// since its image would differ from everybody else's.
     pub async fn failed(&self) -> String {
         self.failed.cancelled().await;
-        self.state.lock().failure.clone().unwrap_or_default()
+        self.failure().unwrap_or_default()
+    }
+
+    /// Why the metadata log is not readable. `None`: it has been readable so far.
+    pub fn failure(&self) -> Option<String> {
+        self.state.lock().failure.clone()
     }
 
     fn fail(&self, reason: String) {

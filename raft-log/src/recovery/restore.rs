@@ -75,14 +75,28 @@ async fn write(store: &Store, data_dir: &Path, beginning: Beginning, term: Term)
     let Beginning { voter, address, state, .. } = beginning;
     let nodes = BTreeMap::from([(voter, BasicNode::new(address))]);
     let alone = Membership::new(vec![BTreeSet::from([voter])], nodes).map_err(io::Error::other)?;
+    begin_with(store, data_dir, state, 1, voter, alone, Recovered::learned(term.0)).await
+}
+
+/// Stores `state` as a snapshot at `first_index`, in place of all entries that the log has.
+pub(super) async fn begin_with(
+    store: &Store,
+    data_dir: &Path,
+    state: Vec<u8>,
+    first_index: u64,
+    voter: VoterId,
+    alone: Membership<VoterId, BasicNode>,
+    recovered: Recovered,
+) -> io::Result<()> {
+    let term = Term(recovered.number);
     let log_id = |index| LogId::new(LeaderId::new(term, voter).to_committed(), index);
-    let last_membership = StoredMembership::new(Some(log_id(1)), alone.clone());
+    let last_membership = StoredMembership::new(Some(log_id(first_index)), alone.clone());
     let snapshots = Snapshots::open(quorum_directory(data_dir).join("snapshots"), store.clone())?;
     snapshots
-        .save(SnapshotMeta { last_log_id: Some(log_id(1)), last_membership }, Box::new(|| state))
+        .save(SnapshotMeta { last_log_id: Some(log_id(first_index)), last_membership }, Box::new(|| state))
         .await?;
     // The log begins behind the snapshot, so each voter that joins gets the snapshot.
-    store.drop_upto(log_id(1)).await?;
-    let entry: Entry = Entry::new(log_id(2), EntryPayload::Membership(alone));
-    store.recover(Recovered::learned(term.0), Vote::new(term, voter), entry).await
+    store.drop_upto(log_id(first_index)).await?;
+    let entry: Entry = Entry::new(log_id(first_index + 1), EntryPayload::Membership(alone));
+    store.recover(recovered, Vote::new(term, voter), entry).await
 }

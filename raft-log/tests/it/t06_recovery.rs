@@ -36,10 +36,10 @@ async fn the_survivor_goes_on_and_a_majority_of_the_old_quorum_cannot() {
     assert_eq!(before.voters.len(), 3);
     assert!(before.term >= term && before.committed_end_index <= before.position.end_index);
     let wrong = Plan { lost: BTreeSet::from([2]), ..plan.clone() };
-    let refused = recover(&directory, CLUSTER, quorum.id(0), &wrong, 1).await;
+    let refused = recover(&directory, CLUSTER, quorum.id(0), &wrong, None, 1).await;
     assert!(matches!(refused, Err(RecoveryError::OtherVoters { .. })), "{refused:?}");
     assert_eq!(inspect(&directory, CLUSTER, quorum.id(0)).await.unwrap(), before, "nothing was written");
-    let after = recover(&directory, CLUSTER, quorum.id(0), &plan, 1).await.unwrap();
+    let after = recover(&directory, CLUSTER, quorum.id(0), &plan, None, 1).await.unwrap();
     assert!(after.recovery > before.term && after.term == after.recovery);
     assert_eq!(after.voters.iter().map(|(voter, _)| *voter).collect::<Vec<_>>(), [quorum.id(0)]);
     assert_eq!(after.position.end_index, before.position.end_index + 1);
@@ -120,9 +120,11 @@ async fn of_two_survivors_the_one_with_more_is_kept() {
     let plan = |keep: usize, other| Plan { keep: id(keep), lost: lost.clone(), survivors: vec![other] };
     let directory = |number: usize| quorum.directories[number].path().to_owned();
     let refused =
-        recover(&directory(behind), CLUSTER, quorum.id(behind), &plan(behind, most.position), 1).await;
+        recover(&directory(behind), CLUSTER, quorum.id(behind), &plan(behind, most.position), None, 1).await;
     assert!(matches!(refused, Err(RecoveryError::LessThanAnother { theirs, .. }) if theirs == most.position));
-    recover(&directory(leader), CLUSTER, quorum.id(leader), &plan(leader, less.position), 1).await.unwrap();
+    recover(&directory(leader), CLUSTER, quorum.id(leader), &plan(leader, less.position), None, 1)
+        .await
+        .unwrap();
 
     quorum.start(leader).await;
     quorum.all_saw(&expected).await;
@@ -156,7 +158,7 @@ async fn one_that_was_given_up_is_recovered_from_when_the_recovered_one_dies() {
         survivors: Vec::new(),
     };
     let directory = |quorum: &Quorum, number: usize| quorum.directories[number].path().to_owned();
-    let first = recover(&directory(&quorum, 0), CLUSTER, quorum.id(0), &plan(1), 1).await.unwrap();
+    let first = recover(&directory(&quorum, 0), CLUSTER, quorum.id(0), &plan(1), None, 1).await.unwrap();
     quorum.start(0).await;
     quorum.start(1).await;
     let reason = quorum.voter(1).log.failed().await;
@@ -170,7 +172,7 @@ async fn one_that_was_given_up_is_recovered_from_when_the_recovered_one_dies() {
         matches!(refused_to_open(&quorum, 1).await, OpenError::GivenUp { .. }),
         "reading changes nothing"
     );
-    let second = recover(&directory(&quorum, 1), CLUSTER, quorum.id(1), &plan(2), 1).await.unwrap();
+    let second = recover(&directory(&quorum, 1), CLUSTER, quorum.id(1), &plan(2), None, 1).await.unwrap();
     assert!(second.recovery > first.recovery && second.given_up == 0, "{second:?}");
     quorum.start(1).await;
     quorum.all_saw(&expected).await;
@@ -192,7 +194,7 @@ async fn of_two_recoveries_the_later_one_counts() {
         let (directory, id) = (quorum.directories[number].path(), quorum.id(number));
         let lost = (1..=3).filter(|node_id| *node_id != id.node_id).collect();
         let plan = Plan { keep: id.node_id, lost, survivors: Vec::new() };
-        numbers.push(recover(directory, CLUSTER, id, &plan, 1).await.unwrap().recovery);
+        numbers.push(recover(directory, CLUSTER, id, &plan, None, 1).await.unwrap().recovery);
     }
     assert_ne!(numbers[0], numbers[1]);
     for number in [0, 1] {

@@ -5,6 +5,7 @@ pub mod console;
 mod cuts;
 pub mod groups;
 mod invisible;
+mod lagging_controller;
 mod mistakes;
 mod monitoring;
 mod moving_clients;
