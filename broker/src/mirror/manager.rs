@@ -7,6 +7,7 @@
 pub mod conditions;
 mod effects;
 mod failovers;
+mod first_contact;
 mod hearing;
 mod leaders;
 mod mirrors;

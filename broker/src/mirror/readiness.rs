@@ -33,6 +33,9 @@ impl Mirroring {
         let coordinator = Locator { broker, topic: MIRROR_STATE_TOPIC }.coordinator(image, name);
         // Before the findings. In the other order, a check that ends in between would count without its findings.
         let mut found = self.manager.mirrors().awaited_checks(name, image).unwrap_or_default();
+        if coordinator.is_none_or(|coordinator| coordinator == broker) {
+            found.extend(self.manager.mirrors().awaited_first_answer(name, image));
+        }
         found.extend(self.manager.mirrors().source_role(name, image));
         found.extend(self.manager.pushers().reasons(name));
         found.extend(self.push_findings.reasons(name, sees));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use common::config::mirror::COPIES_NO_GROUPS;
-use common::mirror::reason::ReasonCode;
+use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::status::Status;
 use common::mirror::status::command::Access;
 use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
@@ -173,6 +173,19 @@ fn a_mirror_that_has_never_reached_its_source_is_one_finding_and_not_healthy() {
         (codes, status.is_healthy(), status.is_ready()),
         (vec!["first_contact".to_owned()], false, false)
     );
+}
+
+#[test]
+fn a_mirror_without_topics_is_not_healthy_while_its_first_question_is_open() {
+    let open = Reason::new(ReasonCode::NotKnown, "the source has not answered the mirror yet").described();
+    for (error, code) in [(None, "not_known"), (Some("refused"), "first_contact")] {
+        let mut part = told(1, vec![]);
+        (part.mirror.source_cluster_id, part.mirror.source_error) = (None, error.map(Into::into));
+        part.mirror.readiness = Some(vec![open.clone()]);
+        let status = judged(report(&[part]));
+        let codes = Vec::from_iter(status.findings().into_iter().map(|found| found.code));
+        assert_eq!((codes, status.is_healthy(), status.is_ready()), (vec![code.to_owned()], false, false));
+    }
 }
 
 #[test]

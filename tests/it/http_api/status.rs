@@ -154,6 +154,31 @@ async fn a_mirror_that_has_never_reached_its_source_is_not_healthy() -> Result<(
 }
 
 #[tokio::test]
+async fn a_new_mirror_is_healthy_at_once_only_if_its_source_has_answered() -> Result<()> {
+    let mut pair = start(spec(1), spec(1)).await?;
+    let (source, here) = (pair.source.bootstrap(), pair.here.bootstrap());
+    let flags = ["--bootstrap-server", here.as_str()];
+    await_one_answer(&pair.here, None).await?;
+    pair.here.kagami(&["mirror", "create", "--mirror", "dr", "--source", &source, flags[0], flags[1]]).await?;
+    kagami_status(&pair.here, &flags, 0).await?;
+
+    // The source accepts connections and answers nothing, so no question fails for some seconds.
+    pair.source.pause(1)?;
+    pair.here.create_mirror("hung", &source).await?;
+    let first = eventually("the status shows the mirror", LIMIT, || async {
+        let status = Api::of(&pair.here.cluster, 101).get("/v1/status").await?;
+        let hung = status["mirrors"].as_array().into_iter().flatten().find(|mirror| mirror["name"] == "hung");
+        Ok(hung.cloned())
+    })
+    .await?;
+    ensure!(first["healthy"] == false && first["ready"] == false, "{first}");
+    kagami_status(&pair.here, &flags, 1).await?;
+
+    pair.source.resume(1)?;
+    await_one_answer(&pair.here, None).await.map(drop)
+}
+
+#[tokio::test]
 async fn the_status_names_a_fence_and_a_dead_standby() -> Result<()> {
     let mut pair = start(spec(3), spec(1)).await?;
     let paris = &mut pair.source;

@@ -96,12 +96,13 @@ async fn check(
     let sync_client =
         (sync.mode != SyncMode::Off).then(|| mirrors.trial_client(mirror, &call.image, settings.clone()));
     let wanted = if request.with_survey { Some(Wanted::of(&request.patterns, filters).await?) } else { None };
-    let login = settings.login();
+    let (login, servers) = (settings.login(), settings.bootstrap_servers.clone());
     let trial = try_source(mirroring.clone(), mirrors.trial_client(mirror, &call.image, settings), wanted);
     // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
     let tried = spawn_on(&mirroring.runtime, "mirror-check", async move { (trial.await, turn).0 }).await;
     let (mut response, listing) =
         tried.map_err(|_| (ErrorCode::UnknownServerError, "the check was given up".to_owned()))?;
+    mirrors.note_check(mirror, servers, !response.nodes.is_empty());
     // Only after the source has accepted the login. Otherwise a client could guess the stored password here.
     response.has_same_login = !response.nodes.is_empty()
         && call.may_quietly(Operation::DescribeConfigs, Resource::Mirror(mirror))

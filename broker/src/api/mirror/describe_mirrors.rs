@@ -39,11 +39,12 @@ pub async fn handle(
     request: DescribeMirrorsRequest,
 ) -> DescribeMirrorsResponse {
     let mirroring = &broker.mirroring;
+    if request.include_readiness {
+        let asked = asked_names(&request, &mirroring.cache.image());
+        mirroring.manager.mirrors().await_first_answers(&asked).await;
+    }
     let image = mirroring.cache.image();
-    let asked: Vec<String> = match &request.mirror_names {
-        Some(names) if !names.is_empty() => names.iter().map(|name| name.to_string()).collect(),
-        _ => image.mirrors.keys().map(|name| name.to_string()).collect(),
-    };
+    let asked = asked_names(&request, &image);
     let sees = |resource: Resource<'_>| call.may_quietly(Operation::Describe, resource);
     let sees_topic = |topic: &str| sees(Resource::Topic(topic));
     let mut response = DescribeMirrorsResponse::default();
@@ -105,6 +106,13 @@ pub async fn handle(
     let response = shown(call, &request, response);
     let response = Box::pin(super::transactions::added(call, broker, &request, response)).await;
     Box::pin(super::cuts::with_cuts(mirroring, request.include_cuts, response)).await
+}
+
+fn asked_names(request: &DescribeMirrorsRequest, image: &MetadataImage) -> Vec<String> {
+    match &request.mirror_names {
+        Some(names) if !names.is_empty() => names.iter().map(|name| name.to_string()).collect(),
+        _ => image.mirrors.keys().map(|name| name.to_string()).collect(),
+    }
 }
 
 /// Whether this broker's part of the verdict has no reason that fails, and the state of `sync` by its part alone.

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use common::mirror::reason::Reason;
 use common::mirror::reason::ReasonCode::*;
 use protocol::mirror::describe_mirrors::GroupLeftAlone;
 
