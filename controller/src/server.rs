@@ -192,6 +192,7 @@ impl ControllerServer {
             forwarded: Forwarded::new(&client_threads),
             acls_known_at: Default::default(),
             endpoints: kafka.iter().map(|(endpoint, _, address)| reached_at(endpoint, *address)).collect(),
+            entrances: entrances.clone(),
             shutdown: shutdown.clone(),
             config: Arc::new(config),
         });

@@ -62,6 +62,19 @@ structure! {
     }
 }
 
+/// Of a node in an answer to DescribeQuorum. Kafka counts its tags from 0, so this number stays free.
+const CERTIFICATE_ENDS_TAG: i32 = 127;
+
+/// Tells when the first certificate of a controller's listeners expires.
+pub fn certificate_tags(ends_ms: Option<i64>) -> BTreeMap<i32, Bytes> {
+    BTreeMap::from_iter(ends_ms.map(|at_ms| (CERTIFICATE_ENDS_TAG, Bytes::copy_from_slice(&at_ms.to_be_bytes()))))
+}
+
+pub fn certificate_ends_ms(tagged_fields: &BTreeMap<i32, Bytes>) -> Option<i64> {
+    let content = tagged_fields.get(&CERTIFICATE_ENDS_TAG)?;
+    <[u8; 8]>::try_from(&content[..]).ok().map(i64::from_be_bytes)
+}
+
 impl SealedValues {
     /// For the partition of an answer to DescribeQuorum.
     pub fn tagged_fields(&self) -> Result<BTreeMap<i32, Bytes>, EncodeError> {

@@ -283,7 +283,10 @@ impl Observer {
         let distrusts = self.distrusting.lock().await.contains(&node.address);
         if node.trouble.is_none() && !distrusts {
             let asked = tokio::time::timeout(CONTROLLER_PATIENCE, self.program(&node.address)).await;
-            node.program = asked.ok().and_then(Result::ok).unwrap_or_default();
+            let own = asked.ok().and_then(Result::ok).unwrap_or_default();
+            // The quorum's word comes first, because the HTTP API has no other.
+            let certificate_ends_ms = node.program.certificate_ends_ms.or(own.certificate_ends_ms);
+            node.program = Program { certificate_ends_ms, ..own };
         }
         node
     }

@@ -189,6 +189,25 @@ fn a_mirror_without_topics_is_not_healthy_while_its_first_question_is_open() {
 }
 
 #[test]
+fn the_quorum_tells_when_the_certificate_of_a_controller_expires() {
+    use protocol::messages::describe_quorum_response as wire;
+    for (ends_ms, is_healthy) in [(None, true), (Some(NOW_MS + 1), false), (Some(2 * NOW_MS), true)] {
+        let id = BrokerId(101);
+        let quorum = wire::PartitionData::default()
+            .with_leader_id(id)
+            .with_current_voters(vec![wire::ReplicaState::default().with_replica_id(id)]);
+        let tags = protocol::quorum::certificate_tags(ends_ms);
+        let answer = protocol::messages::DescribeQuorumResponse::default()
+            .with_topics(vec![wire::TopicData::default().with_partitions(vec![quorum])])
+            .with_nodes(vec![wire::Node::default().with_node_id(id).with_unknown_tagged_fields(tags)]);
+        let voters = common::mirror::status::report::voters(&answer);
+        let status = status(vec![copying()], |report| report.add_voters(voters.clone()));
+        let is_named = page::text(&status).contains("active controller 101: valid until");
+        assert_eq!((status.is_healthy(), is_named), (is_healthy, !is_healthy), "{ends_ms:?}");
+    }
+}
+
+#[test]
 fn lost_redundancy_is_one_finding_and_leaves_the_cluster_ready() {
     let status = status(vec![copying()], |report| {
         let node = Node::new(2, Role::Broker, "berlin-2:9092".into());

@@ -29,6 +29,7 @@ use common::config::ControllerConfig;
 use common::ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicId};
 use common::metadata::MetadataImage;
 use common::metadata::record::Endpoint;
+use common::network::Entrances;
 use common::network::grpc::Transport;
 use common::service::Node;
 use protocol::error_code::ErrorCode;
@@ -70,6 +71,7 @@ pub struct ApiContext {
     pub acls_known_at: OnceLock<MetadataOffset>,
     /// Where this controller listens for Kafka's protocol.
     pub endpoints: Vec<Endpoint>,
+    pub entrances: Entrances,
     pub shutdown: CancellationToken,
 }
 
@@ -101,6 +103,11 @@ impl ApiContext {
             peers.into_iter().map(|(id, peer)| (id, peer.endpoints)).collect();
         endpoints.insert(self.node.id, self.endpoints.clone());
         endpoints
+    }
+
+    /// When the first certificate of a controller's listeners expires. Call `controller_endpoints` first, which asks.
+    fn certificate_ends_ms(&self, id: i32) -> Option<i64> {
+        if id == self.node.id { self.entrances.certificate_ends_ms() } else { self.peers.certificate_ends_ms(id) }
     }
 
     /// Every RPC carries the cluster id: a node of another cluster is told so before anything else.

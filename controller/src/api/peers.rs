@@ -25,6 +25,7 @@ pub struct Peer {
     pub endpoints: Vec<Endpoint>,
     pub features: KnownLevels,
     pub master_keys: Vec<KeyId>,
+    certificate_ends_ms: Option<i64>,
 }
 
 /// Channels to the other controllers, and what they last said.
@@ -67,10 +68,16 @@ impl Peers {
                 let endpoints = answer.endpoints.into_iter().filter_map(endpoint).collect();
                 let features = features::from_wire(answer.features);
                 let master_keys = answer.master_key_ids.into_iter().map(KeyId).collect();
-                known.insert(id, (now, Peer { endpoints, features, master_keys }));
+                let certificate_ends_ms = Some(answer.certificate_ends_ms).filter(|at_ms| *at_ms > 0);
+                known.insert(id, (now, Peer { endpoints, features, master_keys, certificate_ends_ms }));
             }
         }
         known.iter().map(|(id, (_, peer))| (*id, peer.clone())).collect()
+    }
+
+    /// As that controller last said.
+    pub(super) fn certificate_ends_ms(&self, id: i32) -> Option<i64> {
+        self.known.lock().get(&id)?.1.certificate_ends_ms
     }
 
     pub(super) fn channel(&self, address: &str) -> Option<Channel> {

@@ -212,6 +212,7 @@ impl Peers for Services {
             incarnation: self.context.raft.incarnation(),
             features: features::to_wire(features::known_levels()),
             master_key_ids: self.context.settings.master_keys.ids().map(|id| id.0).collect(),
+            certificate_ends_ms: self.context.entrances.certificate_ends_ms().unwrap_or(0),
             endpoints: self
                 .context
                 .endpoints

@@ -10,6 +10,7 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::DescribedHold;
 use protocol::mirror::transactions::RefusedCommits;
+use protocol::quorum::certificate_ends_ms;
 use protocol::{ErrorCode, StrBytes};
 
 use crate::config::HostPort;
@@ -42,7 +43,7 @@ pub struct Program {
     /// The cluster's metadata level, as this node knows the level.
     pub level: Option<i16>,
     pub highest_level: Option<i16>,
-    /// The earliest of a broker's listeners. Of other nodes, only the listener that the command is connected to.
+    /// The earliest of the node's listeners. Of an older node, only the listener that the command is connected to.
     pub certificate_ends_ms: Option<i64>,
 }
 
@@ -291,7 +292,9 @@ pub fn voters(answer: &DescribeQuorumResponse) -> Result<Vec<Node>, QuorumError>
         let leads = voter.replica_id == quorum.leader_id;
         let is_away = !leads && newest_ms.saturating_sub(voter.last_fetch_timestamp) > VOTER_AWAY_MS;
         let role = if leads { Role::ActiveController } else { Role::Controller };
+        let certificate_ends_ms = known.and_then(|node| certificate_ends_ms(&node.unknown_tagged_fields));
         Node {
+            program: Program { certificate_ends_ms, ..Program::default() },
             trouble: is_away.then(|| "the active controller does not hear this voter".to_owned()),
             ..Node::new(voter.replica_id.0, role, at.unwrap_or_default())
         }

@@ -12,6 +12,7 @@ use common::service::Call;
 use protocol::error_code::ErrorCode;
 use protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
+use protocol::quorum::certificate_tags;
 use raft_log::{QuorumReplica, QuorumStatus, VoterId};
 use uuid::Uuid;
 
@@ -91,7 +92,7 @@ pub async fn handle(
                         .with_host(text(endpoint.host))
                         .with_port(endpoint.port)
                 });
-                Node::default().with_node_id(BrokerId(id)).with_listeners(listeners.collect())
+                Node::default().with_node_id(BrokerId(id)).with_listeners(listeners.collect()).with_unknown_tagged_fields(certificate_tags(context.certificate_ends_ms(id)))
             })
             .collect();
     }
