@@ -71,6 +71,11 @@ impl Use {
         Use { last, last_plain_commit: None, began: at.image.offset.0, is_overwritten: false }
     }
 
+    /// Of members that were restored from the log. They are older than a copy that begins later, and start no idle time.
+    fn unheard(at: &At<'_, Timer>) -> Use {
+        Use { last: Moment { steady_ms: at.steady_ms, metadata_offset: -1 }, ..Use::now(at) }
+    }
+
     fn go_on(&mut self, at: &At<'_, Timer>) {
         let now = Use::now(at);
         *self = if at.steady_ms - self.last.steady_ms < USE_ENDS_MS {
@@ -104,7 +109,11 @@ impl GroupShard {
                     group.classic.is_some() || group.consumer.is_some() || self.has_members(soft, id);
                 had_members.then_some(at.image.offset.0)
             };
-            soft.last_uses.0.extend(began.map(|began| (id.clone(), Use { began, ..Use::now(at) })));
+            let used = began.map(|began| Use { began, ..Use::now(at) }).or_else(|| {
+                let is_restored = self.share_group(id).is_none() && self.has_members(soft, id);
+                is_restored.then(|| Use::unheard(at))
+            });
+            soft.last_uses.0.extend(used.map(|used| (id.clone(), used)));
         }
     }
 

@@ -150,6 +150,18 @@ fn a_member_that_was_sent_away_does_not_keep_the_mirror_out_but_one_that_is_hear
 }
 
 #[test]
+fn a_member_that_was_restored_before_a_failback_keeps_the_mirror_out_only_once_it_is_heard() {
+    let mut copying = Copying::writable_at_level(4);
+    copying.0.stable(vec![joining("")]);
+    copying.change_coordinator();
+    copying.become_copy();
+    assert_eq!(copying.copy(10, copying.mark()), IN_USE, "the source is not ahead");
+    assert_eq!(copying.copy_ahead(20), TAKEN);
+    copying.hear_member();
+    assert_eq!(copying.copy_ahead(30), IN_USE);
+}
+
+#[test]
 fn an_offset_below_the_log_start_is_raised_only_for_a_consumer_and_follows_cuts() {
     let mut copying = Copying::writable_at_level(4);
     copying.become_copy();
