@@ -646,15 +646,17 @@ impl Mirrors {
         let running = self.running.lock();
         let sync = running.get(mirror)?.sync.as_ref()?;
         let mut differences = sync.differences.lock().clone();
+        let mut refusal = None;
         if sync.offsets_job.is_some() {
             let report = sync.offsets_report.lock();
             differences.of_groups.extend(report.held_back());
             differences.below_start = report.below_start();
+            refusal.clone_from(&report.refusal);
         }
         let acls = sync.acls_report.lock();
         differences.reasons.extend(acls.failure.clone());
         differences.of_acls.clone_from(&acls.differences);
-        differences.of_acls.extend(acls.refusal.clone());
+        differences.of_acls.extend(refusal.or_else(|| acls.refusal.clone()));
         Some(differences)
     }
 

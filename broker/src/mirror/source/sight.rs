@@ -4,33 +4,59 @@
 
 use std::sync::Arc;
 
-use common::security::acl::{Filter, ResourceType};
+use common::mirror::kafka_tools::KafkaTools;
+use common::mirror::reason::{Reason, ReasonCode};
+use common::security::acl::{Acl, Filter, Operation, Resource, ResourceType};
 use protocol::messages::DescribeClusterRequest;
 use protocol::{ApiKey, ErrorCode, Request, Response};
 
 use super::client::{SourceClient, unexpected};
+use super::settings::SourceSettings;
 use crate::mirror::state::SourceFailure;
 
 /// Authorized operations on a cluster (KIP-430).
 const DESCRIBE: i32 = 1 << 8;
 const NOT_TOLD: i32 = i32::MIN;
 
+/// What the mirror's user may not describe.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Hidden {
+    Cluster,
+    Topic(Arc<str>),
+}
+
 /// Fails if the mirror's user may not describe the source's cluster, or one of these topics.
 pub async fn check(client: &SourceClient, topics: &[Arc<str>]) -> Result<(), SourceFailure> {
-    let hidden = |what: &str| {
-        Err(SourceFailure::CouldNotAsk(format!("the mirror's user lacks DESCRIBE on {what} at the source")))
+    require_none(first_hidden(client, topics).await?)
+}
+
+pub fn require_none(hidden: Option<Hidden>) -> Result<(), SourceFailure> {
+    let what = match hidden {
+        None => return Ok(()),
+        Some(Hidden::Cluster) => "the cluster".to_owned(),
+        Some(Hidden::Topic(name)) => format!("topic {name}"),
     };
+    Err(SourceFailure::CouldNotAsk(format!("the mirror's user lacks DESCRIBE on {what} at the source")))
+}
+
+/// Its command grants the permission, and so names the mirror's user.
+pub fn hidden_cluster(settings: &SourceSettings) -> Reason {
+    let (login, bootstrap) = (settings.login(), settings.bootstrap_servers.join(","));
+    let tools = KafkaTools { bootstrap, principal: login.principal(), is_secured: login.is_secured() };
+    let grant = Acl::allow(&tools.principal, Operation::Describe, Resource::Cluster);
+    Reason { command: tools.change_acl(&grant, true), ..Reason::new(ReasonCode::SourceClusterHidden, "") }
+}
+
+pub async fn first_hidden(client: &SourceClient, topics: &[Arc<str>]) -> Result<Option<Hidden>, SourceFailure> {
     let operations = cluster_operations(client).await?;
     if operations != NOT_TOLD && operations & DESCRIBE == 0 {
-        return hidden("the cluster");
+        return Ok(Some(Hidden::Cluster));
     }
     // Even a user with all rights on the cluster can lack the right on a topic.
     let found = client.metadata(Some(topics)).await?.topics;
     let error_of = |name: &Arc<str>| found.get(name).and_then(|topic| topic.error);
-    match topics.iter().find(|name| error_of(name) == Some(ErrorCode::TopicAuthorizationFailed)) {
-        Some(name) => hidden(&format!("topic {name}")),
-        None => Ok(()),
-    }
+    let refused = topics.iter().find(|name| error_of(name) == Some(ErrorCode::TopicAuthorizationFailed));
+    Ok(refused.cloned().map(Hidden::Topic))
 }
 
 pub(super) async fn cluster_operations(client: &SourceClient) -> Result<i32, SourceFailure> {
@@ -61,4 +87,23 @@ async fn tried_operations(client: &SourceClient) -> Result<i32, SourceFailure> {
         ErrorCode::ClusterAuthorizationFailed => 0,
         _ => NOT_TOLD,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use common::mirror::status::finding::Finding;
+
+    use super::*;
+
+    #[test]
+    fn a_hidden_cluster_replaces_the_advice_to_wait_with_the_grant() {
+        let settings = SourceSettings::of(&[("bootstrap.servers".to_owned(), "paris:9092".to_owned())].into());
+        let reasons = [Reason::new(ReasonCode::GroupOffsetsAwaited, ""), hidden_cluster(&settings)];
+        let found = Finding::of_reasons(&reasons.map(|reason| reason.described()));
+        assert_eq!(found.len(), 1, "{found:?}");
+        let line = found[0].remedy[0].line(&Default::default());
+        for words in ["kafka-acls.sh", "paris:9092", "--add --cluster", "User:ANONYMOUS", "Describe"] {
+            assert!(line.contains(words), "{line}");
+        }
+    }
 }

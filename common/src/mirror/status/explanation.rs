@@ -390,7 +390,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         ],
         SourceClusterHidden => [
             code.text(),
-            "No ACLs are copied, no offset sync is complete, and a synchronous mirror cannot get in sync.",
+            "No offset sync is complete, no ACLs can be copied, and a synchronous mirror cannot get in sync.",
             "give that user DESCRIBE on the cluster at the source. The mirror notices it at its next refresh.",
         ],
         ResourceOpen => [

@@ -13,10 +13,9 @@ use common::config::mirror::acls::MirrorAcls;
 use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
-use common::mirror::kafka_tools::KafkaTools;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror_state::MirrorState;
-use common::security::acl::{Acl, Operation, Resource, wire};
+use common::security::acl::{Acl, wire};
 use parking_lot::Mutex;
 use protocol::messages::DescribeAclsResponse;
 use protocol::mirror::describe_mirrors::{AclReport, AclRound};
@@ -32,7 +31,7 @@ use super::topics::mirrored;
 use crate::mirror::context::MirrorDeps;
 use crate::mirror::metrics::MirrorMetrics;
 use crate::mirror::record::StateKey;
-use crate::mirror::source::SourceClient;
+use crate::mirror::source::{SourceClient, sight};
 use crate::mirror::state::SourceFailure;
 use crate::own_rights::OwnRights;
 
@@ -121,7 +120,7 @@ impl SyncJob for AclSync {
         let is_refused = listing
             .as_ref()
             .is_ok_and(|told| told.error_code == ErrorCode::ClusterAuthorizationFailed.code());
-        let refusal = is_refused.then(|| self.missing_permission());
+        let refusal = is_refused.then(|| sight::hidden_cluster(&self.client.settings()));
         let round = match listing {
             Ok(listing) => self.round(listing, missing).await,
             Err(why) => Err(why),
@@ -173,14 +172,6 @@ impl SyncJob for AclSync {
 }
 
 impl AclSync {
-    fn missing_permission(&self) -> Reason {
-        let settings = self.client.settings();
-        let (login, bootstrap) = (settings.login(), settings.bootstrap_servers.join(","));
-        let tools = KafkaTools { bootstrap, principal: login.principal(), is_secured: login.is_secured() };
-        let grant = Acl::allow(&tools.principal, Operation::Describe, Resource::Cluster);
-        Reason { command: tools.change_acl(&grant, true), ..Reason::new(ReasonCode::SourceClusterHidden, "") }
-    }
-
     async fn copies_records(&self) -> bool {
         let mirror = &self.client.mirror;
         let mut keys = Vec::new();

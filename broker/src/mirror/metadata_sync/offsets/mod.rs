@@ -52,7 +52,7 @@ use super::runner::SyncJob;
 use super::topics::mirrored;
 use crate::coordinator::Peers;
 use crate::metadata::MetadataCache;
-use crate::mirror::source::SourceClient;
+use crate::mirror::source::{SourceClient, sight};
 use crate::mirror::state::SourceFailure;
 
 const WRITES_AT_ONCE: usize = 16;
@@ -113,11 +113,13 @@ impl SyncJob for OffsetSync {
     async fn cycle(&self, memory: &mut Memory) -> Result<(), SourceFailure> {
         let began_ms = self.clock.steady_ms();
         let tried = Checked::of(mirrored(&self.metadata.image(), &self.client.mirror));
+        memory.sight.hides_cluster = false;
         let round = self.round(began_ms, memory).await;
+        let refusal = memory.sight.hides_cluster.then(|| sight::hidden_cluster(&self.client.settings()));
         memory.has_broken_off = round.is_err();
         let ended_ms = self.clock.steady_ms();
         let mut report = self.report.lock();
-        report.tried = tried;
+        (report.tried, report.refusal) = (tried, refusal);
         report.is_waiting &= round.as_ref().is_err_and(|why| report.obstacle.as_ref() == Some(why));
         match round {
             Ok(Some(round)) => report.round_ended(round, began_ms, ended_ms),

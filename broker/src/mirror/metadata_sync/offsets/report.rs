@@ -106,6 +106,8 @@ pub struct Report {
     /// When that round began, or else the first round that had a topic.
     pub awaited_since_ms: Option<i64>,
     pub obstacle: Option<String>,
+    /// The source hides its cluster from the mirror's user, so no round is full.
+    pub refusal: Option<Reason>,
     /// The obstacle is a wait for records.
     pub is_waiting: bool,
     /// Counts only while `is_waiting`.

@@ -107,6 +107,8 @@ pub struct Sight {
     names: Vec<Arc<str>>,
     until_ms: i64,
     is_hidden: bool,
+    /// At the newest check.
+    pub hides_cluster: bool,
 }
 
 impl Sight {
@@ -126,7 +128,9 @@ impl Sight {
         let names = topics.by_id.values().map(|topic| topic.name.clone()).chain([OFFSETS_TOPIC.into()]);
         let names: Vec<Arc<str>> = names.collect();
         let is_proved = now_ms < self.until_ms && names == self.names;
-        if let Err(why) = sight::check(client, if is_proved { &[] } else { &names }).await {
+        let hidden = sight::first_hidden(client, if is_proved { &[] } else { &names }).await;
+        self.hides_cluster = matches!(hidden, Ok(Some(sight::Hidden::Cluster)));
+        if let Err(why) = hidden.and_then(sight::require_none) {
             round
                 .listing_failure
                 .get_or_insert(format!("the source may have more offsets than it shows: {why}"));
@@ -137,7 +141,7 @@ impl Sight {
         if !is_proved {
             let partitions: i64 = topics.by_id.values().map(|topic| i64::from(topic.partitions)).sum();
             let holds_ms = Sight::LONGEST_MS.min(partitions / Sight::PARTITIONS_PER_MS);
-            *self = Sight { names, until_ms: now_ms + holds_ms, is_hidden: false };
+            *self = Sight { names, until_ms: now_ms + holds_ms, is_hidden: false, hides_cluster: false };
         }
         was_hidden
     }
