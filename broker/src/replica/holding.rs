@@ -11,7 +11,7 @@ use tracing::debug;
 use super::error::{AppendFailure, PartitionError};
 use super::manager::ReplicaManager;
 use super::partition::{Inner, Partition};
-use super::state::{CopyReport, Hold, ReplicaEvent};
+use super::state::{CopyReport, Hold, ReplicaEvent, ReplicaState};
 
 /// A leader's answer to the report of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,19 +54,30 @@ impl Partition {
 impl ReplicaManager {
     /// The partitions of the hold that this broker leads, and in which a record has waited longer than the time-out.
     pub fn blocked_partitions(&self, hold: &SyncHold) -> Vec<TopicIdPartition> {
-        let (image, now_ms) = (self.image(), self.context.steady_ms());
-        let is_blocked = |partition: &Partition| {
+        let now_ms = self.context.steady_ms();
+        self.partitions_under(hold, |state| state.overdue_hold(now_ms))
+    }
+
+    /// The partitions of the hold that this broker leads, and for which the copy has confirmed nothing to this leader.
+    pub fn unconfirmed_partitions(&self, hold: &SyncHold) -> Vec<TopicIdPartition> {
+        self.partitions_under(hold, ReplicaState::unconfirmed_hold)
+    }
+
+    fn partitions_under(
+        &self,
+        hold: &SyncHold,
+        own_hold: impl Fn(&ReplicaState) -> Option<&Hold>,
+    ) -> Vec<TopicIdPartition> {
+        let image = self.image();
+        let is_under = |partition: &Partition| {
             let inner = partition.lock();
-            inner
-                .state
-                .overdue_hold(now_ms)
-                .is_some_and(|own| own.is_for(&hold.copy_cluster_id, &hold.mirror))
+            own_hold(&inner.state).is_some_and(|own| own.is_for(&hold.copy_cluster_id, &hold.mirror))
         };
         let topics = hold.topics.keys().filter_map(|id| image.topic_by_id(*id));
         let ids = topics.flat_map(|topic| {
             (0..topic.partitions.len() as i32).map(move |index| TopicIdPartition::new(topic.id, index))
         });
-        ids.filter(|id| self.partition(*id).is_some_and(|partition| is_blocked(&partition))).collect()
+        ids.filter(|id| self.partition(*id).is_some_and(|partition| is_under(&partition))).collect()
     }
 
     /// Without blocking. The caller asks again until the metadata shows the lift.

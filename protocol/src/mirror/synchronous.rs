@@ -110,6 +110,10 @@ structure! {
         /// Topics outside the hold that recent transactions of the broker have used together with held topics.
         mixed_topics: Vec<StrBytes>,
     }
+    tagged {
+        /// The partitions that the broker leads, and for which the copy has confirmed nothing to this leader.
+        0 => unconfirmed_partitions: i32,
+    }
 
     pub struct DescribedHeldTopic {
         name: StrBytes,

@@ -145,6 +145,12 @@ impl ReplicaState {
         (now_ms - held.waits.front()?.since_ms > held.hold.timeout_ms).then_some(&held.hold)
     }
 
+    /// The hold, if this leader waits for a copy that has confirmed nothing to it.
+    pub fn unconfirmed_hold(&self) -> Option<&Hold> {
+        let held = self.held_as_leader()?;
+        (held.hold.stage == HoldStage::Waiting && held.confirmed.is_none()).then_some(&held.hold)
+    }
+
     /// The leader refuses every produce before the append.
     pub fn refuses_produces(&self, now_ms: i64) -> bool {
         self.overdue_hold(now_ms).is_some_and(|hold| hold.is_strict)

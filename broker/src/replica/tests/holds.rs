@@ -123,7 +123,9 @@ async fn a_blocked_partition_refuses_produces_with_any_acks_until_the_copy_confi
     }
     cluster.broker(1).replicas.tick();
     assert!(cluster.lifts.lock().is_empty());
+    assert_eq!(cluster.broker(1).replicas.unconfirmed_partitions(&hold), [id(0)]);
     confirm(&cluster, 1, 3);
+    assert!(cluster.broker(1).replicas.unconfirmed_partitions(&hold).is_empty());
     assert_eq!(cluster.produce(1, 1, 1).expect("append").info.first_offset, Offset(3));
 }
 

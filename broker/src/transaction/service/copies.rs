@@ -83,6 +83,8 @@ impl TransactionCoordinator {
     ) {
         let Some(hold) = image.sync_hold(&told.copy_cluster_id, &told.mirror_name) else { return };
         told.blocked_partitions = i32::try_from(self.blocked_partitions(hold)).unwrap_or(i32::MAX);
+        let unconfirmed = self.commits.replicas.unconfirmed_partitions(hold).len();
+        told.unconfirmed_partitions = i32::try_from(unconfirmed).unwrap_or(i32::MAX);
         let mixed =
             self.commits.with_offers(key_of(hold), |offers| offers.mixed_topics(self.clock.steady_ms()));
         let is_outside = |name: &str| image.topic(name).is_some_and(|it| !hold.topics.contains_key(&it.id));

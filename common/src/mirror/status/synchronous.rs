@@ -134,7 +134,24 @@ pub(super) fn of_holds(all: &[HoldStatus], here: &str) -> Vec<Finding> {
         of_hold(status, here, Command::parse(&format!("kagami {unsync}")))
             .of_topics(topic_names(&status.hold))
     });
+    let findings = findings.chain(all.iter().filter_map(unconfirmed));
     findings.chain(all.iter().filter_map(|status| mixed(&status.hold))).collect()
+}
+
+/// A copy that has taken over confirms nothing to a source that returns. Until a write has timed out, that looks like an
+/// ordinary restart, so this only warns.
+fn unconfirmed(HoldStatus { hold, state, .. }: &HoldStatus) -> Option<Finding> {
+    let is_strict = *state == Some(HoldState::Holding) && hold.mode == SyncMode::Strict;
+    (is_strict && hold.unconfirmed_partitions > 0).then(|| {
+        let (copy, partitions) = (copy_name(hold), count(hold.unconfirmed_partitions, "partition"));
+        Finding::new("sync_unconfirmed", Severity::Warning, "the synchronous copy has not reported to some leaders yet")
+            .detail(format!("{copy} has confirmed nothing to the present leaders of {partitions}"))
+            .of_topics(topic_names(hold))
+            .so("Until it does, no write to these partitions is acknowledged.")
+            .fix("this is normal for some seconds after a restart. If it lasts, look at the copy's status. If the copy \
+                 has taken over, keep the producers there and fail back.")
+            .run(Command::runbook(RUNBOOK))
+    })
 }
 
 /// An application may mix topics on purpose, so this only warns.
@@ -224,6 +241,22 @@ mod tests {
                 (!is_calm, is_calm),
                 "{state:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_strict_source_warns_of_leaders_to_which_the_copy_has_not_reported() {
+        use HoldState::{Blocked, Holding};
+        for (mode, state, partitions, warns) in [
+            (SyncMode::Strict, Holding, 2, true),
+            (SyncMode::Strict, Holding, 0, false),
+            (SyncMode::Strict, Blocked, 2, false),
+            (SyncMode::Fallback, Holding, 2, false),
+        ] {
+            let mut status = hold("dr", "b", Some(state));
+            (status.hold.mode, status.hold.unconfirmed_partitions) = (mode, partitions);
+            let found = of_holds(&[status], "paris").into_iter().find(|found| found.code == "sync_unconfirmed");
+            assert_eq!(found.map(|found| found.severity), warns.then_some(Severity::Warning), "{mode:?} {state:?}");
         }
     }
 

@@ -200,7 +200,7 @@ pub fn described_holds(image: &MetadataImage, sees: &dyn Fn(&str) -> bool) -> Ve
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct HoldStatus {
-    /// `blocked_partitions` and `mixed_topics` join those of the brokers that have answered.
+    /// The counts of partitions and `mixed_topics` join those of the brokers that have answered.
     pub hold: DescribedHold,
     /// `None`: a broker that has not told its part may lead a blocked partition.
     pub state: Option<HoldState>,
@@ -237,7 +237,8 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
             let detail = of("a broker has not told whether producers wait");
             (None, Some(Reason::new(ReasonCode::NotKnown, detail)))
         };
-        let hold = DescribedHold { blocked_partitions, mixed_topics, ..newest.clone() };
+        let unconfirmed_partitions = told.iter().map(|hold| hold.unconfirmed_partitions).fold(0, i32::saturating_add);
+        let hold = DescribedHold { blocked_partitions, unconfirmed_partitions, mixed_topics, ..newest.clone() };
         Some(HoldStatus { hold, state, reason: reason.map(|reason| reason.described()) })
     });
     joined.collect()
