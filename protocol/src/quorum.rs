@@ -67,7 +67,9 @@ const CERTIFICATE_ENDS_TAG: i32 = 127;
 
 /// Tells when the first certificate of a controller's listeners expires.
 pub fn certificate_tags(ends_ms: Option<i64>) -> BTreeMap<i32, Bytes> {
-    BTreeMap::from_iter(ends_ms.map(|at_ms| (CERTIFICATE_ENDS_TAG, Bytes::copy_from_slice(&at_ms.to_be_bytes()))))
+    BTreeMap::from_iter(
+        ends_ms.map(|at_ms| (CERTIFICATE_ENDS_TAG, Bytes::copy_from_slice(&at_ms.to_be_bytes()))),
+    )
 }
 
 pub fn certificate_ends_ms(tagged_fields: &BTreeMap<i32, Bytes>) -> Option<i64> {

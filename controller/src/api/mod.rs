@@ -107,7 +107,11 @@ impl ApiContext {
 
     /// When the first certificate of a controller's listeners expires. Call `controller_endpoints` first, which asks.
     fn certificate_ends_ms(&self, id: i32) -> Option<i64> {
-        if id == self.node.id { self.entrances.certificate_ends_ms() } else { self.peers.certificate_ends_ms(id) }
+        if id == self.node.id {
+            self.entrances.certificate_ends_ms()
+        } else {
+            self.peers.certificate_ends_ms(id)
+        }
     }
 
     /// Every RPC carries the cluster id: a node of another cluster is told so before anything else.

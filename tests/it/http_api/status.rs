@@ -159,7 +159,9 @@ async fn a_new_mirror_is_healthy_at_once_only_if_its_source_has_answered() -> Re
     let (source, here) = (pair.source.bootstrap(), pair.here.bootstrap());
     let flags = ["--bootstrap-server", here.as_str()];
     await_one_answer(&pair.here, None).await?;
-    pair.here.kagami(&["mirror", "create", "--mirror", "dr", "--source", &source, flags[0], flags[1]]).await?;
+    pair.here
+        .kagami(&["mirror", "create", "--mirror", "dr", "--source", &source, flags[0], flags[1]])
+        .await?;
     kagami_status(&pair.here, &flags, 0).await?;
 
     // The source accepts connections and answers nothing, so no question fails for some seconds.

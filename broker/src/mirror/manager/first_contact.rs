@@ -59,7 +59,11 @@ mod tests {
             (Question::Failing, [false, false]),
             (Question::Answered, [true, true]),
         ] {
-            assert_eq!([false, true].map(|is_checked| question.has_reached(is_checked)), expected, "{question:?}");
+            assert_eq!(
+                [false, true].map(|is_checked| question.has_reached(is_checked)),
+                expected,
+                "{question:?}"
+            );
         }
     }
 

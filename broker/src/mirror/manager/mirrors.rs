@@ -225,7 +225,8 @@ impl Mirrors {
         let (client, stop) =
             (Arc::new(self.own_client(&mirror.client.mirror, image)), mirror.stop.child_token());
         let since_ms = self.deps.clock.steady_ms();
-        let handle = FirstAnswer { _job: stop.clone().drop_guard(), client: Arc::downgrade(&client), since_ms };
+        let handle =
+            FirstAnswer { _job: stop.clone().drop_guard(), client: Arc::downgrade(&client), since_ms };
         spawn_on(&self.runtime, "mirror-first-answer", async move {
             let asking = async {
                 let mut pause = FIRST_PAUSE;
@@ -250,7 +251,11 @@ impl Mirrors {
     fn open_first_question(&self, name: &str, image: &MetadataImage) -> Option<Question> {
         let is_new = image.mirrors.get(name)?.source_cluster_id.is_none()
             && !image.is_paused(name)
-            && !image.topics.by_id.values().any(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name));
+            && !image
+                .topics
+                .by_id
+                .values()
+                .any(|topic| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name));
         if !is_new {
             return None;
         }

@@ -47,7 +47,10 @@ pub fn hidden_cluster(settings: &SourceSettings) -> Reason {
     Reason { command: tools.change_acl(&grant, true), ..Reason::new(ReasonCode::SourceClusterHidden, "") }
 }
 
-pub async fn first_hidden(client: &SourceClient, topics: &[Arc<str>]) -> Result<Option<Hidden>, SourceFailure> {
+pub async fn first_hidden(
+    client: &SourceClient,
+    topics: &[Arc<str>],
+) -> Result<Option<Hidden>, SourceFailure> {
     let operations = cluster_operations(client).await?;
     if operations != NOT_TOLD && operations & DESCRIBE == 0 {
         return Ok(Some(Hidden::Cluster));
@@ -97,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_hidden_cluster_replaces_the_advice_to_wait_with_the_grant() {
-        let settings = SourceSettings::of(&[("bootstrap.servers".to_owned(), "paris:9092".to_owned())].into());
+        let settings =
+            SourceSettings::of(&[("bootstrap.servers".to_owned(), "paris:9092".to_owned())].into());
         let reasons = [Reason::new(ReasonCode::GroupOffsetsAwaited, ""), hidden_cluster(&settings)];
         let found = Finding::of_reasons(&reasons.map(|reason| reason.described()));
         assert_eq!(found.len(), 1, "{found:?}");

@@ -255,8 +255,13 @@ mod tests {
         ] {
             let mut status = hold("dr", "b", Some(state));
             (status.hold.mode, status.hold.unconfirmed_partitions) = (mode, partitions);
-            let found = of_holds(&[status], "paris").into_iter().find(|found| found.code == "sync_unconfirmed");
-            assert_eq!(found.map(|found| found.severity), warns.then_some(Severity::Warning), "{mode:?} {state:?}");
+            let found =
+                of_holds(&[status], "paris").into_iter().find(|found| found.code == "sync_unconfirmed");
+            assert_eq!(
+                found.map(|found| found.severity),
+                warns.then_some(Severity::Warning),
+                "{mode:?} {state:?}"
+            );
         }
     }
 

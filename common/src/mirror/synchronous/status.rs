@@ -237,8 +237,10 @@ pub fn join_holds(parts: &[&[DescribedHold]], is_complete: bool) -> Vec<HoldStat
             let detail = of("a broker has not told whether producers wait");
             (None, Some(Reason::new(ReasonCode::NotKnown, detail)))
         };
-        let unconfirmed_partitions = told.iter().map(|hold| hold.unconfirmed_partitions).fold(0, i32::saturating_add);
-        let hold = DescribedHold { blocked_partitions, unconfirmed_partitions, mixed_topics, ..newest.clone() };
+        let unconfirmed_partitions =
+            told.iter().map(|hold| hold.unconfirmed_partitions).fold(0, i32::saturating_add);
+        let hold =
+            DescribedHold { blocked_partitions, unconfirmed_partitions, mixed_topics, ..newest.clone() };
         Some(HoldStatus { hold, state, reason: reason.map(|reason| reason.described()) })
     });
     joined.collect()

@@ -92,7 +92,10 @@ pub async fn handle(
                         .with_host(text(endpoint.host))
                         .with_port(endpoint.port)
                 });
-                Node::default().with_node_id(BrokerId(id)).with_listeners(listeners.collect()).with_unknown_tagged_fields(certificate_tags(context.certificate_ends_ms(id)))
+                Node::default()
+                    .with_node_id(BrokerId(id))
+                    .with_listeners(listeners.collect())
+                    .with_unknown_tagged_fields(certificate_tags(context.certificate_ends_ms(id)))
             })
             .collect();
     }
