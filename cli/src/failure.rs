@@ -66,6 +66,17 @@ impl Failure {
         }
     }
 
+    /// The cluster suggests this command without connection flags, because it does not know them.
+    pub fn with_flags(self, flags: &str) -> Failure {
+        const ALTER: &str = "`kagami mirror alter";
+        match self {
+            Failure::Refused(why) => Failure::Refused(
+                why.replace(&format!("{ALTER} --mirror "), &format!("{ALTER} {flags} --mirror ")),
+            ),
+            other => other,
+        }
+    }
+
     pub fn exit_code(&self) -> u8 {
         match self {
             Failure::Refused(_) => 1,
@@ -113,6 +124,12 @@ impl fmt::Display for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_that_the_cluster_suggests_gets_the_connection_flags() {
+        let told = Failure::refused("run `kagami mirror alter --mirror dr`").with_flags("--cluster b");
+        assert_eq!(told.to_string(), "run `kagami mirror alter --cluster b --mirror dr`");
+    }
 
     #[test]
     fn only_a_change_that_timed_out_may_still_happen() {

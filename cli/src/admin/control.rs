@@ -22,7 +22,8 @@ pub async fn send(
 ) -> Result<ControlMirrorResponse, Failure> {
     let what = format!("mirror {}", &*request.mirror_name);
     let response = session.change(&what, request).await?.response;
-    Failure::check(&what, response.error_code, response.error_message.as_deref())?;
+    Failure::check(&what, response.error_code, response.error_message.as_deref())
+        .map_err(|failure| failure.with_flags(&session.site().flags()))?;
     Ok(response)
 }
 

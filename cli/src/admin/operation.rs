@@ -77,7 +77,7 @@ impl Operation {
         let response = Box::pin(session.change(&what, request)).await.map_err(session.open_end())?.response;
         let Some(started) = response.operation else {
             let (topic, why) = (response.refused_topic.as_deref(), response.error_message.as_deref());
-            return Err(refusal(&what, topic, response.error_code, why));
+            return Err(refusal(&what, topic, response.error_code, why).with_flags(&session.site().flags()));
         };
         let mut watched = Watched::new(started);
         while watched.runs() && watched.step() == Step::Checking {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use common::client::QUICK;
-use common::mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, report};
+use common::mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
 use futures::future::join_all;
 use protocol::messages::MetadataResponse;
 use serde_json::Value;
@@ -54,7 +54,10 @@ pub async fn run(command: VerifyCommand) -> Result<(), Failure> {
     let mut session = command.target.session()?;
     let mirror = command.mirror.name(&mut session).await?;
     let partitions = describe_all(&mut session, Some(&mirror)).await?;
-    let topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
+    let mut topics = selection.choose(partitions.iter().map(|partition| &*partition.topic));
+    if let Some(warning) = leave_out_expiring(&partitions, &mut topics) {
+        eprintln!("warning: {warning}");
+    }
     let ids =
         chosen(&partitions, &topics).map_err(|why| Failure::refused(format!("mirror {mirror}: {why}")))?;
     let mut comparison = Comparison::new(ids.into_iter());

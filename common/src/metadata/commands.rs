@@ -41,9 +41,11 @@ pub enum Effect {
     EndsDrill,
     /// The resume with which the timer ends a pause.
     EndsPause,
+    /// A failover that has made a drill final. Below level 4 it is `Plain`.
+    MakesDrillFinal,
 }
 
-codes!(Effect { 0 Plain, 1 Confirms, 2 MayCut, 3 EndsDrill, 4 EndsPause });
+codes!(Effect { 0 Plain, 1 Confirms, 2 MayCut, 3 EndsDrill, 4 EndsPause, @4 5 MakesDrillFinal });
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandResult {

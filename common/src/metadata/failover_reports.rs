@@ -32,7 +32,8 @@ fields!(FailoverReport {
     affected,
     more_affected,
     torn,
-    more_torn
+    more_torn,
+    made_drill_final
 });
 fields!(Names { named, more });
 fields!(CopiedRecords { topics, partitions, complete_ms, undated_partitions, missing, uncounted_partitions });

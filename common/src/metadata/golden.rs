@@ -617,6 +617,7 @@ fn failover_report() -> protocol::mirror::failover_report::FailoverReport {
             }],
         }]),
         more_torn: 43,
+        made_drill_final: true,
     }
 }
 

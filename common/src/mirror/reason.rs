@@ -105,7 +105,7 @@ reason_codes! {
     NotInherited "not_inherited" Warns "the reverse mirror has not inherited a config",
     TakenOver "taken_over" Fails "the copy has taken over",
     TombstonesExpired "tombstones_expired" Warns "deleted keys can come back",
-    OldestNotCopied "oldest_not_copied" Warns "the copy will lack the oldest records",
+    OldestNotCopied "oldest_not_copied" Warns "the copy will at first lack the oldest records",
     OnlyAtSource "only_at_source" Warns "only the source has the topic, so the failback does not take it",
     TopicStays "topic_stays" Warns "the switchover does not move the topic",
 

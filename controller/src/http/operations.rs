@@ -1,6 +1,6 @@
 //! The routes that start, show and cancel an operation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::{Extension, Path, Query};
@@ -14,6 +14,7 @@ use protocol::ErrorCode;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::operations as wire;
+use protocol::mirror::reason::DescribedReason;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -30,6 +31,9 @@ use super::verdict::{MirrorStatus, Reason};
 use super::{Client, incomplete, known};
 
 pub const LONGEST_WAIT_MS: i32 = 10_000;
+const MAKES_DRILL_FINAL: &str = "the whole drill becomes a real failover. What its tests wrote stays, unless an `undo` \
+    ends the drill first. Groups skip what the tests have read. The topics of the drill lack all that the source has \
+    accepted since the drill began";
 
 /// An enum of the protocol as JSON. If the protocol gains a value, this file no longer compiles.
 macro_rules! json_enum {
@@ -144,7 +148,8 @@ pub struct Operation {
     /// A `failback` or a `switchover_source`: the configs that the mirror gets from the mirror of the other direction,
     /// together with its topics. Null stands for the default.
     inherited: BTreeMap<String, Option<String>>,
-    /// The configs that the mirror does not get, each with the command that sets it.
+    /// What does not stop the operation: the configs that the mirror does not get, the warnings of `plan`, and a drill
+    /// that the dry run of a `failover` would make final.
     warnings: Vec<Reason>,
     /// Of a `failover` that is done: `stored`, `pending` (ask again) or `not_kept`. A cluster keeps no report below
     /// metadata level 4.
@@ -163,6 +168,8 @@ impl From<wire::DescribedOperation> for Operation {
         let claim = conclude(&sync, &[]).claim.unwrap_or_default();
         let access = Access { flags: "--bootstrap-server HOST:PORT".to_owned(), ..Access::default() };
         let plan = operation.progress.plan.as_ref();
+        let planned = plan.iter().flat_map(|plan| &plan.reasons).filter(|one| !one.reason.fails);
+        let planned = Vec::from_iter(planned.map(|one| Reason::of_operation(one.reason.clone())));
         let plan = plan.map(|plan| preview::as_value(operation.kind, &operation.mirror_name, plan, &access));
         let wire::Inheritance { configs, warnings } = operation.progress.inheritance.unwrap_or_default();
         let config = |one: MirrorConfig| (one.name.to_string(), one.value.map(|value| value.to_string()));
@@ -185,7 +192,7 @@ impl From<wire::DescribedOperation> for Operation {
             sync_topics: claim.sync_topics.iter().map(ToString::to_string).collect(),
             transactions: claim.transactions.as_ref().map(Into::into),
             inherited: configs.into_iter().map(config).collect(),
-            warnings: warnings.into_iter().map(Reason::from).collect(),
+            warnings: warnings.into_iter().map(Reason::from).chain(planned).collect(),
             principal: operation.principal.to_string(),
             started_ms: operation.started_ms,
             ended_ms: known(operation.ended_ms),
@@ -275,6 +282,7 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         return Err(ApiError::new(ErrorCode::RequestTimedOut, why).with_reason(&reason.code));
     }
     let claim = told.progress.sync.clone();
+    let topic_ids = BTreeSet::from_iter(told.topics.iter().map(|topic| topic.topic_id));
     let mut operation = Operation::from(told);
     if operation.kind == Kind::Failover && operation.state == State::Done && !operation.dry_run {
         let named = (operation.mirror.as_str(), operation.id);
@@ -294,6 +302,15 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         Err(error) if error.is(ErrorCode::UnknownMirror) => return Ok(operation),
         report => report?.brokers,
     };
+    let takes_drill = brokers
+        .iter()
+        .flat_map(|broker| &broker.mirrors)
+        .filter_map(|mirror| mirror.drill.as_ref())
+        .any(|drill| drill.topics.iter().any(|id| topic_ids.contains(id)));
+    if takes_drill && operation.kind == Kind::Failover {
+        let (code, text) = (ReasonCode::Drill.name().into(), MAKES_DRILL_FINAL.into());
+        operation.warnings.push(Reason::from(DescribedReason { code, text, ..Default::default() }));
+    }
     if include_settling {
         let mirrors = brokers.iter().flat_map(|broker| &broker.mirrors);
         let parts = mirrors.filter_map(|mirror| mirror.sync.as_ref()?.failover.as_ref());

@@ -73,7 +73,7 @@ pub struct MirrorStatus {
     #[schema(value_type = Vec<Finding>)]
     findings: Vec<Value>,
     /// The records that the source has told of, and that a failover would leave there. Null: not known for some
-    /// partition, such as while the source is silent.
+    /// partition, such as while the source is silent, or during a pause or a drill.
     missing_records: Option<i64>,
     /// Null: no broker has answered.
     partitions: Option<Vec<Partitions>>,
@@ -92,7 +92,7 @@ struct Partitions {
     writable: bool,
     /// For people.
     reason: Option<String>,
-    /// The records that the source has told of, and that the copy lacks.
+    /// The records that the source has told of, and that the copy lacks. Null for a partition that is no copy now.
     missing_records: Option<i64>,
     /// How long ago the copy had everything that the source had.
     behind_ms: Option<i64>,
@@ -108,7 +108,7 @@ impl Partitions {
             writable: group.like.writable && !is_fenced,
             reason: advice::text_for(&codes_of(&group.like))
                 .or_else(|| group.like.reason.as_deref().map(str::to_owned)),
-            missing_records: known(group.missing_records),
+            missing_records: known(group.missing_records).filter(|_| !group.like.writable),
             behind_ms: known(group.like.complete_ms_ago),
         }
     }

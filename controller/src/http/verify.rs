@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use common::client::QUICK;
 use common::metadata::MetadataImage;
-use common::mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, report};
+use common::mirror::verification::{Compared, Comparison, Id, PAUSE, chosen, leave_out_expiring, report};
 use common::topic_patterns::TopicPatterns;
 use futures::future::join_all;
 use protocol::message::decode_response_body;
@@ -191,8 +191,9 @@ pub(super) async fn verify_mirror(
     if let Some(hidden) = look.hidden {
         return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, hidden));
     }
-    let topics =
+    let mut topics =
         choose(asked.topic.as_deref(), &look.partitions.iter().map(|one| one.topic.as_str()).collect())?;
+    let left_out = leave_out_expiring(&look.partitions, &mut topics);
     let ids = chosen(&look.partitions, &topics)
         .map_err(|why| ApiError::new(ErrorCode::UnknownTopicOrPartition, why))?;
     let Part { mut comparison, last, was_equal } = Part::of(&asked, &ids)?;
@@ -202,6 +203,7 @@ pub(super) async fn verify_mirror(
     let mut results: BTreeMap<Id, Compared> = comparison.into_results();
     let mut warnings = Vec::from_iter(report::retention_warning(&results));
     if has_ended {
+        warnings.extend(left_out);
         let listed = source_topics(&client, look.broker, &name, asked.topic.as_deref(), QUICK).await;
         warnings.extend(listed.as_ref().err().map(|why| report::unlisted_warning(&why.message)));
         let at_source = report::source_partitions(&listed.unwrap_or_default(), &topics);

@@ -50,6 +50,8 @@ structure! {
         torn: Option<Vec<TornPartition>>,
         /// The commits that `torn` does not list.
         more_torn: i64,
+        /// What the tests of a drill have written and committed is now part of production.
+        made_drill_final: bool,
     }
 
     pub struct Names {

@@ -98,7 +98,7 @@ structure! {
         5 => tombstones_stay_ms: i64 = -1,
         /// Empty also if the log here is empty.
         6 => stricter_configs: Vec<StricterConfig>,
-        /// If the cut empties the log: what the source has below the cut, counted by offsets. No broker copies it.
+        /// If the cut empties the log: what the source has below the cut, counted by offsets. A refill copies it later.
         7 => uncopied_records: i64,
         /// The leader epoch of the last record of the cut. -1: not told.
         8 => last_epoch: i32 = -1,

@@ -73,11 +73,23 @@ async fn a_drill_leaves_out_and_names_a_topic_that_the_source_has_deleted() -> R
         ensure!(drill["topics"] == json!([TOPIC]), "{drill}");
         ensure!(named == (&json!("left_out_of_drill"), &json!("test")), "{drill}");
     }
+    let preview = api.operate(OPERATIONS, json!({"kind": "failover", "dry_run": true}), "done").await?;
+    let path = format!("/v1/operations/{}", preview["id"].as_str().unwrap_or_default());
+    let preview = api.get_until(&path, |told| told["warnings"][0]["code"] == "drill").await?;
+    ensure!(preview["copy"].is_object() && preview["copy"]["missing_records"].is_null(), "{preview}");
     api.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    // The command has ended one drill, and HTTP the other.
+    api.get_until("/v1/mirrors/dr/history", |all| all.to_string().matches("ends the drill").count() == 2)
+        .await?;
     // Without the key, the copy stays and the mirror is not ready.
     await_reason(&api, "source_deleted", |_| true).await?;
     ensure!(command(&pair.here, "status").await?.0 == 1 && has_topic(&pair.here, "test").await?);
-    Ok(())
+
+    api.operate(OPERATIONS, json!({"kind": "drill"}), "done").await?;
+    api.operate(OPERATIONS, json!({"kind": "failover", "topics": [TOPIC]}), "done").await?;
+    api.get_until("/v1/mirrors/dr/reports", |kept| kept["reports"][0]["made_drill_final"] == true)
+        .await
+        .map(drop)
 }
 
 #[tokio::test]
@@ -98,6 +110,12 @@ async fn the_copy_of_a_deleted_topic_only_warns_and_expires_while_the_source_con
     // The age that was counted outlasts a restart. Without the source, nobody could count it again.
     let has_aged = |text: &str| text.contains("in about") && !text.contains("3 min 10 s");
     await_reason(&api, "copy_expires", has_aged).await?;
+    let verified = api.expect(200, "POST /v1/mirrors/dr/verify", json!({})).await?;
+    ensure!(
+        verified["equal"] == true && verified["warnings"].to_string().contains("expire: test"),
+        "{verified}"
+    );
+    ensure!(succeeds(&here, "mirror verify").await?.contains("expire: test"));
     source.kill(1)?;
     for node in [1, 101] {
         here.kill(node)?;

@@ -91,6 +91,8 @@ async fn both_dry_runs_of_a_switchover_an_undo_and_a_failback_have_the_same_plan
         numbers_and_codes(&stored["plan"])["findings"],
         json!([["only_at_source", "warning", ["later"]]])
     );
+    let mut warnings = stored["warnings"].as_array().into_iter().flatten();
+    ensure!(warnings.any(|one| one["code"] == "only_at_source" && one["topic"] == "later"), "{stored}");
     Ok(())
 }
 

@@ -93,6 +93,7 @@ async fn a_failover_over_http_leaves_one_report_for_all_interfaces_and_beyond_a_
     let paths = "/records/reported_missing /truncated/records /truncated/unfinished/transactions /partitions";
     let numbers = Vec::from_iter(paths.split(' ').map(|path| report.pointer(path).and_then(Value::as_i64)));
     ensure!(numbers == [2, 3, 1, 1].map(Some) && report["nothing_lost"] == false, "{report:#}");
+    ensure!(report["made_drill_final"] == false, "{report:#}");
     for time in [&report["records"]["complete_up_to"], &report["group_offsets"]["copied_up_to"]] {
         ensure!(time.is_string() && time.as_str() <= report["at"].as_str(), "{report:#}");
     }

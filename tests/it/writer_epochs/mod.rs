@@ -76,7 +76,7 @@ async fn standing_consent_lets_a_plain_add_fail_back_but_never_in_the_wrong_dire
     let mut stage = Stage::small().await?;
     split(&mut stage).await?;
     let Stage { paris, berlin, .. } = &mut stage;
-    ensure_refused(paris, addition(BACK), "exist only in this cluster").await?;
+    ensure_refused(paris, addition(BACK), "only in this cluster, and copying would delete").await?;
     assert_eq!([consent(paris, BACK).await?, consent(berlin, DR).await?], [ErrorCode::None; 2]);
 
     let mut of_older_command = AddTopicsToMirrorRequest { delete_local_records: true, ..addition(DR) };

@@ -252,6 +252,10 @@ impl Preview {
         if self.is_all && self.look.head.patterns_active { Wanted::AllWritable } else { Wanted::Writable }
     }
 
+    fn makes_drill_final(&self) -> bool {
+        self.look.head.drill.is_some() && (self.is_all || has_topic_in_drill(&self.look))
+    }
+
     /// An earlier failover has made all chosen topics writable.
     fn is_repeated(&self) -> bool {
         self.is_done() && !has_topic_in_drill(&self.look)
@@ -288,6 +292,7 @@ impl Preview {
                 *at_ms,
             ),
             sync: self.claim.facts.clone(),
+            made_drill_final: self.makes_drill_final(),
         }
     }
 
@@ -318,9 +323,11 @@ impl Preview {
     }
 
     pub fn missing_value(&self) -> Value {
+        // `missing` leaves out the topics of a drill.
+        let missing = Some(&self.missing).filter(|_| !has_topic_in_drill(&self.look));
         json!({
-            "records_at_most": self.missing.records_at_most(),
-            "unknown_since": self.missing.unknown_since_ms().map(words::rfc3339),
+            "records_at_most": missing.and_then(Missing::records_at_most),
+            "unknown_since": missing.and_then(Missing::unknown_since_ms).map(words::rfc3339),
             "cut_records": self.cuts.records(),
             "open_transactions": self.cuts.open_transactions(),
         })

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::report::shown::{Keeping, how_many, nothing_lost};
 use common::mirror::status::finding::Finding;
+use common::mirror_state::MirrorState;
 use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::SyncMode;
 
 use super::account::Account;
 use super::screen::{self, Rows, Tense, labelled};
-use super::{Heard, Preview, has_topic_in_drill};
+use super::{Heard, Preview};
+use crate::admin::gather::DescribedPartition;
 use crate::admin::printable;
 use crate::mirror::cuts::lines;
 use crate::words::{self, count, some_of};
@@ -27,6 +29,13 @@ pub struct Places {
     pub bootstrap: Option<String>,
     /// The command that takes this failover back.
     pub undo: String,
+}
+
+/// The last answer to any other partition tells when that partition stopped asking, and not when the source was lost.
+fn asks_source(one: &DescribedPartition) -> bool {
+    let ends = [ReasonCode::SourceDeleted, ReasonCode::SourceReplaced, ReasonCode::Paused];
+    let has_ended = one.writable || ends.iter().any(|code| one.reason_codes.contains(code));
+    !has_ended && (one.source_silent || one.state != MirrorState::Failed.name())
 }
 
 impl Preview {
@@ -59,8 +68,8 @@ impl Preview {
             };
             return Vec::from_iter(self.missing.switchover_hint(source).or(lately));
         }
-        let copies = self.look.partitions.iter().filter(|one| !one.writable);
-        let state = match copies.filter_map(|one| one.source_answered_ms_ago).min() {
+        let asking = self.look.partitions.iter().filter(|one| asks_source(one));
+        let state = match asking.filter_map(|one| one.source_answered_ms_ago).min() {
             Some(age_ms) => {
                 format!(
                     "has been unreachable since {}",
@@ -137,7 +146,7 @@ impl Preview {
     fn drill_rows(&self) -> Rows {
         let Some(drill) = &self.look.head.drill else { return Rows::new() };
         let topics = count(BTreeSet::from_iter(&drill.topics).len(), "topic");
-        let texts = match self.is_all || has_topic_in_drill(&self.look) {
+        let texts = match self.makes_drill_final() {
             true => vec![
                 format!("the whole drill ({topics}) becomes a real failover."),
                 "What its tests wrote stays, unless the drill ends first. Groups skip what the tests have read.".to_owned(),

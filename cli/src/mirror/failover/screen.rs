@@ -84,8 +84,21 @@ pub fn rows(report: &FailoverReport, source: &str, tense: Tense) -> Rows {
         group_rows(report),
         acl_rows(report),
         log_rows(report, source, tense),
+        drill_rows(report, tense),
     ]
     .concat()
+}
+
+/// A preview has its own rows for a drill, which can still be undone then.
+fn drill_rows(report: &FailoverReport, tense: Tense) -> Rows {
+    if !report.made_drill_final || tense == Tense::Before {
+        return Rows::new();
+    }
+    let texts = [
+        "this failover made a drill final. What its tests wrote is now part of production.",
+        "Groups that the tests used skip the records that the tests have read.",
+    ];
+    labelled("Drill", texts.map(str::to_owned))
 }
 
 /// What the brokers can still tell long after a failover.

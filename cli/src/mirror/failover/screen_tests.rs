@@ -12,6 +12,7 @@ use protocol::mirror::cut_detail::{CutDetail, OpenTransaction};
 use protocol::mirror::describe_mirrors::{
     AclReport, AclRound, DescribedMirror, GroupOffsets, TopicPartitions,
 };
+use protocol::mirror::mirror_commands::Drill;
 use protocol::mirror::synchronous::{FailoverClaim, SyncMode};
 use protocol::mirror::transactions::CopiedCommit;
 
@@ -231,4 +232,33 @@ fn a_partition_that_stopped_early_does_not_hide_the_time_of_the_others() {
     ] {
         assert!(page.contains(text), "{page}");
     }
+}
+
+/// orders is in a drill. paris had deleted payments long before.
+fn drill_beside_a_deleted_topic() -> MirrorLook {
+    let (mut look, id) = (dead_source(), uuid::Uuid::from_u128(1));
+    look.head.drill = Some(Drill { topics: vec![id], ..Default::default() });
+    for one in &mut look.partitions {
+        one.source_silent = false;
+        if one.topic == "orders" {
+            (one.topic_id, one.writable, one.last_mirrored_offset) = (id, true, Some(100));
+        } else {
+            (one.reason_codes, one.source_answered_ms_ago) = (vec![ReasonCode::SourceDeleted], Some(70_000));
+        }
+    }
+    look
+}
+
+#[test]
+fn partitions_that_ask_nothing_neither_date_the_loss_of_the_source_nor_count_its_records() {
+    let preview = preview_of(drill_beside_a_deleted_topic());
+    assert_eq!(preview.source_lines("paris")[0], "paris is unreachable. You can fail over without paris.");
+    assert!(preview.missing_value()["records_at_most"].is_null());
+}
+
+#[test]
+fn only_the_report_says_that_a_drill_was_made_final() {
+    let says = |page: String| page.contains("made a drill final");
+    assert!(says(result_page(drill_beside_a_deleted_topic(), None)));
+    assert!(!says(preview_page(drill_beside_a_deleted_topic())));
 }

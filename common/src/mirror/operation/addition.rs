@@ -232,10 +232,16 @@ fn refusal_for_cut(topic: &PlannedTopic) -> (ErrorCode, String) {
         );
         return (ErrorCode::from_code(partition.error_code).unwrap_or(ErrorCode::UnknownServerError), why);
     }
-    let records: i64 = topic.partitions.iter().map(|partition| partition.records_to_delete.max(0)).sum();
+    // A cut also counts and saves the records that a client has purged, if they are still on the disk.
+    let lost = |one: &PlannedPartition| {
+        one.records_to_delete.max(one.cut.as_ref().map_or(0, |cut| cut.records)).max(0)
+    };
+    let what = match topic.partitions.iter().map(lost).sum::<i64>() {
+        1 => "1 record exists only in this cluster, and copying would delete it".to_owned(),
+        records => format!("{records} records exist only in this cluster, and copying would delete them"),
+    };
     let why = format!(
-        "{records} records exist only in this cluster, and copying would delete them. That needs the consent \
-         delete_local_records (--delete-local-records in the command)"
+        "{what}. That needs the consent delete_local_records (--delete-local-records in the command)"
     );
     (ErrorCode::InvalidRequest, why)
 }
@@ -332,6 +338,14 @@ mod tests {
             let wanted = (!passes).then_some(ReasonCode::NeedsConsent);
             assert_eq!(found.map(|one| one.reason.code), wanted, "{earlier:?} {keeps_up_to}");
         }
+    }
+
+    #[test]
+    fn the_refusal_counts_the_purged_records_that_the_preview_counts() {
+        let detail = protocol::mirror::cut_detail::CutDetail { records: 3, ..Default::default() };
+        let purged = PlannedPartition { cut: Some(detail), ..cut(4) };
+        assert!(refusal_for_cut(&planned(purged)).1.starts_with("3 records exist only"));
+        assert!(refusal_for_cut(&planned(cut(4))).1.starts_with("1 record exists only"));
     }
 
     #[test]

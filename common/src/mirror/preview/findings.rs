@@ -59,9 +59,9 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
             .run(of_mirror("verify", mirror).to("compares both clusters"))
             .run(of_mirror("failover", mirror).with(&topic_flag(&topics)).with("--dry-run").to("only if they differ"))
             .run(recopy(mirror, &topics).to("after that failover")),
-        Some(OldestNotCopied) => says("the copy will lack the oldest records of the source")
-            .so("This cluster has deleted these records, and copies only from the truncation on. So `verify` can \
-                 show a difference."),
+        Some(OldestNotCopied) => says("the copy will at first lack the oldest records of the source")
+            .so("This cluster has deleted these records. The brokers copy them again by themselves, unless a start \
+                 point or the retention of this cluster excludes them. Until then, `verify` can show a difference."),
         Some(TopicStays) => says("the switchover does not move some topics")
             .so("They stay in this cluster, and their clients must go on using it.")
             .fix("to move a topic, first add it to the mirror of the other cluster."),

@@ -20,6 +20,7 @@ pub struct Facts {
     pub absent_topics: Vec<String>,
     pub metadata: CopiedMetadata,
     pub sync: SyncFacts,
+    pub made_drill_final: bool,
 }
 
 /// `None` in a field: not known.

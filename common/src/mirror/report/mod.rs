@@ -80,6 +80,7 @@ pub fn compose(facts: &Facts) -> FailoverReport {
         doubt,
         torn,
         more_torn,
+        made_drill_final: facts.made_drill_final,
     }
 }
 

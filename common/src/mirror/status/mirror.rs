@@ -395,7 +395,8 @@ impl MirrorStatus {
             );
             Some(sum.saturating_add(not_negative(group.missing_records).filter(|_| is_current)?))
         });
-        sum.filter(|_| self.is_complete)
+        // Nobody asks the source for the topics of a drill.
+        sum.filter(|_| self.is_complete && self.described.drill.is_none())
     }
 
     /// Of the partition whose push lags most.

@@ -13,6 +13,7 @@ use protocol::mirror::verify_mirror::{
 };
 
 use super::partitions::DescribedPartition;
+use super::reason::ReasonCode;
 use crate::words;
 
 /// The time of the first round. It doubles while nobody gets on: of a compacted log a leader can tell a part only
@@ -25,6 +26,25 @@ const TRIED_FOR: Duration = Duration::from_secs(10);
 pub const PAUSE: Duration = Duration::from_millis(200);
 
 pub type Id = (String, i32);
+
+/// Takes the copies that wait to expire out of `topics`, and gives a warning that names them. If there are no other
+/// topics they stay, because a comparison of nothing must not pass.
+pub fn leave_out_expiring(
+    partitions: &[DescribedPartition],
+    topics: &mut BTreeSet<String>,
+) -> Option<String> {
+    let expiring = partitions.iter().filter(|one| one.reason_codes.contains(&ReasonCode::CopyExpires));
+    let names: BTreeSet<&str> =
+        expiring.map(|one| one.topic.as_str()).filter(|name| topics.contains(*name)).collect();
+    if names.is_empty() || names.len() == topics.len() {
+        return None;
+    }
+    topics.retain(|topic| !names.contains(topic.as_str()));
+    Some(format!(
+        "the comparison leaves out the topics that the source has deleted, and whose copies will expire: {}",
+        words::some_of(&names)
+    ))
+}
 
 /// The partitions of the chosen topics. The error says why there are none.
 pub fn chosen(
@@ -311,6 +331,23 @@ mod tests {
     }
 
     const START: Duration = Duration::ZERO;
+
+    #[test]
+    fn a_copy_that_expires_is_left_out_unless_nothing_else_is_chosen() {
+        let rows = [("expires", ReasonCode::CopyExpires), ("stays", ReasonCode::SourceDeleted)];
+        let partitions = rows.map(|(topic, code)| DescribedPartition {
+            topic: topic.to_owned(),
+            reason_codes: vec![code],
+            ..Default::default()
+        });
+        for (asked, left, warns) in
+            [("expires stays", "stays", true), ("expires", "expires", false), ("stays", "stays", false)]
+        {
+            let mut topics: BTreeSet<String> = asked.split(' ').map(str::to_owned).collect();
+            assert_eq!(leave_out_expiring(&partitions, &mut topics).is_some(), warns, "{asked}");
+            assert_eq!(Vec::from_iter(topics), [left]);
+        }
+    }
 
     #[test]
     fn parts_are_put_together_until_the_end() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::config::mirror::topics::has_active_patterns;
 use common::ids::TopicId;
 use common::metadata::commands::{DURING_FAILBACK, Effect};
+use common::metadata::failover_reports::FAILOVER_REPORTS_LEVEL;
 use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
@@ -245,6 +246,7 @@ pub fn after_removal(
     let ids: HashSet<TopicId> = existing().map(|topic| topic.id).collect();
     let mut mode = mirror.mode.clone();
     let (mut word, mut remark) = (verb(asker, &["remove", "failover", "switchover"]), "");
+    let mut effect = Effect::Plain;
     if note.drill_ms != 0 {
         if mode.drill.as_ref().is_some_and(|drill| drill.id == note.id) && decided.records.is_empty() {
             return Ok(decided);
@@ -266,6 +268,9 @@ pub fn after_removal(
         word = "drill";
     } else if mode.drill.take_if(|drill| all || drill.topics.iter().any(|id| ids.contains(id))).is_some() {
         remark = ", makes the drill final";
+        if image.metadata_level() >= FAILOVER_REPORTS_LEVEL {
+            effect = Effect::MakesDrillFinal;
+        }
     }
     if all || (!ids.is_empty() && copied(image, name).all(|topic| ids.contains(&topic.id))) {
         mode.patterns_stopped |= has_active_patterns(image, name);
@@ -280,8 +285,7 @@ pub fn after_removal(
             let released =
                 topics.iter().filter_map(|topic| image.topic(topic)).filter(|topic| is_released(topic));
             let released = released.map(|topic| topic.id).collect();
-            let change =
-                Accepted { mirror: name, verb: word, topics, released, effect: Effect::Plain, remark };
+            let change = Accepted { mirror: name, verb: word, topics, released, effect, remark };
             history::accepted(image, asker, now_ms, &change)
         };
         let in_failback = history::in_failback(image, name);
@@ -379,7 +383,7 @@ pub fn after_addition(
     }
     let verb = verb(asker, &["add", "undo", "failback", "switchover"]);
     let (verb, effect, remark) = if asker.note.verb.as_str() == "drill" && !asker.note.ends_drill.is_nil() {
-        ("undo", Effect::EndsDrill, ", may cut records, ends the drill")
+        ("undo", Effect::EndsDrill, ", may cut records")
     } else if deletes {
         (verb, Effect::MayCut, ", may cut records")
     } else {
@@ -393,8 +397,17 @@ pub fn after_addition(
             mode.inherits = false;
             mode.patterns_stopped &=
                 verb != "switchover" && topics.iter().all(|name| returns(name).is_none());
-            let change =
-                Accepted { mirror: &mirror.name, verb, topics, released: Vec::new(), effect, remark };
+            let ends_drill =
+                effect == Effect::EndsDrill || (mirror.mode.drill.is_some() && mode.drill.is_none());
+            let remark = format!("{remark}{}", if ends_drill { ", ends the drill" } else { "" });
+            let change = Accepted {
+                mirror: &mirror.name,
+                verb,
+                topics,
+                released: Vec::new(),
+                effect,
+                remark: &remark,
+            };
             decided.records.extend(history::accepted(image, asker, now_ms, &change));
         }
         decided.records.extend(changed(mirror, mode));

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use common::ids::TopicId;
-use common::metadata::commands::MirrorCommand;
+use common::metadata::commands::{Effect, MirrorCommand};
 use common::metadata::image::TopicImage;
 use common::metadata::operations::State;
 use common::metadata::record::ConfigResourceType;
@@ -109,6 +109,7 @@ impl Due {
                 asked_ms.saturating_sub(syncs.map_or(0, |told| told.noted_ms_ago)),
             ),
             sync: self.sync(&topics),
+            made_drill_final: self.entries.iter().any(|entry| entry.effect == Effect::MakesDrillFinal),
         };
         (facts, is_whole)
     }
