@@ -294,6 +294,7 @@ async fn a_dry_run_names_each_missing_right(kafka: Kafka) -> Result<()> {
         SecuredKafka::start_version(kafka.version, SecuredSpec::new(0, 1).with_authorizer()).await?;
     let everything = [Resource::Cluster, Resource::Topic("*"), Resource::Group("*")];
     create_acls(&secured, &everything.map(|resource| Acl::allow(USER, Operation::All, resource))).await?;
+    create_acls(&secured, &[Acl::allow("User:app", Operation::Read, Resource::Group("*"))]).await?;
     let trip = Trip::start(&Kafka { bootstrap: secured.kafka.bootstrap(), ..kafka }).await?;
     let topic = failed_over(&trip, &[("compression.type", "uncompressed")]).await?;
     let (new, group) = (trip.name("new"), trip.name("billing"));
@@ -338,7 +339,9 @@ async fn a_dry_run_names_each_missing_right(kafka: Kafka) -> Result<()> {
     trip.refused(&dry_run).await?;
     trip.fail_back("--no-padding").await?;
     let told = trip.go_home().await?;
-    ensure!(told["preview"]["notes"].to_string().contains("only Kafka has"), "{told:#}");
+    let notes = told["preview"]["notes"].to_string();
+    ensure!(notes.contains("only Kafka has ALLOW User:app"), "{told:#}");
+    ensure!(!notes.contains("--remove") && !notes.contains(&format!("has ALLOW {USER}")), "{told:#}");
     trip.await_equal().await?;
     ensure_same_values(&trip, topic, 0, 8).await
 }

@@ -15,7 +15,7 @@ use crate::security::acl::{Acl, Include, Origin, Pattern, Permission, ResourceTy
 const MOST_NAMED: usize = 100;
 
 const NOT_CHOSEN: &str = "The mirror does not copy such ACLs";
-const NOT_DELETED_HERE: &str = "Kagami has not recorded a deletion of it";
+const NOT_DELETED_HERE: &str = "It stays, because Kagami has not recorded a deletion of it";
 const DELETED_AT_KAFKA: &str = "It is still in force at Kagami, and Kafka does not get it again";
 const OF_OTHER_MIRROR: &str = "Another mirror has copied it from its own source";
 const OWN_USER: &str = "It can change the permissions of the mirror's own user";
@@ -35,13 +35,37 @@ pub(super) fn why_not_new(origin: &Origin, mirror: &str) -> Option<&'static str>
 }
 
 /// Kafka's mapping rules are not known. The usual rule keeps only the common name of a certificate.
-pub(super) fn may_concern_mirror(acl: &Acl, is_added: bool, own: &str) -> bool {
+fn is_of_user(acl: &Acl, own: &str) -> bool {
     let (name, own) = (acl.principal.trim_start_matches("User:"), own.trim_start_matches("User:"));
     let mut own_names = own.split(',').filter_map(|part| part.trim().strip_prefix("CN=")).chain([own]);
+    own_names.any(|own| own.eq_ignore_ascii_case(name))
+}
+
+pub(super) fn may_concern_mirror(acl: &Acl, is_added: bool, own: &str) -> bool {
     let takes_away = is_added == (acl.permission == Permission::Deny);
-    own == UNKNOWN_USER
-        || (name == WILDCARD && takes_away)
-        || own_names.any(|own| own.eq_ignore_ascii_case(name))
+    own.trim_start_matches("User:") == UNKNOWN_USER
+        || (acl.principal.trim_start_matches("User:") == WILDCARD && takes_away)
+        || is_of_user(acl, own)
+}
+
+/// How a plan shows an ACL that only one cluster has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mention {
+    /// The mirror's user normally gets its permissions for a failback only at Kafka.
+    Omitted,
+    /// No command is offered.
+    Remark,
+    /// It is carried over, or left with its command.
+    Change,
+}
+
+/// Without a recorded deletion, an ACL that only Kafka has may have been added there after the last ACL sync.
+pub(super) fn mention(acl: &Acl, is_added: bool, is_deleted_here: bool, own: &str) -> Mention {
+    match (is_added || is_deleted_here, is_of_user(acl, own)) {
+        (true, false) => Mention::Change,
+        (false, true) => Mention::Omitted,
+        _ => Mention::Remark,
+    }
 }
 
 /// Kafka does not tell whether a resource without an ACL is open. So a change passes only if another ACL applies to all
@@ -78,7 +102,9 @@ impl Homeward<'_> {
         let only_there = there.iter().filter(|acl| here.origin(acl).is_none());
         let mut left_counts = [0, 0];
         for (acl, is_added) in only_here.map(|acl| (acl, true)).chain(only_there.map(|acl| (acl, false))) {
-            if !self.matters(acl) {
+            let is_deleted_here = self.image.deleted_here.has_acl(mirror, acl);
+            let shown = mention(acl, is_added, is_deleted_here, &rules.tools.principal);
+            if shown == Mention::Omitted || !self.matters(acl) {
                 continue;
             }
             let left = self.rule_against(acl, is_added, (include.as_ref(), there), answers, rules)?;
@@ -86,16 +112,16 @@ impl Homeward<'_> {
             if left.is_some() && left_counts[usize::from(is_added)] > MOST_NAMED {
                 continue;
             }
+            if shown == Mention::Remark {
+                let side = if is_added { "Kagami" } else { "Kafka" };
+                let detail = format!("only {side} has {acl}. {}", left.unwrap_or_default());
+                plan.remarks.push((Reason::new(ReasonCode::AclsDiffer, detail), None));
+                continue;
+            }
             if left == Some(DELETED_AT_KAFKA) {
                 let detail = format!("Kafka has deleted the ACL {acl}. {DELETED_AT_KAFKA}");
                 let reason = Reason::new(ReasonCode::RemovedAtSource, detail);
                 plan.remarks.push((Reason { command: removal(acl), ..reason }, None));
-                continue;
-            }
-            // Such an ACL has never been here, so nobody has meant to remove it.
-            if !is_added && left == Some(NOT_CHOSEN) {
-                plan.remarks
-                    .push((Reason::new(ReasonCode::AclsDiffer, format!("only Kafka has {acl}")), None));
                 continue;
             }
             plan.items.push(Item {
@@ -136,6 +162,9 @@ impl Homeward<'_> {
         rules: &Rules,
     ) -> Turn<Option<&'static str>> {
         let (mirror, policy) = (&self.operation.mirror, rules.policy.as_ref());
+        if is_of_user(acl, &rules.tools.principal) {
+            return Ok(Some(OWN_USER));
+        }
         if let Some(why) = self.image.acls.origin(acl).and_then(|origin| why_not_new(origin, mirror)) {
             return Ok(Some(why));
         }

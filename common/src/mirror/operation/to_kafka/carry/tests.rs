@@ -1,7 +1,7 @@
 use protocol::mirror::push_state::Stretch;
 
 use super::super::Log;
-use super::acls::{effect_on_others, may_concern_mirror, why_not_new};
+use super::acls::{Mention, effect_on_others, may_concern_mirror, mention, why_not_new};
 use super::configs::{names_excluded, stricter_keys};
 use super::records::Sides;
 use crate::config::topic::copying::ConfigPlan;
@@ -85,6 +85,22 @@ fn no_acl_changes_what_the_mirror_itself_may_do() {
         (Acl::allow("User:app", read, topic), true, "User:NAME_AT_THE_SOURCE", true),
     ] {
         assert_eq!(may_concern_mirror(&acl, is_added, own), concerns, "{acl}, {is_added}, {own}");
+    }
+}
+
+#[test]
+fn a_removal_is_offered_only_after_a_deletion_here_and_never_for_the_mirrors_user() {
+    for (user, is_added, is_deleted_here, wanted) in [
+        ("User:copier", false, false, Mention::Omitted),
+        ("User:copier", false, true, Mention::Remark),
+        ("User:copier", true, false, Mention::Remark),
+        ("User:app", false, false, Mention::Remark),
+        ("User:app", false, true, Mention::Change),
+        ("User:app", true, false, Mention::Change),
+    ] {
+        let acl = Acl::allow(user, Operation::Write, Resource::Topic("t"));
+        let shown = mention(&acl, is_added, is_deleted_here, "User:copier");
+        assert_eq!(shown, wanted, "{acl}, {is_added}, {is_deleted_here}");
     }
 }
 
