@@ -59,8 +59,15 @@ impl Site {
 
     /// The cluster whose file names one of these brokers. A mirror knows only the addresses of its source.
     pub fn known_at(bootstrap_servers: &str) -> Option<Site> {
+        Site::only_one_at(Site::all_known(), bootstrap_servers)
+    }
+
+    /// Several files for one cluster can hold the credentials of different users, so none of them is chosen.
+    fn only_one_at(sites: impl Iterator<Item = Site>, bootstrap_servers: &str) -> Option<Site> {
         let is_listed = |address: &String| bootstrap_servers.split(',').any(|other| other.trim() == address);
-        Site::all_known().find(|site| site.addresses.addresses.iter().any(is_listed))
+        let mut fitting = sites.filter(|site| site.addresses.addresses.iter().any(is_listed));
+        let first = fitting.next()?;
+        fitting.next().is_none().then_some(first)
     }
 
     /// The clusters that have a file.
@@ -235,6 +242,15 @@ fn unknown(name: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_file_is_chosen_if_several_name_the_source() {
+        let files = ["a:1", "b:1,b:2", "b:2"].map(|list| Site::at(target::parse(list, "-", false).unwrap()));
+        let found = |source: &str| Site::only_one_at(files.iter().cloned(), source).map(|site| site.bootstrap());
+        assert_eq!(found("c:1, a:1").as_deref(), Some("a:1"));
+        assert_eq!(found("b:1,b:2"), None);
+        assert_eq!(found("c:1"), None);
+    }
 
     #[test]
     fn a_hint_for_a_verb_that_needs_brokers_names_no_controller() {

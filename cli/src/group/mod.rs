@@ -76,7 +76,7 @@ pub struct Source {
 impl Source {
     /// The address that a mirror tells is never dialled: only a cluster file says how to reach the source.
     pub fn without_file() -> Source {
-        let session = Err(Failure::refused("no cluster file names one of its brokers"));
+        let session = Err(Failure::refused("no cluster file names one of its brokers, or several do"));
         Source { name: "the source".to_owned(), session }
     }
 
