@@ -29,12 +29,14 @@ pub struct ControlSettings {
     pub master_keys: MasterKeys,
     /// From `kagami storage format --add-scram`. These users count only if this controller founds the cluster.
     pub first_users: ScramUsers,
+    pub has_scram_listener: bool,
     /// The properties file: what the topic configs fall back to.
     pub properties: Arc<Properties>,
 }
 
 impl ControlSettings {
     pub fn new(cluster_id: String, config: &ControllerConfig) -> ControlSettings {
+        let mut mechanisms = config.security.sasl.values().flat_map(|listener| &listener.mechanisms);
         ControlSettings {
             cluster_id,
             num_partitions: config.num_partitions,
@@ -48,6 +50,7 @@ impl ControlSettings {
             acl: config.security.acl.clone(),
             master_keys: config.security.master_keys.clone(),
             first_users: ScramUsers::default(),
+            has_scram_listener: mechanisms.any(|enabled| enabled.mechanism.scram_hash().is_some()),
             properties: Arc::new(config.properties.clone()),
         }
     }
@@ -68,6 +71,7 @@ impl Default for ControlSettings {
             acl: AclConfig::default(),
             master_keys: MasterKeys::default(),
             first_users: ScramUsers::default(),
+            has_scram_listener: false,
             properties: Arc::new(Properties::default()),
         }
     }

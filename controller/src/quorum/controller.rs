@@ -313,6 +313,13 @@ impl Writer {
                 "no master key here opens some secrets of the original. Set these secrets again"
             );
         }
+        let has_no_user = self.settings.has_scram_listener && self.settings.first_users.count() == 0;
+        if image.cluster_id.is_none() && has_no_user {
+            tracing::warn!(
+                "the new cluster has no SCRAM user, so nobody can authenticate with SCRAM yet. The first users come \
+                 from `kagami storage format --add-scram-file`. Keep the file first-users until the cluster has formed"
+            );
+        }
         tracing::info!(term, offset = image.offset.0, "this controller is active");
         self.heartbeats.restart(&image, self.clock.monotonic_ms());
         self.log_ends.restart();
