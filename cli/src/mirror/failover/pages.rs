@@ -139,7 +139,7 @@ impl Preview {
     }
 
     pub fn patterns_row(&self, source: &str) -> Option<(&'static str, String)> {
-        let text = format!("the patterns of the mirror stop, so it copies no new topic of {source}.");
+        let text = format!("topics that are created at {source} from now on are not copied.");
         self.stops_patterns.then_some(("New topics", text))
     }
 

@@ -386,7 +386,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         AclsNotCopied => [
             code.text(),
             "After a failover, clients could be refused, or keep a permission that the source has revoked.",
-            "remove the cause named above. The mirror's user needs DESCRIBE on the source cluster.",
+            "remove the cause named above. If the source does not answer, check that it runs, and the network link.",
         ],
         SourceClusterHidden => [
             code.text(),

@@ -226,7 +226,7 @@ fn accepted(what: &str, code: Option<i16>) -> Result<(), Refusal> {
         Some(0) => Ok(()),
         Some(code) if code == ErrorCode::TopicAuthorizationFailed.code() => missing("WRITE on the topic"),
         Some(code) if code == ErrorCode::ClusterAuthorizationFailed.code() => {
-            missing("ALTER on the cluster (Kafka 3.6: CLUSTER_ACTION)")
+            missing("ALTER on the cluster (before Kafka 3.8: CLUSTER_ACTION)")
         }
         Some(code) => Err(later(ReasonCode::PushRefused, format!("{what}: {}", error_name(code)))),
         None => Err(not_known(format!("Kafka's answer to {what} leaves the partition out"))),

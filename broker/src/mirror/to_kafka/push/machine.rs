@@ -496,4 +496,4 @@ impl Push {
     }
 }
 
-const NO_RIGHT_TO_PAD: &str = "a pad needs ALTER on the cluster (Kafka 3.6: CLUSTER_ACTION)";
+const NO_RIGHT_TO_PAD: &str = "a pad needs ALTER on the cluster (before Kafka 3.8: CLUSTER_ACTION)";

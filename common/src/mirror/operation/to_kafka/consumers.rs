@@ -88,8 +88,8 @@ impl Homeward<'_> {
                 let reason = reason(ReasonCode::ConsumersRun, WAY_OUT.to_owned());
                 preview.obstruct(if goes_on { reason.into() } else { passing(reason) });
             } else if reading.is_early {
-                let detail = "whether consumers read from Kagami, because its brokers have only just begun \
-                              to watch for fetches";
+                let detail = "whether consumers read from Kagami. Its brokers need a few more seconds to see \
+                              whether any client still fetches";
                 preview.obstruct(passing(reason(ReasonCode::NotKnown, detail.to_owned())));
             }
         }

@@ -241,11 +241,11 @@ impl Homeward<'_> {
         let shifts = all.iter().map(|one| one.shift).collect();
         preview.topic(PreviewedTopic { to_push, kept_there, repairs, pads, shifts, ..uncounted(topic) });
 
-        let now = if to_push < 0 { String::new() } else { format!(" in {}", counted(to_push, "offset")) };
+        let now = if to_push < 0 { String::new() } else { format!(" ({} so far)", counted(to_push, "offset")) };
         preview.change(
             ChangeKind::Records,
             name,
-            format!("gets the committed records{now}, and all that follow"),
+            format!("gets the records that Kafka lacks{now}, and then each new one, but no aborted records"),
         );
         if !self.operation.options.no_padding {
             let now = if pads < 0 { "an unknown number".to_owned() } else { pads.to_string() };
@@ -284,8 +284,8 @@ impl Homeward<'_> {
             warn(
                 ReasonCode::LeftAtSource,
                 format!(
-                    "{tail} of {name} stay there. Groups that continue in Kagami never read them. The \
-                     leaders save them in {directory}"
+                    "{tail} of {name} stay at Kafka. A consumer group that had read all copied records will skip them \
+                     when it returns to Kafka. The leaders save them as *.kafka-tail.*.log in {directory}"
                 ),
             );
         }
