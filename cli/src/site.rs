@@ -246,7 +246,8 @@ mod tests {
     #[test]
     fn no_file_is_chosen_if_several_name_the_source() {
         let files = ["a:1", "b:1,b:2", "b:2"].map(|list| Site::at(target::parse(list, "-", false).unwrap()));
-        let found = |source: &str| Site::only_one_at(files.iter().cloned(), source).map(|site| site.bootstrap());
+        let found =
+            |source: &str| Site::only_one_at(files.iter().cloned(), source).map(|site| site.bootstrap());
         assert_eq!(found("c:1, a:1").as_deref(), Some("a:1"));
         assert_eq!(found("b:1,b:2"), None);
         assert_eq!(found("c:1"), None);

@@ -36,6 +36,12 @@ start_nodes() {
             kill -0 "$(cat "$node.pid")"
             sleep 0.2
         done
-        [ ! -f "$node/users" ] || rm "$node/users" "data/$node/controller/first-users"
+    done
+}
+
+remove_first_users() {
+    local node
+    for node; do
+        rm "$node/users" "data/$node/controller/first-users"
     done
 }

@@ -241,7 +241,8 @@ impl Homeward<'_> {
         let shifts = all.iter().map(|one| one.shift).collect();
         preview.topic(PreviewedTopic { to_push, kept_there, repairs, pads, shifts, ..uncounted(topic) });
 
-        let now = if to_push < 0 { String::new() } else { format!(" ({} so far)", counted(to_push, "offset")) };
+        let now =
+            if to_push < 0 { String::new() } else { format!(" ({} so far)", counted(to_push, "offset")) };
         preview.change(
             ChangeKind::Records,
             name,
