@@ -22,8 +22,11 @@ pub fn headline(mirror: &MirrorStatus) -> String {
     let partitions = |kind| count(mirror.count(kind), "partition");
     match mirror.condition() {
         Condition::SourceSilent => {
-            let part = if mirror.hears_source() { "PART OF THE " } else { "" };
+            let part = if mirror.hears_part_of_source() { "PART OF THE " } else { "" };
             format!("{part}SOURCE UNREACHABLE")
+        }
+        Condition::Drill if mirror.is_cut_off_in_drill() => {
+            "A DRILL has not ended, and the SOURCE is UNREACHABLE".to_owned()
         }
         Condition::Drill => "A DRILL has not ended".to_owned(),
         Condition::Paused => format!("PAUSED: nothing is copied from {source}"),
@@ -49,6 +52,9 @@ pub fn headline(mirror: &MirrorStatus) -> String {
         Condition::NotInSync => format!("NOT IN SYNC with {source}"),
         Condition::Copying => format!("Copying from {source}"),
         Condition::Pushing => format!("Production runs in this cluster, and is pushed to {source}"),
+        Condition::FailedOver if mirror.is_taken_back() => {
+            format!("TAKEN OVER by {source}: keep the clients away from this cluster")
+        }
         Condition::FailedOver => format!("Writable in this cluster: nothing is copied from {source}"),
         Condition::Empty => "No topics yet".to_owned(),
     }

@@ -2,7 +2,7 @@
 
 use common::mirror::status::Status;
 use common::mirror::status::command::Access;
-use common::mirror::status::mirror::{Kind, MirrorStatus};
+use common::mirror::status::mirror::{Condition, Kind, MirrorStatus};
 use common::mirror::status::report::Node;
 use serde_json::{Map, Value, json};
 
@@ -38,6 +38,13 @@ fn mirror_lines(mirror: &MirrorStatus) -> Vec<String> {
     let figure = headline::figure(mirror).map(|figure| format!(", {figure}")).unwrap_or_default();
     let mut lines = vec![format!("{}{figure}.", headline::headline(mirror))];
     lines.extend(headline::sentences(mirror));
+    // The mirror stays like this after a failback, so it cannot tell whether one has run.
+    if mirror.condition() == Condition::FailedOver && !mirror.is_taken_back() {
+        lines.push(format!(
+            "These topics have no standby, unless {} copies them already. See `kagami runbook failback`.",
+            mirror.source_name()
+        ));
+    }
     if !mirror.groups.is_empty() {
         lines.push(format!("Partitions: {}", headline::counts(mirror)));
     }

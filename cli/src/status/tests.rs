@@ -271,6 +271,74 @@ fn a_topic_that_the_source_has_deleted_needs_attention_until_its_failover() {
     assert!(status(vec![failed_over], |_| {}).is_healthy());
 }
 
+fn with_reasons(details: Vec<PartitionDetail>, reasons: &[Reason]) -> Told {
+    let mut part = told(1, details);
+    part.mirror.readiness = Some(reasons.iter().map(Reason::described).collect());
+    part
+}
+
+fn finding_codes(status: &Status) -> Vec<String> {
+    status.findings().into_iter().map(|found| found.code).collect()
+}
+
+#[test]
+fn a_cluster_whose_old_source_has_taken_over_again_sends_its_clients_away() {
+    let reasons = [ReasonCode::SourceTakesWrites, ReasonCode::TakenBack]
+        .map(|code| Reason::new(code, "").of_topic("orders"));
+    let mut part = with_reasons(vec![PartitionDetail { writable: true, ..copying() }], &reasons);
+    part.mirror.source_bootstrap = Some("paris-1:9092".into());
+    let mut status = judged(report(&[part]));
+    assert_eq!(finding_codes(&status), ["source_takes_writes"]);
+    let page = page::text(&status);
+    for words in [
+        "TAKEN OVER by paris",
+        "keep all clients away from berlin",
+        "mirror failback --cluster berlin --from paris --dry-run",
+    ] {
+        assert!(page.contains(words) && !page.contains("remaining producers"), "{words}: {page}");
+    }
+    // The HTTP API knows only the address of the source.
+    status.mirrors[0].source = None;
+    assert!(page::text(&status).contains("--from paris-1:9092 --dry-run"));
+    assert!(page::text(&failed_over("berlin", "paris")).contains("no standby"));
+}
+
+#[test]
+fn a_drill_advises_no_undo_while_the_source_is_unreachable() {
+    let reasons = [Reason::new(ReasonCode::Drill, ""), Reason::new(ReasonCode::SourceSilent, "refused")];
+    for (reasons, is_silent) in [(&reasons[..1], false), (&reasons[..], true)] {
+        let mut part = with_reasons(vec![PartitionDetail { writable: true, ..copying() }], reasons);
+        part.mirror.drill = Some(Default::default());
+        let page = page::text(&judged(report(&[part])));
+        assert_eq!(page.contains("paris is unreachable.\n  - refused"), is_silent, "{page}");
+        assert_eq!(page.contains("--undo"), !is_silent, "{page}");
+    }
+}
+
+#[test]
+fn a_source_whose_answers_have_ended_together_is_not_partly_unreachable() {
+    for (source_answered_ms_ago, is_partial) in [(499_600, false), (2, true)] {
+        let other = PartitionDetail { source_answered_ms_ago, ..copying() };
+        let page = page::text(&status(vec![silent(), other], |_| {}));
+        let told = (page.contains("PART OF"), page.contains("part of paris"));
+        assert_eq!(told, (is_partial, is_partial), "{page}");
+    }
+}
+
+#[test]
+fn a_topic_that_the_source_has_created_again_is_one_finding() {
+    let reasons = [ReasonCode::SourceReplaced, ReasonCode::TopicSkipped, ReasonCode::CopyExpires]
+        .map(|code| Reason::new(code, "soon").of_topic("orders"));
+    let replaced = failed(format!("{}; some advice", ReasonCode::SourceReplaced.text()));
+    let mut part = with_reasons(vec![replaced], &reasons);
+    part.mirror.patterns_active = true;
+    part.mirror.skipped_topics = vec![SkippedTopic { name: "orders".into(), reason: "why".into() }];
+    let status = judged(report(&[part]));
+    assert_eq!(finding_codes(&status), ["source_replaced"]);
+    let page = page::text(&status);
+    assert!(page.contains("orders: the old copy expires: soon") && !page.contains("some advice"), "{page}");
+}
+
 #[test]
 fn a_push_is_healthy_until_a_partition_fails() {
     let pushed = |state: &'static str, lag| {

@@ -63,9 +63,12 @@ impl<'a> Expiry<'a> {
                 "its deletion waits while the mirror is paused, in a drill or failed over".to_owned()
             }
             ..=0 => "it will be deleted as soon as the source confirms the deletion again".to_owned(),
-            left_ms => {
-                format!("it will be deleted in about {} of contact with the source", duration_ms(left_ms))
-            }
+            // The stored age lags by up to one step.
+            left_ms => format!(
+                "it will be deleted in about {} to {}. Time in which the source is unreachable does not count",
+                duration_ms(left_ms),
+                duration_ms(left_ms.saturating_add(self.step_ms()))
+            ),
         };
         Some(Reason::new(ReasonCode::CopyExpires, detail).of_topic(topic.name.clone()))
     }

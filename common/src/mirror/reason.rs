@@ -166,6 +166,8 @@ reason_codes! {
     WrongDirection "wrong_direction" Fails "this cluster took over last",
     UnknownDirection "unknown_direction" Fails "the clusters cannot tell which of them took over last",
     SourceTakesWrites "source_takes_writes" Fails "the old source takes writes, although this cluster has taken over",
+    /// Stands beside the `SourceTakesWrites` of the same topic, which released programs read.
+    TakenBack "taken_back" Fails "the old source has taken over again",
     LeftAtSource "left_at_source" Warns "the old source has records that were not copied",
 
     // Of topics and their configs.

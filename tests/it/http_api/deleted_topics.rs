@@ -108,7 +108,7 @@ async fn the_copy_of_a_deleted_topic_only_warns_and_expires_while_the_source_con
     ensure!(metrics.contains(r#"state="MIRRORING""#) && !metrics.contains(r#"state="FAILED""#), "{metrics}");
 
     // The age that was counted outlasts a restart. Without the source, nobody could count it again.
-    let has_aged = |text: &str| text.contains("in about") && !text.contains("3 min 10 s");
+    let has_aged = |text: &str| text.contains("in about") && !text.contains("about 3 min 10 s");
     await_reason(&api, "copy_expires", has_aged).await?;
     let verified = api.expect(200, "POST /v1/mirrors/dr/verify", json!({})).await?;
     ensure!(

@@ -11,6 +11,7 @@ use common::mirror::borrowing;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
+use uuid::Uuid;
 
 use crate::mirror::metadata_sync::checked::Checked;
 use crate::mirror::metadata_sync::findings::bounded;
@@ -18,6 +19,9 @@ use crate::mirror::to_kafka::push::QUIET_MS;
 
 /// For so long after a switchover without a fence, one record at the old source is a loss that stays in the verdict.
 const AFTER_SWITCHOVER_MS: i64 = 600_000;
+
+/// As for a partition, a shorter stall of the source raises no alarm.
+pub const DRILL_PATIENCE_MS: i64 = 5_000;
 
 const TAKEN_BACK: &str = "it has taken over again. Keep the clients away from here, and fail back here";
 
@@ -43,6 +47,14 @@ pub struct Findings {
     pub(super) taken_back: HashSet<TopicId>,
     /// By partition and the offset of its release: up to here the old source has only markers behind that offset.
     pub(super) markers_until: HashMap<(TopicIdPartition, Offset), Offset>,
+    silence: Option<DrillSilence>,
+}
+
+/// The source has answered no question in this drill since then.
+struct DrillSilence {
+    drill: Uuid,
+    since_ms: i64,
+    why: String,
 }
 
 /// The records that the old source has behind the offsets at which this cluster took over.
@@ -86,6 +98,10 @@ impl BeyondRelease {
     }
 }
 
+pub fn drill_of(image: &MetadataImage, mirror: &str) -> Option<Uuid> {
+    Some(image.mirrors.get(mirror)?.mode.drill.as_ref()?.id)
+}
+
 /// In a drill the source is meant to take writes.
 pub fn watched_topics(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
     let drill = image.mirrors.get(mirror).and_then(|mirror| mirror.mode.drill.as_ref());
@@ -126,18 +142,35 @@ impl Findings {
         let writes = writes.filter_map(|(of, beyond)| {
             let topic = current(of).filter(|topic| !is_pushed(image, topic))?;
             let of_records = beyond.reason(now_ms)?;
-            let reason = match self.taken_back.contains(&topic.id) {
-                true => Reason::new(ReasonCode::SourceTakesWrites, TAKEN_BACK),
-                false => of_records,
+            let reasons = match self.taken_back.contains(&topic.id) {
+                true => vec![
+                    Reason::new(ReasonCode::SourceTakesWrites, TAKEN_BACK),
+                    Reason::new(ReasonCode::TakenBack, ""),
+                ],
+                false => vec![of_records],
             };
-            Some(reason.of_topic(topic.name.clone()))
+            Some(Vec::from_iter(reasons.into_iter().map(|reason| reason.of_topic(topic.name.clone()))))
         });
         let skipped = self.skipped_before.iter().filter(|_| has_active_patterns(image, mirror));
         chain
-            .chain(writes)
+            .chain(writes.flatten())
+            .chain(self.silence_in_drill(drill_of(image, mirror), now_ms))
             .chain(skipped.cloned())
             .chain(bounded(borrowing::reasons(image, mirror)))
             .collect()
+    }
+
+    /// `failure` is `None` if the source has answered the question that began at `asked_ms`.
+    pub fn note_drill(&mut self, drill: Uuid, failure: Option<String>, asked_ms: i64) {
+        let earlier = self.silence.take().filter(|silence| silence.drill == drill);
+        let since_ms = earlier.map_or(asked_ms, |silence| silence.since_ms);
+        self.silence = failure.map(|why| DrillSilence { drill, since_ms, why });
+    }
+
+    fn silence_in_drill(&self, drill: Option<Uuid>, now_ms: i64) -> Option<Reason> {
+        let silence = self.silence.as_ref().filter(|silence| Some(silence.drill) == drill)?;
+        (now_ms - silence.since_ms >= DRILL_PATIENCE_MS)
+            .then(|| Reason::new(ReasonCode::SourceSilent, silence.why.as_str()))
     }
 
     pub fn has_records_beyond(&self, topic: &TopicImage) -> bool {
@@ -283,6 +316,21 @@ mod tests {
             beyond.note(partition, records, false, now_ms);
             assert_eq!(beyond.reason(now_ms).map(|reason| reason.code), code, "at {now_ms}");
         }
+    }
+
+    #[test]
+    fn a_silence_in_a_drill_is_told_after_some_seconds_and_only_in_that_drill() {
+        let (drill, mut found) = (Uuid::from_u128(1), Findings::default());
+        found.note_drill(drill, Some("refused".to_owned()), 0);
+        found.note_drill(drill, Some("refused".to_owned()), 1_000);
+        assert_eq!(found.silence_in_drill(Some(drill), DRILL_PATIENCE_MS - 1), None);
+        let silent = Reason::new(ReasonCode::SourceSilent, "refused");
+        assert_eq!(found.silence_in_drill(Some(drill), DRILL_PATIENCE_MS), Some(silent));
+        for other in [None, Some(Uuid::from_u128(2))] {
+            assert_eq!(found.silence_in_drill(other, DRILL_PATIENCE_MS), None);
+        }
+        found.note_drill(drill, None, 6_000);
+        assert_eq!(found.silence_in_drill(Some(drill), 60_000), None);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use protocol::{ApiKey, Request, Response};
 
 pub use self::findings::Findings;
 use super::metadata_sync::checked::Checked;
+use super::metadata_sync::findings::printable;
 use super::metadata_sync::runner::SyncJob;
 use super::source::client::unexpected;
 use super::source::metadata::by_leader;
@@ -63,6 +64,7 @@ impl SyncJob for RoleWatch {
             (self.findings.lock().checked, *pause) = (Checked::default(), interval);
             return Ok(());
         }
+        Box::pin(self.ask_in_drill(&image)).await;
         let is_first = self.has_unchecked_topic();
         let has_failed = Box::pin(self.look(&image)).await.is_err();
         *pause = match () {
@@ -77,7 +79,9 @@ impl SyncJob for RoleWatch {
     }
 
     fn urgent(&self) -> usize {
-        findings::switched_topics(&self.metadata.image(), &self.client.mirror, self.clock.now_ms()).len()
+        let (image, mirror) = (self.metadata.image(), &self.client.mirror);
+        let drills = usize::from(findings::drill_of(&image, mirror).is_some());
+        findings::switched_topics(&image, mirror, self.clock.now_ms()).len() + drills
     }
 
     fn has_unchecked_topic(&self) -> bool {
@@ -94,6 +98,18 @@ impl SyncJob for RoleWatch {
 }
 
 impl RoleWatch {
+    /// The topics of a drill fetch nothing, so nobody else would notice that the source has died.
+    async fn ask_in_drill(&self, image: &MetadataImage) {
+        let Some(drill) = findings::drill_of(image, &self.client.mirror) else { return };
+        let asked_ms = self.clock.steady_ms();
+        let patience = Duration::from_millis(findings::DRILL_PATIENCE_MS.unsigned_abs());
+        let failure = match tokio::time::timeout(patience, self.client.metadata(Some(&[]))).await {
+            Ok(answer) => answer.err().map(|why| printable(&why.to_string())),
+            Err(_) => Some("no answer".to_owned()),
+        };
+        self.findings.lock().note_drill(drill, failure, asked_ms);
+    }
+
     /// After an error the earlier findings stay.
     async fn look(&self, image: &MetadataImage) -> Result<(), SourceFailure> {
         let client = &self.client;

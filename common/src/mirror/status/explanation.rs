@@ -217,7 +217,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         SyncUnknown => [
             code.text(),
             "Producers at the source may be blocked, or a failover can lose acknowledged records.",
-            "check the status of the source.",
+            "check whether the source still runs, and look at its status.",
         ],
         SyncLeaving => [
             code.text(),
@@ -277,7 +277,13 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         SourceTakesWrites => [
             code.text(),
             "These records are not copied to this cluster, so its consumers never see them.",
-            "move the remaining producers to this cluster. The dry run of a failback shows what becomes of their records.",
+            "if production runs in this cluster, move the remaining producers to it. The dry run of a failback shows \
+             what becomes of their records.",
+        ],
+        TakenBack => [
+            code.text(),
+            "Production runs in the other cluster. This cluster still accepts writes, but production never sees them.",
+            "keep all clients away from this cluster, and make it a copy again with a failback.",
         ],
         LeftAtSource => [
             code.text(),

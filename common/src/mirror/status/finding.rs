@@ -145,7 +145,12 @@ impl Finding {
 
     /// One merged finding for each cause among `reasons`.
     pub fn of_reasons<'a>(reasons: impl IntoIterator<Item = &'a DescribedReason>) -> Vec<Finding> {
-        merged(reasons.into_iter().map(Finding::from).collect())
+        let mut all = Vec::from_iter(reasons.into_iter().map(Finding::from));
+        // For these topics, the advice to move the producers to this cluster would be the wrong way round.
+        let taken_back = all.iter().filter(|found| found.is(ReasonCode::TakenBack));
+        let taken_back = BTreeSet::from_iter(taken_back.map(|found| found.topics.clone()));
+        all.retain(|found| !(found.is(ReasonCode::SourceTakesWrites) && taken_back.contains(&found.topics)));
+        merged(all)
     }
 
     /// The first few details, and the number of the others.
@@ -346,6 +351,15 @@ mod tests {
         let value = found[0].as_value(&access);
         assert_eq!(value["remedy"][0]["arguments"], json!(["kagami", "status", "--cluster", "my site"]));
         assert_eq!(value["topics"], json!(["audit", "orders", "payments"]));
+    }
+
+    #[test]
+    fn producers_are_called_to_this_cluster_only_for_topics_that_the_source_has_not_taken_back() {
+        let reasons = [(SourceTakesWrites, "a"), (TakenBack, "a"), (SourceTakesWrites, "b")]
+            .map(|(code, topic)| Reason::new(code, "").of_topic(topic).described());
+        let found = Finding::of_reasons(&reasons);
+        let told = Vec::from_iter(found.iter().map(|one| format!("{} {}", one.code, some_of(&one.topics))));
+        assert_eq!(told, ["taken_back a", "source_takes_writes b"]);
     }
 
     #[test]

@@ -20,6 +20,8 @@ use crate::mirror_summary::{NAMED, Spoken};
 use crate::words::{clock, count, duration_ms, number};
 
 const UNRECORDED: &str = "the leader has not recorded the failover yet";
+/// The last answers of a source that dies at one moment differ by the wait of a fetch.
+const SAME_MOMENT_MS: i64 = 2_000;
 
 /// Why the mirror's patterns find no new topic. A mirror without topics has no partition that could tell this.
 pub fn listing_error(told: &DescribedMirror) -> Option<String> {
@@ -415,6 +417,26 @@ impl MirrorStatus {
 
     pub fn hears_source(&self) -> bool {
         self.count(Kind::Copying) + self.count(Kind::FirstCopy) > 0
+    }
+
+    /// The source has answered for some partitions since it fell silent for others. Partitions begin to count as silent
+    /// one by one, so their states alone do not tell this.
+    pub fn hears_part_of_source(&self) -> bool {
+        let Some(since_ms) = self.silent_since_ms() else { return self.hears_source() };
+        let mut heard = self.of_kind(Kind::Copying).chain(self.of_kind(Kind::FirstCopy));
+        heard.any(|group| group.newest_answer_ms.is_none_or(|at_ms| at_ms - since_ms > SAME_MOMENT_MS))
+    }
+
+    /// The topics of a drill ask the source nothing, so only the coordinator's reason may tell of its silence.
+    pub fn is_cut_off_in_drill(&self) -> bool {
+        self.described.drill.is_some()
+            && !self.hears_source()
+            && self.verdict.with_code(ReasonCode::SourceSilent).next().is_some()
+    }
+
+    /// This cluster has once taken over, but production runs at the source again.
+    pub fn is_taken_back(&self) -> bool {
+        self.verdict.with_code(ReasonCode::TakenBack).next().is_some()
     }
 
     /// The mirror copies records and should copy group offsets, but no broker knows of a full round.

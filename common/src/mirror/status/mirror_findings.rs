@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::mirror::reason::DescribedReason;
 use protocol::mirror::synchronous::SyncState;
 
 use super::command::{Access, Command};
 use super::finding::{Detail, Finding, Severity, are_calm, merged};
 use super::mirror::{Group, Kind, MirrorStatus};
 use super::synchronous;
-use super::verdict::open_transaction;
+use super::verdict::{code, open_transaction};
 use crate::config::mirror::COPIES_NO_GROUPS;
 use crate::config::mirror::topics::INCLUDE;
 use crate::mirror::readiness::BEHIND_MS;
@@ -42,12 +43,28 @@ impl MirrorStatus {
     pub fn findings(&self, here: &Access) -> Vec<Finding> {
         let cause = self.of_lost_contact();
         let is_cut_off = cause.is_some() && !self.hears_source();
-        let mut others = [self.of_modes(), self.of_partitions(here), self.of_patterns()].concat();
+        let replaced = self.replaced_topics();
+        let mut others = [self.of_modes(), self.of_partitions(here), self.of_patterns(&replaced)].concat();
+        let is_of_replaced = |reason: &DescribedReason| {
+            code(reason) == Some(ReasonCode::CopyExpires)
+                && reason.topic.as_deref().is_some_and(|topic| replaced.contains(topic))
+        };
+        if let Some(found) = others.iter_mut().find(|found| found.is(ReasonCode::SourceReplaced)) {
+            let expiring =
+                self.verdict.with_code(ReasonCode::CopyExpires).filter(|reason| is_of_replaced(reason));
+            let details = expiring.flat_map(|reason| Finding::from(reason).details);
+            found.details.extend(
+                details.map(|detail| Detail {
+                    text: format!("the old copy expires: {}", detail.text),
+                    ..detail
+                }),
+            );
+        }
         let is_sync_told = self.count(Kind::Silent) > 0 && self.sync.state == SyncState::Unknown;
         if !is_sync_told {
             others.extend(synchronous::of_copy(&self.sync, &self.name, self.source.as_ref()));
         }
-        let mut differences = self.differences().findings();
+        let mut differences = self.differences().only(|reason| !is_of_replaced(reason)).findings();
         differences.retain(|found| {
             !(is_cut_off && (found.is(ReasonCode::NotKnown) || found.is(ReasonCode::FirstContact)))
         });
@@ -74,6 +91,7 @@ impl MirrorStatus {
     fn with_next_step(&self, found: Finding, here: &Access) -> Finding {
         let is_pushed = self.count(Kind::Pushing) + self.count(Kind::PushFailed) > 0;
         let step = match ReasonCode::from_name(&found.code) {
+            Some(ReasonCode::TakenBack) => return self.of_taken_back(found, here),
             Some(ReasonCode::LeftAtSource) if !is_pushed => self.source.as_ref().map(|source| {
                 let failback = Command::kagami_at("mirror failback", source).option("--from", &here.name);
                 failback.with("--dry-run").to("shows what a failback would do with these records")
@@ -85,6 +103,43 @@ impl MirrorStatus {
             _ => None,
         };
         step.into_iter().fold(found, Finding::run)
+    }
+
+    /// The finding has the released code of an old source that takes writes.
+    fn of_taken_back(&self, found: Finding, here: &Access) -> Finding {
+        let (source, name) = (self.source_name(), here.name.as_str());
+        let from = match &self.source {
+            Some(source) => Some((source.name.as_str(), "")),
+            // Each client that may alter a mirror can choose its address.
+            None => self
+                .described
+                .source_bootstrap
+                .as_deref()
+                .map(|address| (address, ". First make sure that this address is yours")),
+        };
+        let failback = from.map(|(from, doubt)| {
+            let failback = Command::kagami("mirror failback").option("--from", from).with("--dry-run");
+            failback.to(format!("shows what the failback would truncate in this cluster{doubt}"))
+        });
+        let finding = Finding {
+            code: ReasonCode::SourceTakesWrites.name().to_owned(),
+            problem: format!("{source} has taken over again"),
+            ..found
+        };
+        let finding = finding
+            .so(format!("Production runs at {source}. This cluster still accepts writes, but production never sees them."))
+            .fix(format!("keep all clients away from {name}, and make it a copy of {source} with a failback."));
+        failback.into_iter().fold(finding, Finding::run).run(Command::runbook("failback"))
+    }
+
+    /// Their new namesakes are skipped and their copies may expire, but one finding tells all that.
+    fn replaced_topics(&self) -> BTreeSet<String> {
+        let groups = self.deleted().filter(|group| group.is_replaced());
+        let mut topics = BTreeSet::from_iter(groups.flat_map(|group| group.topics.clone()));
+        if !topics.is_empty() {
+            topics.extend(self.verdict.topics_with(ReasonCode::SourceReplaced));
+        }
+        topics
     }
 
     fn describe(&self) -> Command {
@@ -99,6 +154,20 @@ impl MirrorStatus {
     fn of_lost_contact(&self) -> Option<Finding> {
         if self.count(Kind::Silent) > 0 {
             return Some(self.of_silence());
+        }
+        if self.is_cut_off_in_drill() {
+            let source = self.source_name();
+            let reasons = self.verdict.with_code(ReasonCode::SourceSilent);
+            let details = reasons.flat_map(|reason| Finding::from(reason).details).collect();
+            let finding = Finding {
+                problem: format!("{source} is unreachable"),
+                details,
+                ..explained(ReasonCode::SourceSilent)
+            }
+            .so(format!("This cluster lacks what {source} has accepted since the drill began."))
+            .fix(format!("if {source} still runs, restore the network link. If it is lost, fail over."))
+            .run(Command::runbook("source-lost"));
+            return Some(finding);
         }
         if let Some(why) = &self.first_contact_error {
             let problem = format!("the mirror has never reached {}", self.source_name());
@@ -115,7 +184,8 @@ impl MirrorStatus {
 
     fn of_silence(&self) -> Finding {
         let source = self.source_name();
-        let part = if self.hears_source() { "part of " } else { "" };
+        let is_partial = self.hears_part_of_source();
+        let part = if is_partial { "part of " } else { "" };
         let problem = match self.silent_since_ms() {
             Some(since_ms) => format!("{part}{source} has been unreachable since {}", self.at(since_ms)),
             None => format!("{part}{source} is unreachable"),
@@ -134,12 +204,11 @@ impl MirrorStatus {
         let groups = self.remarkable().into_iter().filter(|group| group.kind == Kind::Silent);
         finding = groups.fold(finding, |finding, group| finding.detail(group.line(self.at_ms)));
         let offsets = self.described.group_offsets.as_ref().filter(|told| told.full_round_began_ms_ago >= 0);
-        if let Some(told) = offsets.filter(|_| !self.hears_source()) {
+        if let Some(told) = offsets.filter(|_| !is_partial) {
             let until = self.at(self.at_ms.saturating_sub(told.full_round_began_ms_ago));
             finding = finding.detail(format!("group offsets were copied up to {until}"));
         }
-        let stopped =
-            if self.hears_source() { "These partitions are not copied." } else { "Copying has stopped." };
+        let stopped = if is_partial { "These partitions are not copied." } else { "Copying has stopped." };
         let risk = synchronous::risk(&self.sync, source);
         let finding = finding
             .so(format!("{stopped} {}", risk.clone().unwrap_or_else(|| {
@@ -158,17 +227,19 @@ impl MirrorStatus {
 
     fn of_modes(&self) -> Vec<Finding> {
         let drill = self.described.drill.as_ref().map(|drill| {
-            explained(ReasonCode::Drill)
-                .detail(format!(
-                    "it began at {}, and was planned until {}",
-                    self.at(drill.since_ms),
-                    self.at(drill.until_ms)
-                ))
-                .run(
-                    self.command("failover")
-                        .with("--all --undo --dry-run")
-                        .to("shows what the undo would truncate"),
-                )
+            let (since, until) = (self.at(drill.since_ms), self.at(drill.until_ms));
+            let finding = explained(ReasonCode::Drill)
+                .detail(format!("it began at {since}, and counts as overdue after {until}"));
+            let undo = self.command("failover").with("--all --undo --dry-run");
+            let finding = match self.is_cut_off_in_drill() {
+                true => finding.fix(format!(
+                    "an undo cannot finish until {} answers again. If it is lost, a failover ends the drill and keeps \
+                     the test records.",
+                    self.source_name()
+                )),
+                false => finding.run(undo.to("shows what the undo would truncate")),
+            };
+            finding
                 .run(
                     self.command("failover")
                         .with("--all --dry-run")
@@ -240,6 +311,13 @@ impl MirrorStatus {
                 Kind::Preparing => explained(ReasonCode::Preparing).run(self.describe()),
                 _ => continue,
             };
+            // The leader's sentence for a deletion goes on with the advice that the finding has too.
+            let group = match cause {
+                Some(code) if group.is_deleted() && !group.codes.contains(&ReasonCode::Coordinator) => {
+                    Group { reason: Some(code.text().to_owned()), ..group }
+                }
+                _ => group,
+            };
             found.push(finding.detail(group.line(self.at_ms)).of_topics(group.topics.clone()));
         }
         let behind = self.of_kind(Kind::Copying).filter(|group| group.behind_ms > Some(BEHIND_MS));
@@ -267,22 +345,25 @@ impl MirrorStatus {
         let keep = self.command("failover").option("--topic", topic).with("--dry-run");
         let delete = Command::kagami("topic delete").option("--topic", topic).with("--dry-run");
         let finding = finding
-            .run(keep.to("keeps the records, and makes the topic writable"))
-            .run(delete.to("or deletes the copy with its records"));
+            .run(keep.to("shows the failover that keeps the records"))
+            .run(delete.to("shows what a deletion of the copy would remove"));
         match is_replaced {
             true => finding.run(
-                self.command("add").option("--topic", topic).to("after that deletion: copies the new topic"),
+                self.command("add")
+                    .option("--topic", topic)
+                    .to("after a real deletion: copies the new topic"),
             ),
             false => finding,
         }
     }
 
-    fn of_patterns(&self) -> Vec<Finding> {
+    fn of_patterns(&self, replaced: &BTreeSet<String>) -> Vec<Finding> {
         let stopped = self.stopped_patterns().map(|patterns| Finding {
             remedy: start_patterns(&self.name, patterns),
             ..explained(ReasonCode::PatternsStopped)
         });
-        let skipped = self.skipped_topics().iter().map(|topic| {
+        let skipped = self.skipped_topics().iter().filter(|topic| !replaced.contains(topic.name.as_str()));
+        let skipped = skipped.map(|topic| {
             Finding::from(
                 &Reason::new(ReasonCode::TopicSkipped, topic.reason.as_str()).of_topic(topic.name.as_str()),
             )

@@ -74,10 +74,15 @@ fn named(topics: &[String]) -> String {
     if topics.is_empty() { "the synchronous topics".to_owned() } else { some_of(topics) }
 }
 
+fn look_at(source: Option<&Access>) -> Option<Command> {
+    source.map(|source| Command::kagami_at("status", source).to("shows whether its producers wait"))
+}
+
 pub(super) fn waiting_producers(source: Option<&Access>) -> Vec<Command> {
-    let look =
-        source.map(|source| Command::kagami_at("status", source).to("shows whether its producers wait"));
-    look.into_iter().chain([Command::runbook(RUNBOOK).to("if producers wait at the source")]).collect()
+    look_at(source)
+        .into_iter()
+        .chain([Command::runbook(RUNBOOK).to("if producers wait at the source")])
+        .collect()
 }
 
 /// At the copy.
@@ -91,6 +96,11 @@ pub(super) fn of_copy(sync: &SyncStatus, mirror: &str, source: Option<&Access>) 
         }
         SyncState::Joining => {
             vec![Command::kagami("status").with("--wait").to("ends when the mirror is in sync")]
+        }
+        // The source may be dead. Its runbook leads on to that of producers which wait.
+        SyncState::Unknown => {
+            let lost = Command::runbook("source-lost").to("if the source does not answer");
+            look_at(source).into_iter().chain([lost]).collect()
         }
         _ => waiting_producers(source),
     };
@@ -263,6 +273,16 @@ mod tests {
                 "{mode:?} {state:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_copy_that_does_not_hear_its_source_is_not_called_lost() {
+        let reason = Some(Reason::new(ReasonCode::SyncUnknown, "").described());
+        let sync =
+            SyncStatus { mode: SyncMode::Strict, state: SyncState::Unknown, reason, ..Default::default() };
+        let remedy = of_copy(&sync, "dr", None).unwrap().remedy;
+        let lines = Vec::from_iter(remedy.iter().map(|command| command.line(&Access::default())));
+        assert_eq!(lines, ["kagami runbook source-lost"]);
     }
 
     #[test]

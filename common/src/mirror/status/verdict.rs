@@ -54,9 +54,12 @@ impl Verdict {
         }
     }
 
+    pub fn with_code(&self, wanted: ReasonCode) -> impl Iterator<Item = &DescribedReason> {
+        self.reasons.iter().filter(move |reason| code(reason) == Some(wanted))
+    }
+
     pub fn topics_with(&self, wanted: ReasonCode) -> BTreeSet<String> {
-        let reasons = self.reasons.iter().filter(|reason| code(reason) == Some(wanted));
-        reasons.filter_map(|reason| reason.topic.as_deref().map(str::to_owned)).collect()
+        self.with_code(wanted).filter_map(|reason| reason.topic.as_deref().map(str::to_owned)).collect()
     }
 
     /// One for each cause.
