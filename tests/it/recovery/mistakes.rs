@@ -143,7 +143,8 @@ async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> R
     let create = "mirror create --cluster berlin --mirror dr --source paris --topic 'o.*' --force";
     let (failover, status) = ("mirror failover --cluster berlin --all", "status --cluster berlin");
     stage.sites.kagami(create).await?;
-    let tells_stop = |page: &str| page.contains("nothing to fail over") && page.contains("mirror stop");
+    let tells_stop =
+        |page: &str| page.contains("nothing to fail over") && page.contains("from now on are not copied");
     stage.sites.run_until(&format!("{failover} --dry-run"), |told| tells_stop(&told.output)).await?;
     let page = stage.sites.kagami(failover).await?;
     ensure!(tells_stop(&page) && !page.contains("Clients"), "{page}");
@@ -160,7 +161,7 @@ async fn status_tells_of_stopped_patterns_and_of_a_failover_that_is_stuck() -> R
 
     let (faults, place) = (stage.berlin.cluster.faults(1), "mirror.state.write");
     faults.hold(place)?;
-    says(&stage, "mirror remove --cluster berlin --all", 0, "mirror stop").await?;
+    says(&stage, "mirror remove --cluster berlin --all", 0, "from now on are not copied").await?;
     stage.sites.run_until(status, |told| told.code == 1 && told.output.contains("orders-0 STOPPING")).await?;
     faults.release(place)?;
     stage
