@@ -274,7 +274,9 @@ impl Homeward<'_> {
                 Some(key)
             }));
             let more = if tombstones > keys.len() as i64 { ", and more" } else { "" };
-            let saved = directory.map(|at| format!(". The leaders save Kafka's last records of all in {at}"));
+            let saved = directory.map(|at| {
+                format!(". Kafka's last records of all these keys are saved {}", salvage_place(at))
+            });
             let (tombstones, saved) = (counted(tombstones, "tombstone"), saved.unwrap_or_default());
             let text = format!("gets {tombstones}, for {}{more}{saved}", keys.join(", "));
             preview.change(ChangeKind::Tombstones, name, text);
@@ -286,7 +288,9 @@ impl Homeward<'_> {
                 ReasonCode::LeftAtSource,
                 format!(
                     "{tail} of {name} stay at Kafka. A consumer group that had read all copied records will skip them \
-                     when it returns to Kafka. The leaders save them as *.kafka-tail.*.log in {directory}"
+                     when it returns to Kafka. They are saved as *.kafka-tail.*.log {}. Consumers at Kafka may have \
+                     processed them already, so note Kafka's group offsets before the failback replaces them",
+                    salvage_place(directory)
                 ),
             );
         }
@@ -449,4 +453,9 @@ impl Homeward<'_> {
             }
         }
     }
+}
+
+/// The plan names one broker's folder, but each leader saves in its own.
+fn salvage_place(example: impl std::fmt::Display) -> String {
+    format!("in mirror.salvage.dir of each partition's leader, such as {example}")
 }
