@@ -46,7 +46,11 @@ pub enum GroupCommand {
     ))]
     Describe {
         /// The id of the group.
-        group: String,
+        #[arg(required_unless_present = "group_flag")]
+        group: Option<String>,
+        /// The same as GROUP, as in Kafka's tools.
+        #[arg(long = "group", value_name = "GROUP", conflicts_with = "group")]
+        group_flag: Option<String>,
         #[command(flatten)]
         sides: Sides,
     },
@@ -193,7 +197,10 @@ impl Sides {
 pub async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::List { sides, not_arrived } => list(&sides.survey(None).await?, not_arrived),
-        GroupCommand::Describe { group, sides } => describe(&sides.survey(Some(&group)).await?, &group),
+        GroupCommand::Describe { group, group_flag, sides } => {
+            let group = group.or(group_flag).ok_or_else(|| Failure::usage("give the id of a group"))?;
+            describe(&sides.survey(Some(&group)).await?, &group)
+        }
     }
 }
 

@@ -123,6 +123,9 @@ async fn groups_of_each_type_show_members_offset_and_lag_on_both_sides() -> Resu
     assert!(row(&complete(&stage, "group list", "--cluster paris").await?, "billing")?["source"].is_null());
     for (line, code) in [
         ("group describe nobody --cluster berlin", 1),
+        ("group describe --group billing --cluster berlin", 0),
+        ("group describe search --group billing --cluster berlin", 2),
+        ("group describe --cluster berlin", 2),
         ("group list --cluster berlin --not-arrived", 1),
         ("group list --cluster berlin --mirror other", 1),
         ("group list --cluster berlin --from rome", 2),
