@@ -137,7 +137,7 @@ async fn delete_as_advised(stage: &mut Stage, code: ReasonCode, words: &str) -> 
     let input: Value = serde_json::from_str(input.trim_start_matches("echo ").trim_matches('\''))?;
     let wanted = &input["partitions"][0];
     ensure!(wanted["topic"] == TOPIC && wanted["partition"] == 0, "{input}");
-    stage.paris.delete_records(TOPIC, 0, wanted["offset"].as_i64().context("no offset")?).await
+    delete_at_copy(&mut stage.paris, wanted["offset"].as_i64().context("no offset")?).await
 }
 
 #[tokio::test]

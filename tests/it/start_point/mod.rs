@@ -89,6 +89,15 @@ pub async fn holds(side: &Side, topic: &str, partition: i32, offsets: std::ops::
     .await
 }
 
+/// A copy refuses this while its broker has no session, and a busy machine can outlast the short session of a test.
+async fn delete_at_copy(side: &mut Side, before: i64) -> Result<()> {
+    let side = tokio::sync::Mutex::new(side);
+    eventually(&format!("the copy deletes its records before {before}"), LIMIT, || async {
+        side.lock().await.delete_records(TOPIC, 0, before).await.map(Some)
+    })
+    .await
+}
+
 /// Old records get a segment of their own, and retention deletes at once.
 pub fn with_quick_retention(spec: ClusterSpec) -> ClusterSpec {
     spec.with("log.roll.ms", "3600000")

@@ -58,9 +58,9 @@ async fn a_failback_cuts_only_the_tail_and_a_later_deletion_waits_for_the_histor
         stage.paris.delete_records(TOPIC, 0, 14).await.err().context("berlin still has offset 13")?;
     let read_only = format!("error_code: {}", protocol::ErrorCode::ReadOnlyTopic.code());
     ensure!(refused.to_string().contains(&read_only), "{refused}");
-    stage.paris.delete_records(TOPIC, 0, 5).await?;
+    delete_at_copy(&mut stage.paris, 5).await?;
     holds(&stage.paris, TOPIC, 0, 5..15).await?;
-    stage.paris.delete_records(TOPIC, 0, 13).await?;
+    delete_at_copy(&mut stage.paris, 13).await?;
     stage.berlin.delete_records(TOPIC, 0, 14).await?;
     holds(&stage.paris, TOPIC, 0, 14..15).await
 }
