@@ -261,9 +261,9 @@ async fn a_commit_behind_the_fence_is_not_copied(kafka: Kafka) -> Result<()> {
     let interval =
         |ms: u64| format!("mirror alter --cluster berlin --config mirror.groups.sync.interval.ms={ms}");
     group.commit(&trip.paris, 1, -1).await?;
-    trip.sites.kagami(&interval(3_600_000)).await?;
     group.becomes(&trip.berlin, 1).await?;
-    // Only the rounds of the switchover can bring this offset.
+    trip.sites.kagami(&interval(3_600_000)).await?;
+    // No regular round is due now, so the rounds of the switchover bring this offset.
     group.commit(&trip.paris, 2, -1).await?;
     let running = held_at(&trip, COMPARED, "").await?;
     ensure!(empty_write(&trip.paris, topic).await? == ErrorCode::MessageTooLarge);
