@@ -32,6 +32,7 @@ pub mod login;
 pub mod start;
 pub mod synchronous;
 pub mod topics;
+pub mod users;
 
 /// The longest value, except for the trusted certificates.
 pub const MAX_VALUE_BYTES: usize = 64 << 10;
@@ -45,7 +46,7 @@ pub const GROUPS_EXCLUDE: &str = "mirror.groups.exclude";
 pub const GROUPS_INCLUDE: &str = "mirror.groups.include";
 pub const GROUPS_WAIT_EXCLUDE: &str = "mirror.groups.wait.exclude";
 const TOPIC_PROPERTIES_EXCLUDE: &str = "mirror.topic.properties.exclude";
-const LISTS_OF_EXPRESSIONS: [&str; 8] = [
+const LISTS_OF_EXPRESSIONS: &[&str] = &[
     start::EXEMPT_TOPICS,
     TOPIC_PROPERTIES_EXCLUDE,
     GROUPS_INCLUDE,
@@ -54,7 +55,10 @@ const LISTS_OF_EXPRESSIONS: [&str; 8] = [
     topics::INCLUDE,
     topics::EXCLUDE,
     synchronous::TOPICS,
+    users::EXCLUDE,
 ];
+/// A broker of metadata level 3 cannot use a mirror that has one of these keys.
+pub const KEYS_OF_LEVEL_4: &[&str] = &[users::EXCLUDE];
 
 /// All keys that a mirror can have.
 pub static MIRROR_CONFIGS: &[ConfigDef] = &[
@@ -157,6 +161,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     ),
     topics::EXCLUDE_KEY,
     topics::INCLUDE_KEY,
+    users::EXCLUDE_KEY,
     ConfigDef::new(
         "request.timeout.ms",
         types::int_from(1),

@@ -10,7 +10,9 @@ use protocol::mirror::reason::DescribedReason;
 
 use super::operation::following::{EXCLUDE as EXCLUDED_CONFIGS, excluded};
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
-use crate::config::mirror::{GROUPS_EXCLUDE, GROUPS_INCLUDE, acls, mirror_config_def, synchronous, topics};
+use crate::config::mirror::{
+    GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, synchronous, topics, users,
+};
 use crate::config::topic::deleting;
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{Kind, MirrorOperation, Step};
@@ -25,12 +27,13 @@ const LONGEST_VALUE: usize = 16 << 10;
 
 /// The keys of a family are inherited together or not at all: patterns without their exceptions would choose too much.
 /// The ACL rules come first, because they decide which permissions the other keys need.
-pub const FAMILIES: [&[&str]; 5] = [
+pub const FAMILIES: &[&[&str]] = &[
     &[acls::INCLUDE],
     &[topics::INCLUDE, topics::EXCLUDE],
     &[GROUPS_INCLUDE, GROUPS_EXCLUDE],
     &[EXCLUDED_CONFIGS],
     &synchronous::KEYS,
+    &[users::EXCLUDE],
 ];
 
 /// The keys that a mirror sets.
@@ -39,7 +42,7 @@ pub type Keys = BTreeMap<String, String>;
 pub type Changes = BTreeMap<String, Option<String>>;
 
 fn keys() -> impl Iterator<Item = &'static str> {
-    FAMILIES.into_iter().flatten().copied()
+    FAMILIES.iter().copied().flatten().copied()
 }
 
 /// Of a mirror's configs, those that a reverse mirror can inherit. None of them is a secret.
@@ -112,10 +115,12 @@ impl Heir {
 }
 
 /// What a user can set who may only create a mirror. Patterns, ACL rules and a synchronous mode need more permissions.
+/// The newest keys also need a metadata level that the other cluster may lack.
 pub fn modest(first: &Keys) -> Keys {
     let mut modest = first.clone();
     modest.retain(|key, _| ![topics::INCLUDE, topics::EXCLUDE].contains(&key.as_str()));
     modest.retain(|key, _| !synchronous::KEYS.contains(&key.as_str()));
+    modest.retain(|key, _| !KEYS_OF_LEVEL_4.contains(&key.as_str()));
     modest.entry(acls::INCLUDE.to_owned()).and_modify(|rules| *rules = Include::NONE.to_owned());
     modest
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
-use common::config::mirror::{beyond_level_2, redirecting_key};
+use common::config::mirror::{KEYS_OF_LEVEL_4, beyond_level_2, redirecting_key};
 use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
@@ -114,6 +114,12 @@ pub fn check(
     }
     if image.metadata_level() < EXEMPT_TOPICS_LEVEL && after.contains_key(EXEMPT_TOPICS) {
         let why = format!("{EXEMPT_TOPICS}: this key needs `kagami quorum upgrade` first");
+        return refuse(ErrorCode::UnsupportedVersion, why);
+    }
+    if image.metadata_level() < 4
+        && let Some(key) = KEYS_OF_LEVEL_4.iter().find(|key| after.contains_key(**key))
+    {
+        let why = format!("{key}: this key needs `kagami quorum upgrade` first");
         return refuse(ErrorCode::UnsupportedVersion, why);
     }
     require_able_to_confirm(image, mirror, &before, &after)?;
