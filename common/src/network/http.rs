@@ -83,6 +83,7 @@ pub fn serve(
         connections: limits.connections,
         timeout: limits.timeout,
         silence: SILENCE,
+        large_bytes: usize::MAX,
     });
     let server = Arc::new(Server { entrance, router, limits, log_lines: LineLimit::default() });
     Box::pin(async move {

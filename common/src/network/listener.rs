@@ -129,7 +129,7 @@ struct Accepted {
 impl Door {
     fn new(entrance: Entrance, limits: Limits, shutdown: CancellationToken) -> Door {
         Door {
-            lobby: Lobby::new(limits.before_login),
+            lobby: Lobby::new(limits.before_login.within(entrance.connections.total)),
             new_connections: Mutex::new(Bucket::full(
                 entrance.connections.per_second.max(1) as f64,
                 1_000,

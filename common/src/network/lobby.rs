@@ -1,7 +1,11 @@
-//! The connections of one listener that have not logged in yet. Strangers can open such connections, so their number
-//! and their time have limits.
+//! The connections of one listener that have not logged in yet. Strangers can open such connections, so their number,
+//! their memory and their time have limits.
+//!
+//! A client on an overloaded machine is as silent as a stranger. So the lobby has room for all clients that come at
+//! once after a failover. That costs little, because a login has few bytes.
 
-use std::collections::HashMap;
+use std::cell::Cell;
+use std::collections::{BTreeSet, HashMap};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,7 +16,22 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::process::descriptors;
+
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
+const FEWEST_PLACES: usize = 1_000;
+/// TLS with a client certificate and SCRAM together take less. A guest that has brought more is large.
+const USUAL_LOGIN_BYTES: usize = 8 << 10;
+
+tokio::task_local! {
+    /// What a guest has brought during one poll.
+    static BROUGHT: Cell<usize>;
+}
+
+/// Called wherever bytes of a peer take memory. They count only if the connection is in a lobby.
+pub(super) fn note_bytes(bytes: usize) {
+    BROUGHT.try_with(|brought| brought.set(brought.get().saturating_add(bytes))).unwrap_or_default();
+}
 
 #[derive(Clone, Copy, Debug)]
 pub struct LoginLimits {
@@ -21,24 +40,74 @@ pub struct LoginLimits {
     pub timeout: Duration,
     /// If the lobby is full, a connection that was silent for this time loses its place to a new connection.
     pub silence: Duration,
+    /// For the large guests together. Beyond it, the oldest of them loses its place.
+    pub large_bytes: usize,
 }
 
 impl Default for LoginLimits {
     fn default() -> LoginLimits {
-        LoginLimits { connections: 1_000, timeout: Duration::from_secs(30), silence: Duration::from_secs(3) }
+        LoginLimits {
+            connections: 10_000,
+            timeout: Duration::from_secs(30),
+            silence: Duration::from_secs(3),
+            large_bytes: 64 << 20,
+        }
+    }
+}
+
+impl LoginLimits {
+    /// Strangers must leave most of the listener's connections and of the node's descriptors to others.
+    pub(super) fn within(self, most_connections: usize) -> LoginLimits {
+        let share = most_connections.min(descriptors::limit()) / 4;
+        LoginLimits { connections: self.connections.min(share.max(FEWEST_PLACES)), ..self }
     }
 }
 
 pub(super) struct Lobby {
     limits: LoginLimits,
-    /// By the id of the connection.
-    guests: Mutex<HashMap<u64, Guest>>,
+    guests: Mutex<Guests>,
     left: Notify,
+}
+
+/// An older connection has a lower id.
+#[derive(Default)]
+struct Guests {
+    by_id: HashMap<u64, Guest>,
+    by_silence: BTreeSet<(Instant, u64)>,
+    large: BTreeSet<u64>,
+    large_bytes: usize,
 }
 
 struct Guest {
     heard: Instant,
+    bytes: usize,
     evicted: CancellationToken,
+}
+
+impl Guests {
+    fn insert(&mut self, id: u64, guest: Guest) {
+        self.by_silence.insert((guest.heard, id));
+        if guest.bytes > USUAL_LOGIN_BYTES {
+            self.large.insert(id);
+            self.large_bytes += guest.bytes;
+        }
+        self.by_id.insert(id, guest);
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Guest> {
+        let guest = self.by_id.remove(&id)?;
+        self.by_silence.remove(&(guest.heard, id));
+        if self.large.remove(&id) {
+            self.large_bytes -= guest.bytes;
+        }
+        Some(guest)
+    }
+
+    fn evict(&mut self, id: u64) {
+        if let Some(guest) = self.remove(id) {
+            guest.evicted.cancel();
+        }
+    }
 }
 
 impl Lobby {
@@ -52,25 +121,24 @@ impl Lobby {
             timeout_at(again, self.left.notified()).await.unwrap_or_default();
         }
         let (arrived, evicted) = (Instant::now(), CancellationToken::new());
-        self.guests.lock().insert(id, Guest { heard: arrived, evicted: evicted.clone() });
+        self.guests.lock().insert(id, Guest { heard: arrived, bytes: 0, evicted: evicted.clone() });
         Place { lobby: self.clone(), id, arrived, evicted }
     }
 
     /// The error says when another try can succeed.
     fn make_room(&self, now: Instant, node_is_busy: bool) -> Result<(), Instant> {
         let mut guests = self.guests.lock();
-        if guests.len() >= self.limits.connections
-            && let Some((&id, guest)) = guests.iter().min_by_key(|(_, guest)| guest.heard)
+        if guests.by_id.len() >= self.limits.connections
+            && let Some(&(heard, id)) = guests.by_silence.first()
         {
-            if now < guest.heard + self.limits.silence {
-                return Err(guest.heard + self.limits.silence);
+            if now < heard + self.limits.silence {
+                return Err(heard + self.limits.silence);
             }
             // The guest may be waiting for this node. If the node closed such guests, no handshake would ever end.
             if node_is_busy {
                 return Err(now + BUSY_PAUSE);
             }
-            guest.evicted.cancel();
-            guests.remove(&id);
+            guests.evict(id);
         }
         Ok(())
     }
@@ -89,8 +157,10 @@ impl Place {
     pub async fn limit<T>(&self, step: impl Future<Output = T>) -> Option<T> {
         let mut step = pin!(step);
         let watched = poll_fn(|context| {
-            self.note_activity();
-            step.as_mut().poll(context)
+            let poll = || (step.as_mut().poll(context), BROUGHT.with(Cell::get));
+            let (polled, bytes) = BROUGHT.sync_scope(Cell::new(0), poll);
+            self.note_activity(bytes);
+            polled
         });
         timeout_at(self.arrived + self.lobby.limits.timeout, self.evicted.run_until_cancelled(watched))
             .await
@@ -98,16 +168,22 @@ impl Place {
     }
 
     /// Only early activity counts. Else a client that sends a byte every second would keep its place to the end.
-    fn note_activity(&self) {
-        if let Some(guest) = self.lobby.guests.lock().get_mut(&self.id) {
-            guest.heard = Instant::now().min(self.arrived + self.lobby.limits.silence);
+    fn note_activity(&self, bytes: usize) {
+        let (limits, mut guests) = (&self.lobby.limits, self.lobby.guests.lock());
+        let Some(guest) = guests.remove(self.id) else { return };
+        let heard = Instant::now().min(self.arrived + limits.silence);
+        guests.insert(self.id, Guest { heard, bytes: guest.bytes + bytes, ..guest });
+        while guests.large_bytes > limits.large_bytes
+            && let Some(&oldest) = guests.large.first()
+        {
+            guests.evict(oldest);
         }
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.lobby.guests.lock().remove(&self.id);
+        self.lobby.guests.lock().remove(self.id);
         self.lobby.left.notify_one();
     }
 }
@@ -123,5 +199,23 @@ mod tests {
         let later = place.arrived + lobby.limits.silence;
         assert!(lobby.make_room(later, true).is_err() && !place.evicted.is_cancelled());
         assert!(lobby.make_room(later, false).is_ok() && place.evicted.is_cancelled());
+    }
+
+    #[tokio::test]
+    async fn thousands_of_slow_clients_keep_their_places_and_large_strangers_do_not() {
+        let lobby = Lobby::new(LoginLimits::default());
+        let (mut places, later) = (Vec::new(), Instant::now() + Duration::from_secs(3_600));
+        // 1,024 of the largest frames fill the memory for large guests.
+        for (id, bytes) in (0..).zip([vec![USUAL_LOGIN_BYTES; 3_000], vec![64 << 10; 1_026]].concat()) {
+            assert!(lobby.make_room(later, false).is_ok());
+            let place = lobby.enter(id, || false).await;
+            place.limit(async { note_bytes(bytes) }).await;
+            places.push(place);
+        }
+        let evicted = places.iter().filter(|place| place.evicted.is_cancelled()).map(|place| place.id);
+        assert_eq!(Vec::from_iter(evicted), [3_000, 3_001]);
+        drop(places);
+        assert_eq!(lobby.guests.lock().large_bytes, 0);
+        assert_eq!(LoginLimits::default().within(2_000).connections, FEWEST_PLACES);
     }
 }

@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::time::Instant;
 
 use super::limits::{Limits, Share};
+use super::lobby;
 use super::stream::Stream;
 
 /// The smallest request header: API key, version, correlation id.
@@ -163,7 +164,10 @@ impl FrameReader {
                         _ => return Poll::Ready(Err(ReadError::Length { length, min, max })),
                     };
                     self.head.advance(4);
-                    let of_login = self.login_frame_bytes.map(|_| Share::outside_the_budget(length));
+                    let of_login = self.login_frame_bytes.map(|_| {
+                        lobby::note_bytes(length);
+                        Share::outside_the_budget(length)
+                    });
                     self.state = match of_login.or_else(|| limits.in_flight_bytes.try_begin(length)) {
                         Some(share) => State::body(length, share, self.proven),
                         None => State::Budget {

@@ -120,8 +120,8 @@ async fn bytes_and_file_ranges_of_all_sizes_reach_a_slow_reader_in_order() {
 
 #[tokio::test]
 async fn threat_silent_and_trickling_connections_lose_their_places_to_new_clients() {
-    let server =
-        Server::start(LoginLimits { connections: 1, timeout: NEVER, silence: SHORT }, Vec::new()).await;
+    let limits = LoginLimits { connections: 1, timeout: NEVER, silence: SHORT, ..LoginLimits::default() };
+    let server = Server::start(limits, Vec::new()).await;
     let mut member = server.login().await.unwrap();
     let began = Instant::now();
     let (without_login, silent) = (server.handshake().await.unwrap(), plain(server.address).await);
@@ -142,8 +142,8 @@ async fn threat_silent_and_trickling_connections_lose_their_places_to_new_client
 
 #[tokio::test]
 async fn threat_silent_connections_end_when_the_time_for_the_login_is_over() {
-    let server =
-        Server::start(LoginLimits { connections: 9, timeout: 5 * SHORT, silence: NEVER }, Vec::new()).await;
+    let limits = LoginLimits { connections: 9, timeout: 5 * SHORT, silence: NEVER, ..LoginLimits::default() };
+    let server = Server::start(limits, Vec::new()).await;
     // On a busy machine an honest client can be too slow as well.
     let mut members = Vec::new();
     for _ in 0..10 {
@@ -153,6 +153,17 @@ async fn threat_silent_connections_end_when_the_time_for_the_login_is_over() {
         assert_closed_without_alert(stranger).await;
     }
     ask(&mut members[0]).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unfinished_handshake_counts_against_the_memory_of_the_lobby() {
+    let limits = LoginLimits { timeout: NEVER, silence: NEVER, large_bytes: 0, ..LoginLimits::default() };
+    let server = Server::start(limits, Vec::new()).await;
+    let mut large = plain(server.address).await;
+    // The greater part of a record of 16,128 bytes.
+    large.write_all(&[&[0x16, 3, 1, 0x3f, 0][..], &[9; 12_000]].concat()).await.unwrap();
+    assert_closed_without_alert(large).await;
+    server.login().await.unwrap();
 }
 
 #[tokio::test]

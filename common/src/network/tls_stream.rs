@@ -12,6 +12,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::lobby;
 use super::write::Chunk;
 
 /// One system call moves this much: eight full records. A piece and its encrypted copy fit into a core's cache.
@@ -149,9 +150,12 @@ impl AsyncRead for ReadAhead {
         if this.ahead.is_empty() && this.flowing {
             let mut ahead = BytesMut::with_capacity(PIECE_BYTES);
             ready!(pin!(this.socket.read_buf(&mut ahead)).poll(context))?;
+            lobby::note_bytes(ahead.len());
             this.ahead = ahead;
         } else if this.ahead.is_empty() {
+            let room = buffer.remaining();
             ready!(Pin::new(&mut this.socket).poll_read(context, buffer))?;
+            lobby::note_bytes(room - buffer.remaining());
         }
         let length = this.ahead.len().min(buffer.remaining());
         buffer.put_slice(&this.ahead[..length]);

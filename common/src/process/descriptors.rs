@@ -22,6 +22,10 @@ pub fn raise_limit() {
     }
 }
 
+pub fn limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
+}
+
 /// Why a node closes a socket of the reserve.
 pub const TOO_FEW: &str = "too few file descriptors are left; raise the limit of open files";
 
