@@ -33,6 +33,10 @@ pub enum Link {
     SilentFor {
         pid: u32,
     },
+    /// A load balancer that has lost its state: silent for the older connections, and open for new ones.
+    SilentBefore {
+        time: Instant,
+    },
     /// What is asked arrives, no answer comes back.
     NoAnswers,
     /// What is asked does not arrive; what was answered before comes back.
@@ -52,6 +56,7 @@ impl Link {
     fn forwards(self, direction: Direction) -> bool {
         match self {
             Link::Open | Link::SilentFor { .. } | Link::Slow { .. } | Link::Distant { .. } => true,
+            Link::SilentBefore { .. } => true,
             Link::Refused | Link::Silent => false,
             Link::NoAnswers => direction == Direction::Request,
             Link::NoRequests => direction == Direction::Answer,
@@ -140,11 +145,12 @@ async fn accept(listener: Option<&TcpListener>) -> Option<TcpStream> {
 async fn connect_unless_silenced(client: TcpStream, target: String, mut link: watch::Receiver<Link>) {
     let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) else { return };
     let mut connection = pin!(connect(client, target, link.clone()));
-    let mut is_silent = is_silenced(&mut link, from, to).await;
+    let opened = Instant::now();
+    let mut is_silent = is_silenced(&mut link, from, to, opened).await;
     loop {
         let changed = async {
             link.changed().await.ok()?;
-            Some(is_silenced(&mut link, from, to).await)
+            Some(is_silenced(&mut link, from, to, opened).await)
         };
         tokio::select! {
             biased;
@@ -157,8 +163,16 @@ async fn connect_unless_silenced(client: TcpStream, target: String, mut link: wa
     }
 }
 
-async fn is_silenced(link: &mut watch::Receiver<Link>, from: SocketAddr, to: SocketAddr) -> bool {
+async fn is_silenced(
+    link: &mut watch::Receiver<Link>,
+    from: SocketAddr,
+    to: SocketAddr,
+    opened: Instant,
+) -> bool {
     let now = *link.borrow_and_update();
+    if let Link::SilentBefore { time } = now {
+        return opened < time;
+    }
     let Link::SilentFor { pid } = now else { return false };
     matches!(spawn_blocking(move || has_socket(pid, from, to)).await, Ok(Some(true)))
 }

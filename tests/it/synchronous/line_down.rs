@@ -124,6 +124,18 @@ async fn commits_wait_for_the_line_and_other_transactions_go_on() -> Result<()> 
 }
 
 #[tokio::test]
+async fn writes_and_commits_go_on_after_a_load_balancer_has_dropped_all_connections() -> Result<()> {
+    // The time-out of a fetch does not come to the rescue.
+    let mut stage = bank(small(), small(), &format!("{PATIENT} --config request.timeout.ms=600000")).await?;
+    let mut teller = Teller::start(&stage.paris, "teller", Version::Two).await?;
+    teller.book(&BOOKS).await?;
+    stage.sites.set_link(Link::SilentBefore { time: tokio::time::Instant::now() });
+    ensure_synchronous(&mut stage.paris, &mut stage.berlin, INPUT).await?;
+    teller.book(&BOOKS).await?;
+    ensure_booked(&mut stage.paris, "teller", 2).await
+}
+
+#[tokio::test]
 async fn fallback_goes_on_alone_rejoins_by_itself_and_never_claims() -> Result<()> {
     let flags = "--config mirror.sync.mode=fallback --config mirror.sync.timeout.ms=5000";
     let mut stage = in_sync(&[(ORDERS, 2)], flags).await?;

@@ -26,10 +26,11 @@ use crate::coordinator::Timers;
 use crate::mirror::fetcher::FetchSlot;
 use crate::mirror::source::SourceClient;
 use crate::mirror::source::client::unexpected;
+use crate::mirror::source::client::watch::LONGEST_WAIT_MS;
 use crate::mirror::state::SourceFailure;
 
 /// An empty request after this time without any other. So a dead connection is replaced before a record needs it.
-const IDLE_MS: i64 = 1_000;
+const IDLE_MS: i64 = LONGEST_WAIT_MS as i64;
 /// After this time without an answer, the source's broker may have died without closing its connections.
 const OVERDUE_MS: i64 = 2_500;
 const SILENT_MS: i64 = 6_000;
@@ -157,8 +158,8 @@ impl ConfirmTask {
 
     /// One connection, until it fails or no partition needs it.
     async fn serve(&mut self, slots: &mut Slots) -> Result<Heard, SourceFailure> {
-        let opened = self.client.open(&self.address, &self.client_id, LARGEST_ANSWER_BYTES).await?;
-        let mut connection = opened.connection;
+        let mut connection =
+            self.client.open_watched(&self.address, &self.client_id, LARGEST_ANSWER_BYTES).await?;
         let Some(version) = connection.version_of(ApiKey::ConfirmCopies) else {
             return Ok(Heard::Refusal(format!("{} does not serve ConfirmCopies", self.address)));
         };

@@ -206,7 +206,10 @@ impl Worker {
     ) -> Result<(), SourceFailure> {
         let largest = self.budget.total_bytes() + ANSWER_OVERHEAD_BYTES;
         self.contact.asked(self.clock.steady_ms(), 0);
-        let mut connection = self.client.open(&self.address, &self.client_id, largest).await?.connection;
+        let mut connection = match self.is_synchronous {
+            true => self.client.open_watched(&self.address, &self.client_id, largest).await?,
+            false => self.client.open(&self.address, &self.client_id, largest).await?.connection,
+        };
         let Some(version) = connection.version_of(ApiKey::Fetch) else {
             return Err(SourceFailure::CouldNotAsk("no common version of Fetch".to_owned()));
         };

@@ -2,6 +2,7 @@
 //! lead to the cluster it is meant for before anything else is said (rules.md#source-identity).
 
 pub mod naming;
+pub mod watch;
 mod witnesses;
 
 use std::collections::HashMap;
@@ -71,6 +72,8 @@ pub struct SourceClient {
     identity: ArcSwap<SourceIdentity>,
     /// One idle connection per address.
     idle: Mutex<HashMap<String, Box<dyn SourceConnection>>>,
+    /// By address and client id: how often a watched connection was replaced since its last answer in time.
+    replacements: Mutex<HashMap<(String, String), u32>>,
     /// The node that the source's metadata named for an address. A connection to it has to lead there: addresses
     /// are reused.
     nodes: Mutex<HashMap<String, i32>>,
@@ -121,6 +124,7 @@ impl SourceClient {
             settings: ArcSwap::from_pointee(settings),
             identity: ArcSwap::from_pointee(identity),
             idle: Mutex::new(HashMap::new()),
+            replacements: Mutex::default(),
             nodes: Mutex::new(HashMap::new()),
             belief: Mutex::default(),
             copies: None,
@@ -238,6 +242,7 @@ impl SourceClient {
         // The addresses of a source's brokers can change for ever.
         let named = &self.settings().bootstrap_servers;
         self.idle.lock().retain(|address, _| nodes.contains_key(address) || named.contains(address));
+        self.replacements.lock().retain(|(address, _), _| nodes.contains_key(address));
         *self.nodes.lock() = nodes;
     }
 

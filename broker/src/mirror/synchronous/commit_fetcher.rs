@@ -110,8 +110,8 @@ impl Line {
         let (client, mirroring) = (self.client.clone(), self.mirroring.clone());
         let (mirror, settings) = (&client.mirror, client.settings());
         let client_id = format!("broker-{}-commit-fetcher-mirror-{mirror}", mirroring.broker);
-        let opened = client.open(&self.address, &client_id, LARGEST_ANSWER_BYTES).await;
-        let mut connection = opened.map_err(of_source)?.connection;
+        let opened = client.open_watched(&self.address, &client_id, LARGEST_ANSWER_BYTES).await;
+        let mut connection = opened.map_err(of_source)?;
         let version = connection.version_of(ApiKey::FetchCommits);
         let version = version.ok_or_else(|| Reason::new(ReasonCode::SyncRefused, "it lacks FetchCommits"))?;
         // The first fetch does not wait, so that the status soon knows of this line.

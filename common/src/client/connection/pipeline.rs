@@ -1,6 +1,7 @@
 //! Many requests in one call. A node works them off in order, so together they cost one round trip.
 
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -73,7 +74,7 @@ impl Connection {
         // Until the last answer is here; a dropped future leaves it set.
         self.broken = true;
         let (address, client_id, allowed) = (&self.address, &self.client_id, self.max_response_bytes);
-        let next_id = &mut self.next_correlation_id;
+        let (next_id, received_bytes) = (&mut self.next_correlation_id, &*self.received_bytes);
         let (sent, mut asked) = mpsc::unbounded_channel::<(ApiKey, i16, i32)>();
         let (reader, writer) = tokio::io::split(&mut self.stream);
         let write = async move {
@@ -108,7 +109,7 @@ impl Connection {
             while let Some((key, version, expected)) = asked.recv().await {
                 let api = key.name();
                 let late = |_| Fault::Other(ClientError::Timeout { address: address.clone(), api, timeout });
-                let frame = read_frame(&mut reader, address, api, allowed);
+                let frame = read_frame(&mut reader, address, api, allowed, received_bytes);
                 let body = tokio::time::timeout(timeout, frame).await.map_err(late)??;
                 let (received, answer) = protocol::decode_response(key, version, body).map_err(|error| {
                     let (address, reason) = (address.clone(), error.to_string());
@@ -137,6 +138,7 @@ async fn read_frame(
     address: &str,
     api: &'static str,
     allowed: usize,
+    received_bytes: &AtomicUsize,
 ) -> Result<Bytes, Fault> {
     let claimed = reader.read_i32().await.map_err(|source| Fault::Io(api, source))?;
     let Some(length) = usize::try_from(claimed).ok().filter(|length| (4..=allowed).contains(length)) else {
@@ -150,7 +152,7 @@ async fn read_frame(
         body.reserve(room.min(body.len().max(READ_STEP_BYTES)));
         match (&mut *reader).take(room as u64).read_buf(&mut body).await {
             Ok(0) => return Err(Fault::Io(api, io::ErrorKind::UnexpectedEof.into())),
-            Ok(_) => {}
+            Ok(bytes) => _ = received_bytes.fetch_add(bytes, Ordering::Relaxed),
             Err(source) => return Err(Fault::Io(api, source)),
         }
     }

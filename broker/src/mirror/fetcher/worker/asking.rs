@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{Fetching, LEAST_RESPONSE, Line, SETTLING, SETTLING_WAIT_MS, Worker};
 use crate::mirror::fetcher::budget::Reserved;
 use crate::mirror::fetcher::session::{Limits, SourceSession, Wanted};
+use crate::mirror::source::client::watch;
 use crate::mirror::source::misses::after_misses;
 use crate::mirror::source::replicated;
 
@@ -34,6 +35,9 @@ impl Worker {
         let mut max_wait_ms = i32::try_from(settings.fetch_wait_max.as_millis()).unwrap_or(i32::MAX);
         if self.last_added.elapsed() < SETTLING {
             max_wait_ms = max_wait_ms.min(SETTLING_WAIT_MS);
+        }
+        if self.is_synchronous {
+            max_wait_ms = max_wait_ms.min(watch::LONGEST_WAIT_MS);
         }
         let limits = Limits {
             max_wait_ms,
