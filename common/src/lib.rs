@@ -6,6 +6,7 @@
 
 pub mod client;
 pub mod config;
+pub mod disks;
 mod expression;
 pub mod ids;
 pub mod metadata;

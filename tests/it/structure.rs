@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &str, &[&[&str]])] = &[
             &["config"],
             &["metadata"],
             &["security", "topic_patterns"],
-            &["mirror_state", "mirror_summary", "names", "ids", "rate", "expression", "words"],
+            &["mirror_state", "mirror_summary", "names", "ids", "rate", "expression", "words", "disks"],
         ],
     ),
     (

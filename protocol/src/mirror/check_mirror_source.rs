@@ -23,7 +23,7 @@ structure! {
         error_code: i16,
         error_message: Option<StrBytes>,
         broker_id: i32 = -1,
-        /// Of all log directories of this broker. -1: not known, or the client may not describe the cluster.
+        /// Of all disks of this broker. -1: not known, or the client may not describe the cluster.
         disk_bytes: i64 = -1,
         free_bytes: i64 = -1,
         /// Without nodes: why no bootstrap server was of use. With nodes: why the survey is missing.
@@ -37,6 +37,19 @@ structure! {
     tagged {
         /// The address of the source leads to the cluster of this broker.
         0 => is_own_cluster: bool,
+        /// Empty if the client may not describe the cluster.
+        1 => disks: Vec<BrokerDisk>,
+    }
+
+    /// A file system with log directories that are online.
+    pub struct BrokerDisk {
+        /// The first of these directories.
+        path: StrBytes,
+        /// 0: not known.
+        size_bytes: i64,
+        free_bytes: i64,
+        /// The logs that the broker has placed there lately.
+        new_logs: i64,
     }
 
     /// A broker of the source, at the address that the source advertises.
@@ -88,5 +101,7 @@ structure! {
     tagged {
         /// The part of `size_bytes` that lies only in the source's remote storage. It is an estimate.
         1 => remote_bytes: i64,
+        /// 0: not known.
+        2 => largest_partition_bytes: i64,
     }
 }

@@ -21,8 +21,7 @@ use common::process::task::spawn_on;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use common::topic_patterns::TopicPatterns;
-use protocol::messages::DescribeLogDirsRequest;
-use protocol::mirror::check_mirror_source::{SourceSurvey, SurveyedTopic, TriedNode};
+use protocol::mirror::check_mirror_source::{BrokerDisk, SourceSurvey, SurveyedTopic, TriedNode};
 use protocol::mirror::create_mirror::MirrorConfig;
 use protocol::mirror::{CheckMirrorSourceRequest, CheckMirrorSourceResponse};
 use protocol::rights::{Kind, Verb};
@@ -32,8 +31,9 @@ use tokio::time::timeout;
 
 use super::list_source_topics::matching;
 use super::{source_code, text};
-use crate::api::{BrokerContext, describe_log_dirs};
+use crate::api::BrokerContext;
 use crate::coordinator::search;
+use crate::log::Disk;
 use crate::mirror::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
 use crate::mirror::metadata_sync::{coverage, findings, topics};
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, start_survey, survey};
@@ -139,7 +139,14 @@ async fn check(
             }
         }
     }
-    (response.disk_bytes, response.free_bytes) = disks(call, broker).await.unwrap_or((-1, -1));
+    if call.sees(Resource::Cluster) {
+        response.disks = broker.replicas.log_manager().disks().iter().map(described).collect();
+        let known = response.disks.iter().filter(|disk| disk.size_bytes > 0);
+        let sums = known
+            .map(|disk| (disk.size_bytes, disk.free_bytes))
+            .reduce(|all, one| (all.0.saturating_add(one.0), all.1.saturating_add(one.1)));
+        (response.disk_bytes, response.free_bytes) = sums.unwrap_or((-1, -1));
+    }
     Ok(response)
 }
 
@@ -286,13 +293,13 @@ fn compare(call: &Call, mirror: &str, id: Option<TopicId>, topic: &mut SurveyedT
     }
 }
 
-async fn disks(call: &Call, broker: &BrokerContext) -> Option<(i64, i64)> {
-    if !call.sees(Resource::Cluster) {
-        return None;
+fn described(disk: &Disk) -> BrokerDisk {
+    let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+    let path = disk.directories.first().map(|directory| directory.path().display().to_string());
+    BrokerDisk {
+        path: path.unwrap_or_default().into(),
+        size_bytes: number(disk.size_bytes),
+        free_bytes: number(disk.room.free_bytes),
+        new_logs: number(disk.room.new_logs),
     }
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-    let directories = describe_log_dirs::handle(call, broker, request).await.results;
-    let known =
-        directories.iter().map(|found| (found.total_bytes, found.usable_bytes)).filter(|sizes| sizes.0 > 0);
-    known.reduce(|all, one| (all.0.saturating_add(one.0), all.1.saturating_add(one.1)))
 }

@@ -1,8 +1,10 @@
 //! One of `log.dirs`.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use common::ids::{DirectoryId, TopicIdPartition};
 use parking_lot::Mutex;
@@ -13,6 +15,9 @@ use crate::log::disk;
 use crate::log::error::LogError;
 use crate::log::truncation::cut_checkpoint::{CUT_CHECKPOINT, CutCheckpoint};
 
+/// For so long a log counts as one that has yet to grow.
+const NEW_LOG_TIME: Duration = Duration::from_secs(3_600);
+
 /// Called once for each directory that failed, from whichever thread saw it.
 pub type LogDirectoryFailure = Arc<dyn Fn(&LogDirectory, &LogError) + Send + Sync>;
 
@@ -22,6 +27,8 @@ pub struct LogDirectory {
     id: DirectoryId,
     online: AtomicBool,
     pub(in crate::log) logs: AtomicUsize,
+    /// When the new logs were placed here, the oldest first.
+    placed: Mutex<VecDeque<Instant>>,
     pub(in crate::log) cuts: Mutex<CutCheckpoint>,
     /// Some log was written since the last checkpoint.
     pub(in crate::log) written: AtomicBool,
@@ -55,6 +62,7 @@ impl LogDirectory {
             id,
             online: AtomicBool::new(true),
             logs: AtomicUsize::new(0),
+            placed: Mutex::default(),
             cuts: Mutex::new(cuts),
             written: AtomicBool::new(false),
             high_watermark_moved: AtomicBool::new(false),
@@ -81,6 +89,18 @@ impl LogDirectory {
 
     pub fn is_online(&self) -> bool {
         self.online.load(Ordering::Acquire)
+    }
+
+    pub(super) fn note_new_log(&self) {
+        self.placed.lock().push_back(Instant::now());
+    }
+
+    pub(super) fn count_new_logs(&self) -> u64 {
+        let mut placed = self.placed.lock();
+        while placed.front().is_some_and(|at| at.elapsed() >= NEW_LOG_TIME) {
+            placed.pop_front();
+        }
+        placed.len() as u64
     }
 
     /// The disk failed: everything in the directory is offline until the broker is restarted. Damage to one log's

@@ -5,6 +5,7 @@ pub(super) mod checkpoints;
 pub(super) mod directory;
 pub(super) mod future;
 pub(super) mod partition_metadata;
+pub(super) mod placement;
 pub(super) mod startup;
 pub(super) mod take_over;
 pub(super) mod upkeep;
@@ -24,6 +25,7 @@ use self::checkpoints::Noted;
 use self::directory::{LogDirectory, LogDirectoryFailure};
 use self::future::{FoundFuture, Futures};
 use self::partition_metadata::PartitionMetadata;
+use self::placement::Volume;
 use super::cleaner::replaced_files::ReplacedFiles;
 use super::config::LogConfig;
 use super::damage::lost;
@@ -63,7 +65,7 @@ pub struct LogPlacement {
     pub id: TopicIdPartition,
     pub topic: Arc<str>,
     pub topic_record: MetadataOffset,
-    /// None: the directory that has the fewest logs.
+    /// None: the free space decides.
     pub directory: Option<DirectoryId>,
     pub config: Arc<LogConfig>,
     /// Others count on the records of this replica. If its log is not here, the new log replaces a lost log.
@@ -94,6 +96,7 @@ pub struct LogManager {
     pub(super) idle_futures: Mutex<Vec<FoundFuture>>,
     /// Where replicas are wanted that are not here yet.
     pub(super) preferred: Mutex<HashMap<TopicPartition, DirectoryId>>,
+    placing: Mutex<()>,
     previous_broker_epoch: Option<BrokerEpoch>,
     clean_shutdown: bool,
 }
@@ -123,6 +126,7 @@ impl LogManager {
             futures: RwLock::default(),
             idle_futures: Mutex::default(),
             preferred: Mutex::default(),
+            placing: Mutex::default(),
             previous_broker_epoch: opened.previous_broker_epoch,
             clean_shutdown: opened.clean_shutdown,
         };
@@ -217,15 +221,16 @@ impl LogManager {
     }
 
     fn directory_for(&self, wanted: Option<DirectoryId>) -> Result<Arc<LogDirectory>, LogError> {
-        let candidates = self.directories.iter().filter(|directory| directory.is_online());
         let chosen = match wanted {
-            Some(id) if self.has_lost_a_directory() || self.directories.iter().any(|d| d.id() == id) => {
-                candidates.into_iter().find(|directory| directory.id() == id)
-            }
+            Some(id) if self.has_lost_a_directory() || self.directories.iter().any(|d| d.id() == id) => self
+                .directories
+                .iter()
+                .find(|directory| directory.id() == id && directory.is_online())
+                .cloned(),
             // Never assigned, or to a disk that was replaced while every other is there.
-            _ => candidates.min_by_key(|directory| directory.logs.load(Ordering::Relaxed)),
+            _ => self.place(&Volume::of),
         };
-        chosen.cloned().ok_or_else(|| LogError::Offline {
+        chosen.ok_or_else(|| LogError::Offline {
             path: self
                 .directories
                 .first()

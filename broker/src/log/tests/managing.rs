@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::support::*;
 use crate::log::disk::faults::Faults;
+use crate::log::manager::placement::Volume;
 use crate::log::{
     AppendOrigin, LeaderAppend, LogManager, LogManagerConfig, LogPlacement, PendingCut, SharedLog,
 };
@@ -354,6 +355,21 @@ fn retention_waits_for_the_configs_of_the_topic() {
     assert_eq!(start_after_retention(), Offset(0));
     manager.create(placement(1, 0), NOW).unwrap();
     assert_eq!(start_after_retention(), Offset(15));
+}
+
+#[test]
+fn new_logs_follow_the_free_space_and_directories_on_one_file_system_are_one_disk() {
+    let (small, shared, beside) = (directory(), directory(), directory());
+    let manager = open(&[small.path(), shared.path(), beside.path()]);
+    let measure = |path: &Path| {
+        let (device, gigabytes) = if path == small.path() { (1, 100_u64) } else { (2, 300) };
+        Some(Volume { device, size_bytes: 1 << 40, free_bytes: gigabytes << 30 })
+    };
+    let on_small = (0..400).filter(|_| manager.place(&measure).unwrap().path() == small.path());
+    assert_eq!(on_small.count(), 100);
+    // In truth all three lie on one file system.
+    let disks = manager.disks();
+    assert_eq!((disks.len(), disks[0].room.new_logs), (1, 400));
 }
 
 #[test]

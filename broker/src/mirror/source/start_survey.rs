@@ -66,7 +66,9 @@ pub async fn count_from_start(
         let Some(&Some((skipped @ 1.., all))) = sums.get(topic.name.as_str()) else { continue };
         left_out = left_out.saturating_add(skipped);
         if topic.size_bytes > 0 {
-            topic.size_bytes = (topic.size_bytes as f64 * (1.0 - skipped as f64 / all as f64)).ceil() as i64;
+            for bytes in [&mut topic.size_bytes, &mut topic.largest_partition_bytes] {
+                *bytes = (*bytes as f64 * (1.0 - skipped as f64 / all as f64)).ceil() as i64;
+            }
         }
     }
     let detail = format!(

@@ -134,6 +134,7 @@ fn topics(
             partitions: topic.partitions.len().try_into().unwrap_or(i32::MAX),
             operations: topic.topic_authorized_operations,
             size_bytes: of_all(sizes, i64::saturating_add).unwrap_or(-1),
+            largest_partition_bytes: of_all(sizes, i64::max).unwrap_or(0),
             remote_bytes: of_all(remote, i64::saturating_add).unwrap_or(0),
             ahead_ms: of_all(times, i64::max).map_or(-1, |latest| latest.saturating_sub(now_ms).max(0)),
             name,

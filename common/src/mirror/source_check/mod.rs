@@ -1,6 +1,7 @@
 //! PURE: what the brokers have found at a source, as one row for each check.
 
 mod rights;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,6 @@ use crate::words::{self, count, some_of};
 pub const COMPLETE: &str = "complete";
 /// The released name in JSON.
 const WAY_BACK: &str = "way back";
-const LITTLE_SPACE_PERCENT: f64 = 15.0;
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
 /// Broken connections that a row explains.
 const EXPLAINED: usize = 3;
@@ -203,7 +203,6 @@ impl Facts {
         )
     }
 
-    /// An estimate: it takes for granted that the replicas spread evenly.
     fn disk(&self, survey: &SourceSurvey) -> Finding {
         let absent: Vec<&SurveyedTopic> = survey.topics.iter().filter(|topic| !topic.exists_here).collect();
         if absent.is_empty() {
@@ -221,19 +220,12 @@ impl Facts {
         let Some(replicas) = self.replicas else {
             return (Grade::Unknown, format!("{size}; the controller does not tell the number of replicas"));
         };
-        if self.told().filter(|answer| answer.disk_bytes > 0).count() < self.answers.len() {
-            return (Grade::Unknown, format!("{size}; a broker here does not tell its free space"));
+        let brokers: Option<Vec<_>> =
+            self.answers.iter().map(|(id, answer)| Some((*id, answer.as_ref().ok()?))).collect();
+        match brokers.and_then(|brokers| space::judge(&absent, replicas, &brokers)) {
+            Some((grade, detail)) => (grade, format!("{size} and {}; {detail}", count(replicas, "replica"))),
+            None => (Grade::Unknown, format!("{size}; a broker here does not tell its free space")),
         }
-        let share = bytes * f64::from(replicas) / self.answers.len() as f64;
-        let percents =
-            self.told().map(|told| 100.0 * (told.free_bytes as f64 - share) / told.disk_bytes as f64);
-        let (left, need) =
-            (percents.fold(100.0, f64::min), format!("{size} and {}", count(replicas, "replica")));
-        if left < 0.0 {
-            return (Grade::Failed, format!("{need}; the fullest broker has too little space"));
-        }
-        let grade = if left < LITTLE_SPACE_PERCENT { Grade::Warn } else { Grade::Ok };
-        (grade, format!("{need}; the fullest broker would have {left:.0} % left"))
     }
 }
 
