@@ -8,8 +8,17 @@ use common::metadata::MetadataImage;
 use common::security::acl::{Acls, Asker, CLUSTER_NAME, Filter, Operation, Policy, Resource, ResourceType};
 use common::security::tls::{ClientAuth, TlsContext};
 use common::service::Principal;
+use protocol::StrBytes;
 use tokio::sync::watch;
 use tracing::{error, info};
+
+/// The super users in this broker's file, and the user with which it authenticates at other brokers.
+pub fn privileged_users(config: &BrokerConfig) -> Vec<StrBytes> {
+    let super_users = config.security.acl.policy.iter().flat_map(|policy| &policy.super_users);
+    let own = config.security.outgoing.inter_broker_login.as_ref().map(|login| login.credentials.user());
+    let users = super_users.filter_map(|principal| principal.strip_prefix("User:")).chain(own);
+    users.map(|user| user.to_owned().into()).collect()
+}
 
 #[derive(Debug)]
 pub struct OwnRights {

@@ -81,6 +81,9 @@ pub struct Choice {
     /// A mirror.
     #[arg(long, group = "resource", value_name = "NAME")]
     mirror: Option<String>,
+    /// The SCRAM credentials of a user, as User:NAME. With READ on them, a mirror of another cluster may copy them.
+    #[arg(long, group = "resource", value_name = "PRINCIPAL")]
+    user_principal: Option<String>,
     #[arg(skip)]
     cluster: bool,
     /// literal or prefixed. The default of `add` is literal.
@@ -115,6 +118,7 @@ impl Choice {
             (ResourceType::Group, self.group.as_deref()),
             (ResourceType::TransactionalId, self.transactional_id.as_deref()),
             (ResourceType::Mirror, self.mirror.as_deref()),
+            (ResourceType::User, self.user_principal.as_deref()),
             (ResourceType::Cluster, self.cluster.then_some(CLUSTER_NAME)),
         ];
         named.into_iter().find_map(|(kind, name)| Some((kind, name?.into())))
@@ -137,6 +141,9 @@ impl Choice {
             return Err(Failure::usage(
                 "--topic: no topic can have this name. Give one name, or * alone, or a prefix with --pattern prefixed",
             ));
+        }
+        if resource_type == ResourceType::User && !is_wildcard && !name.starts_with("User:") {
+            return Err(Failure::usage("--user-principal: give User:NAME, or * for all users"));
         }
         let host = Host::new(self.host.as_deref().unwrap_or(WILDCARD));
         if host.contains_nobody() {

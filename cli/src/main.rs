@@ -50,6 +50,7 @@ mod master_key;
 mod mirror;
 mod output;
 mod quorum;
+mod quota;
 mod runbook;
 mod session;
 mod site;
@@ -59,6 +60,7 @@ mod storage;
 mod target;
 mod terminal;
 mod topic;
+mod user;
 mod verify;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -130,6 +132,14 @@ enum Command {
     #[command(subcommand)]
     #[command(after_help = examples!("kagami acl list --cluster berlin", "kagami acl add --help"))]
     Acl(acl::AclCommand),
+    /// Manage SCRAM users, and import them from Apache Kafka.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami user list --cluster berlin", "kagami user import --help"))]
+    User(user::UserCommand),
+    /// Manage client quotas.
+    #[command(subcommand)]
+    #[command(after_help = examples!("kagami quota list --cluster berlin", "kagami quota set --help"))]
+    Quota(quota::QuotaCommand),
     /// Create, describe and delete topics.
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -230,6 +240,8 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::MasterKey(command) => master_key::run(command).await,
             Command::Certificate(command) => certificate::run(command),
             Command::Acl(command) => acl::run(command).await,
+            Command::User(command) => Box::pin(user::run(command)).await,
+            Command::Quota(command) => Box::pin(quota::run(command)).await,
             Command::Topic(command) => topic::run(command).await,
             Command::Group(command) => Box::pin(group::run(command)).await,
             Command::Completion(arguments) => manual::completion(&arguments),

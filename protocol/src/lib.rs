@@ -11,6 +11,7 @@ pub mod error_code;
 pub mod fetch;
 pub mod frame;
 mod guard;
+pub mod kafka_metadata;
 pub mod message;
 pub mod messages;
 pub mod mirror;

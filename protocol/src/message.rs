@@ -305,6 +305,8 @@ messages! {
     ListOpenTransactions: ListOpenTransactionsRequest by Own, ListOpenTransactionsResponse by Own;
     DescribeDrain: DescribeDrainRequest by Own, DescribeDrainResponse by Own;
     PreviewMirrorOperation: PreviewMirrorOperationRequest by Own, PreviewMirrorOperationResponse by Own;
+    ImportScramCredentials: ImportScramCredentialsRequest by Own, ImportScramCredentialsResponse by Own;
+    ExportScramCredentials: ExportScramCredentialsRequest by Own, ExportScramCredentialsResponse by Own;
     PlanMirror: PlanMirrorRequest by Own, PlanMirrorResponse by Own;
     DescribeBatches: DescribeBatchesRequest by Own, DescribeBatchesResponse by Own;
     UpdateFeatures: UpdateFeaturesRequest by Kafka, UpdateFeaturesResponse by Kafka;

@@ -54,7 +54,7 @@ macro_rules! top_level_errors {
 
 top_level_errors! {
     with_message:
-        DescribeUserScramCredentials SaslAuthenticate
+        DescribeUserScramCredentials SaslAuthenticate ImportScramCredentials ExportScramCredentials
         DescribeClientQuotas DescribeAcls
         AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
         AlterSyncHold ConfirmCopies GatherCommits FetchCommits ListOpenTransactions PreviewMirrorOperation

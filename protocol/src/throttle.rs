@@ -25,7 +25,7 @@ macro_rules! with_throttle_time {
 }
 
 with_throttle_time! {
-    AlterUserScramCredentials DescribeUserScramCredentials
+    AlterUserScramCredentials DescribeUserScramCredentials ImportScramCredentials ExportScramCredentials
     CreateDelegationToken DescribeDelegationToken ExpireDelegationToken RenewDelegationToken
     CreateAcls DeleteAcls DescribeAcls
     AddOffsetsToTxn AddPartitionsToTxn AddRaftVoter AddTopicsToMirror AlterClientQuotas AlterConfigs

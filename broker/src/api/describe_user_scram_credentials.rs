@@ -9,6 +9,7 @@ use protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
 use protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
+use protocol::mirror::credentials::COPIED_BY_TAG;
 use protocol::{ErrorCode, StrBytes};
 
 use super::BrokerContext;
@@ -33,7 +34,11 @@ pub async fn handle(
 fn describe(users: &ScramUsers, user: &str, mentions: usize) -> DescribeUserScramCredentialsResult {
     let info = |hash: ScramHash| {
         let iterations = i32::try_from(users.get(hash, user)?.iterations).unwrap_or(i32::MAX);
-        Some(CredentialInfo::default().with_mechanism(hash.wire_code()).with_iterations(iterations))
+        let mut info = CredentialInfo::default().with_mechanism(hash.wire_code()).with_iterations(iterations);
+        if let Some(mirror) = users.copied_by(hash, user) {
+            info.unknown_tagged_fields.insert(COPIED_BY_TAG, mirror.to_owned().into());
+        }
+        Some(info)
     };
     let infos: Vec<_> = ScramHash::ALL.into_iter().filter_map(info).collect();
     let result =

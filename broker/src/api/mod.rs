@@ -254,6 +254,9 @@ async fn answer(call: &Call, broker: &BrokerContext, request: Request) -> Option
         R::PreviewMirrorOperation(request) => {
             mirror::preview_operation::handle(call, broker, request).await.into()
         }
+        R::ExportScramCredentials(request) => {
+            mirror::export_scram_credentials::handle(call, broker, request).await.into()
+        }
         R::PlanMirror(request) => mirror::plan_mirror::handle(call, broker, request).await.into(),
         // Boxed: every request allocates the size of the largest handler.
         other => return Box::pin(group::answer(call, broker, other)).await,

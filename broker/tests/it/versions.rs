@@ -150,6 +150,8 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         ApiKey::SaslHandshake => SaslHandshakeRequest::default().into(),
         ApiKey::SaslAuthenticate => SaslAuthenticateRequest::default().into(),
         ApiKey::AlterUserScramCredentials => AlterUserScramCredentialsRequest::default().into(),
+        ApiKey::ImportScramCredentials => ImportScramCredentialsRequest::default().into(),
+        ApiKey::ExportScramCredentials => ExportScramCredentialsRequest::default().into(),
         ApiKey::DescribeUserScramCredentials => DescribeUserScramCredentialsRequest::default().into(),
         ApiKey::CreateDelegationToken => CreateDelegationTokenRequest::default().into(),
         ApiKey::RenewDelegationToken => RenewDelegationTokenRequest::default().into(),

@@ -8,7 +8,8 @@ use crate::Cli;
 /// These verbs change no cluster and replace no file of a node. The console has its own previews.
 const ONLY_LOOK: &str = "status, console, runbook, completion, manual, dev, demo, verify, mirror verify, mirror list, \
     mirror describe, mirror history, quorum describe, quorum backup, storage random-uuid, master-key list, acl list, \
-    topic list, topic describe, topic dump, group list, group describe";
+    topic list, topic describe, topic dump, group list, group describe, user list, user describe, quota list, \
+    quota describe";
 
 /// Each verb with its whole name, such as `mirror create`.
 pub fn verbs() -> Vec<(String, Command)> {

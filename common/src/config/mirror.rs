@@ -56,9 +56,10 @@ const LISTS_OF_EXPRESSIONS: &[&str] = &[
     topics::EXCLUDE,
     synchronous::TOPICS,
     users::EXCLUDE,
+    users::INCLUDE,
 ];
 /// A broker of metadata level 3 cannot use a mirror that has one of these keys.
-pub const KEYS_OF_LEVEL_4: &[&str] = &[users::EXCLUDE];
+pub const KEYS_OF_LEVEL_4: &[&str] = &[users::INCLUDE, users::EXCLUDE];
 
 /// All keys that a mirror can have.
 pub static MIRROR_CONFIGS: &[ConfigDef] = &[
@@ -162,6 +163,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
     topics::EXCLUDE_KEY,
     topics::INCLUDE_KEY,
     users::EXCLUDE_KEY,
+    users::INCLUDE_KEY,
     ConfigDef::new(
         "request.timeout.ms",
         types::int_from(1),
@@ -483,6 +485,7 @@ pub fn validate_mirror_configs(values: &BTreeMap<String, String>) -> Result<(), 
     for (key, value) in values {
         validate_mirror_config(key, value)?;
     }
+    users::require_tls(values)?;
     if values.contains_key(BOOTSTRAP_SERVERS) {
         check_secrets(values)
     } else {

@@ -188,6 +188,7 @@ fn samples() -> Vec<MetadataRecord> {
             hash: ScramHash::Sha512,
             credential: Some(ScramCredential { salt: vec![1, 200], iterations: 4096, keys: "keys".into() }),
         },
+        R::CopiedScramUser { user: "u".into(), hash: ScramHash::Sha512, mirror: Some("m1".into()) },
         R::ScramDecoyKey { key: Uuid::from_bytes([0x44; 16]) },
         R::MirrorCommand {
             command: MirrorCommand {

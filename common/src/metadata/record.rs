@@ -320,6 +320,9 @@ records! {
     /// What a failover has lost (ADR 88). Its entries in the history no longer wait for the report.
     90 @4 FailoverReport { report: Arc<FailoverReport> },
 
+    /// A mirror has copied this credential, and may change it (ADR 94). `None`: an operator has taken it over.
+    103 @4 CopiedScramUser { user: Arc<str>, hash: ScramHash, mirror: Option<Arc<str>> },
+
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 
     /// A broker's registration with its epoch.

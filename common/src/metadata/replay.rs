@@ -138,6 +138,9 @@ impl MetadataImage {
             R::DeletedAcl { mirror, acl } => self.deleted_here.add_acl(mirror, acl),
             R::DeletedOffsets { topic_id, group } => self.deleted_here.add_group(*topic_id, group),
             R::ScramUser { user, hash, credential } => self.scram.set(*hash, user, credential.clone()),
+            R::CopiedScramUser { user, hash, mirror } => {
+                self.scram.set_copied_by(*hash, user, mirror.clone())
+            }
             R::ScramDecoyKey { key } => self.scram.decoy_key = Some(*key),
 
             R::Mirror { name } => self.create_mirror(at, name, delta)?,

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use imbl::OrdMap;
+use protocol::mirror::credentials::StoredCredential;
 use uuid::Uuid;
 
 use super::fields::{codes, fields};
 use super::record::MetadataRecord;
 use crate::security::sasl::scram::{DEFAULT_ITERATIONS, MAX_SALT_BYTES, STORED_ITERATIONS, decoy_salt};
-use crate::security::sasl::{SaltedPassword, ScramHash, Stretch};
+use crate::security::sasl::{SaltedPassword, ScramHash, ScramKeys, Stretch};
 
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -34,6 +35,10 @@ pub enum Unacceptable {
     Iterations,
     #[error("a salt may have at most {MAX_SALT_BYTES} bytes")]
     Salt,
+    #[error("allowed are SCRAM-SHA-256 and SCRAM-SHA-512")]
+    Mechanism,
+    #[error("the length of the keys does not fit the mechanism")]
+    Keys,
 }
 
 pub fn check_name(user: &str) -> Result<(), Unacceptable> {
@@ -46,13 +51,30 @@ impl ScramCredential {
         stretch: Stretch,
         salted: impl FnOnce(&Stretch) -> SaltedPassword,
     ) -> Result<ScramCredential, Unacceptable> {
+        ScramCredential::with_keys(stretch, |stretch| salted(stretch).keys(stretch.hash))
+    }
+
+    /// A credential that another cluster has made.
+    pub fn of_stored(stored: &StoredCredential) -> Result<(ScramHash, ScramCredential), Unacceptable> {
+        check_name(&stored.user)?;
+        let hash = ScramHash::from_wire_code(stored.mechanism).ok_or(Unacceptable::Mechanism)?;
+        let keys = ScramKeys::new(hash, &stored.keys.0).ok_or(Unacceptable::Keys)?;
+        let iterations = u32::try_from(stored.iterations).unwrap_or(0);
+        let stretch = Stretch { hash, salt: stored.salt.0.to_vec(), iterations };
+        Ok((hash, ScramCredential::with_keys(stretch, |_| keys)?))
+    }
+
+    fn with_keys(
+        stretch: Stretch,
+        keys: impl FnOnce(&Stretch) -> ScramKeys,
+    ) -> Result<ScramCredential, Unacceptable> {
         if !STORED_ITERATIONS.contains(&stretch.iterations) {
             return Err(Unacceptable::Iterations);
         }
         if stretch.salt.len() > MAX_SALT_BYTES {
             return Err(Unacceptable::Salt);
         }
-        let keys = BASE64_STANDARD.encode(salted(&stretch).keys(stretch.hash).expose());
+        let keys = BASE64_STANDARD.encode(keys(&stretch).expose());
         Ok(ScramCredential { salt: stretch.salt, iterations: stretch.iterations, keys })
     }
 }
@@ -70,6 +92,8 @@ impl fmt::Debug for ScramCredential {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScramUsers {
     credentials: OrdMap<(ScramHash, Arc<str>), ScramCredential>,
+    /// The mirror of each copied credential. It stands apart, so that a new seal does not change it.
+    copies: OrdMap<(ScramHash, Arc<str>), Arc<str>>,
     /// `None` until the cluster gets its first user.
     pub decoy_key: Option<Uuid>,
 }
@@ -92,8 +116,35 @@ impl ScramUsers {
         let key = (hash, user.clone());
         match credential {
             Some(credential) => self.credentials.insert(key, credential),
-            None => self.credentials.remove(&key),
+            None => {
+                self.copies.remove(&key);
+                self.credentials.remove(&key)
+            }
         };
+    }
+
+    /// `None`: no such credential, or it is an operator's.
+    pub fn copied_by(&self, hash: ScramHash, user: &str) -> Option<&str> {
+        self.copies.get(&(hash, Arc::<str>::from(user))).map(|mirror| &**mirror)
+    }
+
+    pub fn copies_of(&self, mirror: &str) -> impl Iterator<Item = (ScramHash, &Arc<str>)> {
+        self.copies.iter().filter(move |(_, of)| ***of == *mirror).map(|((hash, user), _)| (*hash, user))
+    }
+
+    pub(super) fn set_copied_by(&mut self, hash: ScramHash, user: &Arc<str>, mirror: Option<Arc<str>>) {
+        let key = (hash, user.clone());
+        match mirror {
+            Some(mirror) => self.copies.insert(key, mirror),
+            None => self.copies.remove(&key),
+        };
+    }
+
+    /// The credentials of a deleted mirror become the operator's: after a failover, the clients here need them.
+    pub(super) fn adopt_copies_of(&mut self, mirror: &str) {
+        for (hash, user) in self.clone().copies_of(mirror) {
+            self.set_copied_by(hash, user, None);
+        }
     }
 
     /// What a client hears before its proof. An unknown user gets a decoy that all nodes agree on (ADR 28).
@@ -115,5 +166,10 @@ pub fn restate(users: &ScramUsers, out: &mut impl Extend<MetadataRecord>) {
         user: user.clone(),
         hash,
         credential: Some(credential.clone()),
+    }));
+    out.extend(users.copies.iter().map(|((hash, user), mirror)| MetadataRecord::CopiedScramUser {
+        user: user.clone(),
+        hash: *hash,
+        mirror: Some(mirror.clone()),
     }));
 }

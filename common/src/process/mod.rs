@@ -6,6 +6,7 @@ pub mod clock;
 pub mod daemon;
 pub mod descriptors;
 pub mod fault;
+pub mod kafka_metadata;
 pub mod properties_file;
 pub mod runtime;
 pub mod storage;

@@ -96,6 +96,19 @@ impl Call {
         self.authorizer.as_ref().is_none_or(|authorizer| authorizer.check(self, operation, resource, true))
     }
 
+    /// As `may_quietly`, for a secret: neither a missing authorizer nor `allow.everyone.if.no.acl.found` allows it.
+    pub fn is_granted(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.authorizer.as_ref().is_some_and(|authorizer| {
+            let asker = asker(&self.session.caller);
+            let rule = match authorizer.policy.decide(&self.image.acls, asker, operation, resource) {
+                Rule::DefaultAllow => Rule::DefaultDeny,
+                rule => rule,
+            };
+            authorizer.audit(self, operation, resource, rule, true);
+            rule.allows()
+        })
+    }
+
     pub fn may_write_any_topic(&self) -> bool {
         self.authorizer.as_ref().is_none_or(|authorizer| {
             let rule = authorizer.policy.decide_any_write(&self.image.acls, asker(&self.session.caller));

@@ -25,6 +25,7 @@ pub mod reassignment;
 pub mod restore;
 pub mod result;
 pub mod scram;
+pub mod scram_import;
 pub mod secrets;
 pub mod settings;
 pub mod topic;

@@ -47,29 +47,77 @@ pub fn alter(
     for change in deletions.chain(upsertions) {
         by_user.entry(change.user).or_default().push(change);
     }
-    let mut room = MAX_CREDENTIALS.saturating_sub(users.count());
-    let (mut records, mut refusals) = (Vec::new(), BTreeMap::new());
+    let (mut accepted, mut refusals) = (Changes::new(users, None), BTreeMap::new());
     for (user, changes) in by_user {
         let decided = match &changes[..] {
-            [change] => decide(users, change, &mut room),
+            [change] => {
+                decide(users, change).and_then(|(hash, credential)| accepted.set(user, hash, credential))
+            }
             // As in Kafka, an error of the user's first change goes before the repetition.
-            _ => decide(users, &changes[0], &mut 1)
+            _ => decide(users, &changes[0])
                 .and(refuse(ErrorCode::DuplicateResource, "a request may change each user only once")),
         };
-        match decided {
-            Ok(record) => records.push(record),
-            Err(error) => {
-                refusals.insert(user.to_owned(), error);
-            }
+        if let Err(error) = decided {
+            refusals.insert(user.to_owned(), error);
         }
     }
-    if users.decoy_key.is_none() && !records.is_empty() {
-        records.push(MetadataRecord::ScramDecoyKey { key: random.topic_id().0 });
-    }
-    Ok(ControllerResult::new(records, refusals))
+    Ok(ControllerResult::new(accepted.into_records(random), refusals))
 }
 
-fn decide(users: &ScramUsers, change: &Change<'_>, room: &mut usize) -> Result<MetadataRecord, ControlError> {
+/// The records of one request. Each credential enters the metadata this way, whoever has made it.
+pub(super) struct Changes<'a> {
+    users: &'a ScramUsers,
+    /// `None`: an operator.
+    mirror: Option<&'a str>,
+    room: usize,
+    records: Vec<MetadataRecord>,
+}
+
+impl<'a> Changes<'a> {
+    pub(super) fn new(users: &'a ScramUsers, mirror: Option<&'a str>) -> Changes<'a> {
+        // The last tenth stays free, so that no source can keep an operator from creating a user.
+        let most = if mirror.is_some() { MAX_CREDENTIALS / 10 * 9 } else { MAX_CREDENTIALS };
+        Changes { users, mirror, room: most.saturating_sub(users.count()), records: Vec::new() }
+    }
+
+    /// `None` deletes the credential.
+    pub(super) fn set(
+        &mut self,
+        user: &str,
+        hash: ScramHash,
+        credential: Option<ScramCredential>,
+    ) -> Result<(), ControlError> {
+        if credential.is_some() && self.users.get(hash, user).is_none() {
+            let Some(room) = self.room.checked_sub(1) else {
+                let why = format!(
+                    "a cluster may have at most {MAX_CREDENTIALS} SCRAM credentials, and mirrors may fill nine tenths \
+                     of that; delete some first"
+                );
+                return refuse(ErrorCode::PolicyViolation, why);
+            };
+            self.room = room;
+        }
+        let changes_owner = credential.is_some() && self.users.copied_by(hash, user) != self.mirror;
+        self.records.push(MetadataRecord::ScramUser { user: user.into(), hash, credential });
+        if changes_owner {
+            let mirror = self.mirror.map(Into::into);
+            self.records.push(MetadataRecord::CopiedScramUser { user: user.into(), hash, mirror });
+        }
+        Ok(())
+    }
+
+    pub(super) fn into_records(mut self, random: &mut dyn Randomness) -> Vec<MetadataRecord> {
+        if self.users.decoy_key.is_none() && !self.records.is_empty() {
+            self.records.push(MetadataRecord::ScramDecoyKey { key: random.topic_id().0 });
+        }
+        self.records
+    }
+}
+
+fn decide(
+    users: &ScramUsers,
+    change: &Change<'_>,
+) -> Result<(ScramHash, Option<ScramCredential>), ControlError> {
     let unacceptable =
         |why: Unacceptable| ControlError::new(ErrorCode::UnacceptableCredential, why.to_string());
     check_name(change.user).map_err(unacceptable)?;
@@ -87,22 +135,13 @@ fn decide(users: &ScramUsers, change: &Change<'_>, room: &mut usize) -> Result<M
         ScramCredential::new(stretch, |_| SaltedPassword::new(&new.salted_password))
     });
     let credential = credential.transpose().map_err(unacceptable)?;
-    match (users.get(hash, change.user), &credential) {
-        (Some(_), _) => {}
-        (None, None) => {
-            return refuse(
-                ErrorCode::ResourceNotFound,
-                format!("the user has no {} credential", hash.mechanism()),
-            );
-        }
-        (None, Some(_)) if *room == 0 => {
-            let why =
-                format!("a cluster may have at most {MAX_CREDENTIALS} SCRAM credentials; delete some first");
-            return refuse(ErrorCode::PolicyViolation, why);
-        }
-        (None, Some(_)) => *room -= 1,
+    if credential.is_none() && users.get(hash, change.user).is_none() {
+        return refuse(
+            ErrorCode::ResourceNotFound,
+            format!("the user has no {} credential", hash.mechanism()),
+        );
     }
-    Ok(MetadataRecord::ScramUser { user: change.user.into(), hash, credential })
+    Ok((hash, credential))
 }
 
 #[cfg(test)]

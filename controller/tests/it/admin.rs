@@ -253,6 +253,7 @@ async fn every_version_of_every_api_is_answered() {
         SaslHandshakeRequest::default().into(),
         SaslAuthenticateRequest::default().into(),
         AlterUserScramCredentialsRequest::default().into(),
+        protocol::mirror::ImportScramCredentialsRequest::default().into(),
         DescribeAclsRequest::default().into(),
         CreateAclsRequest::default().with_creations(vec![Default::default()]).into(),
         DeleteAclsRequest::default().with_filters(vec![Default::default()]).into(),

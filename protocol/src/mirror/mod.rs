@@ -11,6 +11,7 @@ pub mod cluster_report;
 pub mod commits;
 pub mod copied_offsets;
 pub mod create_mirror;
+pub mod credentials;
 pub mod cut_detail;
 pub mod delete_mirror;
 pub mod describe_drain;
@@ -42,6 +43,10 @@ pub use commits::{
 };
 pub use copied_offsets::CopiedOffsets;
 pub use create_mirror::{CreateMirrorRequest, CreateMirrorResponse};
+pub use credentials::{
+    ExportScramCredentialsRequest, ExportScramCredentialsResponse, ImportScramCredentialsRequest,
+    ImportScramCredentialsResponse,
+};
 pub use delete_mirror::{DeleteMirrorRequest, DeleteMirrorResponse};
 pub use describe_drain::{DescribeDrainRequest, DescribeDrainResponse};
 pub use describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};

@@ -125,6 +125,7 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::ElectLeaders
         | Api::AlterPartitionReassignments
         | Api::AlterUserScramCredentials
+        | Api::ImportScramCredentials
         | Api::UpdateFeatures
         | Api::UnregisterBroker
         | Api::AddRaftVoter
@@ -143,6 +144,10 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         | Api::WriteMirrorStates
         | Api::DescribeBatches => &[Whole(ClusterAction, Cluster)],
 
+        Api::ExportScramCredentials => &[
+            Whole(Describe, Cluster),
+            Handler("READ on the user, from an ACL or as a super user (the answer has only the user's name)"),
+        ],
         Api::CreateMirror => &[Whole(Create, Mirror)],
         Api::DeleteMirror => &[Whole(Delete, Mirror)],
         Api::ControlMirror => &[

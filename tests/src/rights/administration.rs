@@ -131,6 +131,8 @@ fn security() -> Vec<Row> {
         row(CHANGE, move |_| create_acls(&[acl()])),
         row(CHANGE, move |_| delete_acl(&acl())),
         row(SEE, |_| DescribeUserScramCredentialsRequest::default()),
+        row(SEE, |_| ExportScramCredentialsRequest::default()),
+        row(CHANGE, |_| ImportScramCredentialsRequest::default()),
         row(
             CHANGE,
             |_| message!(AlterUserScramCredentialsRequest { deletions: [name: name(SPARE), mechanism: 1] }),

@@ -87,7 +87,7 @@ impl Row {
         let usual = Outcome::Error(match self.rights[place].1 {
             Resource::Topic(_) => 29,
             Resource::Group(_) => 30,
-            Resource::Cluster => 31,
+            Resource::Cluster | Resource::User(_) => 31,
             Resource::TransactionalId(_) => 53,
             Resource::Mirror(_) => 12794,
         });

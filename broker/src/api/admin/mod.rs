@@ -75,6 +75,14 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
             return refusal(&request, version, error);
         }
     }
+    if let Request::ImportScramCredentials(import) = &request {
+        let mut import = import.clone();
+        import.privileged_users.extend(crate::own_rights::privileged_users(&broker.config.current()));
+        match encode_request_body(&import.into(), version) {
+            Ok(encoded) => body = encoded,
+            Err(error) => return Answer::Close(error.to_string()),
+        }
+    }
     let changed_listeners = match stores::check(call, broker, &request).await {
         Ok(listeners) => listeners,
         Err(error) => return refusal(&request, version, error),

@@ -104,7 +104,7 @@ impl ResourceType {
             }
             Self::TransactionalId => &[Write, Describe, TwoPhaseCommit],
             Self::DelegationToken => &[Describe],
-            Self::User => &[CreateTokens, DescribeTokens],
+            Self::User => &[Read, CreateTokens, DescribeTokens],
             Self::Mirror => &[Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
         }
     }
@@ -119,6 +119,8 @@ pub enum Resource<'a> {
     TransactionalId(&'a str),
     /// The ACLs of the cluster count for each mirror too, because Kafka's tools do not know this type.
     Mirror(&'a str),
+    /// The credentials of a principal, such as `User:alice`.
+    User(&'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -129,6 +131,7 @@ impl<'a> Resource<'a> {
             Resource::Cluster => (ResourceType::Cluster, CLUSTER_NAME),
             Resource::TransactionalId(name) => (ResourceType::TransactionalId, name),
             Resource::Mirror(name) => (ResourceType::Mirror, name),
+            Resource::User(principal) => (ResourceType::User, principal),
         }
     }
 }

@@ -1,9 +1,10 @@
 //! PURE: whether a client may do an operation on a resource. A decision allocates nothing.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::binding::EVERYBODY;
+use super::binding::{CLUSTER_NAME, EVERYBODY};
 use super::{Acl, Acls, Operation, Pattern, Permission, Resource, ResourceType};
 
 /// What the properties file of a node adds to the ACLs.
@@ -93,6 +94,19 @@ impl Policy {
             acl.permission == Permission::Allow && acl.host.contains(asker.address) && !is_covered(acl)
         })
         .map_or(Rule::DefaultDeny, |acl| Rule::Matching(acl))
+    }
+}
+
+impl Acls {
+    /// The super users, and the users who may act as a node. The names have no prefix `User:`.
+    pub fn privileged_users<'a>(&'a self, policy: Option<&'a Policy>) -> BTreeSet<&'a str> {
+        let on_cluster = self.fitting(ResourceType::Cluster, CLUSTER_NAME).flatten();
+        let of_nodes = on_cluster.filter(|acl| {
+            acl.permission == Permission::Allow && acl.fits_operation(Operation::ClusterAction)
+        });
+        let super_users = policy.into_iter().flat_map(|policy| &policy.super_users);
+        let principals = of_nodes.map(|acl| &acl.principal).chain(super_users);
+        principals.filter_map(|principal| principal.strip_prefix("User:")).collect()
     }
 }
 

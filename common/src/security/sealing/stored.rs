@@ -1,11 +1,16 @@
 //! PURE: the secrets that a metadata image holds.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use protocol::mirror::credentials::StoredCredential;
+use subtle::ConstantTimeEq;
 use thiserror::Error;
+use zeroize::Zeroizing;
 
 use super::keys::{KeyId, MasterKeys, OpenError, Place, Sealing};
 use crate::metadata::MetadataImage;
 use crate::metadata::record::{ConfigMap, ConfigResourceType};
 use crate::security::is_secret_key;
+use crate::security::sasl::{ScramHash, ScramKeys};
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{key} cannot be opened: {reason}")]
@@ -32,6 +37,30 @@ impl MasterKeys {
             Sealing::Under(id) if self.ids().all(|own| own != id) => Some(id),
             _ => None,
         })
+    }
+
+    /// `None`: the user has no usable credential for this mechanism.
+    pub fn open_scram_keys(
+        &self,
+        image: &MetadataImage,
+        hash: ScramHash,
+        user: &str,
+    ) -> Result<Option<ScramKeys>, OpenError> {
+        let Some(credential) = image.scram.get(hash, user) else { return Ok(None) };
+        let place =
+            Place::scram(image.cluster_id.as_deref().unwrap_or_default(), user, hash.mechanism().name());
+        let bytes = BASE64_STANDARD.decode(self.open(place, &credential.keys)?.expose());
+        Ok(bytes.ok().and_then(|bytes| ScramKeys::new(hash, &Zeroizing::new(bytes))))
+    }
+
+    /// Whether the image holds exactly this credential.
+    pub fn finds_credential(&self, image: &MetadataImage, stored: &StoredCredential) -> bool {
+        let Some(hash) = ScramHash::from_wire_code(stored.mechanism) else { return false };
+        let Some(known) = image.scram.get(hash, &stored.user) else { return false };
+        let keys = self.open_scram_keys(image, hash, &stored.user).ok().flatten();
+        known.salt[..] == stored.salt.0[..]
+            && i64::from(known.iterations) == i64::from(stored.iterations)
+            && keys.is_some_and(|keys| bool::from(keys.expose().ct_eq(&stored.keys.0[..])))
     }
 
     /// All configs of a resource, with the secrets in clear. The caller must not log the result.

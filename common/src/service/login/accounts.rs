@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use base64::prelude::{BASE64_STANDARD, Engine};
-use zeroize::Zeroizing;
 
 use super::key_server::KeyServer;
 use crate::config::ConfigError;
@@ -18,7 +16,6 @@ use crate::security::MasterKeys;
 use crate::security::sasl::{
     Accounts, Identity, KeySet, PlainUsers, ScramHash, ScramKeys, Stretch, TokenError,
 };
-use crate::security::sealing::Place;
 
 /// Logins cannot make the node read the key file more often.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,12 +39,8 @@ impl Accounts for AccountsNow<'_> {
     }
 
     fn scram_keys(&self, hash: ScramHash, user: &str) -> Option<ScramKeys> {
-        let place = Place::scram(self.image.cluster_id.as_deref()?, user, hash.mechanism().name());
-        let opened = self.master_keys.open(place, &self.image.scram.get(hash, user)?.keys);
-        let text = opened
-            .inspect_err(|reason| tracing::error!(user, %reason, "SCRAM keys cannot be opened"))
-            .ok()?;
-        ScramKeys::new(hash, &Zeroizing::new(BASE64_STANDARD.decode(text.expose()).ok()?))
+        let opened = self.master_keys.open_scram_keys(self.image, hash, user);
+        opened.inspect_err(|reason| tracing::error!(user, %reason, "SCRAM keys cannot be opened")).ok()?
     }
 
     fn bearer(&self, token: &str) -> Result<Identity, TokenError> {

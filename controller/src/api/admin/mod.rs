@@ -20,6 +20,7 @@ mod describe_configs;
 mod describe_mirrors;
 pub mod describe_quorum;
 mod elect_leaders;
+mod import_scram_credentials;
 pub mod last_mirrored_offsets;
 mod list_mirrors;
 mod mirror_states;
@@ -98,6 +99,7 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::AlterUserScramCredentials(request) => {
             alter_user_scram_credentials::handle(call, context, request).await.into()
         }
+        R::ImportScramCredentials(request) => import_scram_credentials::handle(context, request).await.into(),
         R::CreateAcls(request) => acls::create(call, context, request).await.into(),
         R::DeleteAcls(request) => acls::delete(call, context, request).await.into(),
         R::DescribeAcls(request) => call.describe_acls(&request).into(),
@@ -181,6 +183,9 @@ async fn answer_forwarded(
         }
         Request::ControlMirror(step) if request.for_the_broker && step.action == TAKE_STEP => {
             operations::take_step(context, step).await.into()
+        }
+        Request::ImportScramCredentials(copies) if request.for_the_broker => {
+            import_scram_credentials::store(context, copies).await.into()
         }
         decoded => answer_within_rights(&call, context, decoded).await.ok_or_else(not_served)?,
     };

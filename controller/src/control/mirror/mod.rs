@@ -6,6 +6,7 @@ pub mod before_add;
 pub mod borrowed;
 mod conflicts;
 pub mod create;
+mod credentials;
 pub mod cut;
 pub mod cut_limits;
 pub mod delete;

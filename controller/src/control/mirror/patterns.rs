@@ -123,6 +123,7 @@ pub fn check(
         return refuse(ErrorCode::UnsupportedVersion, why);
     }
     require_able_to_confirm(image, mirror, &before, &after)?;
+    super::credentials::check_configs(&before, &after, may)?;
     let changes = [INCLUDE, EXCLUDE].into_iter().any(|key| before.get(key) != after.get(key));
     let redirects = redirecting_key(&before, &after).filter(|_| image.mirrors.contains_key(mirror));
     expiry::check_configs(image, mirror, (before.as_ref(), &after), changes || redirects.is_some(), may)?;

@@ -276,6 +276,11 @@ pub fn batches() -> Vec<MetadataBatch> {
         vec![MetadataRecord::TopicPush { topic_id: ORDERS, push: Some(Arc::new(topic_push())) }],
         vec![MetadataRecord::OrphanAge { topic_id: COPIES, age_ms: 60_000 }],
         vec![MetadataRecord::DeletedOffsets { topic_id: ORDERS, group: "billing".into() }],
+        vec![MetadataRecord::CopiedScramUser {
+            user: "u".into(),
+            hash: ScramHash::Sha256,
+            mirror: Some("m1".into()),
+        }],
         vec![MetadataRecord::DeletedAcl {
             mirror: "m1".into(),
             acl: common::security::acl::Acl::allow(
