@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use common::network::Stream;
+use common::process::descriptors;
 use common::security::tls::TlsContext;
 use futures::StreamExt;
 use futures::future::try_join_all;
@@ -26,7 +27,8 @@ use crate::transactional::batch_of;
 
 const TOPIC: &str = "storm";
 /// The limits before the login. The test states them a second time.
-const PLACES: usize = 1_000;
+const FEWEST_PLACES: usize = 1_000;
+const MOST_PLACES: usize = 10_000;
 const LOGIN_TIME: Duration = Duration::from_secs(30);
 /// The broker may open some sockets for its own work meanwhile.
 const OWN_SOCKETS: usize = 16;
@@ -98,7 +100,9 @@ pub async fn silence(secured: &mut Secured, clients: usize, strangers: usize) ->
         }
     })
     .await?;
-    let allowed = PLACES - OWN_SOCKETS..=PLACES + clients + OWN_SOCKETS;
+    // The caller has raised the limit of this process as far as the broker raises its own.
+    let places = (descriptors::limit() / 4).clamp(FEWEST_PLACES, MOST_PLACES);
+    let allowed = places - OWN_SOCKETS..=places + clients + OWN_SOCKETS;
     ensure!(allowed.contains(&most_sockets), "the broker held up to {most_sockets} sockets, not {allowed:?}");
     Ok(SilenceFigures { quiet_p99: p99(&quiet), produce_p99: p99(&times), all_back, most_sockets })
 }
