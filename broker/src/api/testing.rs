@@ -35,6 +35,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         file: Default::default(),
         salvage: Default::default(),
         own_rights: None,
+        privileged_users: Vec::new(),
         broker: id,
         cluster_id: cluster_id.to_owned(),
         fetchers_per_source: 1,

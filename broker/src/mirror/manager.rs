@@ -77,6 +77,8 @@ pub struct MirrorManagerConfig {
     /// `None`: this broker has no authorizer.
     pub own_rights: Option<Arc<crate::own_rights::OwnRights>>,
     pub master_keys: MasterKeys,
+    /// No mirror creates or changes the credentials of these users.
+    pub privileged_users: Vec<protocol::StrBytes>,
     /// The keys `mirror.source.*`.
     pub source_hosts: SourceAccess,
     pub between_brokers: Security,

@@ -72,6 +72,7 @@ pub fn start(
         source_hosts: config.security.outgoing.source_hosts.clone(),
         between_brokers,
         own_rights,
+        privileged_users: crate::own_rights::privileged_users(config),
         salvage: SalvageConfig {
             directory: salvage_directory(config),
             timeout: Duration::from_millis(config.mirror_salvage_timeout_ms),

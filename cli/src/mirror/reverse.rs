@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use common::config::mirror::{acls, synchronous};
+use common::config::mirror::{acls, synchronous, users};
 use common::mirror::operation::following::EXCLUDE as EXCLUDED_CONFIGS;
 use common::mirror::reverse::{Heir, Keys, inheritable, modest};
 use protocol::mirror::cut_detail::NO_CUTS;
@@ -44,7 +44,7 @@ impl Filters {
 
     /// Tells what a new mirror inherits. The operator's own configs win.
     pub fn announce(&self, mirror: &str, configs: &BTreeMap<String, String>) {
-        for (key, value) in self.set.iter().filter(|(key, _)| !configs.contains_key(*key)) {
+        for (key, value) in self.set.iter().filter(|(key, _)| Heir::New.takes(key, configs)) {
             println!("The new mirror {mirror} inherits {key}={value}");
         }
     }
@@ -76,12 +76,17 @@ impl Filters {
         let mut modest = modest(&self.set);
         modest.extend(configs.clone());
         let mut all = self.set.clone();
+        all.remove(users::INCLUDE);
         all.extend(configs.clone());
         match Box::pin(create_mirror(session, mirror, &all, Purpose::WayBack)).await {
             Err(Failure::Refused(why)) if modest != all => {
                 Box::pin(create_mirror(session, mirror, &modest, Purpose::WayBack)).await?;
                 eprintln!("warning: {why}");
                 self.warn(session, mirror, Heir::Copying, &modest);
+                Ok(())
+            }
+            Ok(_) if !configs.contains_key(users::INCLUDE) => {
+                self.warn(session, mirror, Heir::New, &Keys::new());
                 Ok(())
             }
             created => created.map(drop),

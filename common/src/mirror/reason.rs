@@ -198,6 +198,8 @@ reason_codes! {
     SourceClusterHidden "source_cluster_hidden" Fails "the mirror's user may not describe the source cluster",
     ResourceOpen "resource_open" Fails "clients may do more in this cluster than at the source",
     AclsDiffer "acls_differ" Warns "ACLs differ between the clusters",
+    PasswordsNotCopied "passwords_not_copied" Fails "SCRAM credentials of the source are not being copied",
+    PasswordsDiffer "passwords_differ" Warns "SCRAM credentials can differ from the source",
     NotChecked "not_checked" Warns "not checked",
 
     // Of the cluster.

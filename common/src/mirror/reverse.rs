@@ -34,6 +34,7 @@ pub const FAMILIES: &[&[&str]] = &[
     &[EXCLUDED_CONFIGS],
     &synchronous::KEYS,
     &[users::EXCLUDE],
+    &[users::INCLUDE],
 ];
 
 /// The keys that a mirror sets.
@@ -93,6 +94,8 @@ impl Heir {
     pub fn takes(self, key: &str, own: &Keys) -> bool {
         let is_of_mode = synchronous::KEYS.contains(&key);
         match self {
+            // With this key, the other cluster could give itself a user here. So the operator only hears of it.
+            _ if key == users::INCLUDE => false,
             Heir::New => !own.contains_key(key),
             Heir::Unused => is_of_mode && !own.contains_key(key),
             Heir::Idle => is_of_mode,
@@ -243,6 +246,13 @@ mod tests {
             assert_eq!(changed(&inherited), [format!("mirror.acl.include={taken}")]);
             assert!(inherited.warnings[0].command.as_ref().unwrap().contains(rules));
         }
+    }
+
+    #[test]
+    fn only_an_operator_lets_a_reverse_mirror_copy_credentials() {
+        let inherited = inheritance("back", Heir::New, &set(&[(users::INCLUDE, ".*")]), &Keys::new());
+        assert!(inherited.configs.is_empty());
+        assert!(inherited.warnings[0].command.as_ref().unwrap().contains("mirror.users.include=.*"));
     }
 
     #[test]

@@ -116,3 +116,100 @@ fn users_in_other_acls<'a>(image: &'a MetadataImage, mirror: &str) -> BTreeSet<&
     let others = image.acls.iter().filter(|(_, origin)| origin.operator || !origin.has_mirror(mirror));
     others.filter_map(|(acl, _)| acl.principal.strip_prefix("User:")).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use common::metadata::{MetadataRecord, snapshot};
+    use common::security::MasterKeys;
+    use common::security::acl::{Acl, Operation, Origin, Policy, Resource};
+    use protocol::mirror::credentials::ImportOutcome::*;
+    use protocol::mirror::credentials::{CredentialName, Hidden};
+
+    use super::*;
+    use crate::control::testing::*;
+    use crate::quorum::operation::SystemRandomness;
+
+    fn credential(user: &'static str, key: u8) -> StoredCredential {
+        let (salt, keys) = (Hidden(vec![1].into()), Hidden(vec![key; 64].into()));
+        StoredCredential { user: user.into(), mechanism: 1, iterations: 8192, salt, keys }
+    }
+
+    fn request(
+        users: &[&'static str],
+        key: u8,
+        mirror: Option<&'static str>,
+    ) -> ImportScramCredentialsRequest {
+        ImportScramCredentialsRequest {
+            credentials: users.iter().map(|user| credential(user, key)).collect(),
+            privileged_users: vec!["broker".into()],
+            mirror_name: mirror.map(Into::into),
+            ..Default::default()
+        }
+    }
+
+    fn run(image: &mut MetadataImage, request: &ImportScramCredentialsRequest) -> Option<Vec<ImportOutcome>> {
+        let mut settings = settings();
+        settings.master_keys = MasterKeys::parse(&format!("{:A<43}=", "a")).unwrap();
+        settings.acl.policy = Some(Policy { super_users: vec!["User:admin".into()], allow_if_no_acl: false });
+        let decided = import(image, &settings, request, &mut SystemRandomness).ok()?;
+        replay(image, decided.records);
+        Some(decided.response.iter().map(|result| result.outcome).collect())
+    }
+
+    #[test]
+    fn an_import_replaces_a_credential_or_adds_a_privileged_user_only_by_name() {
+        let mut image = with_brokers(&[1]);
+        image
+            .acls
+            .set(Acl::allow("User:node", Operation::ClusterAction, Resource::Cluster), Origin::operator());
+        let all = ["shop", "admin", "broker", "node", ""];
+        let outcomes = run(&mut image, &request(&all, 1, None)).unwrap();
+        assert_eq!(outcomes, [Added, Privileged, Privileged, Privileged, Refused]);
+        assert_eq!(run(&mut image, &request(&["shop"], 1, None)).unwrap(), [Unchanged]);
+        let mut other = request(&all[..3], 2, None);
+        assert_eq!(run(&mut image, &other).unwrap(), [Exists, Privileged, Privileged]);
+        other.allowed_users = vec!["shop".into(), "admin".into()];
+        assert_eq!(run(&mut image, &other).unwrap(), [Replaced, Added, Privileged]);
+        assert_eq!(image.scram.get(ScramHash::Sha256, "shop").unwrap().iterations, 8192);
+    }
+
+    #[test]
+    fn a_mirror_changes_only_its_own_copies_and_nothing_after_a_failover() {
+        let mut image = with_brokers(&[1]);
+        add_mirror(&mut image, "m", None);
+        set_config(&mut image, ConfigResourceType::Mirror, "m", users::INCLUDE, Some(".*"));
+        set_config(&mut image, ConfigResourceType::Mirror, "m", users::EXCLUDE, Some("left"));
+        add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
+        set_mirror_name(&mut image, "t", "m");
+        let reader = |user: &str| Acl::allow(user, Operation::Read, Resource::Topic("t"));
+        image.acls.set(reader("User:named"), Origin::operator());
+        image.acls.set(reader("User:shop"), Origin { operator: false, mirrors: vec!["m".into()] });
+        run(&mut image, &request(&["own"], 1, None)).unwrap();
+
+        let mut copying = request(&["shop", "taken", "own", "named", "admin", "left"], 2, Some("m"));
+        copying.allowed_users = vec!["admin".into()];
+        copying.credentials.push(StoredCredential {
+            mechanism: 2,
+            keys: Hidden(vec![0; 128].into()),
+            ..credential("own", 0)
+        });
+        let outcomes = run(&mut image, &copying).unwrap();
+        assert_eq!(outcomes, [Added, Added, Exists, NamedByAcl, Privileged, Refused, Exists]);
+
+        let by_name = ImportScramCredentialsRequest {
+            allowed_users: vec!["taken".into()],
+            ..request(&["taken"], 3, None)
+        };
+        assert_eq!(run(&mut image, &by_name).unwrap(), [Replaced]);
+        image = snapshot::read(&snapshot::write(&image)).unwrap();
+        let mut later = request(&["shop", "taken"], 4, Some("m"));
+        later.deletions = vec![CredentialName { user: "own".into(), mechanism: 1 }];
+        assert_eq!(run(&mut image, &later).unwrap(), [Replaced, Exists]);
+        assert_eq!(image.scram.count(), 3);
+
+        set_mirror_name(&mut image, "t", "m.removed");
+        assert_eq!(run(&mut image, &request(&["shop"], 5, Some("m"))), None);
+        replay(&mut image, vec![MetadataRecord::RemoveMirror { name: "m".into() }]);
+        assert_eq!((image.scram.count(), image.scram.copied_by(ScramHash::Sha256, "shop")), (3, None));
+    }
+}

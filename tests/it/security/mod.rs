@@ -19,6 +19,7 @@ mod source_checks;
 mod strangers;
 mod tls;
 mod token_server;
+mod user_commands;
 
 use anyhow::{Result, bail};
 use kagami_tests::eventually::eventually;

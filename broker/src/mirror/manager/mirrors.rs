@@ -26,6 +26,7 @@ use tracing::info;
 
 use crate::mirror::metadata_sync::acls::uncopied::{self, AclWatch};
 use crate::mirror::metadata_sync::acls::{self, AclSync};
+use crate::mirror::metadata_sync::credentials::{self, CredentialSync};
 use crate::mirror::metadata_sync::defaults::BrokerDefaults;
 use crate::mirror::metadata_sync::findings::Differences;
 use crate::mirror::metadata_sync::offsets::horizon::{self, HorizonSync, Horizons};
@@ -80,6 +81,12 @@ struct RoleHandle {
     findings: Arc<Mutex<source_role::Findings>>,
 }
 
+struct CredentialsHandle {
+    _job: DropGuard,
+    wake: Arc<tokio::sync::Notify>,
+    report: Arc<Mutex<credentials::Report>>,
+}
+
 struct SyncHandle {
     stop: CancellationToken,
     waiting: Arc<WaitingTopics>,
@@ -94,6 +101,7 @@ struct SyncHandle {
     acls_watch: Option<DropGuard>,
     acls_report: Arc<Mutex<acls::Report>>,
     acls_wake: Arc<tokio::sync::Notify>,
+    credentials: Option<CredentialsHandle>,
 }
 
 impl SyncHandle {
@@ -264,6 +272,7 @@ impl Mirrors {
                 sync.offsets_job = None;
                 sync.acls_job = None;
                 sync.acls_watch = None;
+                sync.credentials = None;
                 sync.differences.lock().of_groups.clear();
             }
             mirror.client.reconfigure(settings, identity);
@@ -295,6 +304,9 @@ impl Mirrors {
                     .into_iter()
                     .for_each(|wake| wake.notify_one()),
                 None => mirror.sync = Some(self.start_sync(name, mirror)),
+            }
+            if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.credentials.is_none()) {
+                sync.credentials = self.start_credentials(name, image, sync.stop.child_token());
             }
             if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.offsets_job.is_none()) {
                 let started = self.start_offsets(name, image, sync);
@@ -426,6 +438,7 @@ impl Mirrors {
             acls_watch: None,
             acls_report: Arc::default(),
             acls_wake: Arc::default(),
+            credentials: None,
         }
     }
 
@@ -522,6 +535,26 @@ impl Mirrors {
         stop.drop_guard()
     }
 
+    fn start_credentials(
+        &self,
+        name: &Arc<str>,
+        image: &MetadataImage,
+        stop: CancellationToken,
+    ) -> Option<CredentialsHandle> {
+        let MirrorManagerConfig { master_keys, privileged_users, refresh_interval, .. } = &self.config;
+        let client = || self.own_client(name, image);
+        let job = CredentialSync::new(image, name, client, master_keys, privileged_users, &self.deps)?;
+        let handle = CredentialsHandle {
+            _job: stop.clone().drop_guard(),
+            wake: Arc::default(),
+            report: job.report.clone(),
+        };
+        let runner =
+            Runner { mirror: name.clone(), interval: *refresh_interval, wake: handle.wake.clone(), stop };
+        spawn_on(&self.runtime, "mirror-credentials", runner.run(job));
+        Some(handle)
+    }
+
     /// What holds for a mirror with these configs if its source has ACLs.
     pub fn acl_obstacle(&self, configs: &ConfigMap) -> Option<Reason> {
         uncopied::obstacle(configs, self.config.own_rights.as_deref())
@@ -560,6 +593,9 @@ impl Mirrors {
         differences.reasons.extend(acls.failure.clone());
         differences.of_acls.clone_from(&acls.differences);
         differences.of_acls.extend(refusal.or_else(|| acls.refusal.clone()));
+        if let Some(credentials) = &sync.credentials {
+            differences.of_acls.extend(credentials.report.lock().findings.iter().cloned());
+        }
         Some(differences)
     }
 
@@ -581,6 +617,10 @@ impl Mirrors {
         if let Some(sync) = self.running.lock().get(mirror).and_then(|mirror| mirror.sync.as_ref()) {
             sync.acls_report.lock().hurried += 1;
             sync.acls_wake.notify_one();
+            if let Some(credentials) = &sync.credentials {
+                credentials.report.lock().hurried += 1;
+                credentials.wake.notify_one();
+            }
         }
     }
 

@@ -6,6 +6,7 @@ mod agreement;
 pub mod checked;
 pub mod configs;
 pub mod coverage;
+pub mod credentials;
 pub mod defaults;
 pub mod findings;
 mod first_listing;

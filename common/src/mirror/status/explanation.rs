@@ -409,6 +409,16 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "After a change of sides, clients can have other permissions than before.",
             "check that each client has the permissions that it needs in both clusters.",
         ],
+        PasswordsNotCopied => [
+            code.text(),
+            "After a failover, clients could be refused, or authenticate with a password that the source has changed.",
+            "remove the cause named above, or take these users out of mirror.users.include.",
+        ],
+        PasswordsDiffer => [
+            code.text(),
+            "After a change of sides, these users may need another password than before.",
+            "set the password with `kagami user` in this cluster, and name the user in mirror.users.exclude.",
+        ],
         NotChecked => [code.text(), "", ""],
         DiskFull => [
             code.text(),

@@ -198,7 +198,7 @@ impl Finding {
                 | OwnCluster,
                 Some(code),
             ) => match code {
-                ListingFails | AclsNotCopied => is_general,
+                ListingFails | PasswordsNotCopied | AclsNotCopied => is_general,
                 ConfigsUnreadable | GroupOffsetsOld | GroupOffsetsAwaited | Preparing | CatchingUp
                 | Behind => true,
                 _ => false,

@@ -107,7 +107,7 @@ impl SyncJob for AclSync {
 
     /// A failure goes into the report, and into the log only when the failure is new.
     async fn cycle(&self, missing: &mut Missing) -> Result<(), SourceFailure> {
-        if !self.copies_records().await {
+        if !copies_records(&self.deps, &self.client.mirror).await {
             self.report.lock().obstacle =
                 Some("no partition is known to be PREPARING or MIRRORING".to_owned());
             return Ok(());
@@ -171,25 +171,24 @@ impl SyncJob for AclSync {
     }
 }
 
-impl AclSync {
-    async fn copies_records(&self) -> bool {
-        let mirror = &self.client.mirror;
-        let mut keys = Vec::new();
-        for (topic_id, topic) in &self.deps.metadata.image().topics.by_id {
-            if topic.mirror.as_ref().is_some_and(|of| of.mirror == *mirror && !of.removed) {
-                let key = |partition| StateKey { mirror: mirror.clone(), topic_id: *topic_id, partition };
-                keys.extend((0..).take(topic.partitions.len()).map(key));
-            }
+pub(super) async fn copies_records(deps: &MirrorDeps, mirror: &Arc<str>) -> bool {
+    let mut keys = Vec::new();
+    for (topic_id, topic) in &deps.metadata.image().topics.by_id {
+        if topic.mirror.as_ref().is_some_and(|of| of.mirror == *mirror && !of.removed) {
+            let key = |partition| StateKey { mirror: mirror.clone(), topic_id: *topic_id, partition };
+            keys.extend((0..).take(topic.partitions.len()).map(key));
         }
-        for some in keys.chunks(STATES_AT_ONCE) {
-            let mut records = self.deps.states.read(some.to_vec()).await.into_iter().flatten().flatten();
-            if records.any(|record| matches!(record.state, MirrorState::Preparing | MirrorState::Mirroring)) {
-                return true;
-            }
-        }
-        false
     }
+    for some in keys.chunks(STATES_AT_ONCE) {
+        let mut records = deps.states.read(some.to_vec()).await.into_iter().flatten().flatten();
+        if records.any(|record| matches!(record.state, MirrorState::Preparing | MirrorState::Mirroring)) {
+            return true;
+        }
+    }
+    false
+}
 
+impl AclSync {
     fn name_all_copies(&self) {
         let image = self.deps.metadata.image();
         let copies = image.acls.iter().filter(|(_, origin)| origin.has_mirror(&self.client.mirror));

@@ -7,6 +7,7 @@ mod copied_offsets;
 mod group_records;
 mod http_headers;
 mod index;
+mod kafka_metadata;
 mod kafka_tail;
 mod log;
 mod log_files;
@@ -52,6 +53,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "share-records", make: || Box::new(share_records::ShareRecords) },
     TargetEntry { name: "group-records", make: || Box::new(group_records::GroupRecords) },
     TargetEntry { name: "offset-hints", make: || Box::new(offset_hints::OffsetHints) },
+    TargetEntry { name: "kafka-metadata", make: || Box::new(kafka_metadata::KafkaMetadata::default()) },
     TargetEntry { name: "kafka-tail", make: || Box::new(kafka_tail::KafkaTails) },
     TargetEntry { name: "tls-store", make: || Box::new(tls_store::TlsStores) },
     TargetEntry { name: "node-name", make: || Box::new(node_name::NodeNames) },

@@ -1,0 +1,153 @@
+//! `kagami user` and `kagami quota`, and the two ways in which users move without their passwords.
+
+use anyhow::{Result, ensure};
+use common::security::sasl::{Credentials, ScramHash, Stretch};
+use kagami_tests::acls::{self, kagami, small_cluster};
+use kagami_tests::eventually::eventually;
+use kagami_tests::json_schema;
+use kagami_tests::secured::{Access, Protocol, Secured, dialer_of, jaas};
+use protocol::record_batch::BatchBuilder;
+use serde_json::{Value, json};
+
+use crate::support::{LIMIT, slots};
+
+const SHA_512: &str = "SCRAM-SHA-512";
+
+/// The exit code, and the output of `user VERB` or `quota VERB`, which fits its schema.
+async fn run(cluster: &Access, user: &str, line: &str) -> Result<(i32, Value)> {
+    let words: Vec<&str> = line.split(' ').chain(["--json"]).collect();
+    let told = cluster.kagami(user, &words).await?;
+    let value = serde_json::from_str(&told.output)?;
+    json_schema::check(&words[..2].join(" "), &value);
+    Ok((told.code, value))
+}
+
+async fn await_listed(cluster: &Access, line: &str, wanted: Value) -> Result<()> {
+    eventually(line, LIMIT, || async {
+        let (_, listed) = run(cluster, "admin", line).await?;
+        ensure!(listed == wanted, "{listed}");
+        Ok(Some(()))
+    })
+    .await
+}
+
+async fn await_login(cluster: &Access, user: &str, password: &str) -> Result<()> {
+    let mut settings = cluster.scram_settings(Protocol::SaslSsl, SHA_512, user)?;
+    settings.insert("sasl.jaas.config".to_owned(), jaas(SHA_512, user, password));
+    let (dialer, address) = (dialer_of(&settings)?, cluster.address(Protocol::SaslSsl, 1));
+    eventually(&format!("{user} with {password}"), LIMIT, || async {
+        dialer.connect(&address).await?;
+        Ok(Some(()))
+    })
+    .await
+}
+
+/// `verb` is create or alter.
+async fn set_password(cluster: &Access, verb: &str, user: &str, password: &str) -> Result<()> {
+    let file = cluster.write(&format!("{password}.txt"), &format!("{password}\n"))?;
+    let line = format!("user {verb} --user {user} --password-file {}", file.display());
+    let (code, told) = run(cluster, "admin", &line).await?;
+    ensure!(code == 0, "{told}");
+    await_login(cluster, user, password).await
+}
+
+/// Kafka's UserScramCredentialRecord, with 8,192 iterations.
+fn kafka_record(user: &str, password: &str) -> Vec<u8> {
+    let stretch = Stretch { hash: ScramHash::Sha512, salt: b"salt".to_vec(), iterations: 8192 };
+    let keys = stretch.run(&Credentials::new(user, password)).keys(stretch.hash);
+    let compact = |bytes: &[u8]| [&[bytes.len() as u8 + 1][..], bytes].concat();
+    let (stored, server) = keys.expose().split_at(64);
+    let fields = [compact(user.as_bytes()), vec![2], compact(b"salt"), compact(stored), compact(server)];
+    [vec![1, 11, 0], fields.concat(), vec![0, 0, 32, 0, 0]].concat()
+}
+
+#[tokio::test]
+async fn the_command_manages_users_and_quotas_and_imported_users_keep_their_passwords() -> Result<()> {
+    let (_slots, here) = super::start(small_cluster()).await?;
+    set_password(&here, "create", "shop", "first").await?;
+    set_password(&here, "alter", "shop", "second").await?;
+    assert_eq!(run(&here, "admin", "user create --user shop --dry-run").await?.0, 1);
+    assert_eq!(run(&here, "admin", "user alter --user shop --password-stdin").await?.0, 2, "empty input");
+
+    let records = ["admin", "billing", "shop"].map(|user| kafka_record(user, "at-kafka"));
+    let batch =
+        records.iter().fold(BatchBuilder::new(), |batch, value| batch.record(1, None, Some(&value[..])));
+    let directory = tempfile::tempdir()?;
+    let partition = directory.path().join("__cluster_metadata-0");
+    std::fs::create_dir(&partition)?;
+    std::fs::write(partition.join("00000000000000000000.log"), batch.build())?;
+    let import = format!("user import --kafka-metadata {}", directory.path().display());
+    let (code, told) = run(&here, "alice", &import).await?;
+    ensure!(code == 1 && told.to_string().contains("CLUSTER_AUTHORIZATION_FAILED"), "{told}");
+    for (flags, wanted) in [
+        ("--dry-run", ["privileged", "added", "exists"]),
+        ("--yes", ["privileged", "added", "exists"]),
+        ("--allow-user shop", ["privileged", "unchanged", "replaced"]),
+    ] {
+        let (code, told) = run(&here, "admin", &format!("{import} {flags}")).await?;
+        let outcomes = [0, 1, 2].map(|place: usize| told["credentials"][place]["outcome"].as_str());
+        assert_eq!((code, outcomes), (0, wanted.map(Some)), "{flags}");
+    }
+    await_login(&here, "shop", "at-kafka").await?;
+    assert_eq!(run(&here, "admin", "user delete --user shop").await?.0, 0);
+    let billing = json!([{ "user": "billing", "mechanism": SHA_512, "iterations": 8192, "mirror": null }]);
+    await_listed(&here, "user list", billing).await?;
+
+    for clients in ["--user shop --default-client-id", "--default-user"] {
+        let line = format!("quota set {clients} --config request_percentage=2.5");
+        assert_eq!(run(&here, "admin", &line).await?.0, 0);
+    }
+    let quota = |entity: Value| json!([{ "entity": entity, "key": "request_percentage", "value": 2.5 }]);
+    await_listed(&here, "quota describe --default-user", quota(json!({ "user": null }))).await?;
+    assert_eq!(run(&here, "admin", "quota delete --user shop").await?.0, 1, "not exactly these clients");
+    assert_eq!(run(&here, "admin", "quota delete --default-user").await?.0, 0);
+    await_listed(&here, "quota list", quota(json!({ "user": "shop", "client-id": null }))).await
+}
+
+#[tokio::test]
+async fn a_mirror_copies_credentials_only_with_tls_and_the_permissions_of_both_clusters() -> Result<()> {
+    let (source, here) = (small_cluster().with("allow.everyone.if.no.acl.found", "true"), small_cluster());
+    let _slots = slots::take(&[&source.cluster, &here.cluster]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(source), Secured::start(here))?;
+    source.client(Protocol::SaslSsl, "admin")?.create_topic("orders", 1, 1, &[]).await?;
+    set_password(&source, "create", "shop", "first").await?;
+    set_password(&source, "create", "admin", "root").await?;
+    let mut settings = source.settings(Protocol::SaslSsl, "alice")?;
+    settings.insert("mirror.acl.include".to_owned(), "NONE".to_owned());
+    acls::mirror(&here, "admin", source.bootstrap(Protocol::SaslSsl), settings, "orders").await?;
+
+    kagami(&here, "acl add --principal User:bob --mirror dr --operation all").await?;
+    let turn_on = "mirror alter --mirror dr --config mirror.users.include=.*";
+    let without_tls = "mirror create --force --mirror clear --config mirror.users.include=.* --source";
+    for (user, line, why) in [
+        ("bob", turn_on.to_owned(), "creates users in this cluster"),
+        ("admin", format!("{without_tls} {}", source.cluster.broker_address(1)), "needs SSL or SASL_SSL"),
+    ] {
+        let words: Vec<&str> = line.split(' ').collect();
+        eventually(why, LIMIT, || async {
+            let told = here.kagami(user, &words).await?;
+            ensure!(told.code != 0 && format!("{told:?}").contains(why), "{told:?}");
+            Ok(Some(()))
+        })
+        .await?;
+    }
+    kagami(&here, turn_on).await?;
+    eventually("the lacking permission", LIMIT, || async {
+        let told = here.kagami("admin", &["status", "-o", "json"]).await?.output;
+        ensure!(
+            told.contains("passwords_not_copied") && told.contains("lacks READ on these users"),
+            "{told}"
+        );
+        Ok(Some(()))
+    })
+    .await?;
+
+    kagami(&source, "acl add --principal User:alice --user-principal * --operation read").await?;
+    await_login(&here, "shop", "first").await?;
+    let shop = json!([{ "user": "shop", "mechanism": SHA_512, "iterations": 4096, "mirror": "dr" }]);
+    await_listed(&here, "user list", shop).await?;
+    set_password(&source, "alter", "shop", "second").await?;
+    await_login(&here, "shop", "second").await?;
+    kagami(&source, "user delete --user shop").await?;
+    await_listed(&here, "user list", json!([])).await
+}
