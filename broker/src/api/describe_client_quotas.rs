@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::metadata::MetadataImage;
 use common::metadata::quotas::{Entity, Name, Quota};
+use common::mirror::access::quotas::ASKER_TAG;
 use common::service::Call;
 use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -34,7 +35,15 @@ pub fn describe(
     match filter(request) {
         Ok(filter) => {
             let found = image.quotas.iter().filter(|(entity, _)| matches(entity, &filter, request.strict));
-            response.with_entries(Some(found.map(|(entity, limits)| entry(entity, limits)).collect()))
+            let asker =
+                request.unknown_tagged_fields.get(&ASKER_TAG).and_then(|id| std::str::from_utf8(id).ok());
+            let source_of = |entity: &Entity, quota: Quota| {
+                image.mirrors.get(image.access.copier(entity, quota)?)?.source_cluster_id.clone()
+            };
+            let entries = found.map(|(entity, limits)| {
+                entry(entity, limits, |quota| asker.is_some() && source_of(entity, quota).as_deref() == asker)
+            });
+            response.with_entries(Some(entries.collect()))
         }
         Err((code, why)) => {
             response.with_error_code(code.code()).with_error_message(Some(why.into())).with_entries(None)
@@ -79,14 +88,22 @@ fn matches(entity: &Entity, filter: &Filter<'_>, strict: bool) -> bool {
     fitting.count() == filter.len() && (!strict || entity.parts().count() == filter.len())
 }
 
-fn entry(entity: &Entity, limits: &BTreeMap<Quota, f64>) -> EntryData {
+fn entry(
+    entity: &Entity,
+    limits: &BTreeMap<Quota, f64>,
+    came_from_asker: impl Fn(Quota) -> bool,
+) -> EntryData {
     let parts = entity.parts().map(|(kind, name)| {
         let name = name.given().map(|name| name.to_string().into());
         EntityData::default().with_entity_type(kind.into()).with_entity_name(name)
     });
-    let values = limits
-        .iter()
-        .map(|(quota, value)| ValueData::default().with_key(quota.key().into()).with_value(*value));
+    let values = limits.iter().map(|(quota, value)| {
+        let mut told = ValueData::default().with_key(quota.key().into()).with_value(*value);
+        if came_from_asker(*quota) {
+            told.unknown_tagged_fields.insert(ASKER_TAG, bytes::Bytes::from_static(&[1]));
+        }
+        told
+    });
     EntryData::default().with_entity(parts.collect()).with_values(values.collect())
 }
 

@@ -36,6 +36,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         salvage: Default::default(),
         own_rights: None,
         privileged_users: Vec::new(),
+        sasl_mechanisms: Vec::new(),
         broker: id,
         cluster_id: cluster_id.to_owned(),
         fetchers_per_source: 1,

@@ -140,6 +140,10 @@ pub trait SourceConnection: Send + Sync {
     fn version_of(&self, key: ApiKey) -> Option<i16>;
     /// From a request to the first byte of its answer, at best.
     fn round_trip(&self) -> Duration;
+    /// What the listener has offered in its handshake.
+    fn sasl_mechanisms(&self) -> &[String] {
+        &[]
+    }
     /// Grows while an answer arrives. Where answers come in one piece, it need not count.
     fn received_bytes(&self) -> Arc<AtomicUsize> {
         Arc::default()

@@ -237,6 +237,10 @@ impl SourceConnection for Connection {
         Connection::received_bytes(self)
     }
 
+    fn sasl_mechanisms(&self) -> &[String] {
+        Connection::sasl_mechanisms(self)
+    }
+
     fn round_trip(&self) -> Duration {
         Connection::round_trip(self)
     }

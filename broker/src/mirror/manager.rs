@@ -76,6 +76,8 @@ pub struct MirrorManagerConfig {
     pub offsets_retention_ms: i64,
     /// `None`: this broker has no authorizer.
     pub own_rights: Option<Arc<crate::own_rights::OwnRights>>,
+    /// What the listeners of this broker offer.
+    pub sasl_mechanisms: Vec<common::security::sasl::Mechanism>,
     pub master_keys: MasterKeys,
     /// No mirror creates or changes the credentials of these users.
     pub privileged_users: Vec<protocol::StrBytes>,

@@ -35,6 +35,7 @@ impl Mirroring {
         let mut found = self.manager.mirrors().awaited_checks(name, image).unwrap_or_default();
         if coordinator.is_none_or(|coordinator| coordinator == broker) {
             found.extend(self.manager.mirrors().awaited_first_answer(name, image));
+            found.extend(self.manager.mirrors().access_reasons(name, image, sees(Resource::Cluster)));
         }
         found.extend(self.manager.mirrors().source_role(name, image));
         found.extend(self.manager.pushers().reasons(name));

@@ -58,6 +58,7 @@ pub fn start(
     between_brokers: Security,
     own_rights: Option<Arc<OwnRights>>,
 ) -> Arc<Mirroring> {
+    let offered = config.security.sasl.values().flat_map(|listener| &listener.mechanisms);
     let manager_config = MirrorManagerConfig {
         broker: config.node_id,
         cluster_id: cluster_id.to_owned(),
@@ -73,6 +74,7 @@ pub fn start(
         between_brokers,
         own_rights,
         privileged_users: crate::own_rights::privileged_users(config),
+        sasl_mechanisms: offered.map(|enabled| enabled.mechanism).collect(),
         salvage: SalvageConfig {
             directory: salvage_directory(config),
             timeout: Duration::from_millis(config.mirror_salvage_timeout_ms),

@@ -156,7 +156,8 @@ pub async fn run(arguments: CreateArguments) -> Result<(), Failure> {
 /// The first copy can take days, so the command waits only for the first checks. The mirror exists whatever they find.
 async fn print_verdict(session: &mut Session, mirror: &str) {
     use ReasonCode::{
-        CatchingUp, Coordinator, GroupOffsetsAwaited, NotChecked, NotKnown, Preparing, SyncJoining,
+        CatchingUp, Coordinator, GroupOffsetsAwaited, NotChecked, NotKnown, Preparing, SourceAccessHidden,
+        SyncJoining,
     };
     let is_checked = |verdict: &Verdict| {
         !verdict
@@ -167,10 +168,18 @@ async fn print_verdict(session: &mut Session, mirror: &str) {
     match settled_verdict(session, mirror, is_checked).await {
         Ok(verdict) => {
             output::fields(json!({ "readiness": verdict.as_value() }));
+            // The check of the permissions has named a missing one.
             let lasting = verdict.only(|reason| {
                 !matches!(
                     code(reason),
-                    Some(CatchingUp | GroupOffsetsAwaited | NotChecked | Preparing | SyncJoining)
+                    Some(
+                        CatchingUp
+                            | GroupOffsetsAwaited
+                            | NotChecked
+                            | Preparing
+                            | SourceAccessHidden
+                            | SyncJoining
+                    )
                 )
             });
             let found = lasting.findings();

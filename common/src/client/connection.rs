@@ -49,6 +49,7 @@ pub struct Connection {
     next_correlation_id: i32,
     pub(super) broken: bool,
     pub(super) renewal: Option<Renewal>,
+    pub(super) sasl_mechanisms: Vec<String>,
     buffer: BytesMut,
     /// The shortest time from a request to the first byte of its answer.
     round_trip: Duration,
@@ -73,6 +74,7 @@ impl Connection {
             next_correlation_id: 0,
             broken: false,
             renewal: None,
+            sasl_mechanisms: Vec::new(),
             buffer: BytesMut::new(),
             round_trip: Duration::MAX,
             received_bytes: Arc::default(),
@@ -86,6 +88,11 @@ impl Connection {
 
     pub fn peer(&self) -> SocketAddr {
         self.peer
+    }
+
+    /// What the listener has offered in its handshake. Empty without SASL.
+    pub fn sasl_mechanisms(&self) -> &[String] {
+        &self.sasl_mechanisms
     }
 
     /// `None` without TLS.

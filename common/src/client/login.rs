@@ -21,6 +21,9 @@ use crate::security::sasl::{ClientLogin, ClientLoginError, ClientStep, Mechanism
 const USED_PERCENT: u32 = 85;
 /// Kerberos needs three.
 const MAX_ROUNDS: usize = 8;
+/// RFC 4422 allows no longer name.
+const LONGEST_MECHANISM: usize = 20;
+const MOST_MECHANISMS: usize = 16;
 /// A server takes at most one login a second on a connection.
 const SHORTEST_SESSION: Duration = Duration::from_secs(1);
 
@@ -133,6 +136,8 @@ impl Connection {
             let offered = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
             return Err(self.login_failed(LoginFailure::Mechanism { wanted, offered }));
         }
+        let names = answer.mechanisms.iter().filter(|name| name.as_str().len() <= LONGEST_MECHANISM);
+        self.sasl_mechanisms = names.take(MOST_MECHANISMS).map(|name| name.as_str().to_owned()).collect();
         self.check_login_code(answer.error_code)
     }
 

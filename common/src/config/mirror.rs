@@ -29,6 +29,7 @@ pub mod deleted_topics;
 pub mod failback;
 pub mod issued;
 pub mod login;
+pub mod quotas;
 pub mod start;
 pub mod synchronous;
 pub mod topics;
@@ -59,7 +60,7 @@ const LISTS_OF_EXPRESSIONS: &[&str] = &[
     users::INCLUDE,
 ];
 /// A broker of metadata level 3 cannot use a mirror that has one of these keys.
-pub const KEYS_OF_LEVEL_4: &[&str] = &[users::INCLUDE, users::EXCLUDE];
+pub const KEYS_OF_LEVEL_4: &[&str] = &[users::INCLUDE, users::EXCLUDE, quotas::INCLUDE];
 
 /// All keys that a mirror can have.
 pub static MIRROR_CONFIGS: &[ConfigDef] = &[
@@ -143,6 +144,7 @@ pub static MIRROR_CONFIGS: &[ConfigDef] = &[
         "Group offsets wait until the records before them are copied. They do not wait for a partition that lags \
          longer than this.",
     ),
+    quotas::INCLUDE_KEY,
     start::EXEMPT_TOPICS_KEY,
     start::OFFSET_KEY,
     start::SKIP_OLD_FORMAT_KEY,
@@ -407,6 +409,7 @@ pub fn list_items<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
     match key {
         _ if LISTS_OF_EXPRESSIONS.contains(&key) => split_expressions(value).collect(),
         acls::INCLUDE => crate::security::acl::Include::items(value),
+        quotas::INCLUDE => split_expressions(value).collect(),
         _ => split_list(value).collect(),
     }
 }
@@ -435,6 +438,7 @@ pub fn programs_to_compile(key: &str, value: &str) -> usize {
         _ if value.len() > MAX_VALUE_BYTES => 0,
         _ if LISTS_OF_EXPRESSIONS.contains(&key) => 1,
         acls::INCLUDE => crate::security::acl::Include::programs_to_compile(value),
+        quotas::INCLUDE => 2,
         _ => 0,
     }
 }
@@ -468,6 +472,7 @@ pub fn validate_mirror_config(key: &str, value: &str) -> Result<(), ConfigError>
     match key {
         BOOTSTRAP_SERVERS => bootstrap_servers(plain).map(drop),
         acls::INCLUDE => acls::include(plain).map(drop),
+        quotas::INCLUDE => quotas::QuotaFilter::parse(plain).map(drop),
         start::START_OFFSET | start::SKIP_OLD_FORMAT => start::validate(key, plain),
         _ if LISTS_OF_EXPRESSIONS.contains(&key) => Patterns::parse(key, plain).map(drop),
         "sasl.jaas.config" => issued::check_jaas(value).or_else(refused),

@@ -245,6 +245,8 @@ fn samples() -> Vec<MetadataRecord> {
         R::Deletions { topic_id, partition, deletions: deletions() },
         R::BorrowedConfigs { mirror: mirror.clone(), topic: "t".into(), borrowed: Some(borrowed()) },
         R::TopicPush { topic_id, push: Some(Arc::new(push())) },
+        R::AccessGaps { mirror: mirror.clone(), gaps: Arc::new(access_gaps()) },
+        R::CopiedQuota { entity: entity(), quota: Quota::FetchedBytes, mirror: mirror.clone() },
         R::OrphanAge { topic_id, age_ms: 90 },
         R::DeletedOffsets { topic_id, group: "g".into() },
         R::DeletedAcl {
@@ -350,6 +352,39 @@ fn samples() -> Vec<MetadataRecord> {
         R::ConfigSnapshot { resource, configs: [("mirror.name".into(), "m1.removed".into())].into() },
         R::NextProducerId { next_producer_id: ProducerId(5000) },
     ]
+}
+
+fn entity() -> Entity {
+    Entity { user: Some(Name::Given("u".into())), client_id: Some(Name::Default), ip: Some(Name::Default) }
+}
+
+fn access_gaps() -> super::access::AccessGaps {
+    use super::access::*;
+    AccessGaps {
+        users: UserGaps {
+            missing: vec![MissingUser { name: "u".into(), hashes: vec![ScramHash::Sha512], is_needed: true }],
+            more: 1,
+            unoffered: vec![ScramHash::Sha256],
+            source_is_kagami: true,
+        },
+        users_hidden: Some(Hidden::Denied),
+        quotas: QuotaGaps {
+            differing: vec![SourceQuota {
+                entity: entity(),
+                quota: Quota::FetchedBytes,
+                per_second: Some(2.0),
+            }],
+            more: 3,
+            mirror_bytes_per_second: Some(4.0),
+        },
+        quotas_hidden: Some(Hidden::Untold),
+        features: FeatureGaps {
+            mechanisms: vec!["GSSAPI".into()],
+            streams_groups: vec!["g".into()],
+            more_streams_groups: 5,
+            issues_tokens: true,
+        },
+    }
 }
 
 fn deletions() -> super::deletions::Deletions {

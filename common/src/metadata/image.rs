@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::ids::*;
 use crate::security::acl::Acls;
 
+use super::access::MirroredAccess;
 use super::borrowed::Borrowed;
 use super::broker_keys::BrokerKeys;
 use super::brokers::Brokers;
@@ -47,6 +48,7 @@ pub struct MetadataImage {
     pub topics: TopicsImage,
     pub configs: Configs,
     pub quotas: QuotaLimits,
+    pub access: MirroredAccess,
     pub acls: Acls,
     pub scram: ScramUsers,
     pub writer_chains: WriterChains,

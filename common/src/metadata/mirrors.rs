@@ -333,6 +333,7 @@ impl MetadataImage {
         self.mirrors.remove(name).ok_or_else(|| format!("no mirror {name}"))?;
         self.remove_configs(ConfigResourceType::Mirror, name, delta);
         self.adopt_acls_of(name);
+        self.access.forget_mirror(name);
         self.scram.adopt_copies_of(name);
         self.deleted_here.forget_mirror(name);
         delta.mirrors.insert(name.clone());

@@ -4,6 +4,7 @@
 //! `topics` are the aspects of the image.
 //! Each holds its types, a function for each of its records, and `restate`, which gives the records of a snapshot.
 
+pub mod access;
 mod acls;
 pub mod borrowed;
 pub mod broker_keys;

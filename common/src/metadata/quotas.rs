@@ -142,6 +142,7 @@ impl MetadataImage {
     }
 
     pub(super) fn set_quota(&mut self, entity: &Entity, quota: Quota, per_second: Option<f64>) {
+        self.access.set_copier(entity, quota, None);
         let mut limits = self.quotas.remove(entity).unwrap_or_default();
         match per_second {
             Some(per_second) => limits.insert(quota, per_second),

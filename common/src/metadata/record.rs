@@ -14,6 +14,7 @@ use crate::mirror_state::SourceGone;
 use crate::security::acl::{Acl, Origin};
 use crate::security::sasl::ScramHash;
 
+use super::access::AccessGaps;
 use super::borrowed::BorrowedConfigs;
 pub use super::brokers::{BrokerRegistration, Endpoint};
 pub use super::commands::MirrorCommand;
@@ -319,6 +320,12 @@ records! {
 
     /// What a failover has lost (ADR 88). Its entries in the history no longer wait for the report.
     90 @4 FailoverReport { report: Arc<FailoverReport> },
+
+    /// What the applications of a mirror's source would miss in this cluster (ADR 93).
+    100 @4 AccessGaps { mirror: Arc<str>, gaps: Arc<AccessGaps> },
+
+    /// A mirror has set the quota of the `ClientQuota` before this record, and may change it until the next such record.
+    101 @4 CopiedQuota { entity: Entity, quota: Quota, mirror: Arc<str> },
 
     /// A mirror has copied this credential, and may change it (ADR 94). `None`: an operator has taken it over.
     103 @4 CopiedScramUser { user: Arc<str>, hash: ScramHash, mirror: Option<Arc<str>> },

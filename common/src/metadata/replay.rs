@@ -132,6 +132,8 @@ impl MetadataImage {
             }
             R::ConfigSnapshot { resource, configs } => self.set_configs(resource, configs.clone(), delta),
             R::ClientQuota { entity, quota, per_second } => self.set_quota(entity, *quota, *per_second),
+            R::CopiedQuota { entity, quota, mirror } => self.access.set_copier(entity, *quota, Some(mirror)),
+            R::AccessGaps { mirror, gaps } => self.access.set_gaps(mirror, gaps),
             R::Acl { acl, origin } => self.acls.set(acl.clone(), origin.clone()),
             R::RemoveAcl { acl } => self.acls.remove(acl),
             R::OrphanAge { topic_id, age_ms } => self.orphan_ages.set(*topic_id, *age_ms),

@@ -134,6 +134,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         topics,
         configs,
         quotas,
+        access,
         scram,
         acls,
         writer_chains,
@@ -160,6 +161,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     topics::restate(topics, &mut out);
     configs::restate(configs, &mut out);
     quotas::restate(quotas, &mut out);
+    access.restate(&mut out);
     acls::restate(acls, &mut out);
     scram::restate(scram, &mut out);
     writer_chains.restate(&mut out);

@@ -72,6 +72,11 @@ impl KafkaTools {
         self.line("kafka-configs.sh", "--alter", &[("--topic", topic), ("--add-config", &pairs)])
     }
 
+    /// `kagami quota` also works at Kafka.
+    pub fn set_quota(&self, user: &str, setting: &str) -> Option<String> {
+        self.line("kagami quota set", &format!("--config {}", quoted(setting)), &[("--user", user)])
+    }
+
     pub fn remove_config(&self, topic: &str, key: &str) -> Option<String> {
         self.line("kafka-configs.sh", "--alter", &[("--topic", topic), ("--delete-config", key)])
     }

@@ -1,5 +1,6 @@
 //! PURE: the decisions on mirrors that brokers, controllers and the command share.
 
+pub mod access;
 pub mod acl_command;
 pub mod borrowing;
 pub mod direction;

@@ -202,6 +202,16 @@ reason_codes! {
     PasswordsDiffer "passwords_differ" Warns "SCRAM credentials can differ from the source",
     NotChecked "not_checked" Warns "not checked",
 
+    // Of what applications need.
+    UsersMissing "users_missing" Fails "this cluster lacks SCRAM users of the source",
+    UsersDiffer "users_differ" Warns "some SCRAM users of the source cannot authenticate to this cluster",
+    QuotasDiffer "quotas_differ" Warns "client quotas differ between the clusters",
+    MirrorThrottled "mirror_throttled" Warns "a consumer quota at the source applies to this synchronous mirror",
+    MechanismMissing "mechanism_missing" Warns "the source offers a SASL mechanism that this cluster does not",
+    StreamsGroups "streams_groups" Warns "the source has streams groups, which Kagami does not serve",
+    DelegationTokens "delegation_tokens" Warns "the source issues delegation tokens, which Kagami does not accept",
+    SourceAccessHidden "source_access_hidden" Warns "the mirror cannot check all that applications need",
+
     // Of the cluster.
     DiskFull "disk_full" Fails "a disk is full",
     NoLeader "no_leader" Fails "some partitions have no leader",

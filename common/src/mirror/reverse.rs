@@ -11,7 +11,8 @@ use protocol::mirror::reason::DescribedReason;
 use super::operation::following::{EXCLUDE as EXCLUDED_CONFIGS, excluded};
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::config::mirror::{
-    GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, synchronous, topics, users,
+    GROUPS_EXCLUDE, GROUPS_INCLUDE, KEYS_OF_LEVEL_4, acls, mirror_config_def, quotas, synchronous, topics,
+    users,
 };
 use crate::config::topic::deleting;
 use crate::metadata::MetadataImage;
@@ -35,6 +36,7 @@ pub const FAMILIES: &[&[&str]] = &[
     &synchronous::KEYS,
     &[users::EXCLUDE],
     &[users::INCLUDE],
+    &[quotas::INCLUDE],
 ];
 
 /// The keys that a mirror sets.

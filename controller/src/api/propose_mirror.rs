@@ -1,6 +1,7 @@
 //! ProposeMirror: facts about mirrors that a broker wants committed.
 
 use common::ids::*;
+use common::metadata::access::AccessChanges;
 use common::metadata::record::{CutKind, OffsetRange};
 use common::metadata::settlements::Settlement;
 use common::metadata::start_points::{FirstListing, StartChoice, StartFrom, StartPoint};
@@ -174,6 +175,11 @@ fn proposals(request: wire::ProposeMirrorRequest) -> Result<Vec<Proposal>, Statu
         let settlement = Settlement::from_bytes(&told.settlement)
             .ok_or_else(|| Status::invalid_argument("unreadable settlement"))?;
         proposals.push(Proposal::Settle { mirror: told.mirror, settlement });
+    }
+    if let Some(told) = request.access {
+        let changes = AccessChanges::from_bytes(&told.changes)
+            .ok_or_else(|| Status::invalid_argument("unreadable survey"))?;
+        proposals.push(Proposal::Access { mirror: told.mirror, changes });
     }
     Ok(proposals)
 }

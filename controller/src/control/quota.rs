@@ -95,11 +95,19 @@ fn changes(
             }
         };
         let per_second = (!op.remove).then(|| checked(quota, op.value)).transpose()?;
-        if image.quota(entity, quota) != per_second {
+        // The record makes a copied quota the operator's, also if its value stays.
+        if image.quota(entity, quota) != per_second || image.access.copier(entity, quota).is_some() {
             records.push(MetadataRecord::ClientQuota { entity: entity.clone(), quota, per_second });
         }
     }
     Ok(records)
+}
+
+/// Whether a client could set this quota for a user or a client id.
+pub(super) fn is_valid(entity: &Entity, quota: Quota, per_second: Option<f64>) -> bool {
+    entity.parts().all(|(_, name)| name.given().is_none_or(|name| !name.is_empty()))
+        && quota != Quota::Connections
+        && per_second.is_none_or(|value| checked(quota, value).is_ok())
 }
 
 fn checked(quota: Quota, value: f64) -> Result<f64, ControlError> {

@@ -12,7 +12,8 @@ use common::ids::TopicId;
 use common::metadata::image::ConfigMap;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
-use common::mirror::reason::Reason;
+use common::mirror::access::{offers_scram, users};
+use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::stand_in::STAND_IN_LEVEL;
 use common::mirror::synchronous::step;
 use common::mirror_state::REMOVED_SUFFIX;
@@ -36,6 +37,7 @@ use crate::coordinator::search;
 use crate::log::Disk;
 use crate::mirror::metadata_sync::acls::uncopied::{not_checked, source_has_acls};
 use crate::mirror::metadata_sync::{coverage, findings, topics};
+use crate::mirror::source::access::{self, ClusterOperations, Standby};
 use crate::mirror::source::{SourceClient, SourceMetadata, SourceSettings, start_survey, survey};
 use crate::mirror::state::{FailureKind, SourceFailure};
 use crate::mirror::subsystem::Mirroring;
@@ -95,7 +97,12 @@ async fn check(
     let is_given = filters.is_some();
     let sync_client =
         (sync.mode != SyncMode::Off).then(|| mirrors.trial_client(mirror, &call.image, settings.clone()));
-    let wanted = if request.with_survey { Some(Wanted::of(&request.patterns, filters).await?) } else { None };
+    let names_users = call.sees(Resource::Cluster);
+    let wanted = if request.with_survey {
+        Some(Wanted::of(&request.patterns, filters, names_users).await?)
+    } else {
+        None
+    };
     let (login, servers) = (settings.login(), settings.bootstrap_servers.clone());
     let trial = try_source(mirroring.clone(), mirrors.trial_client(mirror, &call.image, settings), wanted);
     // On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
@@ -186,10 +193,16 @@ struct Wanted {
     names: Vec<Arc<str>>,
     /// The configs that choose topics and ACLs. `None`: they do not change, so `status` tells their gaps.
     filters: Option<ConfigMap>,
+    /// The client may learn which users this cluster has.
+    names_users: bool,
 }
 
 impl Wanted {
-    async fn of(patterns: &[StrBytes], filters: Option<ConfigMap>) -> Result<Wanted, Refusal> {
+    async fn of(
+        patterns: &[StrBytes],
+        filters: Option<ConfigMap>,
+        names_users: bool,
+    ) -> Result<Wanted, Refusal> {
         let patterns: Vec<String> = patterns.iter().map(ToString::to_string).collect();
         let names =
             patterns.iter().filter(|name| is_valid_topic_name(name)).map(|name| Arc::from(&**name)).collect();
@@ -198,6 +211,7 @@ impl Wanted {
             patterns: read.map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?,
             names,
             filters,
+            names_users,
         })
     }
 
@@ -251,6 +265,10 @@ async fn survey_topics(
     let of_acls =
         wanted.filters.as_ref().and_then(|filters| mirroring.manager.mirrors().acl_obstacle(filters));
     let (given, known) = (wanted.filters.clone(), image.clone());
+    let standby = given
+        .clone()
+        .filter(|_| wanted.names_users)
+        .map(|configs| mirroring.manager.mirrors().standby(client, image.clone(), Arc::new(configs)));
     let chosen = search::bounded(move |has_time| {
         let gaps =
             wanted.filters.as_ref().map(|filters| coverage::of_patterns(&image, &mirror, filters, &listing));
@@ -267,10 +285,27 @@ async fn survey_topics(
             _ => gaps.push(not_checked()),
         }
     }
+    if let Some(standby) = standby.filter(|standby| offers_scram(&standby.offered) && !names.is_empty()) {
+        let operations = ClusterOperations(survey.cluster_operations);
+        let asking = Box::pin(missing_users(client, operations, &standby, &names));
+        gaps.extend(timeout(PATIENCE / 4, asking).await.ok().flatten());
+    }
     let sentence =
         |gap: &Reason| gap.topic.as_ref().map_or(gap.to_string(), |topic| format!("{topic}: {gap}"));
     survey.gaps = gaps.iter().map(sentence).map(text).collect();
     Ok((survey, listing))
+}
+
+/// What the readiness check would fail for. It tells the rest as soon as the mirror exists.
+async fn missing_users(
+    client: &SourceClient,
+    operations: ClusterOperations,
+    standby: &Standby,
+    topics: &[Arc<str>],
+) -> Option<Reason> {
+    let gaps =
+        access::users(client, operations, standby, topics.iter().cloned().collect()).await.ok()?.ok()?;
+    users::reasons(&gaps, standby.here()).into_iter().find(|reason| reason.code == ReasonCode::UsersMissing)
 }
 
 /// Notes what this cluster has under the topic's name. The error is why the topic cannot be added.

@@ -2,6 +2,7 @@
 //! over its leaders, and, where this broker is the mirror's coordinator, the refresh of topics and
 //! configs and the copying of group offsets and ACLs. Started when first needed, stopped with the mirror.
 
+mod access;
 mod first_answer;
 
 use std::collections::HashMap;
@@ -102,6 +103,7 @@ struct SyncHandle {
     acls_report: Arc<Mutex<acls::Report>>,
     acls_wake: Arc<tokio::sync::Notify>,
     credentials: Option<CredentialsHandle>,
+    access: access::AccessHandle,
 }
 
 impl SyncHandle {
@@ -273,6 +275,7 @@ impl Mirrors {
                 sync.acls_job = None;
                 sync.acls_watch = None;
                 sync.credentials = None;
+                sync.access.job = None;
                 sync.differences.lock().of_groups.clear();
             }
             mirror.client.reconfigure(settings, identity);
@@ -307,6 +310,9 @@ impl Mirrors {
             }
             if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.credentials.is_none()) {
                 sync.credentials = self.start_credentials(name, image, sync.stop.child_token());
+            }
+            if let Some(sync) = &mut mirror.sync {
+                self.survey_access(name, image, sync);
             }
             if let Some(sync) = mirror.sync.as_mut().filter(|sync| sync.offsets_job.is_none()) {
                 let started = self.start_offsets(name, image, sync);
@@ -374,11 +380,13 @@ impl Mirrors {
         let role = mirror.role.as_ref().map(|role| role.findings.lock().checked.clone());
         let acls = sync.acls_job.as_ref().map(|_| sync.acls_report.lock().tried.clone());
         let offsets = sync.offsets_job.as_ref().map(|_| sync.offsets_report.lock().tried.clone());
+        let access = sync.access.checked();
         drop(running);
         let jobs = [
             (configs, NotKnown, "the mirror has not compared the configs yet"),
             (role, NotKnown, "the source has not told whether it is itself a copy"),
             (acls, NotKnown, "the mirror has not compared the ACLs yet"),
+            (access, NotKnown, "the mirror has not compared the users and quotas yet"),
             (offsets, GroupOffsetsAwaited, ""),
         ];
         let awaited = jobs
@@ -439,6 +447,7 @@ impl Mirrors {
             acls_report: Arc::default(),
             acls_wake: Arc::default(),
             credentials: None,
+            access: access::AccessHandle::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The refresh of a mirror: topics, partitions, configs, group offsets and ACLs brought in line with the source, by
 //! the mirror's coordinator alone. The differences are computed by pure code.
 
+pub mod access;
 pub mod acls;
 mod agreement;
 pub mod checked;

@@ -339,6 +339,11 @@ impl SourceClient {
         required
     }
 
+    /// What the source has offered on the connections that are open.
+    pub fn sasl_mechanisms(&self) -> Vec<String> {
+        self.idle.lock().values().flat_map(|connection| connection.sasl_mechanisms().to_vec()).collect()
+    }
+
     fn idle_serves(&self, key: ApiKey) -> Option<bool> {
         let believed = self.believed()?;
         self.idle.lock().get(&believed).map(|connection| connection.version_of(key).is_some())

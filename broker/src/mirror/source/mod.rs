@@ -1,6 +1,7 @@
 //! A Kafka client of a mirror's source cluster. What the source answers is untrusted, and "could not
 //! ask" is never an answer (rules.md#could-not-ask).
 
+pub mod access;
 pub mod asker;
 mod belief;
 pub mod client;

@@ -7,6 +7,7 @@ use common::client::Security;
 use common::config::mirror::login::Login;
 use common::config::mirror::{MirrorConfig, MirrorGroups, TopicPropertiesExclude, client_properties};
 use common::metadata::image::ConfigMap;
+use common::mirror::kafka_tools::KafkaTools;
 use tokio::sync::OnceCell;
 
 use crate::mirror::state::{FailureKind, FailureReason, SourceFailure};
@@ -75,6 +76,12 @@ impl SourceSettings {
 
     pub fn login(&self) -> Login {
         Login::of(&self.values)
+    }
+
+    /// For commands that an administrator runs at the source.
+    pub fn tools(&self) -> KafkaTools {
+        let (login, bootstrap) = (self.login(), self.bootstrap_servers.join(","));
+        KafkaTools { bootstrap, principal: login.principal(), is_secured: login.is_secured() }
     }
 
     pub fn check(&self) -> Result<(), SourceFailure> {

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use common::mirror::kafka_tools::KafkaTools;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::security::acl::{Acl, Filter, Operation, Resource, ResourceType};
 use protocol::messages::DescribeClusterRequest;
@@ -16,6 +15,7 @@ use crate::mirror::state::SourceFailure;
 
 /// Authorized operations on a cluster (KIP-430).
 const DESCRIBE: i32 = 1 << 8;
+const DESCRIBE_CONFIGS: i32 = 1 << 10;
 const NOT_TOLD: i32 = i32::MIN;
 
 /// What the mirror's user may not describe.
@@ -41,8 +41,7 @@ pub fn require_none(hidden: Option<Hidden>) -> Result<(), SourceFailure> {
 
 /// Its command grants the permission, and so names the mirror's user.
 pub fn hidden_cluster(settings: &SourceSettings) -> Reason {
-    let (login, bootstrap) = (settings.login(), settings.bootstrap_servers.join(","));
-    let tools = KafkaTools { bootstrap, principal: login.principal(), is_secured: login.is_secured() };
+    let tools = settings.tools();
     let grant = Acl::allow(&tools.principal, Operation::Describe, Resource::Cluster);
     Reason { command: tools.change_acl(&grant, true), ..Reason::new(ReasonCode::SourceClusterHidden, "") }
 }
@@ -86,7 +85,8 @@ async fn tried_operations(client: &SourceClient) -> Result<i32, SourceFailure> {
         return Err(unexpected("DescribeAcls"));
     };
     Ok(match ErrorCode::from_peer(answer.error_code) {
-        ErrorCode::None | ErrorCode::SecurityDisabled => DESCRIBE,
+        // Nothing shows that the second permission is missing.
+        ErrorCode::None | ErrorCode::SecurityDisabled => DESCRIBE | DESCRIBE_CONFIGS,
         ErrorCode::ClusterAuthorizationFailed => 0,
         _ => NOT_TOLD,
     })

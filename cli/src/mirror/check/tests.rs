@@ -52,6 +52,7 @@ fn each_fault_shows_in_its_own_row_and_unknown_is_never_ok() {
         (|f| survey(f).topics[0].operations = 1 << 3, "rights FAILED", "may not DESCRIBE_CONFIGS on orders"),
         (|f| survey(f).topics[0].operations = i32::MIN, "rights unknown", "does not tell"),
         (|f| survey(f).cluster_operations = 0, "rights warn", "DESCRIBE on the cluster"),
+        (|f| survey(f).cluster_operations = 1 << 8, "rights warn", "cannot compare or copy quotas"),
         (|f| survey(f).topics[0].obstacle = Some(text("\x1b[2J")), "topics FAILED", "orders (?[2J)"),
         (|f| survey(f).topics.clear(), "topics warn", "no topic matches"),
         (|f| second(f).free_bytes = 190, "disk warn", "9 % left"),

@@ -16,6 +16,13 @@ struct Missing<'a> {
     on_cluster: bool,
 }
 
+impl Missing<'_> {
+    /// Nothing can be copied without such a permission on a topic.
+    fn stops_copying(&self) -> bool {
+        self.operation != Operation::Describe && !self.topics.is_empty()
+    }
+}
+
 pub struct Rights<'a> {
     survey: &'a SourceSurvey,
     missing: Vec<Missing<'a>>,
@@ -37,10 +44,17 @@ impl Rights<'_> {
             topics: Vec::from_iter(survey.hides_offsets_topic.then_some(OFFSETS_TOPIC)),
             on_cluster: allows(survey.cluster_operations, Operation::Describe) == Some(false),
         };
+        let for_quotas = Missing {
+            operation: Operation::DescribeConfigs,
+            spelled: "DescribeConfigs",
+            topics: Vec::new(),
+            on_cluster: allows(survey.cluster_operations, Operation::DescribeConfigs) == Some(false),
+        };
         let mut missing = vec![
             of_topics(Operation::Read, "Read"),
             of_topics(Operation::DescribeConfigs, "DescribeConfigs"),
             for_groups,
+            for_quotas,
         ];
         missing.retain(|missing| missing.on_cluster || !missing.topics.is_empty());
         Rights { survey, missing }
@@ -55,10 +69,12 @@ impl Rights<'_> {
         });
         let lacks = format!("{principal} may not {}", told.collect::<Vec<_>>().join("; "));
         let mut all = topics.iter().map(|topic| topic.operations).chain([*cluster_operations]);
-        if self.missing.iter().any(|missing| missing.operation != Operation::Describe) {
+        if self.missing.iter().any(Missing::stops_copying) {
             (Grade::Failed, lacks)
-        } else if !self.missing.is_empty() {
+        } else if self.missing.iter().any(|missing| missing.operation == Operation::Describe) {
             (Grade::Warn, format!("{lacks}. So the mirror cannot tell whether it sees all groups"))
+        } else if !self.missing.is_empty() {
+            (Grade::Warn, format!("{lacks}. So the mirror cannot compare or copy quotas"))
         } else if all.any(|operations| allows(operations, Operation::Describe).is_none()) {
             (Grade::Unknown, format!("the source does not tell what {principal} may do"))
         } else if topics.is_empty() {

@@ -420,6 +420,45 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "set the password with `kagami user` in this cluster, and name the user in mirror.users.exclude.",
         ],
         NotChecked => [code.text(), "", ""],
+        UsersMissing => [
+            code.text(),
+            "After a failover, the applications of these users could not authenticate.",
+            "import the users from Kafka's metadata files, copy them from a Kagami source with mirror.users.include, or \
+             create them. Name those that no application needs in mirror.users.exclude.",
+        ],
+        UsersDiffer => [
+            code.text(),
+            "This matters only if a client of this cluster needs one of them.",
+            "add them with `kagami user import` or `kagami user create`, or name them in mirror.users.exclude.",
+        ],
+        QuotasDiffer => [
+            code.text(),
+            "After a failover, the quotas of this cluster apply.",
+            "let the mirror copy the missing quotas with mirror.quotas.include. It changes none that an operator has \
+             set, so correct those with `kagami quota`.",
+        ],
+        MirrorThrottled => [
+            code.text(),
+            "Producers at the source wait for this copy. Above that rate, a strict mirror blocks them, and a fallback \
+             mirror falls out of sync.",
+            "at the source, give the mirror's user a quota that it never reaches.",
+        ],
+        MechanismMissing => [
+            code.text(),
+            "After a failover, clients that use this mechanism could not authenticate.",
+            "add it to sasl.enabled.mechanisms of this cluster, or move these clients to another mechanism.",
+        ],
+        StreamsGroups => [
+            code.text(),
+            "After a failover, these Kafka Streams applications could not join their groups.",
+            "run them with group.protocol=classic.",
+        ],
+        DelegationTokens => [
+            code.text(),
+            "After a failover, clients that use such a token could not authenticate.",
+            "give these clients credentials of their own.",
+        ],
+        SourceAccessHidden => [code.text(), "", "grant that permission at the source."],
         DiskFull => [
             code.text(),
             "The broker refuses writes to the partitions on this disk, and mirrors cannot copy to them.",

@@ -205,7 +205,7 @@ impl Finding {
             },
             (SourceClusterHidden, Some(AclsNotCopied)) => is_general,
             (SourceClusterHidden, Some(code)) => {
-                matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | SyncJoining)
+                matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | SyncJoining | SourceAccessHidden)
             }
             (Paused, Some(code)) => matches!(code, GroupOffsetsOld | GroupOffsetsAwaited | Behind),
             (Preparing | CatchingUp, Some(code)) => code == GroupOffsetsAwaited,

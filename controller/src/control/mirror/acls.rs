@@ -18,6 +18,7 @@ use crate::control::settings::ControlSettings;
 const HARMLESS_KEYS: &[&str] = &[
     "mirror.fetch.",
     "mirror.groups.",
+    "mirror.quotas.",
     "mirror.topic.",
     "mirror.topics.",
     "request.",

@@ -1,6 +1,7 @@
 //! Mirrors: the desired state, and the facts that partition leaders have committed (docs/development/rules.md,
 //! "Mirrored data" and "State and safety").
 
+mod access;
 pub mod acls;
 pub mod before_add;
 pub mod borrowed;

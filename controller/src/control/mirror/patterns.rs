@@ -126,6 +126,7 @@ pub fn check(
     super::credentials::check_configs(&before, &after, may)?;
     let changes = [INCLUDE, EXCLUDE].into_iter().any(|key| before.get(key) != after.get(key));
     let redirects = redirecting_key(&before, &after).filter(|_| image.mirrors.contains_key(mirror));
+    super::access::check_configs((before.as_ref(), &after), redirects.is_some(), may)?;
     expiry::check_configs(image, mirror, (before.as_ref(), &after), changes || redirects.is_some(), may)?;
     let Some(key) = redirects.or(changes.then_some(INCLUDE)) else { return Ok(false) };
     if changes {

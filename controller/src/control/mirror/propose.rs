@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use common::ids::*;
+use common::metadata::access::AccessChanges;
 use common::metadata::record::CutKind;
 use common::metadata::settlements::Settlement;
 use common::metadata::start_points::FirstListing;
@@ -59,6 +60,10 @@ pub enum Proposal {
         unset: Vec<String>,
     },
     Acls(AclChanges),
+    Access {
+        mirror: String,
+        changes: AccessChanges,
+    },
     SourceId {
         topic_id: TopicId,
         association: Association,
@@ -119,6 +124,7 @@ impl Proposal {
             | Proposal::Grow { topic_id, .. }
             | Proposal::Configs { topic_id, .. } => Subject::Topic(*topic_id),
             Proposal::Source { mirror, .. }
+            | Proposal::Access { mirror, .. }
             | Proposal::FirstListing { mirror, .. }
             | Proposal::SyncReport { mirror, .. }
             | Proposal::Settle { mirror, .. } => Subject::Mirror(mirror),
@@ -192,6 +198,7 @@ pub fn propose(
                     source::source_id(image, *topic_id, *association, *source_id)?
                 }
                 Proposal::Acls(changes) => acls::sync(image, settings, changes)?,
+                Proposal::Access { mirror, changes } => super::access::sync(image, settings, mirror, changes)?,
                 Proposal::Create(topic) => {
                     if !created_ids.insert(topic.topic_id) {
                         return refuse(ErrorCode::TopicAlreadyExists, "two topics with one id");

@@ -130,6 +130,7 @@ impl<'a> Questions<'a> {
     }
 
     async fn verdict(&self, operation: &MirrorOperation) -> Vec<DescribedReason> {
+        self.driver.mirroring.manager.mirrors().await_fresh_access(&operation.mirror).await;
         let mirror_names = Some(vec![operation.mirror.to_string().into()]);
         let request = DescribeMirrorsRequest { mirror_names, include_readiness: true, ..Default::default() };
         let parts = self.ask_here(request.into()).await.into_iter().map(|answer| match answer {

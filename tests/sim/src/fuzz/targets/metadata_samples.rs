@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::*;
+use common::metadata::access::{AccessGaps, Hidden};
 use common::metadata::borrowed::{BorrowStage, BorrowedConfigs, BorrowedKey, Purpose};
 use common::metadata::features::known_levels;
 use common::metadata::pushes::{PushStart, TopicPush};
@@ -274,6 +275,15 @@ pub fn batches() -> Vec<MetadataBatch> {
             borrowed: Some(borrowed_configs()),
         }],
         vec![MetadataRecord::TopicPush { topic_id: ORDERS, push: Some(Arc::new(topic_push())) }],
+        vec![MetadataRecord::AccessGaps {
+            mirror: "m1".into(),
+            gaps: Arc::new(AccessGaps { quotas_hidden: Some(Hidden::Denied), ..Default::default() }),
+        }],
+        vec![MetadataRecord::CopiedQuota {
+            entity: Entity { user: Some(Name::Default), ..Default::default() },
+            quota: Quota::FetchedBytes,
+            mirror: "m1".into(),
+        }],
         vec![MetadataRecord::OrphanAge { topic_id: COPIES, age_ms: 60_000 }],
         vec![MetadataRecord::DeletedOffsets { topic_id: ORDERS, group: "billing".into() }],
         vec![MetadataRecord::CopiedScramUser {

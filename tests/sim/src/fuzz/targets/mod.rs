@@ -1,5 +1,6 @@
 //! What is fuzzed.
 
+mod access;
 mod acls;
 mod batch_samples;
 mod checkpoint;
@@ -59,6 +60,7 @@ pub const TARGETS: &[TargetEntry] = &[
     TargetEntry { name: "node-name", make: || Box::new(node_name::NodeNames) },
     TargetEntry { name: "http-headers", make: || Box::new(http_headers::HttpHeaders) },
     TargetEntry { name: "verify-bookmark", make: || Box::new(verify_bookmark::VerifyBookmarks) },
+    TargetEntry { name: "access", make: || Box::new(access::SourceListings::default()) },
     TargetEntry { name: "acls", make: || Box::new(acls::PeerAcls) },
     TargetEntry { name: "quorum-store", make: || Box::new(quorum_store::QuorumStore::new()) },
 ];

@@ -63,6 +63,7 @@ ssl.key.location=key.pem
 ssl.enabled.protocols=TLSv1,tlsv1.2
 mirror.groups.include=a{1,3},[,],\\\\Qb
 mirror.acl.include=TOPIC;a;*;*;User:CN=a,OU=b,GROUP
+mirror.quotas.include=USER;a{1,2},*;<default>
 acks=all
 ";
 

@@ -1,0 +1,273 @@
+//! The questions about what the source offers to its applications: users, quotas, mechanisms, streams groups and
+//! delegation tokens (ADR 93).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::config::ConfigSource;
+use common::metadata::MetadataImage;
+use common::metadata::access::{FeatureGaps, Hidden, UserGaps};
+use common::metadata::image::ConfigMap;
+use common::metadata::record::ConfigResourceType;
+use common::mirror::access::quotas::{self, SourceQuotas};
+use common::mirror::access::users::{self, Permissions, Topics};
+use common::mirror::access::{Here, NAMED, counted, shown};
+use common::mirror::kafka_tools::KafkaTools;
+use common::security::acl::{Filter, Operation, wire};
+use common::security::sasl::Mechanism;
+use futures::{StreamExt, stream};
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use protocol::messages::{
+    DescribeConfigsRequest, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
+    ListGroupsRequest,
+};
+use protocol::{ApiKey, ApiRequest, ErrorCode, StrBytes};
+use tokio::time::{Instant, timeout_at};
+
+use super::client::{SourceClient, unexpected};
+use super::metadata::SourceMetadata;
+use super::{sight, survey};
+use crate::mirror::state::SourceFailure;
+
+/// For all questions about features together. They only lead to warnings.
+const PATIENCE: Duration = Duration::from_secs(5);
+const AT_ONCE: usize = 16;
+const FIRST_WITH_GROUP_TYPES: i16 = 5;
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const MOST_MECHANISMS: usize = 16;
+
+/// The outer error: the source has not answered.
+pub type Told<T> = Result<Result<T, Hidden>, SourceFailure>;
+
+/// Owns what [`Here`] borrows.
+#[derive(Clone)]
+pub struct Standby {
+    pub image: Arc<MetadataImage>,
+    pub mirror: Arc<str>,
+    pub configs: Arc<ConfigMap>,
+    pub offered: Vec<Mechanism>,
+    pub tools: KafkaTools,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allow_if_no_acl: bool,
+}
+
+impl Standby {
+    pub fn here(&self) -> Here<'_> {
+        let Standby { image, mirror, configs, offered, tools, .. } = self;
+        Here { image, mirror, configs, offered, tools }
+    }
+}
+
+/// What the mirror's user may do on the source cluster. A denied request would be a line in the source's audit log
+/// after each survey, so the mirror does not send it.
+#[derive(Clone, Copy)]
+pub struct ClusterOperations(pub i32);
+
+impl ClusterOperations {
+    pub async fn ask(client: &SourceClient) -> ClusterOperations {
+        ClusterOperations(sight::cluster_operations(client).await.unwrap_or(i32::MIN))
+    }
+
+    fn may(self, operation: Operation) -> bool {
+        wire::allows(self.0, operation) != Some(false)
+    }
+}
+
+async fn ask<R: ApiRequest>(
+    client: &SourceClient,
+    is_allowed: bool,
+    request: R,
+    error_code: fn(&R::Response) -> i16,
+) -> Told<R::Response> {
+    if !client.serves(R::KEY).await? {
+        return Ok(Err(Hidden::Untold));
+    }
+    if !is_allowed {
+        return Ok(Err(Hidden::Denied));
+    }
+    let (answer, _) = client.call(request.into()).await?;
+    let answer = R::Response::try_from(answer).map_err(|_| unexpected(R::KEY.name()))?;
+    match ErrorCode::from_peer(error_code(&answer)) {
+        ErrorCode::None => Ok(Ok(answer)),
+        ErrorCode::ClusterAuthorizationFailed => Ok(Err(Hidden::Denied)),
+        ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion => Ok(Err(Hidden::Untold)),
+        error => Err(SourceFailure::CouldNotAsk(format!("{}: {}", R::KEY.name(), error.name()))),
+    }
+}
+
+/// Reads the source's ACLs only if a user is missing.
+pub async fn users(
+    client: &SourceClient,
+    operations: ClusterOperations,
+    standby: &Standby,
+    topics: Topics,
+) -> Told<UserGaps> {
+    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    let answer =
+        match ask(client, operations.may(Operation::Describe), request, |told| told.error_code).await? {
+            Ok(answer) => answer,
+            Err(hidden) => return Ok(Err(hidden)),
+        };
+    let gaps = users::compare(&answer, standby.here());
+    if gaps.missing.is_empty() {
+        return Ok(Ok(gaps));
+    }
+    let acls = ask(client, true, Filter::default().listing(), |told| told.error_code).await?.ok();
+    let (is_kagami, allow_if_no_acl) = (client.serves(ApiKey::ListMirrors).await?, standby.allow_if_no_acl);
+    // A long listing must not hold up the fetchers, which share these threads.
+    let judging = tokio::task::spawn_blocking(move || {
+        users::judge(gaps, acls.as_ref().map(|acls| Permissions::of(acls, &topics, allow_if_no_acl)))
+    });
+    let gaps = judging.await.map_err(|error| SourceFailure::CouldNotAsk(error.to_string()))?;
+    Ok(Ok(UserGaps { source_is_kagami: is_kagami && !gaps.missing.is_empty(), ..gaps }))
+}
+
+pub async fn quotas(client: &SourceClient, operations: ClusterOperations) -> Told<SourceQuotas> {
+    let request = quotas::request(&client.identity().own_cluster_id);
+    let told =
+        ask(client, operations.may(Operation::DescribeConfigs), request, |told| told.error_code).await?;
+    Ok(told.map(|answer| SourceQuotas::of(&answer)))
+}
+
+/// What a question leaves open stays as it is in `before`.
+pub async fn features(
+    client: &SourceClient,
+    operations: ClusterOperations,
+    source: &SourceMetadata,
+    offered: &[Mechanism],
+    before: &FeatureGaps,
+) -> FeatureGaps {
+    let (deadline, mut gaps) = (Instant::now() + PATIENCE, before.clone());
+    let mut mechanisms = BTreeSet::from_iter(client.sasl_mechanisms());
+    let is_kafka = client.serves(ApiKey::ListMirrors).await != Ok(true);
+    let may_read_configs = operations.may(Operation::DescribeConfigs);
+    let configs = match may_read_configs {
+        true => timeout_at(deadline, broker_configs(client, source)).await.ok().flatten(),
+        false => None,
+    };
+    if let Some(configs) = &configs {
+        mechanisms.extend(mechanisms_for_clients(configs));
+        gaps.issues_tokens = configs.iter().any(|entry| entry.name.as_str() == "delegation.token.secret.key");
+    } else {
+        mechanisms.extend(before.mechanisms.iter().filter(|_| may_read_configs).cloned());
+        if is_kafka && let Ok(Some(issues)) = timeout_at(deadline, issues_tokens(client)).await {
+            gaps.issues_tokens = issues;
+        }
+    }
+    mechanisms.retain(|name| !name.is_empty() && !offered.iter().any(|own| own.name() == name.as_str()));
+    gaps.mechanisms = mechanisms.iter().take(MOST_MECHANISMS).map(|name| shown(name)).collect();
+    if is_kafka {
+        let (groups, is_whole) = streams_groups(client, source, deadline).await;
+        if is_whole || !groups.is_empty() {
+            gaps.more_streams_groups = counted(groups.len().saturating_sub(NAMED));
+            gaps.streams_groups = groups.into_iter().take(NAMED).collect();
+        }
+    }
+    gaps
+}
+
+/// The configs that an operator has set at one broker.
+async fn broker_configs(
+    client: &SourceClient,
+    source: &SourceMetadata,
+) -> Option<Vec<DescribeConfigsResourceResult>> {
+    use ConfigSource::{DynamicBroker, DynamicDefaultBroker, StaticBroker};
+    let (node_id, (host, port)) = source.brokers.iter().min()?;
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigResourceType::Broker.code())
+        .with_resource_name(node_id.to_string().into())
+        .with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let answer = survey::ask(client, &format!("{host}:{port}"), request).await?;
+    let mut configs = answer.results.into_iter().find(|result| result.error_code == 0)?.configs;
+    let set = [DynamicBroker, DynamicDefaultBroker, StaticBroker].map(|level| level.code());
+    configs.retain(|entry| set.contains(&entry.config_source));
+    Some(configs)
+}
+
+/// Leaves out the listeners between the source's own nodes. If the mirror uses one of them, its handshake tells.
+fn mechanisms_for_clients(configs: &[DescribeConfigsResourceResult]) -> Vec<String> {
+    fn items(entry: &DescribeConfigsResourceResult) -> impl Iterator<Item = &str> {
+        entry.value.as_deref().unwrap_or_default().split(',').map(str::trim)
+    }
+    let names_inner = |entry: &&DescribeConfigsResourceResult| {
+        matches!(entry.name.as_str(), "controller.listener.names" | "inter.broker.listener.name")
+    };
+    let inner = configs.iter().filter(names_inner).flat_map(items);
+    let inner =
+        BTreeSet::from_iter(inner.map(|name| format!("listener.name.{}.{MECHANISMS}", name.to_lowercase())));
+    let is_for_clients = |entry: &&DescribeConfigsResourceResult| {
+        entry.name.ends_with(MECHANISMS) && !inner.contains(&entry.name.to_lowercase())
+    };
+    configs.iter().filter(is_for_clients).flat_map(items).map(str::to_owned).collect()
+}
+
+/// Asks for the tokens of nobody. A list of tokens would carry their secrets.
+async fn issues_tokens(client: &SourceClient) -> Option<bool> {
+    if !client.serves(ApiKey::DescribeDelegationToken).await.ok()? {
+        return Some(false);
+    }
+    let request = DescribeDelegationTokenRequest::default().with_owners(Some(Vec::new()));
+    let protocol::Response::DescribeDelegationToken(answer) = client.call(request.into()).await.ok()?.0
+    else {
+        return None;
+    };
+    match ErrorCode::from_peer(answer.error_code) {
+        ErrorCode::None => Some(true),
+        ErrorCode::DelegationTokenAuthDisabled => Some(false),
+        _ => None,
+    }
+}
+
+/// Those whose offsets the mirror is to copy, and whether all brokers have answered.
+async fn streams_groups(
+    client: &SourceClient,
+    source: &SourceMetadata,
+    deadline: Instant,
+) -> (BTreeSet<String>, bool) {
+    let addresses = Vec::from_iter(source.brokers.values().map(|(host, port)| format!("{host}:{port}")));
+    let mut unanswered = addresses.len();
+    let mut answers =
+        stream::iter(addresses).map(|address| streams_groups_at(client, address)).buffer_unordered(AT_ONCE);
+    let (settings, mut groups) = (client.settings(), BTreeSet::new());
+    while let Ok(Some(told)) = timeout_at(deadline, answers.next()).await {
+        unanswered -= usize::from(told.is_some());
+        for id in told.unwrap_or_default() {
+            if settings.groups.as_ref().is_none_or(|chosen| chosen.is_chosen(&id)) {
+                groups.insert(shown(&id));
+            }
+        }
+    }
+    (groups, unanswered == 0)
+}
+
+async fn streams_groups_at(client: &SourceClient, address: String) -> Option<Vec<String>> {
+    if client.version_at(&address, ApiKey::ListGroups).await.ok()?? < FIRST_WITH_GROUP_TYPES {
+        return Some(Vec::new());
+    }
+    let request = ListGroupsRequest::default().with_types_filter(vec![StrBytes::from_static_str("streams")]);
+    let answer = survey::ask(client, &address, request).await.filter(|answer| answer.error_code == 0)?;
+    let streams = answer.groups.iter().filter(|group| group.group_type.eq_ignore_ascii_case("streams"));
+    Some(streams.map(|group| group.group_id.as_str().to_owned()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_listeners_between_nodes_offer_nothing_to_clients() {
+        let configs = [
+            ("controller.listener.names", "CONTROLLER"),
+            ("listener.name.controller.sasl.enabled.mechanisms", "PLAIN"),
+            ("listener.name.apps.sasl.enabled.mechanisms", "OAUTHBEARER, GSSAPI"),
+            ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        ];
+        let configs = configs.map(|(name, value)| {
+            DescribeConfigsResourceResult::default().with_name(name.into()).with_value(Some(value.into()))
+        });
+        assert_eq!(mechanisms_for_clients(&configs), ["OAUTHBEARER", "GSSAPI", "SCRAM-SHA-512"]);
+    }
+}

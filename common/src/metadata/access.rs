@@ -1,0 +1,171 @@
+//! PURE: what the applications of a source would miss in this cluster, and the quotas that mirrors have copied (ADR 93).
+
+use std::sync::Arc;
+
+use super::features::METADATA_LEVEL;
+use super::fields::{Field, Reader, Writer, codes, fields};
+use super::quotas::{Entity, Quota};
+use super::record::MetadataRecord;
+use crate::security::sasl::ScramHash;
+
+/// The first metadata level that stores all this.
+pub const ACCESS_LEVEL: i16 = 4;
+
+/// What a mirror's coordinator has found when it last reached the source. The default means that nothing is missing.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AccessGaps {
+    pub users: UserGaps,
+    /// If the source has not listed its users, `users` is from an earlier survey.
+    pub users_hidden: Option<Hidden>,
+    pub quotas: QuotaGaps,
+    pub quotas_hidden: Option<Hidden>,
+    pub features: FeatureGaps,
+}
+
+/// Why the source has not listed something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hidden {
+    /// The mirror's user lacks a permission.
+    Denied,
+    /// The source lacks the request, or the request fails again and again.
+    Untold,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct UserGaps {
+    pub missing: Vec<MissingUser>,
+    /// Needed users for which the list has no room.
+    pub more: u32,
+    /// If this cluster offers no SCRAM: the mechanisms for which the source has users.
+    pub unoffered: Vec<ScramHash>,
+    /// Decides the remedy. It is set only if a user is missing.
+    pub source_is_kagami: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct MissingUser {
+    pub name: Arc<str>,
+    /// Of the user's credentials at the source.
+    pub hashes: Vec<ScramHash>,
+    /// The user could use a mirrored topic. Otherwise no ACL names the user.
+    pub is_needed: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct QuotaGaps {
+    pub differing: Vec<SourceQuota>,
+    /// Differing quotas that the list leaves out.
+    pub more: u32,
+    /// The consumer quota of a synchronous mirror at the source.
+    pub mirror_bytes_per_second: Option<f64>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct SourceQuota {
+    pub entity: Entity,
+    pub quota: Quota,
+    /// `None`: the source does not have this quota.
+    pub per_second: Option<f64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct FeatureGaps {
+    /// SASL mechanisms that only the source offers.
+    pub mechanisms: Vec<String>,
+    /// The first few.
+    pub streams_groups: Vec<String>,
+    pub more_streams_groups: u32,
+    pub issues_tokens: bool,
+}
+
+/// What a coordinator proposes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AccessChanges {
+    pub gaps: Option<AccessGaps>,
+    pub quotas: Vec<SourceQuota>,
+}
+
+codes!(Hidden { 0 Denied, 1 Untold });
+fields!(AccessGaps { users, users_hidden, quotas, quotas_hidden, features });
+fields!(UserGaps { missing, more, unoffered, source_is_kagami });
+fields!(MissingUser { name, hashes, is_needed });
+fields!(QuotaGaps { differing, more, mirror_bytes_per_second });
+fields!(SourceQuota { entity, quota, per_second });
+fields!(FeatureGaps { mechanisms, streams_groups, more_streams_groups, issues_tokens });
+fields!(AccessChanges { gaps, quotas });
+
+impl AccessChanges {
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Writer::new(METADATA_LEVEL);
+        self.put(&mut out);
+        out.into_bytes()
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Option<AccessChanges> {
+        let mut input = Reader::new(bytes);
+        AccessChanges::take(&mut input).ok().filter(|_| input.is_empty())
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MirroredAccess {
+    /// By mirror. A mirror without gaps has no entry.
+    gaps: imbl::OrdMap<Arc<str>, Arc<AccessGaps>>,
+    /// The mirror that has set a quota. Each other quota is an operator's.
+    copiers: imbl::OrdMap<(Entity, Quota), Arc<str>>,
+}
+
+impl MirroredAccess {
+    pub fn gaps(&self, mirror: &str) -> Arc<AccessGaps> {
+        self.gaps.get(mirror).cloned().unwrap_or_default()
+    }
+
+    pub fn copier(&self, entity: &Entity, quota: Quota) -> Option<&str> {
+        self.copiers.get(&(entity.clone(), quota)).map(|mirror| &**mirror)
+    }
+
+    /// Of all mirrors.
+    pub fn copied_quotas(&self) -> usize {
+        self.copiers.len()
+    }
+
+    pub fn copied_by(&self, mirror: &str) -> Vec<(Entity, Quota)> {
+        let own = self.copiers.iter().filter(|(_, copier)| ***copier == *mirror);
+        own.map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(super) fn set_gaps(&mut self, mirror: &Arc<str>, gaps: &Arc<AccessGaps>) {
+        if **gaps == AccessGaps::default() {
+            self.gaps.remove(mirror);
+        } else {
+            self.gaps.insert(mirror.clone(), gaps.clone());
+        }
+    }
+
+    pub(super) fn set_copier(&mut self, entity: &Entity, quota: Quota, mirror: Option<&Arc<str>>) {
+        let key = (entity.clone(), quota);
+        match mirror {
+            Some(mirror) => self.copiers.insert(key, mirror.clone()),
+            None => self.copiers.remove(&key),
+        };
+    }
+
+    /// The quotas of a deleted mirror become the operator's, as its ACLs do.
+    pub(super) fn forget_mirror(&mut self, mirror: &str) {
+        self.gaps.remove(mirror);
+        for key in self.copied_by(mirror) {
+            self.copiers.remove(&key);
+        }
+    }
+
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
+        for (mirror, gaps) in &self.gaps {
+            out.extend([MetadataRecord::AccessGaps { mirror: mirror.clone(), gaps: gaps.clone() }]);
+        }
+        out.extend(self.copiers.iter().map(|((entity, quota), mirror)| MetadataRecord::CopiedQuota {
+            entity: entity.clone(),
+            quota: *quota,
+            mirror: mirror.clone(),
+        }));
+    }
+}

@@ -1,0 +1,101 @@
+//! Each input is read as a source's listing of users, of ACLs for these users, and of quotas.
+
+use bytes::Bytes;
+use common::config::mirror::quotas::QuotaFilter;
+use common::metadata::MetadataImage;
+use common::metadata::access::{AccessChanges, AccessGaps, MissingUser};
+use common::metadata::image::ConfigMap;
+use common::mirror::access::quotas::{Missed, SourceQuotas};
+use common::mirror::access::users::{self, Permissions, Topics};
+use common::mirror::access::{Here, reasons};
+use common::mirror::kafka_tools::KafkaTools;
+use common::security::acl::{Acl, Operation, Policy, Resource};
+use common::security::sasl::{Mechanism, ScramHash};
+use protocol::message::decode_response_body;
+use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
+use protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use protocol::messages::{DescribeClientQuotasResponse, DescribeUserScramCredentialsResponse};
+use protocol::{ApiKey, Response, encode_response};
+
+use crate::fuzz::{Target, Trail, bound};
+use kagami_tests::acls::listing;
+
+const LISTINGS: [(ApiKey, i16); 3] =
+    [(ApiKey::DescribeUserScramCredentials, 0), (ApiKey::DescribeAcls, 3), (ApiKey::DescribeClientQuotas, 1)];
+
+pub struct SourceListings(QuotaFilter);
+
+impl Default for SourceListings {
+    fn default() -> SourceListings {
+        SourceListings(QuotaFilter::parse("*").expect("a valid rule"))
+    }
+}
+
+impl Target for SourceListings {
+    fn seeds(&self) -> Vec<Vec<u8>> {
+        let user = DescribeUserScramCredentialsResult::default()
+            .with_user("a".into())
+            .with_credential_infos(vec![CredentialInfo::default().with_mechanism(2)]);
+        let entity = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
+        let value = ValueData::default().with_key("consumer_byte_rate".into()).with_value(5.0);
+        let quota = EntryData::default().with_entity(vec![entity]).with_values(vec![value]);
+        let answers: [Response; 3] = [
+            DescribeUserScramCredentialsResponse::default().with_results(vec![user]).into(),
+            listing(&[Acl::allow("User:a", Operation::Read, Resource::Topic("orders"))]).into(),
+            DescribeClientQuotasResponse::default().with_entries(Some(vec![quota])).into(),
+        ];
+        let seeds = answers
+            .iter()
+            .zip(LISTINGS)
+            .map(|(answer, (key, version))| encode_response(answer, key, version));
+        seeds.flatten().map(Vec::from).collect()
+    }
+
+    fn bound_bytes(&self, input: &[u8]) -> usize {
+        bound(1 << 20, 1_024, input)
+    }
+
+    fn longest_input_bytes(&self) -> usize {
+        400
+    }
+
+    fn run(&mut self, input: &[u8]) -> Trail {
+        let (image, tools) = (MetadataImage::default(), KafkaTools::default());
+        let configs = ConfigMap::from([("mirror.sync.mode".to_owned(), "strict".to_owned())]);
+        let here =
+            Here { image: &image, mirror: "m", configs: &configs, offered: &Mechanism::ALL, tools: &tools };
+        let (mut trail, mut gaps, mut quotas) = (Trail::default(), AccessGaps::default(), Vec::new());
+        for (key, version) in LISTINGS {
+            match trail.result(decode_response_body(key, version, Bytes::copy_from_slice(input))) {
+                Some(Response::DescribeUserScramCredentials(answer)) => {
+                    gaps.users = users::compare(&answer, here)
+                }
+                Some(Response::DescribeAcls(answer)) => {
+                    let topics = Topics::from(["orders".into()]);
+                    let user =
+                        MissingUser { name: "a".into(), hashes: vec![ScramHash::Sha512], is_needed: true };
+                    gaps.users.missing.push(user);
+                    gaps.users =
+                        users::judge(gaps.users.clone(), Some(Permissions::of(&answer, &topics, true)));
+                }
+                Some(Response::DescribeClientQuotas(answer)) => {
+                    let source = SourceQuotas::of(&answer);
+                    quotas = source.changes(here, (&self.0, &Policy::default()), &mut Missed::new(), (0, 0));
+                    gaps.quotas = source.gaps(here);
+                }
+                _ => continue,
+            }
+            trail.accept();
+        }
+        let found = reasons(&gaps, here);
+        trail.size(found.len() + quotas.len());
+        assert!(found.iter().all(|reason| !reason.detail.contains(char::is_control)), "{found:?}");
+        assert!(quotas.iter().all(|quota| quota.entity.ip.is_none()), "{quotas:?}");
+        // The metadata log must be able to hold whatever a source says.
+        let changes = AccessChanges { gaps: Some(gaps), quotas };
+        assert_eq!(AccessChanges::from_bytes(&changes.to_bytes()), Some(changes));
+        trail
+    }
+}
