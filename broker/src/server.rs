@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::config::BrokerConfig;
+use common::config::pulses::PulseTimes;
 use common::ids::{BrokerEpoch, BrokerId, IncarnationId};
 use common::network::Entrances;
 use common::network::grpc::{Transport, TransportError};
@@ -58,6 +59,7 @@ use crate::metadata::certificates::Certificates;
 use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is_unfenced};
 use crate::metadata::loader::{AHEAD_PATIENCE, MetadataLoader};
 use crate::metadata::master_keys::MasterKeyCheck;
+use crate::metadata::pulses;
 use crate::metadata::store::MetadataStore;
 use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
@@ -294,6 +296,7 @@ impl BrokerServer {
             peers,
             producer_ids,
             auto_creation: Default::default(),
+            old_metadata: Default::default(),
             moving: Moving::new(&config, &storage.cluster_id),
             topic_bytes: config.metrics_topic_bytes.then(Default::default),
         });
@@ -520,6 +523,11 @@ fn registration(
 fn spawn_control(control: &TaskGroup, loader: MetadataLoader, lifecycle: Lifecycle) {
     let shutdown = control.shutdown_token();
     control.spawn_critical("metadata-loader", loader.run(shutdown.clone()));
+    let times = PulseTimes::of_session(lifecycle.session_timeout.as_millis() as u64);
+    let (sending, token) = (pulses::keep_sending(lifecycle.channel.clone(), times), shutdown.clone());
+    control.spawn("pulses", async move {
+        token.run_until_cancelled(sending).await;
+    });
     let token = shutdown.clone();
     control.spawn_critical("lifecycle", async move {
         lifecycle.run(token.clone()).await?;

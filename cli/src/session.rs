@@ -4,16 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use common::client::{CallError, Changed, Cluster, Dialer, NodeKind};
+use common::client::{CallError, Changed, ClientError, Cluster, Dialer, NodeKind};
+use futures::future::join_all;
 use protocol::messages::MetadataRequest;
 use protocol::{ApiKey, ApiRequest, ErrorCode};
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
 use crate::failure::Failure;
 use crate::site::Site;
 
 /// After this time the command says what it waits for.
 const SILENCE: Duration = Duration::from_secs(3);
+/// After the first of several nodes has connected, a failover waits at least so long for the others.
+const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
 
 pub struct Session {
     site: Site,
@@ -21,6 +25,7 @@ pub struct Session {
     cluster: Cluster,
     patience: Arc<Patience>,
     will_warn: bool,
+    is_hurried: bool,
 }
 
 impl Session {
@@ -34,7 +39,7 @@ impl Session {
         let heard = patience.clone();
         cluster.on_trouble(move |reason, left| heard.tell(reason, left));
         cluster.prefer_current();
-        Ok(Session { site: site.clone(), timeout, cluster, patience, will_warn: false })
+        Ok(Session { site: site.clone(), timeout, cluster, patience, will_warn: false, is_hurried: false })
     }
 
     /// The session says once on standard error that an answer may be old.
@@ -118,18 +123,55 @@ impl Session {
         request: R,
         patience: Duration,
     ) -> Result<R::Response, Failure> {
-        Ok(self.call_with_offset(address, request, patience).await?.0)
+        let first_connected = watch::Sender::new(false);
+        Ok(self.call_among(address, request, patience, &first_connected).await?.0)
     }
 
-    /// As `call_at`. The node had at least the returned metadata offset.
-    pub async fn call_with_offset<R: ApiRequest>(
+    /// The same request to several nodes at once. Each node had at least the metadata offset beside its answer.
+    pub async fn call_each<R: ApiRequest>(
+        &self,
+        addresses: &[String],
+        request: &R,
+        patience: Duration,
+    ) -> Vec<Result<(R::Response, i64), Failure>> {
+        let first_connected = watch::Sender::new(false);
+        let mut asking = Vec::new();
+        for address in addresses {
+            asking.push(self.call_among(address, request.clone(), patience, &first_connected));
+        }
+        join_all(asking).await
+    }
+
+    /// From now on `call_each` gives up on a node that connects much later than the first node. A node that hangs does
+    /// not even connect. A node that only has much to tell keeps all its time.
+    pub fn hurry(&mut self) {
+        self.is_hurried = true;
+    }
+
+    async fn call_among<R: ApiRequest>(
         &self,
         address: &str,
         request: R,
         patience: Duration,
+        first_connected: &watch::Sender<bool>,
     ) -> Result<(R::Response, i64), Failure> {
-        let answer = self.cluster.call_at(address, request, patience).await;
-        answer.map_err(|error| Failure::refused(format!("{address}: {error}")))
+        let failed = |error: ClientError| Failure::refused(format!("{address}: {error}"));
+        let (began, mut others) = (Instant::now(), first_connected.subscribe());
+        let too_late = async {
+            // The caller keeps the sender, so the wait cannot fail.
+            let _ = others.wait_for(|has_connected| *has_connected).await;
+            sleep(STRAGGLER_PATIENCE.max(began.elapsed() * 2)).await;
+        };
+        let connected = tokio::select! {
+            connected = self.cluster.connect_at(address, patience) => connected,
+            () = too_late, if self.is_hurried => {
+                Err(ClientError::ConnectTimeout { address: address.to_owned(), timeout: began.elapsed() })
+            }
+        };
+        let mut connection = connected.map_err(failed)?;
+        first_connected.send_replace(true);
+        let response = connection.ask(request).await.map_err(failed)?;
+        Ok((response, connection.metadata_offset()))
     }
 
     /// Says once what the command waits for, if that does not end by itself.

@@ -37,6 +37,7 @@ use crate::api::connection::incoming;
 use crate::api::door::Door;
 use crate::api::mirror_reports::MirrorReports;
 use crate::api::peers::Peers;
+use crate::api::pulses::PulseWatch;
 use crate::api::rivals::Rivals;
 use crate::api::service::Services;
 use crate::control::ControlSettings;
@@ -182,6 +183,7 @@ impl ControllerServer {
             },
             peers: Peers::new(meta.cluster_id, config.node_id.0, transport.clone()),
             transport: transport.clone(),
+            pulses: PulseWatch::new(settings.session_timeout_ms),
             settings,
             controller,
             listener: listener.clone(),
@@ -203,6 +205,7 @@ impl ControllerServer {
 
         tasks.spawn_critical("metadata writer", writer);
         tasks.spawn("master key rotation", crate::api::master_keys::rotate(context.clone()));
+        tasks.spawn("pulses of brokers", crate::api::pulses::keep_watching(context.clone()));
         tasks.spawn("failover reports", crate::api::failover_reports::keep_reporting(context.clone()));
         tasks.spawn_critical("metadata log", log_watch(raft.clone(), listener.clone(), shutdown.clone()));
         tasks.spawn_critical("quorum listener", serve_quorum(quorum, context.clone()));

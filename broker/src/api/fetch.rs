@@ -107,7 +107,9 @@ fn denied(session: SessionMetadata, partitions: Vec<FetchPartition>) -> FetchAns
 
 fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_follower: bool) -> Answer {
     let (image, quotas, version) = (broker.replicas.image(), &broker.node.quotas, call.version());
-    let is_sent_away = !is_follower && amend_fetch(call, broker, &image, &mut answer);
+    let is_sent_away = !is_follower
+        && (super::old_metadata::amend_fetch(call, broker, &mut answer)
+            || amend_fetch(call, broker, &image, &mut answer));
     let mut encoder = Encoder {
         image: &image,
         listener_name: call.listener(),

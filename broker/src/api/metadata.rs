@@ -21,7 +21,7 @@ use protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResp
 
 use super::BrokerContext;
 use super::admin::auto_create;
-use super::topic_names;
+use super::{old_metadata, topic_names};
 
 /// How a listener's clients see partitions; versions differ in what counts as an error.
 #[derive(Debug)]
@@ -143,7 +143,10 @@ impl<'a> Asker<'a> {
 pub async fn handle(call: &Call, broker: &BrokerContext, request: MetadataRequest) -> MetadataResponse {
     let asker = Asker::new(call, &broker.node);
     let (mut image, mut not_creatable) = (call.image.clone(), BTreeSet::new());
-    if broker.config.current().auto_create_topics_enable {
+    let is_sent_away = old_metadata::sends_away(call, broker);
+    if is_sent_away {
+        image = old_metadata::without_this_broker(call, broker);
+    } else if broker.config.current().auto_create_topics_enable {
         let mut wanted = topics_to_create(&call.image, &request, call.version());
         not_creatable.extend(wanted.extract_if(.., |name| !may_create(call, name)));
         if !wanted.is_empty() {
@@ -154,6 +157,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, request: MetadataReques
     }
     let mut response = describe(&image, &request, &asker);
     apply_rights(call, &request, &not_creatable, &mut response);
+    if is_sent_away {
+        old_metadata::amend_metadata(call, &mut response);
+    }
     response
 }
 

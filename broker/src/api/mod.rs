@@ -27,6 +27,7 @@ pub mod metadata;
 pub mod mirror;
 pub mod moving;
 pub mod offset_for_leader_epoch;
+pub mod old_metadata;
 pub mod produce;
 mod produce_limits;
 pub mod share;
@@ -76,6 +77,7 @@ pub struct BrokerContext {
     pub peers: Arc<Peers>,
     pub producer_ids: Arc<ProducerIds>,
     pub auto_creation: InFlight,
+    pub old_metadata: old_metadata::OldMetadata,
     pub moving: Moving,
     /// `None`: this broker does not count bytes by topic.
     pub topic_bytes: Option<topic_bytes::TopicBytes>,
@@ -119,7 +121,8 @@ impl Service for BrokerContext {
         if call.spec.key == ApiKey::Produce {
             self.node.quotas.charge(call, Quota::ProducedBytes, frame.body.len());
             // Its batches are patched where they lie in the frame.
-            return produce::handle(call, self, frame).await;
+            let produced = produce::handle(call, self, frame).await;
+            return old_metadata::confirm_refusals(self, produced).await;
         }
         let Frame { body, share } = frame;
         let body = body.freeze();
@@ -144,6 +147,9 @@ impl Service for BrokerContext {
                     );
                     _share = (!waits).then_some(share);
                     repeats::remove(&mut request);
+                    if let Some(refusal) = old_metadata::refusal(call, self, &request) {
+                        return Answer::Response(refusal);
+                    }
                     admitted = match gate::admit(call, &mut request) {
                         Ok(admitted) => admitted,
                         Err(denied) => return or_close(denied.refuse(call, &request)),
@@ -159,7 +165,8 @@ impl Service for BrokerContext {
             return fetching.await;
         };
         let response = handling.await;
-        or_close(response.map(|response| admitted.complete(response)))
+        let answer = or_close(response.map(|response| admitted.complete(response)));
+        old_metadata::confirm_refusals(self, answer).await
     }
 }
 

@@ -55,7 +55,9 @@ pub async fn handle(call: &Call, broker: &BrokerContext, frame: Frame) -> Answer
     let image = replicas.image();
     let verified = match &request.transactional_id {
         _ if !(-1..=1).contains(&request.acks) => Err(ErrorCode::InvalidRequiredAcks),
-        _ if broker.sends_away(call) => Err(ErrorCode::NotLeaderOrFollower),
+        _ if broker.sends_away(call) || super::old_metadata::sends_away(call, broker) => {
+            Err(ErrorCode::NotLeaderOrFollower)
+        }
         None => Ok(Verified::new()),
         Some(id) if !may_transact(call, id, &request.topics, &body) => {
             Err(ErrorCode::TransactionalIdAuthorizationFailed)

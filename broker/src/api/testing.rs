@@ -115,6 +115,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
         mirroring,
         groups,
         auto_creation: Default::default(),
+        old_metadata: Default::default(),
         moving: Default::default(),
         topic_bytes: None,
     }

@@ -68,9 +68,18 @@ impl Peers {
         }
     }
 
-    async fn ask(&self, broker: BrokerId, request: Request, timeout: Duration) -> Result<Response, String> {
+    /// A connection that no other call shares.
+    pub async fn connect_anew(&self, broker: BrokerId, timeout: Duration) -> Result<Connection, String> {
+        self.connect(broker, &self.address_of(broker)?, timeout).await
+    }
+
+    fn address_of(&self, broker: BrokerId) -> Result<String, String> {
         let address = peer_address(&self.metadata.image(), self.me, broker);
-        let address = address.ok_or_else(|| format!("broker {broker} is not registered"))?;
+        address.ok_or_else(|| format!("broker {broker} is not registered"))
+    }
+
+    async fn ask(&self, broker: BrokerId, request: Request, timeout: Duration) -> Result<Response, String> {
+        let address = self.address_of(broker)?;
         loop {
             let idle = self.take_idle(broker, &address);
             let was_idle = idle.is_some();

@@ -22,6 +22,7 @@ use tracing::debug;
 
 use super::controllers::{Controller, Controllers, is_stranger, named_leader};
 use super::lifecycle::SessionWatch;
+use super::pulses::PulseWatch;
 
 /// Of one attempt: a controller that hangs must not eat the whole deadline of a call, nor a session.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,6 +73,7 @@ pub struct ControllerChannel {
     /// Index of the controller that answered last.
     active: AtomicUsize,
     pub session: SessionWatch,
+    pub pulses: PulseWatch,
 }
 
 impl ControllerChannel {
@@ -88,7 +90,19 @@ impl ControllerChannel {
             broker_epoch: AtomicI64::new(-1),
             active: AtomicUsize::new(0),
             session: SessionWatch::default(),
+            pulses: PulseWatch::default(),
         })
+    }
+
+    /// Whether no controller can have fenced this broker unnoticed (rules.md#deletes-within-a-session).
+    pub fn has_session(&self) -> bool {
+        self.session.holds() && self.pulses.lease_holds()
+    }
+
+    pub(super) fn begin_calls_at(&self, address: &str) {
+        if let Some(index) = self.controllers.all().iter().position(|known| known.address == address) {
+            self.active.store(index, Ordering::Relaxed);
+        }
     }
 
     /// The quorum's members, as the active controller has them.
@@ -290,7 +304,16 @@ impl ControllerChannel {
                 controller.prove(self.cluster_id()).await?;
                 call(controller.client.clone(), request.clone()).await
             };
-            let failure = match timeout_at(attempt_deadline, attempt).await {
+            let answer = tokio::select! {
+                answer = timeout_at(attempt_deadline, attempt) => answer,
+                // A controller that hangs keeps its connections open.
+                () = self.pulses.replaced(controller.node_id) => {
+                    controllers = self.controllers.all();
+                    index = self.active.load(Ordering::Relaxed) % controllers.len();
+                    continue;
+                }
+            };
+            let failure = match answer {
                 Ok(Ok(response)) => {
                     self.active.store(index, Ordering::Relaxed);
                     self.controllers.note_answer(&controller.address);

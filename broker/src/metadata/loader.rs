@@ -183,6 +183,14 @@ impl MetadataLoader {
                     debug!(controller = %address, %refusal, "this controller is behind");
                 }
             }
+            // The next controller in the list may hang, and the active one has just answered.
+            let active =
+                self.channel.pulses.active_address().filter(|active| progress.accepted && active != address);
+            if let Some(index) = controllers.iter().position(|known| Some(&known.address) == active.as_ref())
+            {
+                next = index;
+                continue;
+            }
             if next.is_multiple_of(controllers.len()) {
                 tokio::select! {
                     () = shutdown.cancelled() => return Ok(()),
@@ -220,7 +228,7 @@ impl MetadataLoader {
         progress.accepted = true;
         info!(controller = %address, offset = progress.image.offset.0, "metadata subscription begins");
         loop {
-            match self.next_step(&mut stream, progress).await {
+            match self.next_step(controller.node_id, &mut stream, progress).await {
                 Ok(()) => {}
                 Err(ended) => return ended,
             }
@@ -229,11 +237,16 @@ impl MetadataLoader {
 
     async fn next_step(
         &mut self,
+        controller_id: i32,
         stream: &mut Peekable<Streaming<SubscribeResponse>>,
         progress: &mut Progress,
     ) -> Result<(), Ended> {
         let message = tokio::select! {
             message = stream.next() => message,
+            // A controller that hangs, or that has lost its quorum, keeps the stream open and sends nothing.
+            () = self.channel.pulses.overtaken(controller_id, progress.image.offset) => {
+                return Err(Ended::Retry("it is behind the active controller".to_owned()));
+            }
             // The registration may become known after the image has come to hold it.
             changed = self.registered.changed(), if progress.published.is_none() => {
                 if changed.is_err() {

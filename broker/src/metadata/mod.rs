@@ -11,8 +11,9 @@ pub mod loader;
 pub mod master_keys;
 mod peer_address;
 pub mod publisher;
+pub mod pulses;
 pub mod separation;
-mod session;
+pub mod session;
 pub mod store;
 mod topic_configs;
 

@@ -1,4 +1,5 @@
 //! PURE: whether the broker can count on its session with the controller (rules.md#deletes-within-a-session).
+//! The shorter lease of the pulses follows the same rules.
 
 use std::time::Duration;
 

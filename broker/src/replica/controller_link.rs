@@ -183,7 +183,7 @@ impl ControllerLink {
 
 impl ReplicaDeps for ControllerLink {
     fn has_session(&self) -> bool {
-        self.controller.session.holds()
+        self.controller.has_session()
     }
 
     fn alter_partition(&self, proposals: Vec<IsrProposalItem>) {

@@ -46,10 +46,12 @@ impl Partition {
     fn deletable(&self, inner: &Inner, before: Offset) -> Result<Range<Offset>, DeleteRecordsFailure> {
         Partition::check_leader(inner, None)?;
         let log_start = inner.log.read().log_start_offset();
-        let is_only_here =
-            |end: Offset| (Offset::ZERO..=end).contains(&before) && self.context.deps.has_session();
+        let is_only_here = |end: Offset| (Offset::ZERO..=end).contains(&before);
         if !inner.writable && !inner.repair.end_of_own_records(log_start).is_some_and(is_only_here) {
             return Err(DeleteRecordsFailure::ReadOnlyTopic);
+        }
+        if !inner.writable && !self.context.deps.has_session() {
+            return Err(PartitionError::NotLeader.into());
         }
         if !inner.log.read().config().delete {
             return Err(DeleteRecordsFailure::NotDeletable);

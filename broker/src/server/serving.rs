@@ -14,8 +14,8 @@ use common::service::Logins;
 use super::StartError;
 use super::bootstrap::BootstrapDoor;
 use super::opening::Bound;
-use crate::api::BrokerContext;
 use crate::api::mirror::controller_questions;
+use crate::api::{BrokerContext, old_metadata};
 use crate::metadata::lifecycle::is_unfenced;
 use crate::metadata::master_keys::MasterKeyCheck;
 use crate::metadata::{ControllerChannel, MetadataCache};
@@ -61,6 +61,10 @@ pub(super) fn serve_listeners(
             }
         });
     }
+    let (watching, shutdown) = (old_metadata::keep_watching(context.clone()), group.shutdown_token());
+    group.spawn("left-behind", async move {
+        shutdown.run_until_cancelled(watching).await;
+    });
     let shutdown = group.shutdown_token();
     group.spawn("controller-questions", async move {
         shutdown.run_until_cancelled(Box::pin(controller_questions::keep_answering(context))).await;

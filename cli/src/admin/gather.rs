@@ -14,7 +14,6 @@ use common::mirror::report::claim::with_settling;
 use common::mirror::status::mirror::listing_error;
 use common::mirror::synchronous::status::{SyncStatus, join_sync};
 use common::process::clock::{Clock, SystemClock};
-use futures::future::join_all;
 use protocol::messages::BrokerId;
 use protocol::mirror::cut_detail::{FAILOVER_PREVIEW, NO_CUTS};
 use protocol::mirror::describe_mirrors::{
@@ -180,15 +179,11 @@ async fn gather_answers(session: &mut Session, request: DescribeMirrorsRequest) 
     }
     let brokers = brokers(session).await?;
     let addresses: Vec<_> =
-        brokers.iter().map(|broker| (broker.node_id, format!("{}:{}", &*broker.host, broker.port))).collect();
-    let session = &*session;
+        brokers.iter().map(|broker| format!("{}:{}", &*broker.host, broker.port)).collect();
     // At once, and not for long: a broker that hangs must not hold up a failover of the others.
-    let request = &request;
-    let answers = join_all(addresses.into_iter().map(|(broker, address)| async move {
-        (broker, session.call_with_offset(&address, request.clone(), QUICK).await)
-    }));
+    let answers = session.call_each(&addresses, &request, QUICK).await;
     let (mut failures, mut answered) = (Vec::new(), Vec::new());
-    for (broker, answer) in answers.await {
+    for (broker, answer) in brokers.iter().map(|broker| broker.node_id).zip(answers) {
         match answer {
             Ok((response, metadata_offset)) => answered.push((broker, metadata_offset, response)),
             Err(failure) => failures.push(failure.to_string()),

@@ -201,17 +201,9 @@ impl Cluster {
         }
     }
 
-    /// Asks one node, for what only that node can answer, such as the leader of a partition. The node had at least the
-    /// returned metadata offset.
-    pub async fn call_at<R: ApiRequest>(
-        &self,
-        address: &str,
-        request: R,
-        patience: Duration,
-    ) -> Result<(R::Response, i64), ClientError> {
-        let patience = patience.min(self.time_left());
-        let mut connection = self.dialer_for(patience).connect(address).await?;
-        Ok((connection.ask(request).await?, connection.metadata_offset()))
+    /// For what only one node can answer, such as the leader of a partition. Each request gets `patience`.
+    pub async fn connect_at(&self, address: &str, patience: Duration) -> Result<Connection, ClientError> {
+        self.dialer_for(patience.min(self.time_left())).connect(address).await
     }
 
     fn in_own_type<R: ApiRequest>(&self, response: Response) -> Result<R::Response, CallError> {

@@ -22,6 +22,7 @@ pub mod listener;
 pub mod mirror;
 mod misplaced;
 pub mod properties;
+pub mod pulses;
 mod reader;
 mod resolve;
 mod review;

@@ -98,7 +98,7 @@ pub async fn heartbeat(
     connection: Connection,
     request: wire::HeartbeatRequest,
 ) -> Result<wire::HeartbeatResponse, Status> {
-    let beat = Heartbeat {
+    let mut beat = Heartbeat {
         sender: sender(request.broker_id, request.broker_epoch),
         metadata_offset: MetadataOffset(request.metadata_offset),
         want_fence: request.want_fence,
@@ -110,12 +110,15 @@ pub async fn heartbeat(
             .collect::<Result<_, Status>>()?,
     };
     let broker_id = beat.sender.broker_id;
+    let misses_answers = context.pulses.misses_answers(broker_id);
     let master_keys: Vec<KeyId> = request.master_key_ids.iter().copied().map(KeyId).collect();
     let name = if request.want_shutdown { "controlled shutdown" } else { "heartbeat" };
     let outcome = context
         .controller
         .write(name, move |op| {
             let (Sender { broker_id, broker_epoch }, metadata_offset) = (beat.sender, beat.metadata_offset);
+            beat.want_fence |=
+                misses_answers && op.image.brokers.get(&broker_id).is_some_and(|one| one.fenced);
             let mut result = broker::heartbeat(op.image, op.settings, beat)?;
             // The broker may have read a new certificate since its registration.
             result.records.extend(note_key(op.image, broker_id, connection.peer.key())?);

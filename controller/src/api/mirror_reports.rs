@@ -94,7 +94,10 @@ pub fn report_mirror(
         if error.code == ErrorCode::NotController {
             return Err(context.inactive());
         }
-        return Ok(wire::ReportMirrorResponse { error_code: i32::from(error.code.code()), question: None });
+        return Ok(wire::ReportMirrorResponse {
+            error_code: i32::from(error.code.code()),
+            ..Default::default()
+        });
     }
     let term = context.controller.status().borrow().term;
     for partition in request.partitions {
@@ -118,7 +121,7 @@ pub fn report_mirror(
         };
         context.reports.take(term, &image, id, report);
     }
-    Ok(wire::ReportMirrorResponse { error_code: 0, question: None })
+    Ok(wire::ReportMirrorResponse::default())
 }
 
 /// Takes the broker's answer to its last question, and waits a while for the next question.

@@ -16,6 +16,7 @@ pub mod mirror_reports;
 pub mod peers;
 pub mod producer_ids;
 pub mod propose_mirror;
+pub mod pulses;
 pub mod questions;
 pub mod relay;
 pub mod rivals;
@@ -44,6 +45,7 @@ use crate::quorum::{MetadataListener, QuorumController, WriteError};
 use clients::Forwarded;
 use mirror_reports::MirrorReports;
 use peers::Peers;
+use pulses::PulseWatch;
 use questions::Questions;
 use rivals::Rivals;
 
@@ -63,6 +65,7 @@ pub struct ApiContext {
     pub raft: RaftLog,
     pub reports: MirrorReports,
     pub questions: Questions,
+    pub pulses: PulseWatch,
     pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,

@@ -11,6 +11,7 @@ use common::security::sealing::KeyId;
 use parking_lot::Mutex;
 use protocol::proto::controller::IdentifyRequest;
 use protocol::proto::controller::peers_client::PeersClient;
+use raft_log::QuorumReplica;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
@@ -73,6 +74,23 @@ impl Peers {
             }
         }
         known.iter().map(|(id, (_, peer))| (*id, peer.clone())).collect()
+    }
+
+    /// The node ids of the others that get pulses of brokers now.
+    pub(super) async fn hearing_brokers(&self, voters: &[QuorumReplica]) -> Vec<u64> {
+        let mut asking = Vec::new();
+        for replica in voters {
+            asking.push(self.hears_brokers(replica));
+        }
+        futures::future::join_all(asking).await.into_iter().flatten().collect()
+    }
+
+    async fn hears_brokers(&self, replica: &QuorumReplica) -> Option<u64> {
+        let id = i32::try_from(replica.voter.node_id).ok().filter(|id| *id != self.own)?;
+        let mut client = PeersClient::new(self.channel(&replica.address)?);
+        let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
+        let answer = timeout(ASK_TIMEOUT, client.identify(request)).await.ok()?.ok()?.into_inner();
+        (answer.node_id == id && answer.hears_brokers).then_some(replica.voter.node_id)
     }
 
     /// As that controller last said.

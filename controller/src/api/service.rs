@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use common::ids::BrokerId;
 use common::metadata::features;
 use common::network::grpc::Peer;
 use common::security::node_name::NodeName;
@@ -20,7 +21,7 @@ use tonic::{Request, Response, Status};
 use super::connection::Connection;
 use super::{
     ApiContext, admin, alter_partition, assign_directories, lifecycle, log_ends, mirror_reports,
-    producer_ids, propose_mirror, relay, subscribe,
+    producer_ids, propose_mirror, pulses, relay, subscribe,
 };
 
 /// Serves all of them.
@@ -153,10 +154,15 @@ impl Controller for Services {
         &self,
         request: Request<wire::ReportMirrorRequest>,
     ) -> Result<Response<wire::ReportMirrorResponse>, Status> {
-        if request.get_ref().awaits_question || request.get_ref().answer.is_some() {
-            // This call waits on purpose, so its time stays out of the metrics.
-            self.context.check_cluster(&request.get_ref().cluster_id)?;
-            self.check_broker(connection_of(&request)?, request.get_ref().broker_id)?;
+        let report = request.get_ref();
+        if report.awaits_question || report.answer.is_some() || report.pulse.is_some() {
+            // These calls wait on purpose or do no work, so their time stays out of the metrics.
+            self.context.check_cluster(&report.cluster_id)?;
+            self.check_broker(connection_of(&request)?, report.broker_id)?;
+            if let Some(pulse) = &report.pulse {
+                let answer = pulses::answer(&self.context, BrokerId(report.broker_id), pulse.follows_answer);
+                return answer.map(Response::new);
+            }
             return mirror_reports::await_question(&self.context, request.into_inner())
                 .await
                 .map(Response::new);
@@ -213,6 +219,7 @@ impl Peers for Services {
             features: features::to_wire(features::known_levels()),
             master_key_ids: self.context.settings.master_keys.ids().map(|id| id.0).collect(),
             certificate_ends_ms: self.context.entrances.certificate_ends_ms().unwrap_or(0),
+            hears_brokers: self.context.pulses.hears_brokers(),
             endpoints: self
                 .context
                 .endpoints

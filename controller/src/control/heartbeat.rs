@@ -24,6 +24,8 @@ pub enum Liveness {
 pub struct Heartbeats {
     session_timeout_ms: u64,
     active_since_ms: u64,
+    /// No session counts from an earlier time.
+    excused_ms: u64,
     contacts: HashMap<BrokerId, Contact>,
 }
 
@@ -60,7 +62,7 @@ impl Replayed {
 
 impl Heartbeats {
     pub fn new(session_timeout_ms: u64) -> Heartbeats {
-        Heartbeats { session_timeout_ms, active_since_ms: 0, contacts: HashMap::new() }
+        Heartbeats { session_timeout_ms, active_since_ms: 0, excused_ms: 0, contacts: HashMap::new() }
     }
 
     /// This controller became active: everybody registered has a whole session to show up.
@@ -86,6 +88,11 @@ impl Heartbeats {
     /// The brokers in the image belong to another cluster: none of them is waited for.
     pub fn expect_nobody(&mut self) {
         self.contacts.clear();
+    }
+
+    /// The brokers reach another controller, so their silence at this controller is not their fault.
+    pub fn excuse_all(&mut self, now_ms: u64) {
+        self.excused_ms = now_ms;
     }
 
     /// A registration or heartbeat of this incarnation arrived.
@@ -208,7 +215,8 @@ impl Heartbeats {
                 !broker.fenced
                     && self.contacts.get(id).is_none_or(|contact| {
                         contact.broker_epoch != broker.broker_epoch
-                            || now_ms.saturating_sub(contact.last_contact_ms) > self.session_timeout_ms
+                            || now_ms.saturating_sub(contact.last_contact_ms.max(self.excused_ms))
+                                > self.session_timeout_ms
                     })
             })
             .map(|(id, _)| *id)
@@ -250,6 +258,9 @@ mod tests {
         assert_eq!(heartbeats.lapsed(&image, 18_000), vec![]);
         heartbeats.restart(&image, 20_000);
         assert_eq!(heartbeats.lapsed(&image, 28_000), vec![]);
+        heartbeats.excuse_all(28_000);
+        assert_eq!(heartbeats.lapsed(&image, 37_000), vec![]);
+        assert_eq!(heartbeats.lapsed(&image, 37_001), ids(&[1]));
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub mod partition_change;
 pub mod partition_count;
 pub mod placement;
 pub mod producer_id;
+pub mod pulses;
 pub mod quota;
 pub mod reassignment;
 pub mod restore;

@@ -33,6 +33,7 @@ use super::pending::Pending;
 use super::state::Draft;
 use crate::control::fast_detection::{self, Evidence, Suspect};
 use crate::control::heartbeat::{ConnectionId, Heartbeats};
+use crate::control::pulses::QUORUM_PATIENCE_MS;
 use crate::control::unclean::LogEnds;
 use crate::control::{
     ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, mirror, secrets,
@@ -44,9 +45,7 @@ const QUEUE: usize = 4096;
 const MAX_IN_FLIGHT: usize = 16;
 const MAX_OPERATIONS_PER_ENTRY: usize = 512;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
-/// A leader that has not heard of a majority for so long stops answering, so that brokers and clients look
-/// for another one. Far above what a busy machine takes for a heartbeat.
-const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
+const QUORUM_PATIENCE: Duration = Duration::from_millis(QUORUM_PATIENCE_MS);
 /// A leader that has just not heard of a majority refuses entries. It is asked again after this.
 const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 /// The largest single request.

@@ -1,6 +1,7 @@
 //! The controller quorum, and what it notices of brokers.
 
 mod controllers;
+mod cut_links;
 mod q01_leader_dies_during_create;
 mod q03_leader_cut_off;
 mod q06_flipped_bits;

@@ -28,7 +28,10 @@ pub struct Linked {
 impl Linked {
     /// One controller, and so many brokers that all serve.
     pub async fn start(brokers: i32) -> Result<Linked> {
-        let spec = ClusterSpec::new(1, brokers);
+        Linked::start_as(ClusterSpec::new(1, brokers)).await
+    }
+
+    pub async fn start_as(spec: ClusterSpec) -> Result<Linked> {
         let room = slots::take(&[&spec]).await?;
         let mut cluster = Cluster::format(spec)?;
         let controller = cluster.controllers()[0];

@@ -18,6 +18,7 @@ mod p13_clocks;
 mod p14_descriptors;
 mod p14_memory;
 mod reassignment;
+mod sick_broker_in_failover;
 mod stale_broker_commands;
 mod stale_source_broker;
 mod stalled_follower;

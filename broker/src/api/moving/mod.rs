@@ -155,7 +155,7 @@ impl ListenerPair {
 }
 
 /// Our own programs and the mirrors of other clusters mean exactly this cluster.
-fn stays(call: &Call) -> bool {
+pub(super) fn stays(call: &Call) -> bool {
     let software = call.session.software().map(|software| software.name.as_str());
     let client = call.header.client_id.as_deref().unwrap_or_default();
     matches!(software, Some(CLIENT_SOFTWARE_NAME | STATUS_SOFTWARE))

@@ -50,7 +50,7 @@ pub async fn answer(
 }
 
 /// `None`: the request is served, although its client is sent away.
-fn refusal(request: &Request) -> Option<ErrorCode> {
+pub fn refusal(request: &Request) -> Option<ErrorCode> {
     use Request as R;
     Some(match request {
         R::Metadata(_) => ErrorCode::RebootstrapRequired,

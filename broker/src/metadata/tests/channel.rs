@@ -1,11 +1,13 @@
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use common::config::pulses::PulseTimes;
 use common::ids::BrokerId;
 use protocol::proto::controller::HeartbeatRequest;
 
 use super::quorum::FakeController;
-use crate::metadata::{ChannelError, ControllerChannel, QuorumVoter};
+use crate::metadata::{ChannelError, ControllerChannel, QuorumVoter, pulses};
 
 const ENOUGH: Duration = Duration::from_secs(10);
 
@@ -64,6 +66,19 @@ async fn a_dead_controller_is_passed_over() {
     let channel = channel("cluster", &voters);
     channel.heartbeat(HeartbeatRequest::default(), ENOUGH).await.expect("answered");
     assert_eq!(alive.heartbeats.load(Ordering::SeqCst), 1);
+}
+
+/// The call's time ends before its first attempt would.
+#[tokio::test]
+async fn a_call_leaves_a_controller_that_hangs_when_the_pulses_find_the_active_one() {
+    let voters = [FakeController::new(1, 2).serve().await, FakeController::new(2, 2).serve().await];
+    let channel = Arc::new(channel("cluster", &voters));
+    let answer = tokio::select! {
+        biased;
+        answer = channel.forward(Default::default(), ENOUGH) => answer,
+        () = pulses::keep_sending(channel.clone(), PulseTimes::of_session(9_000)) => unreachable!(),
+    };
+    answer.expect("the second controller answers");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::config::pulses::PulseTimes;
 use common::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset, Term};
 use common::metadata::features::METADATA_LEVEL;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord, codec, snapshot};
@@ -17,7 +18,7 @@ use super::quorum::FakeController;
 use crate::metadata::loader::{LoaderError, MetadataLoader};
 use crate::metadata::publisher::{MetadataPublisher, MetadataSubscriber};
 use crate::metadata::store::MetadataStore;
-use crate::metadata::{ControllerChannel, MetadataCache};
+use crate::metadata::{ControllerChannel, MetadataCache, pulses};
 
 fn batch(offset: i64) -> MetadataBatch {
     MetadataBatch {
@@ -56,6 +57,7 @@ impl MetadataSubscriber for Seen {
 }
 
 struct Run {
+    channel: Arc<ControllerChannel>,
     cache: Arc<MetadataCache>,
     seen: Arc<Seen>,
     registered: watch::Sender<Option<BrokerEpoch>>,
@@ -98,8 +100,9 @@ async fn run_as(
         ahead_patience: Duration::from_millis(20),
     };
     let shutdown = CancellationToken::new();
+    let channel = loader.channel.clone();
     let task = tokio::spawn(loader.run(shutdown.clone()));
-    Run { cache, seen, registered, caught_up, shutdown, task }
+    Run { channel, cache, seen, registered, caught_up, shutdown, task }
 }
 
 #[tokio::test]
@@ -119,6 +122,21 @@ async fn nothing_is_published_before_the_image_holds_the_registration() {
     assert!(before == 0 && everything && first >= 3, "{seen:?}");
     assert!(seen.windows(2).all(|pair| pair[0].2 == pair[1].0), "each step follows the last: {seen:?}");
     assert_eq!(MetadataStore::new(directory.path()).load(), image_at(5), "kept for the next run");
+}
+
+#[tokio::test]
+async fn a_subscription_leaves_a_controller_that_stays_behind_the_active_one() {
+    let directory = tempfile::tempdir().expect("directory");
+    let controllers = [1, 2, 3].map(|node_id| FakeController::new(node_id, 3));
+    *controllers[0].subscriptions.lock() = vec![Ok(vec![batches(1..=5)])];
+    *controllers[2].subscriptions.lock() = vec![Ok(vec![batches(1..=7)])];
+    let run = run_as(directory.path(), &controllers, Some(BrokerEpoch(1))).await;
+    assert!(run.cache.wait_for(MetadataOffset(5), Duration::from_secs(10)).await);
+    tokio::spawn(pulses::keep_sending(run.channel.clone(), PulseTimes::of_session(9_000)));
+    assert!(run.cache.wait_for(MetadataOffset(7), Duration::from_secs(10)).await);
+    assert!(controllers[1].subscribed_from.lock().is_empty(), "the next one in the list may hang");
+    run.shutdown.cancel();
+    run.task.await.expect("no panic").expect("no error");
 }
 
 #[tokio::test]

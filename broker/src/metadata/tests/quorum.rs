@@ -138,7 +138,11 @@ impl Controller for FakeController {
     }
 
     async fn forward(&self, _: Request<ForwardRequest>) -> Result<Response<ForwardResponse>, Status> {
-        Err(Status::unimplemented("not in these tests"))
+        // Like a deposed controller that waits for a commit.
+        if self.check_active().is_err() {
+            std::future::pending::<()>().await;
+        }
+        Ok(Response::new(ForwardResponse::default()))
     }
 
     async fn propose_mirror(
@@ -152,7 +156,8 @@ impl Controller for FakeController {
         &self,
         _: Request<ReportMirrorRequest>,
     ) -> Result<Response<ReportMirrorResponse>, Status> {
-        Err(Status::unimplemented("not in these tests"))
+        self.check_active()?;
+        Ok(Response::new(ReportMirrorResponse { term: 1, metadata_offset: 7, ..Default::default() }))
     }
 }
 

@@ -6,7 +6,6 @@ use common::client::QUICK;
 use common::mirror::report::claim::conclude;
 use common::mirror::report::facts::{Facts, add_commits, doubtful_topics, horizons};
 use common::mirror::report::shown::{Keeping, entry_of};
-use futures::future::join_all;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::TopicPartitions;
 use protocol::mirror::failover_report::{FailoverReport, TornPartition};
@@ -72,9 +71,7 @@ async fn told_by(
     addresses: &[String],
     request: &DescribeMirrorsRequest,
 ) -> Vec<TopicPartitions> {
-    let asked = Vec::from_iter(
-        addresses.iter().map(|address| session.call_with_offset(address, request.clone(), QUICK)),
-    );
-    let mirrors = join_all(asked).await.into_iter().flatten().flat_map(|(answer, _)| answer.mirrors);
+    let answers = session.call_each(addresses, request, QUICK).await;
+    let mirrors = answers.into_iter().flatten().flat_map(|(answer, _)| answer.mirrors);
     mirrors.flat_map(|mirror| mirror.topics).collect()
 }

@@ -166,6 +166,7 @@ impl Preview {
         cuts: i8,
         command: Option<&Command>,
     ) -> Result<Preview, Failure> {
+        session.hurry();
         let look = look_with_verdict(session, mirror, cuts).await?;
         let stops_all = selection.is_all() && look.head.patterns_active;
         let names = look.partitions.iter().map(|partition| &*partition.topic);

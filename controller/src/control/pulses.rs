@@ -1,0 +1,228 @@
+//! Soft state: the pulses of the brokers, which every controller gets (ADR 95). They tell whether the active controller
+//! must hand over, and which broker a failover gives up. All times are monotonic milliseconds.
+//!
+//! A pulse counts only if the broker has got this controller's last answer. So a link that loses the answers is as bad
+//! as a link that loses the pulses.
+
+use std::collections::BTreeMap;
+
+use common::config::pulses::{PULSE_TIMEOUT_MS, PULSES_LEVEL, PulseTimes};
+use common::ids::BrokerId;
+use common::metadata::MetadataImage;
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::operations::Step;
+
+/// A leader that has not heard of a majority for so long stops answering, so that brokers and clients look for another
+/// one. Far above what a busy machine takes for a heartbeat.
+pub const QUORUM_PATIENCE_MS: u64 = 3_000;
+/// A broker that still misses the answers says so again within this time.
+const COMPLAINT_LASTS_MS: u64 = 5 * PULSE_TIMEOUT_MS;
+
+#[derive(Debug)]
+pub struct Pulses {
+    times: PulseTimes,
+    /// The last pulse of any broker, also of one that has yet to register.
+    heard_ms: Option<u64>,
+    /// Since then another voter has heard brokers, and this controller has heard none.
+    deaf_since_ms: Option<u64>,
+    brokers: BTreeMap<BrokerId, Trace>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Trace {
+    /// The pulses have had no gap since then.
+    steady_since_ms: u64,
+    last_ms: u64,
+    /// The newest pulse has come then, and has said that an answer was lost.
+    complained_ms: Option<u64>,
+}
+
+/// Whether an operation waits until the leaders have made their partitions writable.
+fn is_failing_over(image: &MetadataImage) -> bool {
+    image.operations.running().any(|operation| operation.progress.step == Step::Releasing)
+}
+
+impl Pulses {
+    pub fn new(times: PulseTimes) -> Pulses {
+        Pulses { times, heard_ms: None, deaf_since_ms: None, brokers: BTreeMap::new() }
+    }
+
+    pub fn note(&mut self, image: &MetadataImage, broker: BrokerId, follows_answer: bool, now_ms: u64) {
+        if follows_answer {
+            (self.heard_ms, self.deaf_since_ms) = (Some(now_ms), None);
+        }
+        if !image.brokers.contains_key(&broker) {
+            return;
+        }
+        let new = Trace { steady_since_ms: now_ms, last_ms: now_ms, complained_ms: None };
+        let trace = self.brokers.entry(broker).or_insert(new);
+        if !follows_answer {
+            trace.complained_ms = Some(now_ms);
+        } else if now_ms.saturating_sub(trace.last_ms) > 3 * self.times.interval_ms {
+            *trace = new;
+        } else {
+            (trace.last_ms, trace.complained_ms) = (now_ms, None);
+        }
+    }
+
+    pub fn hears_brokers(&self, now_ms: u64) -> bool {
+        self.heard_ms.is_some_and(|heard_ms| self.is_recent(heard_ms, now_ms))
+    }
+
+    /// Only a voter that hears brokers gets the leadership, so it cannot circle. The difference must last, because
+    /// brokers that start or stop reach the controllers at slightly different moments.
+    pub fn must_hand_over(&mut self, another_voter_hears: bool, now_ms: u64) -> bool {
+        if self.hears_brokers(now_ms) || !another_voter_hears {
+            self.deaf_since_ms = None;
+            return false;
+        }
+        let since_ms = *self.deaf_since_ms.get_or_insert(now_ms);
+        self.deaf_since_ms
+            .take_if(|_| now_ms.saturating_sub(since_ms) >= 2 * self.times.interval_ms)
+            .is_some()
+    }
+
+    /// The broker's calls arrive, and it gets no answers. Its heartbeats must not unfence it.
+    pub fn misses_answers(&self, broker: BrokerId, now_ms: u64) -> bool {
+        self.brokers.get(&broker).is_some_and(|trace| {
+            trace.complained_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) <= COMPLAINT_LASTS_MS)
+                && now_ms.saturating_sub(trace.last_ms) > self.times.lease_ms
+        })
+    }
+
+    /// The brokers that a running failover fences before their sessions lapse (rules.md#failover-waits-for-a-lease).
+    pub fn given_up(&self, image: &MetadataImage, active_since_ms: u64, now_ms: u64) -> Vec<BrokerId> {
+        if !is_failing_over(image) {
+            return Vec::new();
+        }
+        let (mut silent, mut steady) = (Vec::new(), 0);
+        for (id, broker) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
+            let Some(trace) = self.brokers.get(id) else { continue };
+            let keeps_lease =
+                broker.features.get(METADATA_FEATURE).is_some_and(|(_, highest)| *highest >= PULSES_LEVEL);
+            // The last active controller may have renewed the lease after it was deposed.
+            let renewed_ms = trace.last_ms.max(active_since_ms + QUORUM_PATIENCE_MS);
+            if keeps_lease && now_ms > renewed_ms + self.times.lease_ms {
+                silent.push(*id);
+            } else if self.is_recent(trace.last_ms, now_ms) && !self.is_recent(trace.steady_since_ms, now_ms)
+            {
+                steady += 1;
+            }
+        }
+        // Otherwise this controller may be the sick node, or may just have woken up.
+        if silent.is_empty() || steady < silent.len() {
+            return Vec::new();
+        }
+        without_last_in_sync(image, &silent)
+    }
+
+    fn is_recent(&self, at_ms: u64, now_ms: u64) -> bool {
+        now_ms.saturating_sub(at_ms) <= 2 * self.times.interval_ms
+    }
+}
+
+/// If a partition loses its whole ISR, an unclean election may follow. So such brokers keep their whole session.
+fn without_last_in_sync(image: &MetadataImage, silent: &[BrokerId]) -> Vec<BrokerId> {
+    let mut given_up = silent.to_vec();
+    for partition in image.topics.by_id.values().flat_map(|topic| &topic.partitions) {
+        let (replicas, isr) = (&partition.registration.replicas, &partition.registration.isr);
+        if isr.len() < replicas.len() && isr.iter().all(|member| silent.contains(member)) {
+            given_up.retain(|broker| !isr.contains(broker));
+        }
+    }
+    given_up
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use common::metadata::MetadataRecord;
+    use common::metadata::operations::{Kind, MirrorOperation, Progress};
+
+    use super::*;
+    use crate::control::testing::*;
+
+    const CUT_MS: u64 = 10_000;
+
+    fn failing_over(mut image: MetadataImage) -> MetadataImage {
+        let progress = Progress { step: Step::Releasing, ..Progress::default() };
+        let operation = Arc::new(MirrorOperation { kind: Kind::Failover, progress, ..Default::default() });
+        replay(&mut image, vec![MetadataRecord::MirrorOperation { operation }]);
+        image
+    }
+
+    /// All brokers send pulses up to `CUT_MS`, and only `living` go on.
+    fn pulses_until(image: &MetadataImage, living: &[i32], until_ms: u64) -> Pulses {
+        let mut pulses = Pulses::new(PulseTimes::of_session(9_000));
+        for now_ms in (0..=until_ms).step_by(500) {
+            for id in image.brokers.keys().filter(|id| now_ms <= CUT_MS || living.contains(&id.0)) {
+                pulses.note(image, *id, true, now_ms);
+            }
+        }
+        pulses
+    }
+
+    fn given_up(image: &MetadataImage, living: &[i32], active_since_ms: u64, now_ms: u64) -> Vec<BrokerId> {
+        pulses_until(image, living, now_ms).given_up(image, active_since_ms, now_ms)
+    }
+
+    #[test]
+    fn only_a_failover_gives_a_silent_broker_up_and_only_after_its_lease() {
+        let calm = with_brokers(&[1, 2, 3]);
+        let image = failing_over(calm.clone());
+        assert_eq!(given_up(&calm, &[1, 2], 0, 18_000), vec![]);
+        assert_eq!(given_up(&image, &[1, 2], 0, 13_000), vec![]);
+        assert_eq!(given_up(&image, &[1, 2], 0, 13_001), ids(&[3]));
+        assert_eq!(given_up(&image, &[1, 2], 11_000, 17_000), vec![], "the last controller's lease");
+        assert_eq!(given_up(&image, &[1, 2], 11_000, 17_001), ids(&[3]));
+    }
+
+    #[test]
+    fn a_controller_that_hears_few_brokers_or_has_just_woken_up_gives_nobody_up() {
+        let image = failing_over(with_brokers(&[1, 2, 3]));
+        assert_eq!(given_up(&image, &[1], 0, 15_000), vec![]);
+        let mut woken = pulses_until(&image, &[], 15_000);
+        for id in ids(&[1, 2]) {
+            woken.note(&image, id, true, 15_000);
+        }
+        assert_eq!(woken.given_up(&image, 0, 15_001), vec![]);
+    }
+
+    #[test]
+    fn an_older_program_and_the_last_replica_in_sync_keep_their_whole_session() {
+        let mut older = failing_over(with_brokers(&[1, 2, 3]));
+        let mut alone = older.clone();
+        let broker = Arc::make_mut(older.brokers.get_mut(&BrokerId(3)).unwrap());
+        broker.features.insert(METADATA_FEATURE.to_owned(), (1, 3));
+        assert_eq!(given_up(&older, &[1, 2], 0, 15_000), vec![]);
+        add_topic(&mut alone, "single", topic_id(1), vec![registration(&[3], &[3], Some(3))]);
+        assert_eq!(given_up(&alone, &[1, 2], 0, 15_000), ids(&[3]), "no other replica could be elected");
+        add_topic(&mut alone, "shrunk", topic_id(2), vec![registration(&[3, 1], &[3], Some(3))]);
+        assert_eq!(given_up(&alone, &[1, 2], 0, 15_000), vec![]);
+    }
+
+    #[test]
+    fn a_broker_that_gets_no_answers_is_given_up_and_stays_fenced_until_it_gets_one() {
+        let image = failing_over(with_brokers(&[1, 2, 3]));
+        let mut pulses = pulses_until(&image, &[1, 2], 14_000);
+        pulses.note(&image, BrokerId(3), false, 14_000);
+        assert_eq!(pulses.given_up(&image, 0, 14_000), ids(&[3]));
+        assert!(pulses.misses_answers(BrokerId(3), 14_000));
+        assert!(!pulses.misses_answers(BrokerId(3), 25_000), "an older program may have taken its place");
+        pulses.note(&image, BrokerId(3), true, 14_001);
+        assert!(!pulses.misses_answers(BrokerId(3), 14_001));
+    }
+
+    #[test]
+    fn a_controller_hands_over_only_while_another_voter_hears_the_brokers() {
+        let image = with_brokers(&[1]);
+        let hands_over_at = |living: &[i32], another_voter_hears| {
+            let mut pulses = pulses_until(&image, living, 20_000);
+            (CUT_MS..20_000).step_by(250).find(|now_ms| pulses.must_hand_over(another_voter_hears, *now_ms))
+        };
+        assert_eq!(hands_over_at(&[], true), Some(12_250));
+        assert_eq!(hands_over_at(&[], false), None);
+        assert_eq!(hands_over_at(&[1], true), None);
+    }
+}
