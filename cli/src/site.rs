@@ -187,7 +187,7 @@ impl Site {
     /// advice that a client has worded, so only a cluster with a file gets a secret (ADR 29).
     pub fn mirror_configs_for(&self, copy: &Site) -> Result<BTreeMap<String, String>, Failure> {
         let configs = self.mirror_configs()?;
-        if copy.file().is_some() || !has_login_secret(&configs) {
+        if copy.may_be_given(&configs) {
             return Ok(configs);
         }
         let (source, copy) = (self.name(), copy.name());
@@ -197,6 +197,10 @@ impl Site {
              NAME.properties and give NAME instead of the address, or create the reverse mirror there with \
              `kagami mirror create`. Then repeat this command"
         )))
+    }
+
+    pub fn may_be_given(&self, configs: &BTreeMap<String, String>) -> bool {
+        self.file().is_some() || !has_login_secret(configs)
     }
 
     /// The file with the client properties, and what a message calls it.

@@ -213,6 +213,21 @@ impl GroupCoordinator {
         Ok(answer)
     }
 
+    /// As `fetch` of all offsets, for the mirror of another cluster.
+    pub async fn fetch_for_mirror(
+        &self,
+        request: OffsetFetchRequestGroup,
+        require_stable: bool,
+    ) -> Result<OffsetFetchResponseGroup, ErrorCode> {
+        let group = request.group_id.clone();
+        self.run(&group, move |shard, _, at, caller| {
+            let mut answer = shard.fetch(at.image, &request, require_stable);
+            shard.withhold_tests(at.image, &mut answer);
+            answered(caller, answer)
+        })
+        .await
+    }
+
     /// Whether a consumer of the group subscribes to one of the topics.
     pub async fn reads_any(&self, group: &GroupId, topics: Vec<Arc<str>>) -> Result<bool, ErrorCode> {
         let id = group.clone();

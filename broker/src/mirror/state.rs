@@ -488,6 +488,13 @@ impl MirrorPartition {
         self.phase = Phase::Doing(action);
     }
 
+    /// Not FAILED: its retries grow to minutes, and the copy must go on as soon as the source's drill is over.
+    fn await_end_of_drill(&mut self, action: Action, at: Moment, out: &mut Effects) {
+        let code = FailureKind::SourceInDrill;
+        self.show_with_code(self.shown.state, code.text().to_owned(), Some(code), at, out);
+        self.pause(action, code.text().to_owned(), at, out);
+    }
+
     fn pause(&mut self, action: Action, why: String, at: Moment, out: &mut Effects) {
         // The source's next leader acknowledges nothing until this partition has found it.
         let doublings =

@@ -64,6 +64,7 @@ pub fn facts() -> MirrorFacts {
         is_synchronous: false,
         awaits_settling: false,
         recopy: false,
+        has_new_source: false,
         consent: Default::default(),
         leader_epoch: LeaderEpoch(5),
         preparing_cut: None,

@@ -48,7 +48,9 @@ impl ViewEntry {
     pub fn seen(&self, now: Now) -> Seen {
         let reading = self.lag.reading(now.steady_ms);
         let ago = |at_ms: i64| (now.steady_ms - at_ms).max(0);
-        let copies = self.report.state == MirrorState::Mirroring && !self.paused;
+        // A source in a drill answers, and tells no offsets.
+        let is_held = self.paused || self.report.reason_code == Some(ReasonCode::SourceInDrill);
+        let copies = self.report.state == MirrorState::Mirroring && !is_held;
         let is_stalled = copies && reading.is_stalled;
         let stall = || {
             let (words, seconds) = (ReasonCode::Stalled.text(), STALLED_MS / 1_000);

@@ -211,7 +211,8 @@ impl Watched {
             .ok_or_else(|| Failure::timed_out("the time is over"))?;
         let (id, seen_revision, max_wait_ms) =
             (self.told.id, self.told.revision, wait.min(left).as_millis() as i32);
-        let request = DescribeMirrorOperationsRequest { id, mirror_name: None, max_wait_ms, seen_revision };
+        let request =
+            DescribeMirrorOperationsRequest { id, max_wait_ms, seen_revision, ..Default::default() };
         self.told = describe_one(kagami, request).await?;
         Ok(())
     }
@@ -339,7 +340,11 @@ pub async fn cancel(kagami: &mut Session, id: Uuid) -> Result<Watched, Failure> 
 
 /// Without the dry runs. `None`: of all mirrors.
 pub async fn list(kagami: &mut Session, mirror: Option<&str>) -> Result<Vec<DescribedOperation>, Failure> {
-    let request = DescribeMirrorOperationsRequest { mirror_name: mirror.map(text), ..Default::default() };
+    let request = DescribeMirrorOperationsRequest {
+        mirror_name: mirror.map(text),
+        knows_change_of_source: true,
+        ..Default::default()
+    };
     Ok(describe(kagami, request).await?.into_iter().filter(|operation| !operation.validate_only).collect())
 }
 

@@ -40,7 +40,8 @@ fn may_have_operations(status: &Status) -> bool {
 async fn running(watched: &Watched, kept: &mut Option<Session>) -> Result<Vec<DescribedOperation>, Failure> {
     let mut session = kept.take().map_or_else(|| watched.session(LIMIT), Ok)?;
     session.renew();
-    let mut response = session.call(DescribeMirrorOperationsRequest::default()).await?;
+    let request = DescribeMirrorOperationsRequest { knows_change_of_source: true, ..Default::default() };
+    let mut response = session.call(request).await?;
     *kept = Some(session);
     Failure::check("the controller", response.error_code, response.error_message.as_deref())?;
     response.operations.retain(|one| one.progress.state == State::Running && !one.validate_only);

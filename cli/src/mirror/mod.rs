@@ -59,6 +59,9 @@ pub enum MirrorCommand {
     /// Records that only the old source has are saved to salvage files and truncated. If the old source is Apache
     /// Kafka, the other cluster pushes its records to Kafka, and nothing is truncated.
     Failback(rejoin::failback::FailbackArguments),
+    /// After a failover between two other clusters, let a mirror copy from the cluster that took over. The copies keep
+    /// the records that both clusters have. Records that only this cluster has are saved to salvage files and truncated.
+    ChangeSource(rejoin::change_source::ChangeSourceArguments),
     /// The older name of `failover`. It asks no question, and waits only with --wait.
     #[command(hide = true)]
     Remove(remove::RemoveArguments),
@@ -122,6 +125,7 @@ pub async fn run(command: MirrorCommand) -> Result<(), Failure> {
         MirrorCommand::Delete(arguments) => change::delete(arguments).await,
         MirrorCommand::Failover(arguments) => Box::pin(failover::verb::run(arguments)).await,
         MirrorCommand::Failback(arguments) => Box::pin(rejoin::failback::run(arguments)).await,
+        MirrorCommand::ChangeSource(arguments) => Box::pin(rejoin::change_source::run(arguments)).await,
         MirrorCommand::Remove(arguments) => Box::pin(remove::remove(arguments)).await,
         MirrorCommand::Switchover(arguments) => Box::pin(switchover::switchover(arguments)).await,
         MirrorCommand::Unfence(arguments) => Box::pin(switchover::unfence(arguments)).await,

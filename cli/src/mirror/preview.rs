@@ -180,7 +180,7 @@ pub fn require_none<'a>(
     access: &Access,
 ) -> Result<(), Failure> {
     let Some(why) = obstacles(request, reasons, access) else { return Ok(()) };
-    Err(Failure::refused(format!("the {} cannot begin. Nothing was changed.\n{why}", request.kind.name())))
+    Err(Failure::refused(format!("the {} cannot begin. Nothing was changed.\n{why}", request.kind.noun())))
 }
 
 /// Of topics that become copies.

@@ -227,6 +227,7 @@ fn samples() -> Vec<MetadataRecord> {
                 patterns_stopped: true,
                 overdue: Some(Overdue { topic: "t".into(), loss: "loss".into() }),
                 inherits: true,
+                source_change: Some(ASSOCIATION),
             },
         },
         R::WriterChain {
@@ -526,6 +527,7 @@ fn operation() -> super::operations::MirrorOperation {
             peer_name: "paris".into(),
             no_padding: true,
             no_settle: true,
+            source_cluster_id: "id".into(),
         },
         configs: [("key".into(), Some("value".into()))].into(),
         principal: "User:anna".into(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::mirror::mirror_commands as wire;
 use uuid::Uuid;
 
-use crate::ids::TopicId;
+use crate::ids::{Association, TopicId};
 
 use super::delta::MetadataDelta;
 use super::fields::fields;
@@ -28,9 +28,11 @@ pub struct MirrorMode {
     pub overdue: Option<Overdue>,
     /// The mirror was created with `way_back`, and nobody has added a topic to it yet (ADR 86).
     pub inherits: bool,
+    /// The association that the newest change of source has given to all copies (ADR 92).
+    pub source_change: Option<Association>,
 }
 
-fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits });
+fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change });
 
 /// Why a pause goes on. Both fields are empty until a broker has counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,6 +125,11 @@ impl DeletedTopics {
 impl MetadataImage {
     pub fn is_paused(&self, mirror: &str) -> bool {
         self.mirrors.get(mirror).is_some_and(|mirror| mirror.mode.pause.is_some())
+    }
+
+    /// Whether the association began with a change of source. Its logs then hold what another source has written.
+    pub fn is_source_change(&self, mirror: &str, association: Association) -> bool {
+        self.mirrors.get(mirror).is_some_and(|mirror| mirror.mode.source_change == Some(association))
     }
 
     /// The mirror whose drill has the topic.

@@ -90,7 +90,8 @@ fields!(OperationOptions {
     accept_differences,
     peer_name,
     no_padding,
-    no_settle
+    no_settle,
+    @4 source_cluster_id
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
 fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance });
@@ -120,7 +121,7 @@ fields!(LostRange { from, end, last_epoch });
 fields!(StricterConfig { name, old_value, new_value });
 codes!(Kind {
     0 Add, 1 Failover, 2 Drill, 3 Undo, 4 Failback, 5 Resume, 6 Alter, 7 SwitchoverSource, 8 SwitchoverCopy, 9 Unfence,
-    10 SwitchoverFromKafka, 11 FailbackToKafka, 12 SwitchoverToKafka, 13 CancelPush
+    10 SwitchoverFromKafka, 11 FailbackToKafka, 12 SwitchoverToKafka, 13 CancelPush, @4 14 ChangeSource
 });
 codes!(Step {
     0 Checking, 1 Releasing, 2 Preparing, 3 Ready, 4 Fenced, 5 Confirmed, 6 Sealed, 8 Cancelling, 9 Opening,

@@ -22,3 +22,4 @@ pub mod stand_in;
 pub mod status;
 pub mod synchronous;
 pub mod verification;
+pub mod withheld;

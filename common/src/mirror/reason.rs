@@ -76,6 +76,7 @@ reason_codes! {
     /// The leader could not read or write its record in `__mirror_state`.
     Coordinator "coordinator" Fails "mirror coordinator",
     ReadOnlySource "read_only_source" Fails "the topic is not writable at the source",
+    SourceInDrill "source_in_drill" Fails "the source is in a drill, or is about to truncate its log",
     Paused "paused" Fails "the mirror is paused",
     Drill "drill" Fails "a drill has not ended",
     SourceSilent "source_silent" Fails "the source does not answer",
@@ -107,6 +108,7 @@ reason_codes! {
     TombstonesExpired "tombstones_expired" Warns "deleted keys can come back",
     OldestNotCopied "oldest_not_copied" Warns "the copy will at first lack the oldest records",
     OnlyAtSource "only_at_source" Warns "only the source has the topic, so the failback does not take it",
+    NewSourceIsOld "new_source_is_old" Fails "another cluster has taken over from the new source",
     TopicStays "topic_stays" Warns "the switchover does not move the topic",
 
     // Of the round trip with Apache Kafka.

@@ -98,8 +98,11 @@ pub(super) async fn get_mirror(
         Err(error) if error.status == StatusCode::FORBIDDEN => (None, None),
         other => Some(other?).unzip(),
     };
-    let request =
-        DescribeMirrorOperationsRequest { mirror_name: Some(name.clone().into()), ..Default::default() };
+    let request = DescribeMirrorOperationsRequest {
+        mirror_name: Some(name.clone().into()),
+        knows_change_of_source: true,
+        ..Default::default()
+    };
     let operations = client.ask(request).await?.operations.into_iter().map(Operation::from);
     let topics = described.iter().flat_map(|mirror| &mirror.topics);
     let topics = Vec::from_iter(topics.map(|topic| topic.topic_name.to_string()));

@@ -57,7 +57,7 @@ macro_rules! json_enum {
 }
 
 json_enum!(Kind: Add Failover Drill Undo Failback Resume Alter SwitchoverSource SwitchoverCopy Unfence
-    SwitchoverFromKafka FailbackToKafka SwitchoverToKafka CancelPush);
+    SwitchoverFromKafka FailbackToKafka SwitchoverToKafka CancelPush ChangeSource);
 json_enum!(ChangeKind: CreateTopic AddPartitions SetConfig RestoreConfig Records Pads Repairs Tombstones GroupOffsets
     DeleteRecords DeleteGroup AddAcl RemoveAcl);
 json_enum!(State: Running Done Failed Cancelled);
@@ -79,8 +79,8 @@ pub struct NewOperation {
     /// The operation ends after its checks, and changes no mirror and no topic. Null is refused.
     #[serde(default)]
     dry_run: bool,
-    /// `failback` and `unfence`: go on although the direction is in doubt. `switchover_from_kafka`: fence running
-    /// writers. `failback_to_kafka`: push records that are so old that Kafka can append them twice.
+    /// `failback`, `change_source` and `unfence`: go on although the direction is in doubt. `switchover_from_kafka`:
+    /// fence running writers. `failback_to_kafka`: push records that are so old that Kafka can append them twice.
     /// `switchover_to_kafka`: go on although consumers still read here.
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
@@ -108,6 +108,8 @@ pub struct NewOperation {
     accept_differences: bool,
     /// A switchover: what messages call the other cluster.
     peer_name: Option<String>,
+    /// `change_source`: the id of the new source. The configs of the mirror must lead to that cluster already.
+    source_cluster_id: Option<String>,
     /// `alter`: the keys to set. Null sets a key back to its default.
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
@@ -230,7 +232,12 @@ impl NewOperation {
                 self.force,
                 matches!(
                     self.kind,
-                    Failback | Unfence | SwitchoverFromKafka | FailbackToKafka | SwitchoverToKafka
+                    Failback
+                        | ChangeSource
+                        | Unfence
+                        | SwitchoverFromKafka
+                        | FailbackToKafka
+                        | SwitchoverToKafka
                 ),
             ),
             ("no_padding", self.no_padding, self.kind == FailbackToKafka),
@@ -265,6 +272,7 @@ impl NewOperation {
                 peer_name: self.peer_name.unwrap_or_default().into(),
                 no_padding: self.no_padding,
                 no_settle: self.no_settle,
+                source_cluster_id: self.source_cluster_id.unwrap_or_default().into(),
             },
             configs: wire_configs(self.configs),
             ..Default::default()

@@ -52,6 +52,8 @@ named! {
         FailbackToKafka = 11 "failback_to_kafka",
         SwitchoverToKafka = 12 "switchover_to_kafka",
         CancelPush = 13 "cancel_push",
+        /// All copies of the mirror follow another cluster that has the same topics (ADR 92).
+        ChangeSource = 14 "change_source",
     }
     Step {
         /// Nothing has changed yet.
@@ -115,6 +117,13 @@ named! {
     }
 }
 
+impl Kind {
+    /// In a sentence, after "the".
+    pub fn noun(self) -> &'static str {
+        if self == Kind::ChangeSource { "change of source" } else { self.name() }
+    }
+}
+
 structure! {
     pub struct StartMirrorOperationRequest {
         /// The same id means the same operation. Zero: the controller chooses.
@@ -169,6 +178,10 @@ structure! {
         no_padding: bool,
         /// `Failover`: synchronous topics are released without the journal, and all open transactions are aborted.
         no_settle: bool,
+    }
+    tagged {
+        /// `ChangeSource`: the new source.
+        92 => source_cluster_id: StrBytes,
     }
 
     pub struct PartitionLoss {
@@ -326,6 +339,10 @@ structure! {
         /// With `id`: the answer waits so long for the end, or for a revision above `seen_revision`.
         max_wait_ms: i32,
         seen_revision: i64 = i64::MAX,
+    }
+    tagged {
+        /// A list has operations of that kind only for a client that can read them.
+        92 => knows_change_of_source: bool,
     }
 
     pub struct DescribeMirrorOperationsResponse {

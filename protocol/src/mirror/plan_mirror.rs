@@ -35,6 +35,9 @@ structure! {
         60 => push: Option<super::push_plan::PushQuestion>,
         /// The topic configs that delete records, and that the mirror will not copy. Null: as the mirror has it now.
         86 => excluded_keys: Option<Vec<StrBytes>>,
+        /// Not for an Add: what the copies would delete if the mirror had the cluster with this id as its source. With
+        /// `config`, the mirror would also have these configs.
+        92 => new_source: StrBytes,
     }
 
     pub struct TopicToPlan {

@@ -13,12 +13,13 @@ structure! {
     pub struct PreviewMirrorOperationRequest {
         mirror_name: StrBytes,
         kind: Kind,
-        /// Empty only for a resume and an alter.
+        /// Empty only for a resume, an alter and a change of source.
         topics: Vec<OperationTopic>,
         consent: OperationConsent,
         options: OperationOptions,
         configs: Vec<MirrorConfig>,
-        /// The configs of a mirror that does not exist yet. The broker then counts only the partitions that it leads.
+        /// The configs of a mirror that does not exist yet, or that changes its source. The broker then counts only the
+        /// partitions that it leads.
         new_mirror: Vec<MirrorConfig>,
         /// Another broker has answered for the topics as a whole.
         only_led_here: bool,

@@ -49,7 +49,7 @@ async fn reaches(side: &Side, id: Uuid, state: State, code: Option<&str>) -> Res
     let (deadline, mut seen_revision) = (Instant::now() + LIMIT, -1);
     loop {
         let request =
-            DescribeMirrorOperationsRequest { id, mirror_name: None, max_wait_ms: 2_000, seen_revision };
+            DescribeMirrorOperationsRequest { id, max_wait_ms: 2_000, seen_revision, ..Default::default() };
         let found = ask(side, request).await?.operations.pop().context("the operation is not known")?;
         let progress = &found.progress;
         if progress.state == state && progress.reason.as_ref().map(|reason| reason.code.as_str()) == code {

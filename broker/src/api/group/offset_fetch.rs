@@ -15,6 +15,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::{FIRST_VERSION_WITH_TOPIC_IDS, refusal};
 use crate::api::BrokerContext;
+use crate::api::moving::is_from_mirror;
 
 const FIRST_VERSION_WITH_GROUPS: i16 = 8;
 
@@ -65,7 +66,11 @@ async fn fetch(
             refusal.is_none()
         });
     }
-    match broker.groups.fetch(group, require_stable).await {
+    let fetched = match asks_for_all && is_from_mirror(call) {
+        true => broker.groups.fetch_for_mirror(group, require_stable).await,
+        false => broker.groups.fetch(group, require_stable).await,
+    };
+    match fetched {
         Ok(mut answer) => {
             // Offsets of a topic that was deleted have no id to tell.
             answer.topics.retain(|topic| !by_id || !topic.topic_id.is_nil());

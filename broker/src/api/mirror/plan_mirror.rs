@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::mirror::operation::source_change::is_other_source;
 use common::process::task::spawn_on;
 use common::service::Call;
 use protocol::ErrorCode;
@@ -14,7 +15,7 @@ use super::check_mirror_source::{PATIENCE, given_settings, take_turn};
 use super::{source_code, text};
 use crate::api::BrokerContext;
 use crate::mirror::Mirroring;
-use crate::mirror::plan::{PEER_TIMEOUT, Plan, given_up};
+use crate::mirror::plan::{PEER_TIMEOUT, Plan, given_up, new_source_of};
 use crate::mirror::source::{SourceClient, SourceIdentity};
 
 type Refusal = (ErrorCode, String);
@@ -45,7 +46,12 @@ pub(super) async fn answer(
         return Err((ErrorCode::UnsupportedVersion, why.to_owned()));
     }
     let (client, turn) = match mirroring.manager.source(&mirror, &image) {
-        Some(client) => (client, None),
+        Some(client) if has_configs && is_other_source(&image, &mirror, &request.new_source) => {
+            let turn = take_turn().await?;
+            let settings = given_settings(&mirror, configs).await?;
+            (new_source_of(mirroring, &image, &request, Some(settings)).unwrap_or(client), Some(turn))
+        }
+        Some(client) => (new_source_of(mirroring, &image, &request, None).unwrap_or(client), None),
         None if has_configs => {
             let turn = take_turn().await?;
             (trial_client(call, mirroring, &mirror, configs).await?, Some(turn))

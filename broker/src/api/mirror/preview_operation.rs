@@ -1,7 +1,7 @@
 //! PreviewMirrorOperation: the checks of an operation that is never stored, so it needs no metadata level.
 
 use common::metadata::operations::Kind;
-use common::mirror::operation::{Observed, Question, preview};
+use common::mirror::operation::{Observed, Question, preview, source_change};
 use common::mirror::preview::{Preview, unstored};
 use common::security::acl::Resource;
 use common::service::Call;
@@ -51,7 +51,7 @@ async fn answer(
         return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{}'", operation.mirror)));
     }
     let takes_topics = match operation.kind {
-        Kind::Resume | Kind::Alter => false,
+        Kind::Resume | Kind::Alter | Kind::ChangeSource => false,
         Kind::Add | Kind::Undo | Kind::Failback | Kind::Drill | Kind::SwitchoverSource => true,
         other => {
             let why = format!("a {} has no preview. Start it as a dry run", other.name());
@@ -59,8 +59,13 @@ async fn answer(
         }
     };
     if takes_topics == operation.topics.is_empty() {
-        let why = "a resume and an alter take no topics, and each other preview needs at least one";
+        let why = "a resume, an alter and a change of source take no topics, and each other preview needs at least one";
         return Err((ErrorCode::InvalidRequest, why.to_owned()));
+    }
+    if operation.kind == Kind::ChangeSource {
+        operation.topics = source_change::topics(&image, &operation.mirror);
+    } else {
+        operation.options.source_cluster_id = protocol::StrBytes::default();
     }
     for asked in operation.topics.iter_mut().filter(|asked| asked.topic_id.is_nil()) {
         asked.topic_id = image.topic(asked.name.as_str()).map(|topic| topic.id.0).unwrap_or_default();
@@ -69,7 +74,7 @@ async fn answer(
         match preview(&operation, &image, &seen) {
             Ok(preview) => return Ok(preview),
             Err(Question::Plan(plan)) => {
-                // The plan of a resume or an alter has topics that the request does not name.
+                // Such a plan has topics that the request does not name.
                 for topic in plan.topics.iter().filter(|_| !takes_topics) {
                     let may_alter = call.require(Verb::AlterConfigs, rights::Kind::Topic, &topic.name);
                     may_alter.map_err(|denied| (denied.code(), denied.to_string()))?;

@@ -160,5 +160,13 @@ pub(super) fn stays(call: &Call) -> bool {
     let client = call.header.client_id.as_deref().unwrap_or_default();
     matches!(software, Some(CLIENT_SOFTWARE_NAME | STATUS_SOFTWARE))
         || matches!(client, "kagami" | "kagami-console")
-        || client.starts_with("broker-") && client.contains("-mirror-")
+        || is_from_mirror(call)
+}
+
+/// By the client id, which the mirrors of all releases send. It grants nothing.
+pub fn is_from_mirror(call: &Call) -> bool {
+    call.header
+        .client_id
+        .as_deref()
+        .is_some_and(|client| client.starts_with("broker-") && client.contains("-mirror-"))
 }

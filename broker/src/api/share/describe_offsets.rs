@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::*;
+use common::mirror::withheld::are_records_withheld;
 use common::security::acl::{Operation, Resource};
 use common::service::Call;
 use futures::future::join_all;
@@ -22,6 +23,7 @@ use protocol::{ErrorCode, Response, StrBytes};
 
 use super::{check_length, told, told_denial, topic_id};
 use crate::api::BrokerContext;
+use crate::api::moving::is_from_mirror;
 use crate::coordinator::share_states::{Answers, ShareStateError};
 
 const FIRST_VERSION_WITH_LAG: i16 = 1;
@@ -70,7 +72,15 @@ async fn describe(
             indexes.iter().filter(|index| call.image.partition(TopicIdPartition::new(id, **index)).is_some());
         questions.extend(existing.map(|&partition| (id, Summarize { partition, leader_epoch: -1 })));
     }
-    let summaries = broker.share_states.ask(&wanted.group_id.as_str().into(), questions).await;
+    let mut summaries: Answers<Summary> =
+        broker.share_states.ask(&wanted.group_id.as_str().into(), questions).await;
+    // rules.md#drill-at-a-source
+    for (id, summary) in summaries.iter_mut().filter(|_| is_from_mirror(call)) {
+        let topic = call.image.topic_by_id(id.topic_id);
+        if topic.is_some_and(|topic| are_records_withheld(&call.image, topic, id.partition)) {
+            *summary = Err(ErrorCode::OffsetNotAvailable.into());
+        }
+    }
     let ends = match call.version() {
         FIRST_VERSION_WITH_LAG.. => end_offsets(call, broker, &summaries).await,
         _ => Answers::new(),

@@ -5,12 +5,14 @@
 //! - `fields.rs`: what an offset of a copy stores beside Kafka's fields.
 //! - `retention.rs`: when an offset of a copy may expire.
 //! - `stamps.rs`: offsets that travel with the transactions of a synchronous mirror.
+//! - `third_clusters.rs`: which offsets the mirror of another cluster does not get.
 
 mod admission;
 mod cuts;
 mod fields;
 mod retention;
 mod stamps;
+mod third_clusters;
 
 pub(super) use admission::{LastUses, is_marked};
 pub(super) use cuts::RecentCuts;

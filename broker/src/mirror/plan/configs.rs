@@ -83,7 +83,9 @@ impl Plan {
     pub(super) fn will_follow(&self, topic: &TopicImage) -> bool {
         match topic.mirror.as_ref().filter(|copy| !copy.removed) {
             Some(copy) => {
-                self.kind == Kind::Following && copy.mirror == self.mirror && copy.source_gone.is_none()
+                (self.kind == Kind::Following || self.changes_source())
+                    && copy.mirror == self.mirror
+                    && copy.source_gone.is_none()
             }
             None => self.kind == Kind::Addition,
         }

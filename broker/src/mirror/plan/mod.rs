@@ -17,6 +17,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::loss::{Consent, LossKind, LossKinds};
+use common::mirror::operation::source_change::is_other_source;
 use common::mirror::reason::{ReasonCode, Refusal};
 use common::process::task::spawn_on;
 use futures::future::join_all;
@@ -29,8 +30,8 @@ use crate::log::Tail;
 use crate::mirror::Mirroring;
 use crate::mirror::deps::LocalPartition;
 use crate::mirror::manager::{Planned, Positions};
-use crate::mirror::source::SourceClient;
 use crate::mirror::source::writer_epochs::add_directions;
+use crate::mirror::source::{SourceClient, SourceIdentity, SourceSettings};
 use crate::mirror::state::{
     CutDecision, MirrorFacts, SourceBounds, SourceFailure, SourcePosition, Waiting, decide_cut, deleted_by,
 };
@@ -56,13 +57,37 @@ pub fn source_of(mirroring: &Mirroring, mirror: &str) -> Result<Arc<SourceClient
     client.ok_or_else(|| (ErrorCode::UnknownMirror, format!("there is no mirror '{mirror}'")))
 }
 
+/// For the plan of a change of source: a client that accepts only the new source. `settings`: instead of the stored
+/// ones. `None`: the request is for the source that the mirror has.
+pub fn new_source_of(
+    mirroring: &Mirroring,
+    image: &MetadataImage,
+    request: &PlanMirrorRequest,
+    settings: Option<SourceSettings>,
+) -> Option<Arc<SourceClient>> {
+    let (mirror, mirrors) = (request.mirror_name.as_str(), mirroring.manager.mirrors());
+    if !is_other_source(image, mirror, &request.new_source) {
+        return None;
+    }
+    let settings = settings.unwrap_or_else(|| mirrors.settings_of(image, mirror));
+    let client = mirrors.trial_client(mirror, image, settings.clone());
+    let own_cluster_id = client.identity().own_cluster_id.clone();
+    let source_cluster_id = Some(request.new_source.to_string());
+    client.reconfigure(settings, SourceIdentity { own_cluster_id, source_cluster_id });
+    Some(Arc::new(client))
+}
+
 /// On the mirrors' own runtime: a source that hangs must not hold up the work of this cluster.
 pub async fn of_mirror(
     mirroring: &Arc<Mirroring>,
     defaults: Arc<BrokerConfig>,
     request: PlanMirrorRequest,
 ) -> Result<Vec<PlannedTopic>, (ErrorCode, String)> {
-    let plan = Plan::new(mirroring, source_of(mirroring, &request.mirror_name)?, defaults, request, false);
+    let client = match new_source_of(mirroring, &mirroring.cache.image(), &request, None) {
+        Some(client) => client,
+        None => source_of(mirroring, &request.mirror_name)?,
+    };
+    let plan = Plan::new(mirroring, client, defaults, request, false);
     let planned = spawn_on(&mirroring.runtime, "mirror-plan", plan.run()).await;
     planned.map(|plan| plan.topics).map_err(|_| given_up())
 }
@@ -144,13 +169,17 @@ impl Plan {
             Kind::Addition => self.led_here(&mut told).await,
         };
         self.add_stricter_configs(&mut found, &mut told).await;
-        let mut conflicts = HashMap::new();
+        let mut conflicts: HashMap<Arc<str>, Refusal> = HashMap::new();
         if !self.request.only_led_here {
-            let (elsewhere, copied) = tokio::join!(self.led_elsewhere(), self.copied_from_here());
+            let (elsewhere, copied, lacking) = tokio::join!(
+                self.led_elsewhere(),
+                self.copied_from_here(),
+                Box::pin(self.lacking_at_new_source())
+            );
             for (topic_id, partitions) in elsewhere {
                 found.entry(topic_id).or_default().extend(partitions);
             }
-            conflicts = copied;
+            conflicts.extend(copied.into_iter().chain(lacking));
         }
         let topics = self.request.topics.iter().map(|asked| {
             let mut planned =
@@ -168,7 +197,7 @@ impl Plan {
         });
         let mut topics: Vec<PlannedTopic> = topics.collect();
         if self.kind == Kind::Addition && !(self.request.only_led_here || self.request.undo) {
-            Box::pin(add_directions(&self.client, &self.image, &mut topics)).await;
+            Box::pin(add_directions(&self.client, &self.image, self.changes_source(), &mut topics)).await;
         }
         if self.request.include_cuts && !self.request.only_led_here {
             Box::pin(self.add_failover_times(&mut topics)).await;
@@ -180,13 +209,27 @@ impl Plan {
         self.request.topics.iter().filter_map(|asked| self.image.topic(asked.name.0.as_str()))
     }
 
+    fn changes_source(&self) -> bool {
+        is_other_source(&self.image, &self.mirror, &self.request.new_source)
+    }
+
+    /// As the planned command would leave them. `None`: another broker leads the partition.
+    fn facts(&self, topic: &TopicImage, index: i32) -> Option<MirrorFacts> {
+        let broker = self.mirroring.broker;
+        if self.changes_source() && topic.is_copy_in(&self.mirror) {
+            return MirrorFacts::with_new_source(topic, broker, index);
+        }
+        let facts = MirrorFacts::planned(topic, broker, index, &self.mirror)?;
+        let has_new_source = self.image.is_source_change(&facts.mirror, facts.association);
+        Some(MirrorFacts { has_new_source, ..facts })
+    }
+
     async fn led_here(&self, told: &mut SourceConfigs) -> HashMap<TopicId, Partitions> {
         let mut found: HashMap<TopicId, Partitions> = HashMap::new();
         let mut asked: Vec<Planned> = Vec::new();
         for topic in self.topics() {
             for index in 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX) {
-                let facts = MirrorFacts::planned(topic, self.mirroring.broker, index, &self.mirror);
-                let Some(facts) = facts else { continue };
+                let Some(facts) = self.facts(topic, index) else { continue };
                 let id = TopicIdPartition::new(topic.id, index);
                 let local = self.mirroring.replicas.partition(id);
                 let Some(local) = local.map(|local| local as Arc<dyn LocalPartition>) else {

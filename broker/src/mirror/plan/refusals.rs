@@ -7,9 +7,9 @@ use common::ids::TopicIdPartition;
 use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::refusal_in_pause;
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use protocol::ApiKey;
 use protocol::messages::TopicName;
 use protocol::mirror::plan_mirror::PlannedTopic;
+use protocol::{ApiKey, ErrorCode};
 
 use super::{Plan, refuse, source_refusal};
 use crate::mirror::source::position::{self, Asked, Copying, Recorded};
@@ -52,6 +52,20 @@ impl Plan {
                 topics.into_iter().map(|topic| (topic, refusal.clone())).collect()
             }
         }
+    }
+
+    /// The leaders would take a missing topic for a source that does not answer. They tell all other failures.
+    pub(super) async fn lacking_at_new_source(&self) -> HashMap<Arc<str>, Refusal> {
+        if !self.changes_source() {
+            return HashMap::new();
+        }
+        let topics: Vec<Arc<str>> = self.topics().map(|topic| topic.name.clone()).collect();
+        let Ok(told) = self.client.metadata(Some(&topics)).await else { return HashMap::new() };
+        let lacking =
+            told.topics.into_values().filter(|one| one.error == Some(ErrorCode::UnknownTopicOrPartition));
+        let refusal =
+            || Refusal::from(Reason::new(ReasonCode::TopicNotFound, "the new source has no copy of it"));
+        lacking.map(|topic| (topic.name, refusal())).collect()
     }
 
     /// Asks the source now what the undo of a drill will ask. A mirror takes whole topics, so one partition tells.

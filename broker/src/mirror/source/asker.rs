@@ -342,7 +342,7 @@ async fn position_of(
     };
     let local = question.local.0.log_range();
     let source = client.identity().source_cluster_id.clone().unwrap_or_default();
-    let begin = facts.search_begin(&source, &history).filter(|_| !is_read_only);
+    let begin = facts.comparison_begin(&source, &history, local).filter(|_| !is_read_only);
     let shared_end = match begin.map(|begin| begin.min(local.log_end).min(bounds.log_end)) {
         Some(begin) if local.log_end > Offset::ZERO && bounds.log_end > Offset::ZERO => {
             let at = at(pending);

@@ -16,7 +16,7 @@ use protocol::mirror::{
 };
 use protocol::{ErrorCode, Request, Response, StrBytes};
 
-use crate::mirror::state::{LastMirrored, SourceCuts, SourceFailure};
+use crate::mirror::state::{FailureKind, FailureReason, LastMirrored, SourceCuts, SourceFailure};
 
 use super::client::{SourceClient, unexpected};
 use super::sight;
@@ -99,6 +99,9 @@ pub fn interpret(answer: &OffsetResponsePartition) -> Result<Recorded, SourceFai
         Some(ErrorCode::OffsetNotAvailable) => LastMirrored::NotWritable { mirrors_other: false },
         // Every earlier copy was released before it had cut anything.
         Some(ErrorCode::ResourceNotFound) => LastMirrored::OnlyUncut,
+        Some(ErrorCode::PolicyViolation) => {
+            return Err(SourceFailure::Failed(FailureReason::new(FailureKind::SourceInDrill, "")));
+        }
         code => {
             let code = code.map_or_else(|| answer.error_code.to_string(), |code| code.name().to_owned());
             let message = answer.error_message.as_ref().map_or("", |message| message.as_str());

@@ -60,13 +60,19 @@ fn may_be_cut(topic: &TopicImage, mirror: &str) -> bool {
     !was_never_writable && !is_copy(topic, mirror)
 }
 
-/// Completes the plan of an addition to the client's mirror.
-pub async fn add_directions(client: &SourceClient, image: &MetadataImage, plan: &mut [PlannedTopic]) {
+/// Completes the plan of an addition to the client's mirror. A new source may cut any copy.
+pub async fn add_directions(
+    client: &SourceClient,
+    image: &MetadataImage,
+    is_new_source: bool,
+    plan: &mut [PlannedTopic],
+) {
     if image.metadata_level() < WRITER_EPOCHS_LEVEL {
         return;
     }
     let at_stake = |planned: &PlannedTopic| {
-        image.topic(planned.name.as_str()).filter(|topic| may_be_cut(topic, &client.mirror)).cloned()
+        let topic = image.topic(planned.name.as_str());
+        topic.filter(|topic| is_new_source || may_be_cut(topic, &client.mirror)).cloned()
     };
     // A topic with an error is refused anyway, and a silent source would hold the plan once more.
     let topics: Vec<_> = plan.iter().filter(|planned| planned.error_code == 0).filter_map(at_stake).collect();

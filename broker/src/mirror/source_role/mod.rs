@@ -180,14 +180,20 @@ async fn roles_at_source(client: &SourceClient, topics: &[Arc<TopicImage>]) -> R
     };
     let asked: Vec<Asked> = topics.iter().map(first).collect();
     let answers = position::ask(client, &asked).await;
-    if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(Result::is_err)) {
+    let is_untold = |answer: &Result<position::Recorded, SourceFailure>| {
+        answer.as_ref().is_err_and(|failure| !failure.is_drill())
+    };
+    if let Some(Err(failure)) = answers.first().filter(|_| answers.iter().all(is_untold)) {
         return Err(failure.clone());
     }
     let mut untold = HashSet::new();
     for (one, answer) in asked.iter().zip(answers) {
-        if answer.is_err() {
+        if is_untold(&answer) {
             untold.insert(one.id.topic_id);
-        } else if answer.is_ok_and(|told| matches!(told.last_mirrored, LastMirrored::NotWritable { .. })) {
+        } else if answer
+            .ok()
+            .is_none_or(|told| matches!(told.last_mirrored, LastMirrored::NotWritable { .. }))
+        {
             copies.insert(one.id.topic_id);
         }
     }

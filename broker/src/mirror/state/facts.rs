@@ -43,6 +43,8 @@ pub struct MirrorFacts {
     pub awaits_settling: bool,
     /// `--recopy`: the comparison of the logs trusts only equal batches.
     pub recopy: bool,
+    /// The association began with a change of source, so the log is the copy of another cluster's log.
+    pub has_new_source: bool,
     /// What the PREPARING cut may delete.
     pub consent: Consent,
     pub leader_epoch: LeaderEpoch,
@@ -69,6 +71,11 @@ impl MirrorFacts {
         &self.consent
     }
 
+    /// Whether the log ends with records of a source. Only then does a failover cut it.
+    pub(super) fn holds_copies(&self) -> bool {
+        self.preparing_cut.is_some() || self.has_new_source
+    }
+
     /// The facts of a partition if `broker` leads it and its topic belongs to a mirror.
     pub fn of(image: &MetadataImage, broker: BrokerId, id: TopicIdPartition) -> Option<MirrorFacts> {
         let topic = image.topic_by_id(id.topic_id)?;
@@ -80,6 +87,7 @@ impl MirrorFacts {
             paused,
             is_synchronous,
             awaits_settling: image.awaits_settling(topic),
+            has_new_source: image.is_source_change(&facts.mirror, facts.association),
             start,
             ..facts
         })
@@ -103,6 +111,7 @@ impl MirrorFacts {
             is_synchronous: false,
             awaits_settling: false,
             recopy: mirror.recopy,
+            has_new_source: false,
             consent: Consent::stored(mirror, &image.mirror),
             leader_epoch: image.registration.leader_epoch,
             preparing_cut: image.mirror.preparing_cut.as_ref().filter(ours).map(CutFact::from),
@@ -127,6 +136,22 @@ impl MirrorFacts {
         if topic.mirror.as_ref().is_some_and(|current| !current.removed) {
             return MirrorFacts::of_topic(topic, broker, partition);
         }
+        MirrorFacts::of_new_association(topic, broker, partition, mirror)
+    }
+
+    /// As they would be if the topic's mirror got another source now.
+    pub fn with_new_source(topic: &TopicImage, broker: BrokerId, partition: i32) -> Option<MirrorFacts> {
+        let facts =
+            MirrorFacts::of_new_association(topic, broker, partition, &topic.mirror.as_ref()?.mirror)?;
+        Some(MirrorFacts { has_new_source: true, ..facts })
+    }
+
+    fn of_new_association(
+        topic: &TopicImage,
+        broker: BrokerId,
+        partition: i32,
+        mirror: &Arc<str>,
+    ) -> Option<MirrorFacts> {
         let added = TopicMirror {
             mirror: mirror.clone(),
             removed: false,

@@ -62,6 +62,13 @@ pub enum SourceFailure {
     Failed(FailureReason),
 }
 
+impl SourceFailure {
+    /// The source keeps the records of a test to itself. That passes, so the partition only waits.
+    pub fn is_drill(&self) -> bool {
+        matches!(self, SourceFailure::Failed(reason) if reason.kind == FailureKind::SourceInDrill)
+    }
+}
+
 impl fmt::Display for SourceFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

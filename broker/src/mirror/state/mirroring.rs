@@ -85,6 +85,7 @@ impl MirrorPartition {
         let lower_since_ms = self.lower_epoch_since_ms.take().unwrap_or(at.steady_ms);
         let check = match result {
             Ok(check) => check,
+            Err(drill) if drill.is_drill() => return self.await_end_of_drill(Action::CheckSource, at, out),
             Err(SourceFailure::Failed(reason)) => return self.fail(reason, at, out),
             Err(could_not_ask) => {
                 return self.pause(Action::CheckSource, could_not_ask.to_string(), at, out);

@@ -155,18 +155,23 @@ impl MirrorPartition {
     }
 
     pub(super) fn show(&mut self, state: MirrorState, reason: String, at: Moment, out: &mut Effects) {
+        self.show_with_code(state, reason, None, at, out);
+    }
+
+    pub(super) fn show_with_code(
+        &mut self,
+        state: MirrorState,
+        reason: String,
+        reason_code: Option<FailureKind>,
+        at: Moment,
+        out: &mut Effects,
+    ) {
         if self.shown.state == state && self.shown.reason == reason {
             return;
         }
         let since_ms = if self.shown.state == state { self.shown.since_ms } else { at.now_ms };
-        self.shown = MirrorReport {
-            state,
-            reason,
-            reason_code: None,
-            since_ms,
-            attempt: self.attempt,
-            next_retry_ms: -1,
-        };
+        self.shown =
+            MirrorReport { state, reason, reason_code, since_ms, attempt: self.attempt, next_retry_ms: -1 };
         out.push(MirrorEffect::Report(self.shown.clone()));
     }
 }

@@ -60,6 +60,17 @@ impl MirrorFacts {
         self.releases.iter().find(|release| release.source_cluster_id == source_cluster_id)
     }
 
+    /// As `search_begin`. Two copies of one topic have recorded nothing of each other, and both may have used a leader
+    /// epoch. So the search begins below all records here, and only equal batches count (rules.md#change-of-source).
+    pub fn comparison_begin(
+        &self,
+        source_cluster_id: &str,
+        told: &SourceHistory,
+        local: LogRange,
+    ) -> Option<Offset> {
+        if self.has_new_source { Some(local.log_start) } else { self.search_begin(source_cluster_id, told) }
+    }
+
     /// Where the search for the last common batch begins. `None`: nothing is recorded that both logs share.
     pub fn search_begin(&self, source_cluster_id: &str, told: &SourceHistory) -> Option<Offset> {
         let own = self.release_from(source_cluster_id).map(|release| release.offset);

@@ -47,7 +47,7 @@ impl MirrorPartition {
             }
             // Without a PREPARING cut the log holds nothing of this association: nothing is cut and no
             // last mirrored offset is recorded (rules.md#stopping-cut).
-            _ if self.facts.preparing_cut.is_none() => self.save(MirrorState::Stopped, at, out),
+            _ if !self.facts.holds_copies() => self.save(MirrorState::Stopped, at, out),
             _ => self.begin(Action::AwaitHighWatermark, out),
         }
     }
@@ -81,7 +81,7 @@ impl MirrorPartition {
             // The controllers were recovered, or restored to an older copy, and have lost the cut. Without it they
             // release nothing, so the stop is repeated. Records that were written here since then are decided, and
             // stay.
-            None if self.facts.preparing_cut.is_some() => self.begin(Action::Quiesce, out),
+            None if self.facts.holds_copies() => self.begin(Action::Quiesce, out),
             // Recorded before that cut.
             Some(cut) if own.leader_epoch < cut.leader_epoch => self.begin(Action::AwaitReplicas(cut), out),
             Some(cut) if !written_here => self.begin(Action::AwaitReplicas(cut), out),

@@ -126,7 +126,7 @@ fn operation_sentence(operation: &DescribedOperation, now_ms: i64) -> String {
         OperationKind::FailbackToKafka => "failback to Kafka",
         OperationKind::SwitchoverToKafka => "switchover to Kafka",
         OperationKind::CancelPush => "stop of the push",
-        kind => kind.name(),
+        kind => kind.noun(),
     };
     let step = match operation.progress.step {
         Step::Checking => "checks, and has changed nothing yet",

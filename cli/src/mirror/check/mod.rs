@@ -180,8 +180,9 @@ pub async fn require_same_source(
     let why = match answer {
         Ok(answer) if judge::is_other_cluster(&answer) => {
             return Err(Failure::refused(format!(
-                "the new address does not lead to the source of mirror {mirror}: {}. Nothing was changed. To copy from \
-                 another cluster, create another mirror",
+                "the new address does not lead to the source of mirror {mirror}: {}. Nothing was changed. If that \
+                 cluster has taken over from the source, run `kagami mirror change-source`. Otherwise create another \
+                 mirror",
                 judge::reason(&answer)
             )));
         }

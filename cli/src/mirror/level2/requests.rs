@@ -95,7 +95,8 @@ pub async fn send(session: &mut Session, operation: Operation) -> Result<(), Fai
         | Kind::SwitchoverFromKafka
         | Kind::FailbackToKafka
         | Kind::SwitchoverToKafka
-        | Kind::CancelPush => {
+        | Kind::CancelPush
+        | Kind::ChangeSource => {
             Err(Failure::refused(format!("{what}: this needs `kagami quorum upgrade` first")))
         }
     }

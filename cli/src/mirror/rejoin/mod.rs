@@ -1,6 +1,7 @@
-//! Topics that take writes here become copies again: `failover --undo` and `failback`. The leaders save and cut the
-//! records that only this cluster has.
+//! Topics that take writes here become copies again: `failover --undo` and `failback`. Or copies get another source:
+//! `change-source`. The leaders save and cut the records that only this cluster has.
 
+pub mod change_source;
 pub(super) mod direction;
 pub mod failback;
 mod obstacles;
@@ -24,12 +25,13 @@ use super::older::OlderConsent;
 use super::preview::{self, Request};
 use super::reverse::Filters;
 use super::selection::Selection;
-use crate::admin::configs::wire_configs;
+use crate::admin::configs::{alter_mirror, wire_configs};
 use crate::admin::gather::{DescribedPartition, MirrorLook, look_at};
 use crate::admin::history::Command;
-use crate::admin::operation::{Operation, await_undo};
+use crate::admin::operation::{Operation, Watched, await_undo};
+use crate::admin::text;
 use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
-use crate::failure::Failure;
+use crate::failure::{Failure, and};
 use crate::session::Session;
 use crate::words;
 
@@ -43,12 +45,13 @@ enum MayCut {
 
 struct Rejoin {
     mirror: String,
-    /// The configs of the mirror, if the mirror does not exist yet.
+    /// The configs with which the brokers reach the source, if the mirror does not have them yet.
     configs: BTreeMap<String, String>,
+    new_source: Option<NewSource>,
     filters: Filters,
     topics: Vec<String>,
     may_cut: MayCut,
-    /// Of a failback.
+    /// Of a failback and of a change of source.
     force: Force,
     no_salvage: bool,
     older: OlderConsent,
@@ -58,6 +61,35 @@ struct Rejoin {
     drill: Option<Drilled>,
     /// The topics of an undo whose failover had not ended when the command began.
     unfinished: BTreeSet<String>,
+}
+
+struct NewSource {
+    cluster_id: String,
+    /// They lead the mirror to that cluster. Empty: it is the source already.
+    changes: BTreeMap<String, Option<String>>,
+}
+
+impl NewSource {
+    /// The cluster stores no secret for a wait, so the configs come first. Alone they copy nothing and delete nothing.
+    async fn follow(self, session: &mut Session, mut operation: Operation) -> Result<(), Failure> {
+        let (id, mirror) = (operation.request.id, operation.request.mirror_name.clone());
+        let mut state = "The mirror keeps its source";
+        if !self.changes.is_empty() {
+            alter_mirror(session, &mirror, &self.changes, false).await?;
+            state = "But the mirror has the address of the new source already, and copies nothing until this command \
+                     succeeds";
+        }
+        operation.is_all = true;
+        operation.request.options.source_cluster_id = text(&self.cluster_id);
+        Box::pin(operation.start_stored(session)).await.map_err(|failure| match failure {
+            Failure::Refused(_) => and(failure, state),
+            other => other,
+        })?;
+        // Before the end, a leader may still show its partition as MIRRORING from the old source.
+        let mut watched = Watched::of(session, id).await.map_err(session.open_end())?;
+        Box::pin(watched.until(session, &[])).await.map_err(session.open_end())?;
+        watched.outcome()
+    }
 }
 
 struct Drilled {
@@ -89,6 +121,7 @@ impl Rejoin {
         Rejoin {
             mirror: mirror.to_owned(),
             configs: BTreeMap::new(),
+            new_source: None,
             filters: Filters::default(),
             topics,
             may_cut,
@@ -141,6 +174,7 @@ impl Rejoin {
         match self.may_cut {
             MayCut::Nothing => Kind::Add,
             MayCut::SinceTheFailover => Kind::Undo,
+            MayCut::WhatTheSourceLacks if self.new_source.is_some() => Kind::ChangeSource,
             MayCut::WhatTheSourceLacks => Kind::Failback,
         }
     }
@@ -158,6 +192,11 @@ impl Rejoin {
         let mut request = preview::request_by_name(self.kind(), &self.mirror, &self.topics);
         (request.consent, request.options.force) = (self.consent(), self.force.code());
         request.new_mirror = wire_configs(&self.filters.for_plan(self.configs.clone()));
+        if let Some(new_source) = &self.new_source {
+            // The cluster names the topics.
+            request.topics.clear();
+            request.options.source_cluster_id = text(&new_source.cluster_id);
+        }
         request
     }
 
@@ -168,6 +207,10 @@ impl Rejoin {
             preview.refuse_waits();
         }
         let site = session.site();
+        if self.new_source.is_some() {
+            preview::require_none(&self.preview_request(), preview.hindrances(), &site.access())?;
+            return Ok(preview);
+        }
         let passed = Obstacles { rejoin: self, preview: &preview, access: &site.access() }.require_none();
         passed.map_err(|failure| self.too_early(&site.status_command()).unwrap_or(failure))?;
         Ok(preview)
@@ -191,7 +234,7 @@ impl Rejoin {
         progress: OnProgress<'_>,
     ) -> Result<Rejoined, Failure> {
         let began = Instant::now();
-        if !self.configs.is_empty() {
+        if self.new_source.is_none() && !self.configs.is_empty() {
             self.filters.create(session, &self.mirror, &self.configs).await?;
         } else if self.filters.is_known {
             Box::pin(self.filters.pass_on_mode(session, &self.mirror)).await?;
@@ -201,9 +244,10 @@ impl Rejoin {
         let mut operation = Operation::new(kind, &self.mirror, command.note()).of_topics(topics);
         (operation.shown, operation.request.options.force) = (self.shown, self.force.code());
         operation.request.consent = consent;
-        match self.may_cut {
+        match (self.new_source, self.may_cut) {
+            (Some(new_source), _) => Box::pin(new_source.follow(session, operation)).await?,
             // The last step of a switchover is no operation of its own.
-            MayCut::Nothing => operation.send_as_older_request(session).await?,
+            (_, MayCut::Nothing) => operation.send_as_older_request(session).await?,
             _ => operation.start(session).await?,
         }
         let (standing, partitions) =

@@ -1,8 +1,9 @@
-//! PURE: what an undo or a failback shows before it asks.
+//! PURE: what an undo, a failback or a change of source shows before it asks.
 
 use std::collections::BTreeSet;
 
 use common::mirror::preview::{Preview, counts};
+use protocol::mirror::operations::Kind;
 use protocol::mirror::plan_mirror::PlannedTopic;
 
 use crate::mirror::cuts::{Cut, Cuts, lines};
@@ -10,8 +11,7 @@ use crate::mirror::older::Older;
 use crate::{output, words};
 
 pub struct Screen<'a> {
-    /// "undo" or "failback".
-    pub verb: &'a str,
+    pub kind: Kind,
     pub cluster: &'a str,
     /// The cluster from which the topics will be copied.
     pub source: &'a str,
@@ -41,15 +41,28 @@ pub fn cut_earlier(preview: &Preview) -> BTreeSet<(&str, i32)> {
 
 impl Screen<'_> {
     pub fn text(&self, preview: &Preview) -> String {
-        let Screen { verb, cluster, source, .. } = self;
+        let Screen { kind, cluster, source, .. } = self;
         let (cuts, topics) = (cuts(preview), words::count(preview.plan.len(), "topic"));
-        let mut text =
-            format!("The {verb} will make {topics} read-only at {cluster}, and will copy from {source}.\n");
+        let (mut text, production) = match kind {
+            Kind::ChangeSource => (
+                format!("The change of source will copy {topics} at {cluster} from {source}.\n"),
+                "the old source",
+            ),
+            _ => {
+                let verb = kind.noun();
+                (
+                    format!(
+                        "The {verb} will make {topics} read-only at {cluster}, and will copy from {source}.\n"
+                    ),
+                    *cluster,
+                )
+            }
+        };
         if cuts.offsets() > 0 {
             text += &format!(
                 "It truncates what only {cluster} has. The brokers first save these records in files, which no \
                  consumer can read.\n\
-                 If production runs at {cluster}, do not go on.\n"
+                 If production runs at {production}, do not go on.\n"
             );
         }
         let mut rows = cuts.rows(self.now_ms);
@@ -106,7 +119,7 @@ mod tests {
     }
 
     fn screen() -> Screen<'static> {
-        Screen { verb: "failback", cluster: "paris", source: "berlin", no_salvage: false, now_ms: NOW_MS }
+        Screen { kind: Kind::Failback, cluster: "paris", source: "berlin", no_salvage: false, now_ms: NOW_MS }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What `failover --undo` and `failback` print and ask.
+//! What `failover --undo`, `failback` and `change-source` print and ask.
 
 use common::mirror::status::command::Access;
 use common::process::clock::{Clock, SystemClock};
@@ -67,9 +67,13 @@ impl Rejoin {
         let needs_number = !consent.dry_run && self.drill.as_ref().is_none_or(|drill| !drill.is_all);
         let history_seen = if needs_number { newest_number(session).await } else { -1 };
         let told = self.preview(session).await?;
-        let (verb, request, older) = (self.kind().name(), self.preview_request(), Older::of(&told.plan));
+        if self.new_source.is_some() {
+            self.topics = told.plan.iter().map(|topic| topic.name.to_string()).collect();
+        }
+        let (kind, request, older) = (self.kind(), self.preview_request(), Older::of(&told.plan));
+        let verb = kind.noun();
         let access = Access { flags: session.site().broker_flags(), ..session.site().access() };
-        let shown = Screen { verb, cluster: &access.name, source, no_salvage: self.no_salvage, now_ms };
+        let shown = Screen { kind, cluster: &access.name, source, no_salvage: self.no_salvage, now_ms };
         println!("{}", shown.text(&told));
         tell!(Failback {
             mirror: mirror.clone(),
@@ -91,7 +95,7 @@ impl Rejoin {
             println!("This was a dry run. Nothing was changed.");
             println!(
                 "To go on, stop all producers of these topics at {}, and run this command without --dry-run.",
-                access.name
+                if self.new_source.is_some() { "the old source" } else { &access.name }
             );
             return Ok(());
         }
@@ -107,7 +111,7 @@ impl Rejoin {
         ));
         let command = match &self.drill {
             Some(drill) if drill.is_all => Command::end_of_drill("undo", drill.id),
-            _ => Command::new(verb).having_seen(history_seen),
+            _ => Command::new(kind.name()).having_seen(history_seen),
         };
         let mut progress = Progress::begin();
         let mut on_progress = |standing: &Standing| progress.show(&standing.line("MIRRORING"));

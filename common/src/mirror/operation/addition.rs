@@ -1,5 +1,5 @@
-//! PURE: topics become copies, by an add, an undo or a failback. What that would delete or lock is refused while
-//! nothing has changed yet. The leaders look again before they cut.
+//! PURE: topics become copies, by an add, an undo or a failback, or copies get another source. What that would delete
+//! or lock is refused while nothing has changed yet. The leaders look again before they cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use protocol::mirror::operations::StepProposal;
 use protocol::mirror::plan_mirror::{PlannedPartition, PlannedTopic};
 
 use super::end::{first_uncut, unprepared};
-use super::{Observed, Question, Stop, cut_kind, kinds, plan_of, require_none, shown};
+use super::{Observed, Question, Stop, cut_kind, kinds, plan_of, require_none, shown, source_change};
 use crate::ids::Offset;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
@@ -50,9 +50,12 @@ pub(super) fn check(
     }))
 }
 
-/// A copy whose partitions are all cut has nothing left to lose or to wait for.
+/// A copy whose partitions are all cut has nothing left to lose or to wait for, unless it gets another source.
 pub(super) fn is_at_stake(operation: &MirrorOperation, image: &MetadataImage, name: &str) -> bool {
-    image.topic(name).is_none_or(|topic| !topic.is_copy_in(&operation.mirror) || first_uncut(topic).is_some())
+    source_change::is_due(operation, image)
+        || image
+            .topic(name)
+            .is_none_or(|topic| !topic.is_copy_in(&operation.mirror) || first_uncut(topic).is_some())
 }
 
 fn stored_consent(copy: &TopicImage, index: i32) -> Option<Consent> {
@@ -111,7 +114,11 @@ fn refusal_with(
     // Only an add that names its topics may cut against the direction, as it must to copy a log anew.
     let is_failback =
         operation.kind == Kind::Failback || (is_add && operation.is_all && kinds.allows_a_cut());
-    let direction = || direction::refusal(topic, Force::from_code(operation.options.force));
+    let force = Force::from_code(operation.options.force);
+    let direction = || match operation.kind {
+        Kind::ChangeSource => source_change::against_direction(topic, force),
+        _ => direction::refusal(topic, force).filter(|_| is_failback),
+    };
     // Only the dry run of an add compares that much, and it must not refuse more than the add.
     let thinned = thinned(topic).filter(|_| !is_add);
     // This wait ends when the source takes writes, and such an add leaves no consent behind.
@@ -120,7 +127,7 @@ fn refusal_with(
     let obstacle =
         || obstacles(topic).filter(|one| !may_wait(one)).chain(thinned).min_by_key(Refusal::may_pass);
     Refusal::of_planned_topic(topic)
-        .or_else(|| direction().filter(|_| is_failback).map(Refusal::from))
+        .or_else(|| direction().map(Refusal::from))
         .or_else(obstacle)
         .or_else(|| lacking_consent(topic, cut_kind(operation), kinds, shown))
 }
@@ -144,7 +151,8 @@ pub(super) fn check_leaders(
 
 fn request<'a>(operation: &MirrorOperation, topics: impl Iterator<Item = &'a str>) -> PlanMirrorRequest {
     let (recopy, undo) = (operation.consent.recopy, operation.kind == Kind::Undo);
-    PlanMirrorRequest { recopy, undo, ..plan_of(operation, topics) }
+    let new_source = operation.options.source_cluster_id.clone();
+    PlanMirrorRequest { recopy, undo, new_source, ..plan_of(operation, topics) }
 }
 
 /// What "all" means at the source. `None`: the topics of the operation stay.
@@ -154,7 +162,9 @@ fn resolved(
     seen: &Observed,
 ) -> Result<Option<Vec<OperationTopic>>, Stop> {
     let mut unknown = operation.topics.iter().filter(|topic| topic.topic_id.is_nil()).peekable();
-    if operation.kind == Kind::Undo || (!operation.is_all && unknown.peek().is_none()) {
+    if matches!(operation.kind, Kind::Undo | Kind::ChangeSource)
+        || (!operation.is_all && unknown.peek().is_none())
+    {
         return Ok(None);
     }
     let listed = seen.source_topics.as_ref().ok_or(Stop::Ask(Question::SourceTopics))?;

@@ -6,6 +6,7 @@ mod end;
 pub mod following;
 pub mod from_kafka;
 mod release;
+pub mod source_change;
 pub mod switchover;
 mod synchronous;
 #[cfg(test)]
@@ -86,6 +87,9 @@ fn check(
         (Step::Checking, Kind::Add | Kind::Undo | Kind::Failback) => {
             addition::check(operation, image, seen, proposal)
         }
+        (Step::Checking, Kind::ChangeSource) => source_change::require_possible(operation, image)
+            .map_err(Stop::from)
+            .and_then(|()| addition::check(operation, image, seen, proposal)),
         (Step::Checking, Kind::Resume | Kind::Alter) => synchronous::check(operation, image, seen)
             .and_then(|()| following::check(operation, image, seen, proposal)),
         (Step::Preparing, _) => addition::check_leaders(operation, image, seen),
@@ -152,7 +156,9 @@ fn summary_of(
 /// What the plan of its topics says against the operation: at most one refusal for each topic.
 pub fn refusals(operation: &MirrorOperation, plan: &[&PlannedTopic]) -> Vec<Refusal> {
     let refusal = |topic: &PlannedTopic, shown: Option<&Losses>| match operation.kind {
-        Kind::Add | Kind::Undo | Kind::Failback => addition::refusal(operation, topic, shown),
+        Kind::Add | Kind::Undo | Kind::Failback | Kind::ChangeSource => {
+            addition::refusal(operation, topic, shown)
+        }
         Kind::Resume | Kind::Alter | Kind::SwitchoverSource => following::refusal(operation, topic, shown),
         _ => Refusal::of_planned_topic(topic),
     };

@@ -48,6 +48,7 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
     };
     let source = if kind == Kind::Failback { "The cluster that took over" } else { "The source" };
     let plain = found.clone().so("").fix("");
+    let changes_source = kind == Kind::ChangeSource;
     match ReasonCode::from_name(&found.code) {
         Some(TombstonesExpired) => says("deleted keys can come back in compacted topics")
             .so(format!(
@@ -69,7 +70,7 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
             .so("They get no copy in this cluster, unless mirror.topics.include of the reverse mirror matches them.")
             .fix("to copy them too, name them among the topics of the failback, or add them afterwards."),
         Some(NeedsConsent) => plain
-            .so(format!("The {} does not begin, and no record is deleted.", kind.name()))
+            .so(format!("The {} does not begin, and no record is deleted.", kind.noun()))
             .fix("check the numbers. If you accept the loss, repeat the request with that consent."),
         Some(Paused) => plain
             .fix("end the pause first.")
@@ -77,6 +78,15 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
         Some(SourceSilent) => plain
             .so("Without the source, Kagami cannot check this step.")
             .fix("restore the source or the network link, and try again."),
+        Some(SourceInDrill) => plain.fix("end the drill at the source, or make its failover final. Then try again."),
+        Some(ReadOnlySource) if changes_source => says("the new source does not accept writes to some topics")
+            .so("It has not taken over, so it may still truncate its log.")
+            .fix("fail over at the new source first, or name the cluster where production runs."),
+        Some(TopicNotFound | TopicIdMismatch) if changes_source => plain
+            .so("A mirror has one source for all its topics, and the new source has no copy of these topics.")
+            .fix("to keep their records, fail these topics over in this cluster. Otherwise delete them here. Then \
+                  repeat the change of source.")
+            .run(of_mirror("failover", mirror).with(&topic_flag(&topics)).with("--dry-run")),
         Some(ReadOnlySource) if kind == Kind::Drill => plain,
         _ if kind == Kind::Drill => plain
             .so("A drill needs a healthy copy, because its undo could fail otherwise.")

@@ -63,7 +63,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
                 "the mirror's address leads to another cluster than its source"
             },
             NOTHING_ARRIVES,
-            "correct bootstrap.servers of the mirror, or the DNS name that it uses.",
+            if code == OwnCluster {
+                "correct bootstrap.servers of the mirror, or the DNS name that it uses."
+            } else {
+                "correct bootstrap.servers of the mirror, or the DNS name that it uses. If that cluster has taken over \
+                 from the source, follow it with `kagami mirror change-source`."
+            },
         ],
         CorruptBatch | UnexpectedOffset | BatchEpochAboveSource | EpochJump => [
             "the source has sent a batch that is damaged or out of order",
@@ -130,6 +135,12 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "a topic is not writable at the source",
             "Producers cannot write to it there.",
             "find out where production should run, and make the topic writable only in that cluster.",
+        ],
+        SourceInDrill => [
+            code.text(),
+            "The source gives this cluster no test records, so these partitions stand still. A failover here would \
+             lack all that production has accepted since then.",
+            "end the drill at the source. The copy then goes on by itself.",
         ],
         Paused => ["the mirror is paused", NOTHING_ARRIVES, "resume the mirror."],
         Drill => [

@@ -14,7 +14,7 @@ use protocol::rights::{Kind, Verb};
 
 use super::text;
 use crate::api::ApiContext;
-use crate::control::mirror::last_mirrored::{Answer, Asker, Question, last_mirrored_offset};
+use crate::control::mirror::last_mirrored::{Answer, Asker, Question, last_mirrored_offset, withheld};
 
 pub async fn handle(
     call: &Call,
@@ -64,7 +64,8 @@ pub async fn handle(
                         partition: asked.partition_index,
                         last_seen_cut_id: asked.last_seen_cut_id,
                     };
-                    let answer = last_mirrored_offset(&image, &asker, &question);
+                    let answer = withheld(&image, &asker, &question)
+                        .unwrap_or_else(|| last_mirrored_offset(&image, &asker, &question));
                     OffsetResponsePartition {
                         records_deletions,
                         ..partition_answer(asked.partition_index, answer)

@@ -177,8 +177,9 @@ async fn chosen(
         }
         let image = context.image();
         if request.id.is_nil() {
-            let seen =
-                image.operations.iter().filter(|one| fits(one) && call.sees(Resource::Mirror(&one.mirror)));
+            let known = image.operations.iter();
+            let known = known.filter(|one| one.kind != Kind::ChangeSource || request.knows_change_of_source);
+            let seen = known.filter(|one| fits(one) && call.sees(Resource::Mirror(&one.mirror)));
             return Ok(seen.map(|operation| described(call, &image, operation)).collect());
         }
         let operation = find(&image, request.id).filter(fits).ok_or_else(|| not_found(request.id))?;

@@ -37,6 +37,8 @@ fn conflict(new: Kind, running: Kind) -> Conflict {
         (CancelPush, CancelPush) | (Unfence, SwitchoverToKafka) => Conflict::Join,
         (Add | Undo | Failback, Add | Undo | Failback | SwitchoverSource) => Conflict::Join,
         (Unfence, SwitchoverSource | Unfence) => Conflict::Join,
+        // The old source may be lost, and then an operation that waits for it never ends.
+        (ChangeSource, Add | ChangeSource) | (Add, ChangeSource) => Conflict::Join,
         _ => Conflict::Refuse,
     }
 }

@@ -62,7 +62,7 @@ pub fn cut(
         CutKind::Preparing => Some(check_preparing(image, topic, partition, request)?),
         CutKind::Source => Some(check_source(topic, partition, request)?),
         CutKind::Stopping => {
-            let association = check_stopping(topic, partition, request)?;
+            let association = check_stopping(image, topic, partition, request)?;
             if request.only_release {
                 // Nothing to cut: the copy never began. The epoch alone may have to rise.
                 let rises = request.highest_batch_epoch >= current;
@@ -165,6 +165,7 @@ fn check_source(
 }
 
 fn check_stopping(
+    image: &MetadataImage,
     topic: &TopicImage,
     partition: &PartitionImage,
     request: &CutRequest,
@@ -176,13 +177,18 @@ fn check_stopping(
     if partition.mirror.stopping_cut.is_some() {
         return refuse(ErrorCode::InvalidRequest, "the association has made its STOPPING cut");
     }
-    if request.only_release != partition.mirror.preparing_cut.is_none() {
+    if request.only_release == holds_copies(image, mirror, partition) {
         return refuse(
             ErrorCode::InvalidRequest,
             "STOPPING cuts exactly where the association made its PREPARING cut",
         );
     }
     Ok(mirror.association)
+}
+
+/// Whether the log ends with records of a source. Only then does a failover cut it, and end their transactions.
+pub(super) fn holds_copies(image: &MetadataImage, mirror: &TopicMirror, partition: &PartitionImage) -> bool {
+    partition.mirror.preparing_cut.is_some() || image.is_source_change(&mirror.mirror, mirror.association)
 }
 
 /// Above the current epoch and at least `minimum`.

@@ -1,8 +1,9 @@
 //! Keeps a typed answer for the leaders, because clients can write until the topic is read-only (ADR 54).
 
 use common::ids::{Offset, TopicIdPartition};
+use common::metadata::image::TopicImage;
 use common::metadata::mirror_mode::CONSENT_LEVEL;
-use common::metadata::record::OffsetRange;
+use common::metadata::record::{OffsetRange, TopicMirror};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::loss::{LossKinds, Losses};
 
@@ -17,25 +18,36 @@ pub fn cut_limits(
     kinds: LossKinds,
     shown: Option<&Losses>,
 ) -> Vec<MetadataRecord> {
+    if image.metadata_level() < CONSENT_LEVEL {
+        return Vec::new();
+    }
+    let topics = topics.iter().filter_map(|asked| image.topic(&asked.name));
+    let limits = topics.flat_map(|topic| {
+        limits_of_topic(topic, topic.mirror.as_deref().filter(|mirror| !mirror.removed), kinds, shown)
+    });
+    limits.collect()
+}
+
+/// `standing`: the association that gets the consent. `None`: a new one begins.
+pub(super) fn limits_of_topic(
+    topic: &TopicImage,
+    standing: Option<&TopicMirror>,
+    kinds: LossKinds,
+    shown: Option<&Losses>,
+) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    if image.metadata_level() < CONSENT_LEVEL || !kinds.allows_a_cut() {
+    // One flag must not lift the limit that an earlier answer has put on another flag.
+    let keeps_limits = shown.is_none()
+        && standing.is_some_and(|mirror| !kinds.allows_the_cuts_of(LossKinds::of_association(mirror)));
+    if !kinds.allows_a_cut() || keeps_limits {
         return records;
     }
-    for topic in topics.iter().filter_map(|asked| image.topic(&asked.name)) {
-        let standing = topic.mirror.as_deref().filter(|mirror| !mirror.removed);
-        // One flag must not lift the limit that an earlier answer has put on another flag.
-        if shown.is_none()
-            && standing.is_some_and(|mirror| !kinds.allows_the_cuts_of(LossKinds::of_association(mirror)))
-        {
-            continue;
-        }
-        for (partition, found) in (0..).zip(&topic.partitions) {
-            let seen = shown.map(|shown| shown.of_partition(TopicIdPartition::new(topic.id, partition)));
-            let limit = seen.and_then(|seen| seen.cut.map_or(Some(NO_OFFSETS), |cut| cut.offsets));
-            let is_cut = standing.is_some() && found.mirror.preparing_cut.is_some();
-            if !is_cut && limit != found.mirror.cut_limit {
-                records.push(MetadataRecord::CutLimit { topic_id: topic.id, partition, limit });
-            }
+    for (partition, found) in (0..).zip(&topic.partitions) {
+        let seen = shown.map(|shown| shown.of_partition(TopicIdPartition::new(topic.id, partition)));
+        let limit = seen.and_then(|seen| seen.cut.map_or(Some(NO_OFFSETS), |cut| cut.offsets));
+        let is_cut = standing.is_some() && found.mirror.preparing_cut.is_some();
+        if !is_cut && limit != found.mirror.cut_limit {
+            records.push(MetadataRecord::CutLimit { topic_id: topic.id, partition, limit });
         }
     }
     records

@@ -8,6 +8,7 @@ use common::metadata::deletions::OwnRetention;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::{CutKind, LeaderRecoveryState, OffsetRange, Release};
 use common::metadata::start_points::ChosenStarts;
+use common::mirror::withheld::are_records_withheld_from;
 use protocol::error_code::ErrorCode;
 
 use super::super::ControlError;
@@ -50,6 +51,16 @@ pub struct Answer {
     /// By clients.
     pub deleted: Option<OffsetRange>,
     pub error: Option<ControlError>,
+}
+
+/// What the asker gets in place of `last_mirrored_offset`, while it must not fetch (rules.md#drill-at-a-source). A
+/// mirror of any release takes an error that it does not know for no answer, and asks again.
+pub fn withheld(image: &MetadataImage, asker: &Asker, question: &Question) -> Option<Answer> {
+    let (Asker::Cluster(asker), Some(topic)) = (asker, image.topic(&question.topic)) else { return None };
+    are_records_withheld_from(image, topic, question.partition, asker).then(|| {
+        let why = format!("topic '{}' is in a drill here, or is about to be truncated", topic.name);
+        Answer { error: Some(ControlError::new(ErrorCode::PolicyViolation, why)), ..Answer::default() }
+    })
 }
 
 /// Answers for one partition. No offset and no error: nothing recorded.

@@ -5,7 +5,7 @@ use common::metadata::record::LeaderRecoveryState;
 use common::metadata::{MetadataImage, MetadataRecord};
 use protocol::error_code::ErrorCode;
 
-use super::cut::current_association;
+use super::cut::{current_association, holds_copies};
 use super::{deletions, is_released};
 use crate::control::partition::led_partition;
 use crate::control::result::{ControlError, refuse};
@@ -47,20 +47,19 @@ pub fn release(
             "the transactions of the synchronous topics are not settled",
         );
     }
-    let facts = &partition.mirror;
-    match (&facts.preparing_cut, &facts.stopping_cut, request.offset) {
-        (Some(_), Some(stopping), Some(offset)) if offset <= stopping.offset && offset >= Offset::ZERO => {}
-        (None, _, None) => {}
-        (Some(_), None, _) => {
+    match (holds_copies(image, mirror, partition), &partition.mirror.stopping_cut, request.offset) {
+        (true, Some(stopping), Some(offset)) if offset <= stopping.offset && offset >= Offset::ZERO => {}
+        (false, _, None) => {}
+        (true, None, _) => {
             return refuse(ErrorCode::InvalidRequest, "the association has not made its STOPPING cut");
         }
-        (Some(_), Some(stopping), offset) => {
+        (true, Some(stopping), offset) => {
             return refuse(
                 ErrorCode::InvalidRequest,
                 format!("a log cut to {} does not end at {offset:?}", stopping.offset),
             );
         }
-        (None, ..) => {
+        (false, ..) => {
             return refuse(
                 ErrorCode::InvalidRequest,
                 "without a PREPARING cut no last mirrored offset is recorded",

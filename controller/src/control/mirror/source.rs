@@ -28,7 +28,7 @@ fn done(records: Vec<MetadataRecord>) -> Outcome {
     Ok((records, None))
 }
 
-/// First contact: the source's cluster id is stored, and never changes (rules.md#source-identity).
+/// First contact: the source's cluster id is stored. Only an operator changes it (rules.md#source-identity).
 pub fn source_cluster(
     image: &MetadataImage,
     settings: &ControlSettings,
@@ -48,6 +48,17 @@ pub fn source_cluster(
         }
         None => {}
     }
+    require_usable(settings, source_cluster_id)?;
+    done(vec![MetadataRecord::MirrorSource {
+        name: known.name.clone(),
+        source_cluster_id: source_cluster_id.to_owned(),
+    }])
+}
+
+pub(super) fn require_usable(
+    settings: &ControlSettings,
+    source_cluster_id: &str,
+) -> Result<(), ControlError> {
     if source_cluster_id.is_empty() {
         return refuse(ErrorCode::InvalidRequest, "the source has no cluster id");
     }
@@ -61,10 +72,7 @@ pub fn source_cluster(
             format!("cluster {source_cluster_id} hands out producer ids from the same range as this one"),
         );
     }
-    done(vec![MetadataRecord::MirrorSource {
-        name: known.name.clone(),
-        source_cluster_id: source_cluster_id.to_owned(),
-    }])
+    Ok(())
 }
 
 /// A confirmed deletion at the source marks the association, unless the report is of an earlier association

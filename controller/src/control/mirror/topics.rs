@@ -8,6 +8,7 @@ use common::ids::{Association, TopicId};
 use common::metadata::image::TopicImage;
 use common::metadata::record::TopicMirror;
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::loss::{LossKind, LossKinds};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC, REMOVED_SUFFIX};
 use common::names::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::error_code::ErrorCode;
@@ -42,6 +43,15 @@ pub struct AddPermissions {
 impl AddPermissions {
     pub const NONE: AddPermissions =
         AddPermissions { recopy: false, delete_local_records: false, undo: false, no_salvage: false };
+
+    pub fn of(kinds: LossKinds) -> AddPermissions {
+        AddPermissions {
+            recopy: kinds.has(LossKind::Unshared),
+            delete_local_records: kinds.has(LossKind::Local),
+            undo: kinds.has(LossKind::SinceFailover),
+            no_salvage: kinds.has(LossKind::Unsaved),
+        }
+    }
 }
 
 /// One result for each topic, in the order of the request. If one is an error, nothing was changed.
@@ -214,7 +224,11 @@ fn add_pending(image: &MetadataImage, mirror: &Arc<str>, asked: &TopicState) -> 
     }
 }
 
-fn marks(topic_id: TopicId, association: Association, allowed: AddPermissions) -> Vec<MetadataRecord> {
+pub(super) fn marks(
+    topic_id: TopicId,
+    association: Association,
+    allowed: AddPermissions,
+) -> Vec<MetadataRecord> {
     let recopy = allowed.recopy.then_some(MetadataRecord::MirrorRecopy { topic_id, association });
     let delete = allowed.delete_local_records;
     let delete = delete.then_some(MetadataRecord::MirrorDeleteLocal { topic_id, association });

@@ -175,6 +175,7 @@ impl OffsetSync {
         }
         if memory.topics != topics {
             memory.ledger.topics_changed(began_ms);
+            memory.renewals.follow_topics(&memory.topics, &topics);
             (memory.topics, memory.log_starts) = (topics.clone(), LogStarts::default());
         }
         // At a lower level, the records did not say that the mirror wrote them.

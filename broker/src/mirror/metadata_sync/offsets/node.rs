@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::config::mirror::MirrorGroups;
 use common::ids::*;
+use common::mirror::reason::ReasonCode;
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{DescribeShareGroupOffsetsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};
@@ -183,6 +184,9 @@ fn positions(
     for told in told {
         let id = told.topic.map(|topic| TopicIdPartition::new(topic, told.partition));
         let Some(id) = id.filter(|id| topics.has(*id)) else { continue };
+        if told.error_code == ErrorCode::OffsetNotAvailable.code() {
+            return Err(ReasonCode::SourceInDrill.text().to_owned());
+        }
         check(told.error_code)?;
         if told.offset >= 0 {
             let stamp = OffsetStamp::find(&told.tagged_fields).map_err(|why| why.to_string())?;

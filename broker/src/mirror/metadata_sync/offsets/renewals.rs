@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use common::ids::{MetadataOffset, Offset, TopicIdPartition};
 
-use super::plan::{Group, Positions, Writes};
+use super::plan::{Group, Positions, Topics, Writes};
 
 #[derive(Default)]
 pub struct Renewals {
@@ -42,6 +42,16 @@ impl Renewals {
             if let Some(written) = self.written.get_mut(group) {
                 written.retain(|_, (written_ms, _)| *written_ms > due_ms);
             }
+        }
+    }
+
+    /// While a topic was no copy, a client may have committed the same offset. Third clusters get that offset only after
+    /// the mirror has written it again.
+    pub fn follow_topics(&mut self, before: &Topics, now: &Topics) {
+        let association =
+            |topics: &Topics, id: &TopicIdPartition| topics.by_id.get(&id.topic_id).map(|it| it.association);
+        for written in self.written.values_mut() {
+            written.retain(|id, _| association(before, id) == association(now, id));
         }
     }
 

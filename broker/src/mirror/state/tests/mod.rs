@@ -51,6 +51,7 @@ pub(super) fn added() -> MirrorFacts {
         is_synchronous: false,
         awaits_settling: false,
         recopy: false,
+        has_new_source: false,
         consent: Consent::Nothing,
         leader_epoch: LeaderEpoch(5),
         preparing_cut: None,

@@ -7,6 +7,7 @@ use common::metadata::MetadataRecord;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::metadata::record::ConfigResourceType;
 use common::mirror::loss::{LossKind, LossKinds, Losses};
+use common::mirror::operation::source_change::{is_due, require_possible};
 use common::mirror::operation::{kinds, shown};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Operation, Resource};
@@ -23,7 +24,7 @@ use crate::control::mirror::patterns::{self, May};
 use crate::control::mirror::repeated::add_again;
 use crate::control::mirror::synchronous::skip_settling;
 use crate::control::mirror::topics::{AddPermissions, TopicResults, TopicState, add_topics, remove_topics};
-use crate::control::mirror::{acls, every_partition_writable};
+use crate::control::mirror::{acls, every_partition_writable, source_change};
 use crate::control::result::{ControlError, ControllerResult};
 
 const SET: i8 = 0;
@@ -44,13 +45,7 @@ pub fn add(
     let (image, Addition { topics, kinds, shown, skip_mirrored }) = (deciding.image, addition);
     require_unopposed(image, asker, Change::Copy(topics))?;
     let mut state_topic = needed_state_topic(image, deciding.settings, deciding.random)?;
-    let allowed = AddPermissions {
-        recopy: kinds.has(LossKind::Unshared),
-        delete_local_records: kinds.has(LossKind::Local),
-        undo: kinds.has(LossKind::SinceFailover),
-        no_salvage: kinds.has(LossKind::Unsaved),
-    };
-    let add = |topics: &[TopicState]| add_topics(image, topics, allowed);
+    let add = |topics: &[TopicState]| add_topics(image, topics, AddPermissions::of(kinds));
     let mut added = if skip_mirrored { add_again(image, topics, add) } else { add(topics) };
     if added.response.iter().all(Result::is_ok) {
         added.records.extend(cut_limits(image, topics, kinds, shown.as_ref()));
@@ -72,6 +67,9 @@ pub(super) fn of(
         name: topic.name.to_string(),
         mirror: Some(mirror.to_owned()),
     }));
+    if operation.kind == Kind::ChangeSource {
+        require_possible(operation, image)?;
+    }
     let decided = match operation.kind {
         Kind::Failover | Kind::Drill => {
             let is_real = operation.kind == Kind::Failover;
@@ -110,7 +108,15 @@ pub(super) fn of(
             }
             decided
         }
-        Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverSource => {
+        Kind::ChangeSource if is_due(operation, image) => {
+            return Ok(source_change::records(
+                image,
+                deciding.settings,
+                (&asker, deciding.wall_ms),
+                operation,
+            )?);
+        }
+        Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverSource | Kind::ChangeSource => {
             let (mut kinds, mut shown) = (kinds(operation), shown(operation));
             // The leaders know an undo by this kind. Without consent, its limit is no record.
             if operation.kind == Kind::Undo && !kinds.has(LossKind::SinceFailover) {

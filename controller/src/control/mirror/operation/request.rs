@@ -8,7 +8,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationConsent, OperationTopic};
 use common::mirror::operation::to_kafka::{Choice, runs as leads_to_kafka};
-use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes};
+use common::mirror::operation::{MOST_LOSS_BYTES, loss_bytes, source_change};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
@@ -30,6 +30,7 @@ const DRILL_MS: i64 = 3_600_000;
 fn check_limits(request: &StartMirrorOperationRequest) -> Result<(), ControlError> {
     let texts = request.options.peer_name.len().max(request.command.verb.len());
     at_most(texts, LONGEST_NAME, "bytes in the name of a peer or of a verb")?;
+    at_most(request.options.source_cluster_id.len(), LONGEST_NAME, "bytes in a cluster id")?;
     at_most(request.topics.as_ref().map_or(0, Vec::len), MOST_TOPICS, "topics in one operation")?;
     at_most(
         request.consent.up_to.as_deref().map_or(0, loss_bytes),
@@ -62,6 +63,11 @@ pub fn requested(
         (
             topics.is_some() && matches!(kind, Kind::Resume | Kind::Alter),
             "a resume and an alter take no topics",
+        ),
+        (topics.is_some() && kind == Kind::ChangeSource, "a change of source takes all topics of its mirror"),
+        (
+            options.source_cluster_id.is_empty() == (kind == Kind::ChangeSource),
+            "a change of source needs source_cluster_id, and no other operation takes it",
         ),
         (!configs.is_empty() && kind != Kind::Alter, "only an alter takes configs"),
         (consent.recopy && kind != Kind::Add, "only an add takes the consent recopy"),
@@ -125,7 +131,10 @@ pub(super) fn repeated(
 ) -> Result<Option<MirrorOperation>, Refusal> {
     let Some(old) = find(image, new.id).filter(|old| old.is_running() || !old.validate_only) else {
         // The history remembers longer. A late repetition must not cut what clients wrote after a later failover.
-        let may_cut = matches!(new.kind, Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverToKafka);
+        let may_cut = matches!(
+            new.kind,
+            Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverToKafka | Kind::ChangeSource
+        );
         if may_cut && image.commands.iter().any(|entry| entry.id == new.id) {
             return Err(
                 Reason::new(ReasonCode::IdInUse, "an earlier operation had this id. Give a new id").into()
@@ -141,7 +150,11 @@ pub(super) fn repeated(
         (
             Vec::from_iter(named.map(|topic| topic.name.clone())),
             flags,
-            (operation.options.force, operation.options.no_settle),
+            (
+                operation.options.force,
+                operation.options.no_settle,
+                operation.options.source_cluster_id.clone(),
+            ),
             kept_configs(operation),
         )
     };
@@ -167,6 +180,7 @@ pub(super) fn resolve(image: &MetadataImage, operation: &mut MirrorOperation) {
             // No undo could make an orphan a copy again.
             Kind::Drill => topic.is_copy_in(&mirror) && !topic.is_orphan_in(&mirror),
             Kind::Resume => topic.is_copy_in(&mirror),
+            Kind::ChangeSource => source_change::is_taken(topic, &mirror),
             Kind::Add | Kind::Failback => {
                 topic.is_copy_in(&mirror)
                     || (every_partition_writable(topic) && !INTERNAL_TOPICS.contains(&&*topic.name))
