@@ -9,6 +9,7 @@ mod cleaning;
 mod coordinator_metrics;
 mod directory_watch;
 mod endpoints;
+mod health;
 mod hold_metrics;
 mod metrics;
 mod mirror_metrics;
@@ -46,6 +47,7 @@ use uuid::Uuid;
 
 use self::cleaning::Cleaning;
 use self::directory_watch::DirectoryWatch;
+use self::health::HealthWatch;
 use self::opening::{Bound, Storage, open_logs};
 use self::serving::{StatusPages, serve_listeners, serve_metrics};
 use crate::api::BrokerContext;
@@ -311,6 +313,12 @@ impl BrokerServer {
         let (mirrors, to_controller) = (context.mirroring.clone(), context.controller.clone());
         listeners.spawn("borrowed-configs", configs::run(mirrors, to_controller, listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
+        let health = HealthWatch {
+            mirroring: mirroring.clone(),
+            channel: channel.clone(),
+            lag_time_max_ms: u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0),
+        };
+        listeners.spawn("health", health.run(listeners.shutdown_token()));
         let addresses = bound.addresses();
         serve_listeners(&config, bound, context, &metrics, &listeners);
         let http = TaskGroup::new();

@@ -20,6 +20,7 @@ const RUNBOOKS: &[(&str, &str)] = runbooks![
     "site-lost",
     "partition-failed",
     "not-ready",
+    "failover-waits",
     "drill",
     "certificate-expired",
     "node-down",

@@ -49,6 +49,16 @@ impl Faults {
         fs::rename(&written, &skew).with_context(|| skew.display().to_string())
     }
 
+    /// All log directories of the broker refuse new files and bytes, as a full disk does. It needs no mount.
+    pub fn fill_disk(&self) -> Result<()> {
+        self.put("disk", "full")
+    }
+
+    pub fn free_disk(&self) -> Result<()> {
+        let full = self.file("disk", "full");
+        fs::remove_file(&full).with_context(|| full.display().to_string())
+    }
+
     /// Lets go who waits, and forgets that anybody did.
     pub fn release(&self, place: &str) -> Result<()> {
         let hold = self.file(place, "hold");

@@ -8,6 +8,8 @@ use common::client::{ClientError, Connection, Dialer, NodeIdentity, Security, Ti
 use common::ids::*;
 use common::metadata::MetadataImage;
 use parking_lot::Mutex;
+use protocol::api::CLIENT_SOFTWARE_NAME;
+use protocol::messages::ApiVersionsRequest;
 use protocol::{Request, Response};
 
 use crate::metadata::{MetadataCache, peer_address};
@@ -46,8 +48,8 @@ impl Peers {
 
     /// The request may arrive twice, so a repetition must do no harm.
     ///
-    /// The call ends as soon as the broker is fenced. Another broker does its work from then on, so a caller that
-    /// waited for a hung broker would only delay a failover.
+    /// The call ends as soon as the broker is fenced, or is found to be cut off. Another broker does its work from then
+    /// on, so a caller that waited for a hung broker would only delay a failover.
     pub async fn call(
         &self,
         broker: BrokerId,
@@ -55,17 +57,34 @@ impl Peers {
         timeout: Duration,
     ) -> Result<Response, String> {
         let mut metadata = self.metadata.watch();
-        let fenced = async {
-            let is_fenced = |image: &Arc<MetadataImage>| {
-                image.brokers.get(&broker).is_some_and(|registration| registration.fenced)
-            };
-            // Fails only when the broker shuts down, and the call with it.
-            let _ = metadata.wait_for(is_fenced).await;
+        let is_fenced = |image: &MetadataImage| image.brokers.get(&broker).is_some_and(|it| it.fenced);
+        let is_cut_off =
+            |image: &MetadataImage| image.impairments.get(&broker).is_some_and(|it| it.is_cut_off());
+        // What such a broker still leads, no other broker could take.
+        let was_cut_off = is_cut_off(&self.metadata.image());
+        let replaced = async {
+            let ended =
+                metadata.wait_for(|image| is_fenced(image) || (is_cut_off(image) && !was_cut_off)).await;
+            // Fails only when this broker shuts down, and the call with it.
+            if ended.is_ok_and(|image| is_fenced(&image)) { "fenced" } else { "cut off" }
         };
         tokio::select! {
             answer = self.ask(broker, request, timeout) => answer,
-            () = fenced => Err(format!("broker {broker} is fenced")),
+            what = replaced => Err(format!("broker {broker} is {what}")),
         }
+    }
+
+    /// Whether the broker answers a request that costs it nothing. If not, the other idle connections are no better.
+    pub async fn answers(&self, broker: BrokerId, timeout: Duration) -> bool {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(CLIENT_SOFTWARE_NAME.into())
+            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
+        let asked = tokio::time::timeout(timeout, self.ask(broker, request.into(), timeout)).await;
+        let has_answered = matches!(asked, Ok(Ok(_)));
+        if !has_answered {
+            self.idle.lock().remove(&broker);
+        }
+        has_answered
     }
 
     /// A connection that no other call shares.

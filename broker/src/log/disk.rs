@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use common::process::fault;
+
 use super::error::LogError;
 
 #[cfg(test)]
@@ -26,10 +28,16 @@ pub(crate) enum Step {
     Remove,
 }
 
+/// A test of whole processes can fill the disk.
+#[inline(always)]
+fn placed_fault() -> io::Result<()> {
+    if fault::is_disk_full() { Err(rustix::io::Errno::NOSPC.into()) } else { Ok(()) }
+}
+
 #[cfg(not(test))]
 #[inline(always)]
-fn before(_: Step, _: &Path) -> io::Result<()> {
-    Ok(())
+fn before(step: Step, _: &Path) -> io::Result<()> {
+    if step == Step::Create { placed_fault() } else { Ok(()) }
 }
 
 #[cfg(not(test))]
@@ -77,7 +85,7 @@ pub(crate) fn write_at<P: AsRef<Path>>(
     bytes: &[u8],
     position: u64,
 ) -> Result<(), LogError> {
-    let allowed = if cfg!(test) { before(Step::Write, path().as_ref()) } else { Ok(()) };
+    let allowed = if cfg!(test) { before(Step::Write, path().as_ref()) } else { placed_fault() };
     let written = match allowed {
         Ok(()) => file.write_all_at(bytes, position),
         Err(error) => {
@@ -167,6 +175,13 @@ pub(crate) fn remove(path: &Path) -> Result<(), LogError> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(LogError::io("delete", path, error)),
         _ => Ok(()),
     }
+}
+
+/// `false` also if the file system does not tell its size.
+pub(crate) fn has_less_free(path: &Path, bytes: u64) -> bool {
+    let is_less =
+        |disk: rustix::fs::StatVfs| disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < bytes;
+    fault::is_disk_full() || rustix::fs::statvfs(path).is_ok_and(is_less)
 }
 
 pub(crate) fn create_directory(path: &Path) -> Result<(), LogError> {

@@ -46,6 +46,11 @@ impl LogError {
             ) || source.raw_os_error().is_some_and(|code| NO_DESCRIPTORS.contains(&code)))
     }
 
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        let LogError::Io { source, .. } = self else { return false };
+        matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    }
+
     /// Nothing is known any more of what the directory holds: it goes offline.
     pub fn is_fatal_to_directory(&self) -> bool {
         matches!(self, LogError::Io { .. }) && !self.is_exhausted()

@@ -7,6 +7,7 @@ use common::config::mirror::start::{SKIP_OLD_FORMAT, skipping_topics};
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+use common::mirror::hindrance;
 use common::mirror::loss::held_pause;
 use common::mirror::readiness::{Facts, judge};
 use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
@@ -39,6 +40,7 @@ impl Mirroring {
         }
         found.extend(self.manager.mirrors().source_role(name, image));
         found.extend(self.manager.pushers().reasons(name));
+        found.extend(hindrance::of_mirror(image, name));
         found.extend(self.push_findings.reasons(name, sees));
         for topic in image.topics.by_id.values() {
             if topic.mirror.as_ref().is_some_and(|of| *of.mirror == *name) {

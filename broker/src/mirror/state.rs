@@ -169,8 +169,8 @@ type Effects = Vec<MirrorEffect>;
 const REMOVAL_UNKNOWN: &str = "the controllers do not know that this topic was removed from its mirror; if this stays, \
                                run `kagami mirror failover` again: it keeps all records";
 const LEADERSHIP_MOVES: &str = "the local partition is changing its leader";
-/// A pause of a synchronous partition grows to about 400 ms.
-const SYNCHRONOUS_DOUBLINGS: u32 = 2;
+/// While producers wait, a pause grows only to about 400 ms.
+const URGENT_DOUBLINGS: u32 = 2;
 
 /// The step function: a state and an event give the next state and what to do.
 pub fn step(mut state: MirrorPartition, event: MirrorEvent, at: Moment) -> (MirrorPartition, Effects) {
@@ -496,9 +496,10 @@ impl MirrorPartition {
     }
 
     fn pause(&mut self, action: Action, why: String, at: Moment, out: &mut Effects) {
-        // The source's next leader acknowledges nothing until this partition has found it.
-        let doublings =
-            if self.facts.is_synchronous { self.pauses.min(SYNCHRONOUS_DOUBLINGS) } else { self.pauses };
+        // The next leader of a synchronous source acknowledges nothing until this partition has found it. A failover
+        // must go on as soon as another broker has taken over from one that failed.
+        let is_urgent = self.facts.is_synchronous || self.facts.removed;
+        let doublings = if is_urgent { self.pauses.min(URGENT_DOUBLINGS) } else { self.pauses };
         let until_ms = at.steady_ms + at.pause_ms(doublings);
         self.pauses = self.pauses.saturating_add(1);
         // A question still under way is dropped with the old token.

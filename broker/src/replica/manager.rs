@@ -151,7 +151,7 @@ impl Context {
     }
 
     /// A broker that may join the partition's ISR, with the epoch of its registration. As the controller sees
-    /// it, which refuses a replica whose directory is lost, too.
+    /// it, which refuses a replica whose directory is lost or whose broker is impaired, too.
     pub(super) fn active_broker(
         &self,
         id: TopicIdPartition,
@@ -159,7 +159,10 @@ impl Context {
     ) -> Option<(BrokerId, BrokerEpoch)> {
         let image = self.image.load();
         let broker = image.brokers.get(&broker_id).filter(|broker| broker.is_active())?;
-        has_replica_directory(&image, id, broker_id).then_some((broker_id, broker.broker_epoch))
+        let is_impaired =
+            image.partition(id).is_some_and(|it| image.cannot_follow(&it.registration, broker_id));
+        (has_replica_directory(&image, id, broker_id) && !is_impaired)
+            .then_some((broker_id, broker.broker_epoch))
     }
 
     /// Holds a replica of the partition that can be asked for something.

@@ -385,11 +385,11 @@ impl Partition {
     /// A disk error ends the service of this replica and of its directory, because the state on disk is unknown. If
     /// only a resource ran out, the log is whole, and the broker only refuses the request.
     pub(super) fn fail_storage(&self, inner: &mut Inner, error: &LogError) {
+        inner.log.directory().report(error);
         if error.is_exhausted() {
             warn!(partition = %self, %error, "refused");
             return;
         }
-        inner.log.directory().report(error);
         error!(partition = %self, %error, "log failed");
         self.go_offline(inner);
     }

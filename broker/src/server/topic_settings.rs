@@ -52,7 +52,8 @@ pub fn resolver(config: Arc<BrokerConfig>) -> ResolveTopicSettings {
             TopicConfig::resolve(&topic_config_sources(image, config.node_id, &config.properties, topic));
         TopicSettings {
             log: Arc::new(log_config(&resolved, config.producer_id_expiration_ms)),
-            min_insync_replicas: usize::try_from(resolved.min_insync_replicas).unwrap_or(1),
+            min_insync_replicas: image
+                .min_isr_in_force(topic, usize::try_from(resolved.min_insync_replicas).unwrap_or(1)),
             leader_throttled: Arc::new(ThrottledReplicas::parse(&resolved.leader_throttled_replicas)),
             follower_throttled: Arc::new(ThrottledReplicas::parse(&resolved.follower_throttled_replicas)),
         }

@@ -79,6 +79,7 @@ impl MetadataImage {
         delta: &mut MetadataDelta,
     ) {
         self.brokers.insert(id, Arc::new(registration));
+        self.impairments.remove(&id);
         delta.brokers.insert(id);
     }
 
@@ -93,6 +94,9 @@ impl MetadataImage {
         let broker = self.registered_broker(id, epoch)?;
         broker.fenced = fenced.unwrap_or(broker.fenced);
         broker.in_controlled_shutdown = in_controlled_shutdown.unwrap_or(broker.in_controlled_shutdown);
+        if fenced == Some(true) {
+            self.impairments.remove(&id);
+        }
         delta.brokers.insert(id);
         Ok(())
     }
@@ -117,6 +121,7 @@ impl MetadataImage {
     ) -> Result<(), String> {
         self.registered_broker(id, epoch)?;
         self.brokers.remove(&id);
+        self.impairments.remove(&id);
         delta.brokers.insert(id);
         Ok(())
     }

@@ -33,7 +33,8 @@ fields!(FailoverReport {
     more_affected,
     torn,
     more_torn,
-    made_drill_final
+    made_drill_final,
+    fewer_replicas
 });
 fields!(Names { named, more });
 fields!(CopiedRecords { topics, partitions, complete_ms, undated_partitions, missing, uncounted_partitions });
@@ -76,7 +77,13 @@ fields!(CopiedCommit { producer_id, producer_epoch, first_offset, last_offset })
 codes!(Doubt { 0 NotWaitedFor, 1 Fallback, 2 NotSettled, 3 SettlingUnknown, 4 GroupInUse });
 
 fn items(report: &FailoverReport) -> usize {
-    let lists = [&report.topics, &report.absent_topics, &report.records.topics, &report.metadata.own_offsets];
+    let lists = [
+        &report.topics,
+        &report.absent_topics,
+        &report.records.topics,
+        &report.metadata.own_offsets,
+        &report.fewer_replicas,
+    ];
     let commits = report.torn.iter().flatten().map(|torn| torn.commits.len());
     let claimed = report.claim.iter().map(|claim| claim.sync_topics.len());
     lists.iter().map(|names| names.named.len()).chain(commits).chain(claimed).sum::<usize>()

@@ -214,6 +214,16 @@ fn samples() -> Vec<MetadataRecord> {
             },
         },
         R::FailoverReport { report: Arc::new(failover_report()) },
+        R::BrokerImpairment {
+            broker_id: BrokerId(1),
+            impairment: Some(Arc::new(super::impairments::Impairment {
+                full_directories: vec![DIRECTORY],
+                cannot_reach: vec![BrokerId(2)],
+                unreachable_from: vec![BrokerId(3)],
+                silent_sources: vec!["m1".into()],
+            })),
+        },
+        R::LoweredMinIsr { topic: "t".into(), replicas: Some(1) },
         R::MirrorMode {
             name: mirror.clone(),
             mode: MirrorMode {
@@ -517,6 +527,7 @@ fn operation() -> super::operations::MirrorOperation {
             no_salvage: true,
             up_to: loss.clone(),
             carry_deletions_and_acls: true,
+            fewer_replicas: true,
         },
         options: OperationOptions {
             force: 2,
@@ -656,6 +667,7 @@ fn failover_report() -> protocol::mirror::failover_report::FailoverReport {
         }]),
         more_torn: 43,
         made_drill_final: true,
+        fewer_replicas: names("few", 44),
     }
 }
 

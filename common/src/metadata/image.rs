@@ -17,7 +17,9 @@ use super::deleted_here::DeletedHere;
 use super::failover_reports::FailoverReports;
 use super::features::FeatureLevels;
 use super::fences::Fences;
+use super::impairments::Impairments;
 use super::lineage::Lineage;
+use super::min_isr::LoweredMinIsr;
 use super::mirror_mode::DeletedTopics;
 pub use super::mirrors::MirrorImage;
 use super::mirrors::{Mirrors, PendingMirrorTopics};
@@ -45,8 +47,10 @@ pub struct MetadataImage {
     pub features: FeatureLevels,
     pub brokers: Brokers,
     pub broker_keys: BrokerKeys,
+    pub impairments: Impairments,
     pub topics: TopicsImage,
     pub configs: Configs,
+    pub lowered_min_isr: LoweredMinIsr,
     pub quotas: QuotaLimits,
     pub access: MirroredAccess,
     pub acls: Acls,

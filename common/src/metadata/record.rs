@@ -23,6 +23,7 @@ use super::deletions::Deletions;
 use super::features::KnownLevels;
 use super::fences::Fence;
 use super::fields::{FieldError, Reader, Writer, put_field, take_field};
+use super::impairments::Impairment;
 pub use super::mirror_mode::MirrorMode;
 pub use super::mirrors::{
     CreatedMirror, Cut, CutKind, MirrorImage, OffsetRange, PartitionMirror, Release, TopicMirror,
@@ -329,6 +330,12 @@ records! {
 
     /// A mirror has copied this credential, and may change it (ADR 94). `None`: an operator has taken it over.
     103 @4 CopiedScramUser { user: Arc<str>, hash: ScramHash, mirror: Option<Arc<str>> },
+
+    /// A broker has its session, but cannot do its work (ADR 96). `None`: it can again.
+    108 @4 BrokerImpairment { broker_id: BrokerId, impairment: Option<Arc<Impairment>> },
+
+    /// With an operator's consent, so many in-sync replicas are enough for a topic (ADR 96). `None`: its config holds.
+    109 @4 LoweredMinIsr { topic: Arc<str>, replicas: Option<u16> },
 
     // From here on: records of snapshots. They restate what the image holds, and decide nothing.
 

@@ -99,6 +99,9 @@ impl MetadataImage {
                 self.set_broker_directories(*broker_id, *broker_epoch, online, delta)?;
             }
             R::BrokerKey { broker_id, key, barred } => self.broker_keys.set(*broker_id, *key, *barred),
+            R::BrokerImpairment { broker_id, impairment } => {
+                self.set_impairment(*broker_id, impairment.as_ref())
+            }
             R::UnregisterBroker { broker_id, broker_epoch } => {
                 self.unregister_broker(*broker_id, *broker_epoch, delta)?;
             }
@@ -130,6 +133,7 @@ impl MetadataImage {
             R::Config { resource, key, value } => {
                 self.set_config(at, resource, key, value.as_deref(), delta)?;
             }
+            R::LoweredMinIsr { topic, replicas } => self.set_lowered_min_isr(topic, *replicas, delta),
             R::ConfigSnapshot { resource, configs } => self.set_configs(resource, configs.clone(), delta),
             R::ClientQuota { entity, quota, per_second } => self.set_quota(entity, *quota, *per_second),
             R::CopiedQuota { entity, quota, mirror } => self.access.set_copier(entity, *quota, Some(mirror)),

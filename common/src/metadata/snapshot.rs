@@ -131,8 +131,10 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         features,
         brokers,
         broker_keys,
+        impairments,
         topics,
         configs,
+        lowered_min_isr,
         quotas,
         access,
         scram,
@@ -158,8 +160,10 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     features::restate(features, &mut out);
     brokers::restate(brokers, &mut out);
     broker_keys.restate(&mut out);
+    super::impairments::restate(impairments, &mut out);
     topics::restate(topics, &mut out);
     configs::restate(configs, &mut out);
+    super::min_isr::restate(lowered_min_isr, &mut out);
     quotas::restate(quotas, &mut out);
     access.restate(&mut out);
     acls::restate(acls, &mut out);

@@ -6,6 +6,7 @@ pub mod borrowing;
 pub mod direction;
 pub mod expiry;
 pub mod group_survey;
+pub mod hindrance;
 pub mod history;
 pub mod kafka_tools;
 pub mod loss;

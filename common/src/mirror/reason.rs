@@ -217,6 +217,10 @@ reason_codes! {
     // Of the cluster.
     DiskFull "disk_full" Fails "a disk is full",
     NoLeader "no_leader" Fails "some partitions have no leader",
+    TooFewReplicas "too_few_replicas" Fails "too few replicas are in sync",
+    LeaderImpaired "leader_impaired" Fails "a leader cannot work, and no in-sync replica can take over",
+    BrokerImpaired "broker_impaired" Warns "a broker is impaired",
+    MinIsrLowered "min_isr_lowered" Warns "topics accept writes with fewer replicas than min.insync.replicas",
 }
 
 /// Stands between the parts of a partition's sentence.

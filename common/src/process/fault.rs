@@ -8,12 +8,13 @@
 //! - `PLACE.crash`: a task that passes, or waits, renames the file to `PLACE.crashed`. Then the process dies as by
 //!   `kill -9`: it flushes, closes and answers nothing.
 //!
-//! `clock.skew` holds milliseconds by which this process' wall clock goes wrong.
+//! `clock.skew` holds milliseconds by which this process' wall clock goes wrong. While `disk.full` is there, all log
+//! directories of a broker are full.
 //!
 //! A point costs one look at the file system while the directory is not there.
 
 #[cfg(debug_assertions)]
-pub use placed::{clock_skew_ms, point, point_blocking};
+pub use placed::{clock_skew_ms, is_disk_full, point, point_blocking};
 
 /// In a release build: nothing.
 #[cfg(not(debug_assertions))]
@@ -27,6 +28,13 @@ pub fn point(_name: &str, _key: impl std::fmt::Display) -> std::future::Ready<()
 #[inline(always)]
 pub fn clock_skew_ms() -> i64 {
     0
+}
+
+/// In a release build: never.
+#[cfg(not(debug_assertions))]
+#[inline(always)]
+pub fn is_disk_full() -> bool {
+    false
 }
 
 /// In a release build: nothing.
@@ -86,6 +94,10 @@ mod placed {
         let Some(directory) = directory() else { return 0 };
         let skew = fs::read_to_string(directory.join("clock.skew")).ok();
         skew.and_then(|skew| skew.trim().parse().ok()).unwrap_or(0)
+    }
+
+    pub fn is_disk_full() -> bool {
+        directory().is_some_and(|directory| directory.join("disk.full").exists())
     }
 
     fn directory() -> Option<&'static PathBuf> {

@@ -131,8 +131,12 @@ pub async fn await_question(
 ) -> Result<wire::ReportMirrorResponse, Status> {
     let (broker, answer) = (BrokerId(request.broker_id), request.answer.take());
     let (awaits_question, takes_requests) = (request.awaits_question, request.takes_requests);
+    let (reporter, health) = (sender(request.broker_id, request.broker_epoch), request.health.take());
     let mut response = report_mirror(context, request)?;
     if response.error_code == 0 {
+        if let Some(health) = health {
+            super::health::take_report(context, reporter, health).await?;
+        }
         if let Some(answer) = answer {
             context.questions.take_answer(broker, answer);
         }

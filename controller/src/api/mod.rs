@@ -9,6 +9,7 @@ mod cluster_report;
 pub mod connection;
 pub mod door;
 pub mod failover_reports;
+mod health;
 pub mod lifecycle;
 mod log_ends;
 pub mod master_keys;

@@ -155,8 +155,12 @@ impl Controller for Services {
         request: Request<wire::ReportMirrorRequest>,
     ) -> Result<Response<wire::ReportMirrorResponse>, Status> {
         let report = request.get_ref();
-        if report.awaits_question || report.answer.is_some() || report.pulse.is_some() {
-            // These calls wait on purpose or do no work, so their time stays out of the metrics.
+        if report.awaits_question
+            || report.answer.is_some()
+            || report.pulse.is_some()
+            || report.health.is_some()
+        {
+            // These calls wait on purpose or come all the time, so their time stays out of the metrics.
             self.context.check_cluster(&report.cluster_id)?;
             self.check_broker(connection_of(&request)?, report.broker_id)?;
             if let Some(pulse) = &report.pulse {

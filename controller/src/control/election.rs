@@ -123,7 +123,12 @@ fn elect(
     if is_done {
         return refuse(ErrorCode::ElectionNotNeeded, ErrorCode::ElectionNotNeeded.message());
     }
-    let may_lead = |candidate: BrokerId| is_active_replica(image, registration, candidate);
+    let may_lead = |candidate: BrokerId| {
+        is_active_replica(image, registration, candidate)
+            && (election == ElectionType::Unclean
+                || registration.leader == Some(candidate)
+                || !image.cannot_lead(topic, registration, candidate))
+    };
     let min_isr = settings.min_insync_replicas(image, &topic.name);
     let builder = PartitionChangeBuilder::new(registration, min_isr, &may_lead);
     let change = match election {
@@ -156,7 +161,8 @@ pub fn elect_preferred(image: &MetadataImage, settings: &ControlSettings) -> Vec
     let mut records = change_partitions(image, settings, &may_lead, |registration, builder| {
         let first = registration.replicas.first()?;
         let moves = registration.leader.is_some() && registration.leader != Some(*first);
-        (moves && registration.isr.contains(first) && may_lead(*first)).then(|| builder.prefer_first())
+        let is_fit = may_lead(*first) && !image.impairments.contains_key(first);
+        (moves && registration.isr.contains(first) && is_fit).then(|| builder.prefer_first())
     });
     records.truncate(MAX_MOVES_PER_ROUND);
     records

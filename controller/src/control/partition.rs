@@ -302,6 +302,9 @@ fn alter_partition(
             Some(broker) if broker.fenced => Some("is fenced"),
             Some(broker) if broker.in_controlled_shutdown => Some("is shutting down"),
             Some(_) if !image.has_replica_directory(current, *member) => Some("has lost its log directory"),
+            Some(_) if !current.isr.contains(member) && image.cannot_follow(current, *member) => {
+                Some("is impaired")
+            }
             // KIP-903: it was in sync as an earlier incarnation, which may have held more.
             Some(broker) if epoch.is_some_and(|epoch| epoch != broker.broker_epoch) => {
                 Some("has registered anew")

@@ -6,11 +6,11 @@ use common::config::security::AclConfig;
 use common::config::{ControllerConfig, Properties};
 use common::ids::BrokerId;
 use common::metadata::MetadataImage;
+pub use common::metadata::min_isr::MIN_INSYNC_REPLICAS_CONFIG;
 use common::metadata::record::{ConfigResourceType, PartitionRegistration};
 use common::metadata::scram::ScramUsers;
 use common::security::MasterKeys;
 
-pub const MIN_INSYNC_REPLICAS_CONFIG: &str = "min.insync.replicas";
 pub const UNCLEAN_LEADER_ELECTION_CONFIG: &str = "unclean.leader.election.enable";
 
 /// The controller's static settings, as far as operations need them.
@@ -79,11 +79,13 @@ impl Default for ControlSettings {
 
 impl ControlSettings {
     /// `min.insync.replicas` of a topic: its own value, else the cluster-wide dynamic one, else ours.
+    pub fn configured_min_isr(&self, image: &MetadataImage, topic: &str) -> usize {
+        image.configured_min_isr(topic).unwrap_or(self.min_insync_replicas).max(1)
+    }
+
+    /// The number in force, which a failover may have lowered.
     pub fn min_insync_replicas(&self, image: &MetadataImage, topic: &str) -> usize {
-        lookup(image, topic, MIN_INSYNC_REPLICAS_CONFIG)
-            .and_then(|value| value.trim().parse().ok())
-            .unwrap_or(self.min_insync_replicas)
-            .max(1)
+        image.min_isr_in_force(topic, self.configured_min_isr(image, topic)).max(1)
     }
 
     pub fn unclean_leader_election(&self, image: &MetadataImage, topic: &str) -> bool {

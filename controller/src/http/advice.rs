@@ -56,6 +56,12 @@ pub fn text_for(codes: &[ReasonCode]) -> Option<String> {
     Some(Vec::from_iter(codes.iter().map(text)).join(SEPARATOR))
 }
 
-pub fn text_for_name(name: &str) -> Option<String> {
-    text_for(&[ReasonCode::from_name(name)?])
+/// `sentence` is the cluster's own. It stays where it names brokers.
+pub fn text_for_name(name: &str, sentence: &str) -> Option<String> {
+    match ReasonCode::from_name(name)? {
+        ReasonCode::TooFewReplicas => Some(format!(
+            "{sentence}. Bring these brokers back. If you cannot, start a `failover` with `consent.fewer_replicas`"
+        )),
+        code => text_for(&[code]),
+    }
 }

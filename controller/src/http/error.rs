@@ -50,7 +50,7 @@ impl ApiError {
     /// The request is well formed, and may pass in another state of the mirror.
     pub fn with_reason(self, code: &str) -> ApiError {
         let status = if self.status == StatusCode::BAD_REQUEST { StatusCode::CONFLICT } else { self.status };
-        let message = advice::text_for_name(code).unwrap_or(self.message);
+        let message = advice::text_for_name(code, &self.message).unwrap_or(self.message);
         ApiError { status, reason: Some(code.to_owned()), message, ..self }
     }
 

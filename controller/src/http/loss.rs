@@ -33,6 +33,11 @@ pub struct Consent {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     carry_deletions_and_acls: bool,
+    /// `failover`: where too few replicas are in sync, the topics and those of the coordinators accept writes with the
+    /// replicas that are left, until the others return. It also frees a failover that waits already.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    fewer_replicas: bool,
     /// The `loss` of a dry run. The flags then allow no more than that.
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
@@ -86,6 +91,7 @@ impl From<Consent> for wire::OperationConsent {
             delete_older_records,
             no_salvage,
             carry_deletions_and_acls,
+            fewer_replicas,
             up_to,
         } = consent;
         let up_to = up_to.map(|losses| losses.into_iter().map(Into::into).collect());
@@ -96,6 +102,7 @@ impl From<Consent> for wire::OperationConsent {
             no_salvage,
             up_to,
             carry_deletions_and_acls,
+            fewer_replicas,
         }
     }
 }

@@ -45,7 +45,7 @@ impl From<DescribedReason> for Reason {
 impl Reason {
     pub fn of_operation(reason: DescribedReason) -> Reason {
         let told = Reason::from(reason);
-        Reason { text: advice::text_for_name(&told.code).unwrap_or(told.text), ..told }
+        Reason { text: advice::text_for_name(&told.code, &told.text).unwrap_or(told.text), ..told }
     }
 }
 

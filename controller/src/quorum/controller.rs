@@ -32,11 +32,14 @@ use super::operation::{
 use super::pending::Pending;
 use super::state::Draft;
 use crate::control::fast_detection::{self, Evidence, Suspect};
+use crate::control::hand_over::hand_over;
+use crate::control::health::Health;
 use crate::control::heartbeat::{ConnectionId, Heartbeats};
 use crate::control::pulses::QUORUM_PATIENCE_MS;
 use crate::control::unclean::LogEnds;
 use crate::control::{
-    ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, mirror, secrets,
+    ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, fewer_replicas,
+    mirror, secrets,
 };
 
 /// Requests that may wait for the writer.
@@ -84,6 +87,7 @@ impl QuorumController {
         let writer = Writer {
             heartbeats: Heartbeats::new(settings.session_timeout_ms),
             log_ends: LogEnds::default(),
+            health: Health::default(),
             elected_at: MetadataOffset(-1),
             raft,
             listener,
@@ -172,6 +176,7 @@ struct Writer {
     heartbeats: Heartbeats,
     /// Of partitions without a leader.
     log_ends: LogEnds,
+    health: Health,
     /// The draft as it was when they were looked at last.
     elected_at: MetadataOffset,
     /// Present while active.
@@ -253,6 +258,7 @@ impl Writer {
                 }
             }
             if self.draft.as_ref().is_some_and(|draft| draft.offset() != self.elected_at) {
+                self.work_around_brokers();
                 self.end_mirror_operations();
                 self.elect_uncleanly();
             }
@@ -322,6 +328,7 @@ impl Writer {
         tracing::info!(term, offset = image.offset.0, "this controller is active");
         self.heartbeats.restart(&image, self.clock.monotonic_ms());
         self.log_ends.restart();
+        self.health = Health::default();
         if is_separated {
             self.heartbeats.expect_nobody();
         }
@@ -373,6 +380,7 @@ impl Writer {
             settings: &self.settings,
             heartbeats: &mut self.heartbeats,
             log_ends: &mut self.log_ends,
+            health: &mut self.health,
             now_ms: self.clock.monotonic_ms(),
             wall_ms: self.clock.now_ms(),
             random: &mut random,
@@ -512,6 +520,29 @@ impl Writer {
             let (image, now_ms) = (context.image, context.now_ms);
             fast_detection::fence_refused(image, context.settings, context.heartbeats, evidence, now_ms)
         }));
+    }
+
+    /// After each change, and in the same entry: an impaired broker must not keep what an election has given it.
+    fn work_around_brokers(&mut self) {
+        let Some(image) = self.draft.as_ref().map(Draft::image) else { return };
+        let (is_any_impaired, is_any_lowered) =
+            (!image.impairments.is_empty(), !image.lowered_min_isr.is_empty());
+        let has_consent = image.operations.running().any(|operation| operation.consent.fewer_replicas);
+        if is_any_impaired {
+            self.run_operation(Operation::internal("a broker is impaired", |context| {
+                hand_over(context.image, context.settings)
+            }));
+        }
+        if has_consent {
+            self.run_operation(Operation::internal("a failover has the consent", |context| {
+                fewer_replicas::lower_for_running(context.image, context.settings)
+            }));
+        }
+        if is_any_lowered {
+            self.run_operation(Operation::internal("the replicas are back", |context| {
+                fewer_replicas::restore(context.image, context.settings)
+            }));
+        }
     }
 
     /// In the same entry as the last cut or release.

@@ -112,6 +112,18 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
         }
         R::BrokerKey { broker_id, key, barred: false } => format!("broker {broker_id} has a new key, {key}"),
         R::BrokerKey { broker_id, key, barred: true } => format!("key {key} of broker {broker_id} is barred"),
+        R::BrokerImpairment { broker_id, impairment: Some(impairment) } => {
+            format!("{}, so other replicas take over where possible", impairment.sentence(*broker_id))
+        }
+        R::BrokerImpairment { broker_id, impairment: None } => {
+            format!("broker {broker_id} is no longer impaired")
+        }
+        R::LoweredMinIsr { topic, replicas: Some(replicas) } => {
+            format!("min.insync.replicas of topic {topic} is lowered to {replicas}")
+        }
+        R::LoweredMinIsr { topic, replicas: None } => {
+            format!("min.insync.replicas of topic {topic} holds again")
+        }
         R::UnregisterBroker { broker_id, .. } => format!("broker {broker_id} unregistered"),
         R::Topic { topic_id, name } => format!("topic {name} created with the id {topic_id}"),
         R::RemoveTopic { topic_id } => format!("topic {topic_id} deleted"),

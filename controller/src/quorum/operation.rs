@@ -6,6 +6,7 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use crate::control::health::Health;
 use crate::control::heartbeat::Heartbeats;
 use crate::control::placement::PlacementSeed;
 use crate::control::topic::Randomness;
@@ -20,6 +21,7 @@ pub struct OperationContext<'a> {
     /// Soft state.
     pub heartbeats: &'a mut Heartbeats,
     pub log_ends: &'a mut LogEnds,
+    pub health: &'a mut Health,
     pub now_ms: u64,
     /// Milliseconds since 1970. This clock may jump.
     pub wall_ms: i64,

@@ -53,6 +53,10 @@ structure! {
         /// What the tests of a drill have written and committed is now part of production.
         made_drill_final: bool,
     }
+    tagged {
+        /// The topics that accepted writes below their `min.insync.replicas` at the end, with those of coordinators.
+        96 => fewer_replicas: Names,
+    }
 
     pub struct Names {
         named: Vec<StrBytes>,

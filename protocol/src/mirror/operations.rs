@@ -161,6 +161,8 @@ structure! {
     tagged {
         /// `SwitchoverToKafka`: Kafka also gets the deletions, the shorter retentions and the ACLs of this cluster.
         80 => carry_deletions_and_acls: bool,
+        /// `Failover`: where too few replicas are in sync, the topics go on with those that are (ADR 96).
+        96 => fewer_replicas: bool,
     }
 
     pub struct OperationOptions {

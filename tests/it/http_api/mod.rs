@@ -2,6 +2,7 @@
 
 mod bodies;
 mod deleted_topics;
+mod fewer_replicas;
 mod logins;
 mod reverse;
 mod routes;

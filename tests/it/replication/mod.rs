@@ -5,7 +5,7 @@ mod b01_same_directory;
 mod b03_emptied_disk;
 mod b04_far_behind;
 mod b06_reused_address;
-mod links;
+pub mod links;
 mod p01_leader_killed;
 mod p02_leader_paused;
 mod p03_all_killed;

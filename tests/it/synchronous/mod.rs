@@ -1,6 +1,7 @@
 //! Synchronous mirroring as an operator and clients see it. Berlin copies from paris over a delayed line.
 
 mod changing_sides;
+mod cut_off_leader;
 mod group_offsets;
 mod hanging_leader;
 mod joining;

@@ -10,6 +10,7 @@ use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::mirror::expiry::Expiry;
+use common::mirror::hindrance::Hindrances;
 use common::mirror::reason::ReasonCode;
 use common::mirror::synchronous::settling::obstacle;
 use common::mirror::synchronous::status::{described_holds, join_sync};
@@ -148,6 +149,7 @@ fn describe(
     described.acls = mirroring.manager.mirrors().acls(name);
     described.skipped_topics = mirroring.manager.mirrors().skipped_topics(name);
     let (now, expiry) = (mirroring.manager.now(), Expiry::of(image, name));
+    let hindrances = Hindrances::of(image);
     for topic_id in image.topics.by_name.values() {
         let Some(topic) = image.topic_by_id(*topic_id) else { continue };
         let is_pushed = image.pushes.get(topic_id).is_some_and(|push| *push.mirror == *name);
@@ -187,7 +189,13 @@ fn describe(
                 },
             }
         }
-        partitions.iter_mut().for_each(|detail| detail.failover_accepted = topic.is_failover_accepted());
+        for detail in &mut partitions {
+            detail.failover_accepted = topic.is_failover_accepted();
+            if let Some(partition) = image.partition(TopicIdPartition::new(topic.id, detail.partition_index))
+            {
+                hindrances.explain(topic, &partition.registration, detail);
+            }
+        }
         if let Some(expiry) = &expiry {
             expiry.mark(topic, &mut partitions);
         }

@@ -11,12 +11,17 @@ use parking_lot::Mutex;
 
 use super::checkpoints::Checkpoints;
 use super::startup::all_logs_have_manifests;
+use crate::log::checkpoint::{Durability, replace_file};
 use crate::log::disk;
 use crate::log::error::LogError;
 use crate::log::truncation::cut_checkpoint::{CUT_CHECKPOINT, CutCheckpoint};
 
 /// For so long a log counts as one that has yet to grow.
 const NEW_LOG_TIME: Duration = Duration::from_secs(3_600);
+
+/// With less room, a disk counts as full: it cannot take one batch of the default size.
+const LEAST_ROOM_BYTES: usize = 1 << 20;
+const ROOM_PROBE: &str = "room.probe";
 
 /// Called once for each directory that failed, from whichever thread saw it.
 pub type LogDirectoryFailure = Arc<dyn Fn(&LogDirectory, &LogError) + Send + Sync>;
@@ -26,6 +31,8 @@ pub struct LogDirectory {
     path: PathBuf,
     id: DirectoryId,
     online: AtomicBool,
+    /// A write has found no space, and nobody has tried since whether there is some.
+    has_run_out: AtomicBool,
     pub(in crate::log) logs: AtomicUsize,
     /// When the new logs were placed here, the oldest first.
     placed: Mutex<VecDeque<Instant>>,
@@ -61,6 +68,7 @@ impl LogDirectory {
             path,
             id,
             online: AtomicBool::new(true),
+            has_run_out: AtomicBool::new(false),
             logs: AtomicUsize::new(0),
             placed: Mutex::default(),
             cuts: Mutex::new(cuts),
@@ -108,7 +116,24 @@ impl LogDirectory {
     pub fn report(&self, error: &LogError) {
         if error.is_fatal_to_directory() {
             self.fail(error);
+        } else if error.is_out_of_space() {
+            self.has_run_out.store(true, Ordering::Release);
         }
+    }
+
+    /// Blocks on the disk. The free space does not show a quota, so after a refused write a small file is tried.
+    pub fn is_full(&self) -> bool {
+        if disk::has_less_free(&self.path, LEAST_ROOM_BYTES as u64) {
+            return true;
+        }
+        if !self.has_run_out.swap(false, Ordering::AcqRel) {
+            return false;
+        }
+        let probe = self.path.join(ROOM_PROBE);
+        let written = replace_file(&probe, &vec![0; LEAST_ROOM_BYTES], Durability::Process);
+        let is_full = written.and_then(|()| disk::remove(&probe)).is_err_and(|error| error.is_out_of_space());
+        self.has_run_out.fetch_or(is_full, Ordering::AcqRel);
+        is_full
     }
 
     fn fail(&self, error: &LogError) {

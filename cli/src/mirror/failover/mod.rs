@@ -54,6 +54,8 @@ pub struct Preview {
     stops_patterns: bool,
     is_all: bool,
     no_settle: bool,
+    /// The operator has accepted that.
+    fewer_replicas: bool,
     /// Of the whole mirror, because a FAILED partition asks the source nothing.
     source: Heard,
     /// Holds only the chosen topics.
@@ -85,6 +87,8 @@ pub struct FailedOver {
     pub before: Preview,
     pub standing: Standing,
     pub took: Duration,
+    /// A partition that is left waits for replicas.
+    lacks_replicas: bool,
     /// What the command itself has seen of all chosen topics.
     facts: Facts,
 }
@@ -212,6 +216,7 @@ impl Preview {
             stops_patterns,
             is_all,
             no_settle: false,
+            fewer_replicas: false,
             source,
             look,
         };
@@ -223,6 +228,10 @@ impl Preview {
         (self.no_settle, self.claim) = (no_settle, self.claim.with_no_settle(no_settle));
         self.leave_open_transactions_to_settling();
         self
+    }
+
+    fn with_fewer_replicas(self, fewer_replicas: bool) -> Preview {
+        Preview { fewer_replicas, ..self }
     }
 
     /// A leader tells which transactions are open at its cut, and not which of them commit.
@@ -294,6 +303,8 @@ impl Preview {
             ),
             sync: self.claim.facts.clone(),
             made_drill_final: self.makes_drill_final(),
+            // Only the cluster's own report knows where it has lowered the minimum.
+            fewer_replicas: Vec::new(),
         }
     }
 
@@ -361,7 +372,7 @@ async fn submit(
     command: &Command,
 ) -> Result<(), Failure> {
     fault::point("failover.request", mirror).await;
-    request::remove(session, mirror, &before.look, before.is_all, before.no_settle, command).await
+    request::remove(session, mirror, before, command).await
 }
 
 pub(super) async fn begin(
@@ -422,7 +433,8 @@ async fn finish(
     before.leave_open_transactions_to_settling();
     let seen = if partitions.is_empty() { &before.look.partitions } else { &partitions };
     let facts = before.facts(seen, seen_ms);
-    Ok(FailedOver { before, standing, took, facts })
+    let lacks_replicas = partitions.iter().any(|one| one.reason_codes.contains(&ReasonCode::TooFewReplicas));
+    Ok(FailedOver { before, standing, took, lacks_replicas, facts })
 }
 
 impl FailedOver {

@@ -20,6 +20,9 @@ use crate::words::{self, count, some_of};
 pub const DRY_RUN: &str =
     "This was a dry run. Nothing was changed. To fail over, repeat the command without --dry-run.";
 
+pub const TOO_FEW_REPLICAS: &str = "Too few replicas are in sync. Bring back the brokers that are missing. If you \
+    cannot, repeat the command with --accept-fewer-replicas. See also: kagami runbook failover-waits";
+
 /// How the screens call both clusters, and how a command reaches this cluster.
 pub struct Places {
     pub source: String,
@@ -134,6 +137,7 @@ impl Preview {
         }
         rows.extend(self.patterns_row(source));
         rows.extend(self.drill_rows());
+        rows.extend(self.replica_rows());
         rows.extend(self.warning_rows(!untold.is_empty()));
         rows
     }
@@ -156,6 +160,32 @@ impl Preview {
         labelled("Drill", texts)
     }
 
+    /// Unlike a warning, these causes keep the failover from finishing.
+    fn replica_rows(&self) -> Rows {
+        let mut reasons = self.look.verdict.reasons();
+        reasons.retain(|reason| {
+            matches!(
+                ReasonCode::from_name(&reason.code),
+                Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired)
+            )
+        });
+        let mut texts = Vec::new();
+        for found in Finding::of_reasons(&reasons) {
+            texts.push(format!("{}:", found.problem));
+            texts.extend(found.detail_lines().iter().map(|line| format!("{}.", printable(line))));
+            if !(self.fewer_replicas && found.is(ReasonCode::TooFewReplicas)) {
+                texts.push(format!("The failover WAITS for that. Fix: {}", found.advice));
+            }
+        }
+        if self.fewer_replicas {
+            texts.extend([
+                "You accept fewer replicas. Where too few are in sync, these topics and those of groups and transactions",
+                "accept writes with the replicas that are left. One more failure can then lose acknowledged records.",
+            ].map(str::to_owned));
+        }
+        labelled("Replicas", texts)
+    }
+
     /// The readiness check, without what other rows tell and without the mere effects of an unreachable source.
     fn warning_rows(&self, names_untold: bool) -> Rows {
         use ReasonCode::*;
@@ -163,7 +193,7 @@ impl Preview {
         let is_told = |reason: &DescribedReason| match ReasonCode::from_name(&reason.code) {
             Some(
                 Paused | Drill | FailingOver | Behind | CatchingUp | GroupOffsetsOld | GroupOffsetsAwaited
-                | GroupOffsetsAhead,
+                | GroupOffsetsAhead | TooFewReplicas | LeaderImpaired,
             ) => true,
             Some(GroupHeldBack | GroupOffsetsDiffer) => has_own_offsets,
             Some(NotKnown) => names_untold || self.is_source_unreachable(),

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use super::Preview;
 use crate::admin::gather::{MirrorLook, look_at};
 use crate::admin::history::Command;
-use crate::admin::operation::Operation;
+use crate::admin::operation::{Operation, has_level};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -32,46 +34,63 @@ fn not_done(look: &MirrorLook) -> Topics {
 /// if one topic has had a real failover meanwhile.
 fn to_ask(look: &MirrorLook, command: &Command) -> Topics {
     match command.begins_drill() {
-        true => look.partitions.iter().map(|one| (one.topic.clone(), one.topic_id)).collect(),
+        true => all_topics(look),
         false => not_done(look),
     }
+}
+
+fn all_topics(look: &MirrorLook) -> Topics {
+    look.partitions.iter().map(|one| (one.topic.clone(), one.topic_id)).collect()
+}
+
+/// An older controller would not see the consent, and the failover would wait.
+pub async fn require_fewer_replicas_level(session: &mut Session) -> Result<(), Failure> {
+    if has_level(session, FEWER_REPLICAS_LEVEL).await? {
+        return Ok(());
+    }
+    Err(Failure::refused(format!(
+        "--accept-fewer-replicas needs metadata level {FEWER_REPLICAS_LEVEL}. Nothing was changed. Lower \
+         min.insync.replicas by hand instead, as this runbook shows: kagami runbook failover-waits"
+    )))
 }
 
 /// Gives the refusal that the failover of these topics would get.
 pub async fn validate(
     session: &mut Session,
     mirror: &str,
-    look: &MirrorLook,
+    seen: &Preview,
     command: &Command,
 ) -> Result<(), Failure> {
-    let left = not_done(look);
+    let left = if seen.fewer_replicas { all_topics(&seen.look) } else { not_done(&seen.look) };
     if left.is_empty() {
         return Ok(());
     }
-    let operation = Operation::new(Kind::Failover, mirror, command.note());
+    let mut operation = Operation::new(Kind::Failover, mirror, command.note());
+    operation.request.consent.fewer_replicas = seen.fewer_replicas;
     operation.of_topics(left.iter().map(|(name, id)| (name, *id))).validate(session).await
 }
 
 pub async fn remove(
     session: &mut Session,
     mirror: &str,
-    look: &MirrorLook,
-    all: bool,
-    no_settle: bool,
+    before: &Preview,
     command: &Command,
 ) -> Result<(), Failure> {
+    let (look, all, fewer_replicas) = (&before.look, before.is_all, before.fewer_replicas);
     let command = command.having_seen(look.head.newest_number);
-    let mut left = to_ask(look, &command);
+    // A topic that is writable already may need the consent too.
+    let mut left = if fewer_replicas { all_topics(look) } else { to_ask(look, &command) };
     let stops_patterns = all && look.head.patterns_active;
     let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
     while !left.is_empty() || stops_patterns {
         let mut operation =
             Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
-        operation.request.options.no_settle = no_settle;
+        operation.request.options.no_settle = before.no_settle;
+        operation.request.consent.fewer_replicas = fewer_replicas;
         match (Operation { is_all: all, ..operation }).start(session).await {
             // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
             // first try, may have stopped it: the rest is still to be done.
-            Err(Failure::Refused(why)) if !command.begins_drill() => {
+            Err(Failure::Refused(why)) if !command.begins_drill() && !fewer_replicas => {
                 left = fewer(session, mirror, left, why).await?
             }
             result => return result,

@@ -85,8 +85,20 @@ pub fn rows(report: &FailoverReport, source: &str, tense: Tense) -> Rows {
         acl_rows(report),
         log_rows(report, source, tense),
         drill_rows(report, tense),
+        replica_rows(report),
     ]
     .concat()
+}
+
+fn replica_rows(report: &FailoverReport) -> Rows {
+    if how_many(&report.fewer_replicas) == 0 {
+        return Rows::new();
+    }
+    let texts = [
+        format!("FEWER than min.insync.replicas, as an operator has accepted: {}.", named(&report.fewer_replicas)),
+        "Bring back the missing brokers. Until they are in sync, one more failure can lose acknowledged records.".to_owned(),
+    ];
+    labelled("Replicas", texts)
 }
 
 /// A preview has its own rows for a drill, which can still be undone then.

@@ -41,6 +41,10 @@ pub struct FailoverArguments {
     /// even those that the source has committed.
     #[arg(long, conflicts_with = "undo")]
     no_settle: bool,
+    /// If too few replicas are in sync, finish the failover and accept writes with those that are left, until the others
+    /// return. One more failure can then lose acknowledged records. Also frees a failover that waits already.
+    #[arg(long, conflicts_with = "undo")]
+    accept_fewer_replicas: bool,
     /// Reverse a failover: save the records written since then to salvage files, truncate them, and copy from the same
     /// source again.
     #[arg(long, conflicts_with = "bootstrap_controller")]
@@ -63,6 +67,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         topic,
         all,
         no_settle,
+        accept_fewer_replicas,
         undo,
         no_salvage,
         delete_older_records,
@@ -83,15 +88,19 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     }
     output::fields(json!({ "nothing_lost": false, "report": null, "report_state": null }));
     output::fields(Claim::default().fields(None));
+    if accept_fewer_replicas {
+        Box::pin(request::require_fewer_replicas_level(&mut session)).await?;
+    }
     let command = Command::new("failover");
     let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
         let seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
             .await?
-            .with_no_settle(no_settle);
-        // The cluster refuses to take only some of the synchronous topics.
-        if consent.dry_run && seen.knows_sync() && !seen.is_all {
-            Box::pin(request::validate(&mut session, &mirror, &seen.look, &command)).await?;
+            .with_no_settle(no_settle)
+            .with_fewer_replicas(accept_fewer_replicas);
+        // The cluster refuses to take only some of the synchronous topics, and checks who may accept fewer replicas.
+        if consent.dry_run && (accept_fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
+            Box::pin(request::validate(&mut session, &mirror, &seen, &command)).await?;
         }
         println!("{}", pages::preview(&seen, &places(&session, &seen, &topic)));
         note(&seen, seen.writable);
@@ -104,7 +113,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         if !seen.is_done() || seen.stops_patterns || seen.look.head.drill.is_some() {
             let look_again = async |session: &mut Session, _| {
                 let seen = Preview::last(session, &mirror, &selection, &command).await;
-                seen.map(|seen| seen.with_no_settle(no_settle))
+                seen.map(|seen| seen.with_no_settle(no_settle).with_fewer_replicas(accept_fewer_replicas))
             };
             confirmed =
                 Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
@@ -118,7 +127,10 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     ));
     let mut before = match confirmed {
         Some(before) => before,
-        None => Preview::last(&mut session, &mirror, &selection, &command).await?.with_no_settle(no_settle),
+        None => Preview::last(&mut session, &mirror, &selection, &command)
+            .await?
+            .with_no_settle(no_settle)
+            .with_fewer_replicas(accept_fewer_replicas),
     };
     submit(&mut session, &mirror, &before, &command).await?;
     let missing = shown::sentence(&before.report());
@@ -208,6 +220,9 @@ async fn tell_end(
     }
     if !standing.left.is_empty() {
         println!("{}", screen::so_far(&over.report(), &places.source));
+        if over.lacks_replicas {
+            println!("{}", pages::TOO_FEW_REPLICAS);
+        }
         let status = output::next(session.site().status_command());
         return println!("{} writable. The failover goes on. To follow it, run: {status}", standing.share());
     }

@@ -21,6 +21,8 @@ pub struct Facts {
     pub metadata: CopiedMetadata,
     pub sync: SyncFacts,
     pub made_drill_final: bool,
+    /// The topics that accept writes below their `min.insync.replicas`.
+    pub fewer_replicas: Vec<String>,
 }
 
 /// `None` in a field: not known.

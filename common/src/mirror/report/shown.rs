@@ -225,6 +225,6 @@ pub fn as_value(report: &FailoverReport) -> Value {
         "affected_partitions": report.affected.iter().map(partition_value).collect::<Value>(),
         "more_affected_partitions": report.more_affected,
         "possibly_torn": torn.map(commits_value), "more_possibly_torn": torn.map(|_| report.more_torn),
-        "made_drill_final": report.made_drill_final,
+        "made_drill_final": report.made_drill_final, "fewer_replicas": names(&report.fewer_replicas),
     })
 }

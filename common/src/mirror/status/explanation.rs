@@ -485,6 +485,26 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "Clients can neither read nor write these partitions, and mirrors do not copy them.",
             "start a broker that holds one of their in-sync replicas.",
         ],
+        TooFewReplicas => [
+            code.text(),
+            "A failover cannot finish, and producers with acks=all could not write after it.",
+            "bring back the brokers named above. If you cannot, fail over with --accept-fewer-replicas.",
+        ],
+        LeaderImpaired => [
+            code.text(),
+            "A failover cannot finish, and producers could not write after it.",
+            "remove the cause named above, or bring back another replica.",
+        ],
+        BrokerImpaired => [
+            code.text(),
+            "Other in-sync replicas lead in its place where possible, so the cluster has less redundancy.",
+            "make room on its disk, or restore its network link. The broker then returns by itself.",
+        ],
+        MinIsrLowered => [
+            code.text(),
+            "An operator has accepted that in a failover. If one more broker fails, acknowledged records can be lost.",
+            "bring back the missing brokers. The configured minimum holds again as soon as they are in sync.",
+        ],
         _ => [code.text(), "", ""],
     }
 }

@@ -96,6 +96,9 @@ impl MirrorStatus {
                 let failback = Command::kagami_at("mirror failback", source).option("--from", &here.name);
                 failback.with("--dry-run").to("shows what a failback would do with these records")
             }),
+            Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => {
+                Some(Command::runbook("failover-waits"))
+            }
             Some(ReasonCode::CopyExpires) => found.topics.first().map(|topic| {
                 let failover = self.command("failover").option("--topic", topic);
                 failover.with("--dry-run").to("shows the failover that keeps the records")

@@ -159,7 +159,12 @@ pub fn hide_in_report(call: &Call, report: &mut FailoverReport) {
     let hide = |names: &mut Names, is_seen: &dyn Fn(&str) -> bool| {
         names.more = more(names.more, names.named.extract_if(.., |name| !is_seen(name.as_str())).count());
     };
-    for topics in [&mut report.topics, &mut report.absent_topics, &mut report.records.topics] {
+    for topics in [
+        &mut report.topics,
+        &mut report.absent_topics,
+        &mut report.records.topics,
+        &mut report.fewer_replicas,
+    ] {
         hide(topics, &sees);
     }
     hide(&mut report.metadata.own_offsets, &|group: &str| call.sees(Resource::Group(group)));

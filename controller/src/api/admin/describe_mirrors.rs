@@ -8,6 +8,7 @@ use common::ids::TopicIdPartition;
 use common::metadata::MetadataImage;
 use common::metadata::image::{PartitionImage, TopicImage};
 use common::metadata::record::{ConfigResourceType, TopicMirror};
+use common::mirror::hindrance::Hindrances;
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::synchronous::status::{described_holds, described_sync};
 use common::mirror_state::MirrorState;
@@ -86,7 +87,7 @@ fn refused(name: String, code: ErrorCode, message: String) -> DescribedMirror {
 }
 
 fn describe(context: &ApiContext, image: &MetadataImage, name: &str) -> DescribedMirror {
-    let mut topics = Vec::new();
+    let (mut topics, hindrances) = (Vec::new(), Hindrances::of(image));
     for (topic_name, topic_id) in &image.topics.by_name {
         let Some(topic) = image.topic_by_id(*topic_id) else { continue };
         let Some(of) = topic.mirror.as_ref().filter(|of| &*of.mirror == name) else { continue };
@@ -97,7 +98,11 @@ fn describe(context: &ApiContext, image: &MetadataImage, name: &str) -> Describe
                 .partitions
                 .iter()
                 .enumerate()
-                .map(|(index, partition)| detail(context, topic, of, index as i32, partition))
+                .map(|(index, partition)| {
+                    let mut told = detail(context, topic, of, index as i32, partition);
+                    hindrances.explain(topic, &partition.registration, &mut told);
+                    told
+                })
                 .collect(),
         });
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::operations::{Kind, MirrorOperation, State, Step};
+use common::mirror::hindrance::Hindrances;
 use common::mirror::operation::{settled, unprepared, unreleased};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
 use common::mirror::synchronous::claim::claim_of_operation;
@@ -237,7 +238,11 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
             Step::Preparing => unprepared(operation, image),
             _ => None,
         };
-        progress.reason = progress.reason.or(waits_for.map(|reason| reason.described()));
+        let cause = waits_for.as_ref().and_then(|_| Hindrances::of(image).of_operation(operation));
+        progress.reason = match cause {
+            Some(cause) => Some(cause.described()),
+            None => progress.reason.or(waits_for.map(|reason| reason.described())),
+        };
         progress = settled(operation, image).unwrap_or(progress);
         // The proof may have ended since the start.
         progress.sync = claim_of_operation(image, operation, progress.state);

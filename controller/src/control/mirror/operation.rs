@@ -38,6 +38,7 @@ use super::conflicts::{replaced_by, require_fitting_mode, require_fitting_sync};
 use super::history::{self, Asker};
 use super::mode::known;
 use super::patterns::May;
+use crate::control::fewer_replicas;
 use crate::control::result::{ControlError, ControllerResult, refuse};
 use crate::control::settings::ControlSettings;
 use crate::control::topic::Randomness;
@@ -109,7 +110,15 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
     if !is_failover {
         require_level(image)?;
     }
-    let changes = begin(deciding, &mut operation, may)?;
+    let mut changes = begin(deciding, &mut operation, may)?;
+    if operation.consent.fewer_replicas {
+        fewer_replicas::check_consent(image, may)?;
+        if operation.validate_only {
+            operation.progress.plan = Some(fewer_replicas::preview(image, deciding.settings, &operation));
+        } else {
+            changes.extend(fewer_replicas::lower(image, deciding.settings, &[&operation]));
+        }
+    }
     // A failover without room is carried out, and only the history keeps it.
     let room = require_level(image).and_then(|()| room::require(image, &operation));
     if !is_failover {

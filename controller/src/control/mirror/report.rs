@@ -10,6 +10,7 @@ use common::metadata::operations::State;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::hindrance::lowered;
 use common::mirror::report::claim::{Moment, SyncFacts};
 use common::mirror::report::compose;
 use common::mirror::report::facts::{Facts, PartitionFacts, copied_metadata};
@@ -97,6 +98,7 @@ impl Due {
         }
         let syncs = oldest_syncs(answers, &topics);
         let configs = self.image.config(ConfigResourceType::Mirror, self.mirror());
+        let names = topics.iter().map(|topic| &*topic.name);
         let facts = Facts {
             mirror: self.mirror().to_owned(),
             source_bootstrap: configs.and_then(|values| values.get(BOOTSTRAP_SERVERS_CONFIG)).cloned(),
@@ -110,6 +112,7 @@ impl Due {
             ),
             sync: self.sync(&topics),
             made_drill_final: self.entries.iter().any(|entry| entry.effect == Effect::MakesDrillFinal),
+            fewer_replicas: lowered(&self.image, names).into_iter().map(str::to_owned).collect(),
         };
         (facts, is_whole)
     }

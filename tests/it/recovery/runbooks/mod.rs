@@ -173,6 +173,17 @@ async fn the_runbook_of_a_copy_that_is_not_ready_makes_it_ready() -> Result<()> 
 }
 
 #[tokio::test]
+async fn the_runbook_finishes_a_failover_with_one_of_three_brokers() -> Result<()> {
+    // The broker that is left must be in each ISR, also on a slow machine.
+    let berlin = ClusterSpec::new(1, 3).with("replica.lag.time.max.ms", "30000");
+    let mut operator = Operator::with_mirror(berlin).await?;
+    for topic in [TOPIC, "__mirror_state"] {
+        operator.stage.berlin.client.await_isr(topic, 3, LIMIT).await?;
+    }
+    operator.follow("failover-waits").await
+}
+
+#[tokio::test]
 async fn case_40_runbook_node_down() -> Result<()> {
     let mut operator = Operator::start(ClusterSpec::new(1, 2)).await?;
     operator.stage.berlin.client.create_topic(TOPIC, 1, 2, &[]).await?;

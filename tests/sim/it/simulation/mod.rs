@@ -1,6 +1,7 @@
 //! The deterministic simulation: a short run of seeds, and traces that are known to have broken others.
 
 mod direction;
+mod impaired;
 mod pulses;
 mod push;
 mod readiness;

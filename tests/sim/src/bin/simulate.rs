@@ -185,7 +185,7 @@ fn main() -> anyhow::Result<()> {
         return show(&readiness::run(seed, of_readiness, options.trace));
     }
     if let Some(seed) = options.seed {
-        return show(&Run { seed, steps: options.steps, mutation, trace: options.trace }.go());
+        return show(&Run { mutation, trace: options.trace, ..Run::of(seed, options.steps) }.go());
     }
     if options.mutations {
         return find_mutations(&options);
@@ -194,7 +194,7 @@ fn main() -> anyhow::Result<()> {
         return check_readiness(&options, of_readiness);
     }
     if of_coordinators.is_none() {
-        let run = |seed| Run { seed, steps: options.steps, mutation, trace: false }.go();
+        let run = |seed| Run { mutation, ..Run::of(seed, options.steps) }.go();
         let replay = format!("--steps {} --seed", options.steps);
         if !mutation.is_some_and(Mutation::needs_verbs) {
             check_seeds(&options, &run, &replay)?;
@@ -302,7 +302,7 @@ fn describe(outcome: &Outcome) -> String {
 fn find_mutations(options: &Options) -> anyhow::Result<()> {
     let mut missed = Vec::new();
     for &mutation in Mutation::ALL {
-        let run = |seed| Run { seed, steps: options.steps, mutation: Some(mutation), trace: false }.go();
+        let run = |seed| Run { mutation: Some(mutation), ..Run::of(seed, options.steps) }.go();
         let first_seed =
             if mutation.needs_verbs() { options.of_verbs().first_seed } else { options.first_seed };
         missed.extend(find(

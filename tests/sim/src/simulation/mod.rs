@@ -13,6 +13,7 @@ pub mod faults;
 pub mod follower;
 mod forgery;
 pub mod heal;
+mod health;
 pub mod log;
 pub mod metadata;
 pub mod mirror;

@@ -30,6 +30,8 @@ pub struct Profile {
     pub drills: bool,
     /// A broker that went comes back by itself.
     pub restarts: bool,
+    /// Brokers tell the controller whom they do not reach, and impaired brokers hand their partitions over.
+    pub reports_health: bool,
 }
 
 impl Profile {
@@ -58,6 +60,7 @@ impl Profile {
             skews_clocks: random.chance(250),
             drills: clusters == 3 && brokers > 1 && random.chance(300),
             restarts: true,
+            reports_health: false,
         }
     }
 
@@ -84,6 +87,7 @@ impl Profile {
             skews_clocks: false,
             drills: false,
             restarts: false,
+            reports_health: false,
         }
     }
 }

@@ -10,6 +10,7 @@ use common::ids::*;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataRecord};
 use controller::control::activation;
 use controller::control::broker::fence;
+use controller::control::health::Health;
 use controller::control::heartbeat::Heartbeats;
 use controller::control::placement::PlacementSeed;
 use controller::control::topic::Randomness;
@@ -28,6 +29,7 @@ pub struct Active {
     pub draft: Draft,
     pub heartbeats: Heartbeats,
     pub log_ends: LogEnds,
+    pub health: Health,
     pending: Pending<Waiting>,
     entries: VecDeque<MetadataBatch>,
     activation: u64,
@@ -82,6 +84,7 @@ impl World {
             draft: Draft::new(Term(term), (*image).clone()),
             heartbeats,
             log_ends: LogEnds::default(),
+            health: Health::default(),
             pending: Pending::default(),
             entries: VecDeque::new(),
             activation,
@@ -251,6 +254,9 @@ impl World {
             let Some(active) = &it.active else { return };
             let records = fence(active.draft.image(), &it.settings, broker);
             self.run_operation(cluster, records, None, Reply::Nothing);
+        }
+        if self.profile.reports_health {
+            self.report_health(cluster);
         }
         self.elect_uncleanly(cluster);
         self.after(300, Timer::ControllerTick { cluster, activation });

@@ -29,6 +29,7 @@ pub struct Run {
     pub steps: u64,
     pub mutation: Option<Mutation>,
     pub trace: bool,
+    pub reports_health: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -42,12 +43,12 @@ pub struct Outcome {
 
 impl Run {
     pub fn of(seed: u64, steps: u64) -> Run {
-        Run { seed, steps, mutation: None, trace: false }
+        Run { seed, steps, mutation: None, trace: false, reports_health: false }
     }
 
     pub fn go(&self) -> Outcome {
         let mut random = Random::new(self.seed);
-        let profile = Profile::of(&mut random);
+        let profile = Profile { reports_health: self.reports_health, ..Profile::of(&mut random) };
         let with_verbs = self.seed >= verbs::FIRST_SEED;
         let (profile, steps) = if with_verbs {
             (verbs::profile(profile), self.steps * verbs::STEPS_FACTOR)

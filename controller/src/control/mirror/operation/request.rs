@@ -76,6 +76,10 @@ pub fn requested(
             consent.carry_deletions_and_acls && kind != Kind::SwitchoverToKafka,
             "only a switchover to Kafka carries over deletions and ACLs",
         ),
+        (
+            consent.fewer_replicas && kind != Kind::Failover,
+            "only a failover takes the consent fewer_replicas",
+        ),
         (options.no_settle && kind != Kind::Failover, "only a failover takes no_settle"),
         (options.duration_ms < 0, "a duration is not negative"),
     ];

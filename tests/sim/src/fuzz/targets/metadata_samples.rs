@@ -332,6 +332,8 @@ pub fn batches() -> Vec<MetadataBatch> {
             MetadataRecord::MirrorMode { name: "m2".into(), mode: Default::default() },
             MetadataRecord::MirrorCommand { command: Default::default() },
             MetadataRecord::FailoverReport { report: Default::default() },
+            MetadataRecord::BrokerImpairment { broker_id: BrokerId(9), impairment: Some(Default::default()) },
+            MetadataRecord::LoweredMinIsr { topic: "restated".into(), replicas: Some(1) },
             MetadataRecord::DeletedTopic { topic_id: TopicId(Uuid::from_bytes([12; 16])) },
             MetadataRecord::TopicSnapshot {
                 topic_id: TopicId(Uuid::from_bytes([11; 16])),
