@@ -94,7 +94,7 @@ async fn without_that_right_idle_groups_are_asked_in_turn_and_a_switchover_reads
     let mirror = SecuredMirror { source: &source, here: &copy, name: TOPIC };
     fill(&mut admin(&source)?, GROUPS as usize, 1).await?;
     mirror.grant(&rights(TOPIC)).await?;
-    mirror.grant(&rights("*")[4..]).await?;
+    mirror.grant(&rights("*")[4..5]).await?;
     mirror.create(Protocol::SaslPlaintext, "PLAIN").await?;
     mirror.add().await?;
     let mut here = admin(&copy)?;

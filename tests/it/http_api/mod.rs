@@ -12,6 +12,7 @@ mod source_checks;
 mod start_point;
 mod status;
 mod synchronous;
+mod users;
 
 use anyhow::{Context, Result, ensure};
 use kagami_tests::cluster::{Cluster, ClusterSpec};

@@ -111,7 +111,7 @@ async fn coordinators_failover_and_failback_work_between_fully_secured_clusters(
     assert_eq!(worker.receive().await?[0].0.start, 0);
     assert_eq!(worker.acknowledge(0, &[ACCEPT, ACCEPT]).await?, "NONE");
 
-    forth.grant(&[&rights("jobs")[..], &rights("readers")[4..]].concat()).await?;
+    forth.grant(&[&rights("jobs")[..], &rights("readers")[4..5]].concat()).await?;
     forth.create(Protocol::Ssl, "").await?;
     forth.add().await?;
     readers.becomes(second.client.another(), 3).await?;

@@ -3,3 +3,4 @@
 mod configs;
 mod differences;
 mod first_use;
+mod quotas;

@@ -127,6 +127,7 @@ pub fn release_scenarios() -> Vec<Scenario> {
         "security-mirror", 400, Shared, security::mirror::case_51_and_case_52_mirrors_of_a_secured_kafka, "mirrors of a secured Kafka 4.4: SCRAM, mutual TLS, rights, a restart, a changed password";
         "security-rights", 400, Shared, security::rights::run, "every API with no, wrong and exact rights at Kafka 4.4 and at Kagami: the denials are equal";
         "security-acls", 300, Shared, security::acls::run, "ACLs with Kafka's tools, as on Kafka 4.4; a mirror copies Kafka's ACLs";
+        "security-users", 480, Shared, security::users::applications_keep_their_passwords_and_quotas, "SCRAM users and quotas of Kafka 4.4 and 3.9: the check fails until the import; after a failover Java clients have their passwords and quotas";
         "security-page", 300, Shared, security::page::run, "the commands of docs/run/secure.md: an open cluster is secured, and stolen keys are replaced";
         "standby-page", 600, Shared, manual::standby::run, "the commands of docs/run/standby.md: six nodes copy a secured Kafka 4.4, take over, and hand back";
         "security-sasl", 480, Shared, security::sasl::run, "five stock clients and Kafka's tools log in with each mechanism";

@@ -30,13 +30,14 @@ const LIMIT: Duration = Duration::from_secs(60);
 pub type Right<'a> = (Operation, Resource<'a>);
 
 /// What docs/run/new-mirror.md lists, for a topic and a group of this name.
-pub fn rights(name: &str) -> [Right<'_>; 5] {
+pub fn rights(name: &str) -> [Right<'_>; 6] {
     [
         (Operation::DescribeConfigs, Resource::Topic(name)),
         (Operation::Read, Resource::Topic(name)),
         (Operation::Describe, Resource::Cluster),
         (Operation::Describe, Resource::Topic("__consumer_offsets")),
         (Operation::Describe, Resource::Group(name)),
+        (Operation::DescribeConfigs, Resource::Cluster),
     ]
 }
 
@@ -188,6 +189,7 @@ impl SecuredMirror<'_> {
             "lacks DESCRIBE on topic __consumer_offsets",
             "GROUP_AUTHORIZATION_FAILED",
         ];
+        // The copy works without the last right, which is for quotas.
         for (right, complaint) in rights(self.name).into_iter().zip(complaints) {
             self.shows(&[complaint, "no sync has been complete"]).await?;
             self.grant(&[right]).await?;

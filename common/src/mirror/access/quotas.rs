@@ -59,6 +59,12 @@ fn limits_mirror(entity: &Entity, quota: Quota, own_user: &str) -> bool {
     quota == Quota::FetchedBytes && user.is_some_and(|user| **user == *own_user)
 }
 
+/// An operator throttles a mirror by the client ids of its fetchers. No application has such an id.
+fn names_fetcher(entity: &Entity) -> bool {
+    let id = entity.client_id.as_ref().and_then(Name::given);
+    id.is_some_and(|id| id.starts_with("broker-") && id.contains("-mirror-"))
+}
+
 /// `None`: the entity has a part that Kagami does not know.
 fn entity_of(entry: &EntryData) -> Option<Entity> {
     let mut entity = Entity::default();
@@ -120,6 +126,7 @@ impl SourceQuotas {
             .filter(|(entity, quota, rate)| {
                 !limits_mirror(entity, *quota, own_user) || *rate > lowest_default
             })
+            .filter(|(entity, ..)| !names_fetcher(entity))
             .map(|(entity, quota, rate)| ((entity, quota), rate))
             .collect()
     }
@@ -169,7 +176,7 @@ impl SourceQuotas {
             // Each site has addresses of its own.
             let is_local =
                 matches!(entity.ip, Some(Name::Given(_))) || limits_mirror(entity, quota, here.own_user());
-            if !is_local && !at_source.contains_key(&(entity, quota)) {
+            if !is_local && !names_fetcher(entity) && !at_source.contains_key(&(entity, quota)) {
                 differing.push(SourceQuota { entity: entity.clone(), quota, per_second: None });
             }
         }

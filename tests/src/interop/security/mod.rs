@@ -12,3 +12,4 @@ pub mod roll;
 pub mod sasl;
 mod stock;
 pub mod tls;
+pub mod users;
