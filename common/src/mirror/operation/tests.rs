@@ -40,3 +40,19 @@ fn an_alter_to_a_synchronous_mode_fails_only_if_the_source_refuses() {
     let with_login = alter(&[("mirror.sync.mode", "strict"), ("sasl.mechanism", "PLAIN")]);
     assert!(proposed(&with_login, &refused).apply);
 }
+
+#[test]
+fn a_change_of_source_goes_only_to_a_successor_unless_it_is_forced() {
+    use crate::mirror::direction::{Direction, Force};
+    let refusal = |direction: Direction, force: Force| {
+        let mut operation = MirrorOperation { kind: Kind::ChangeSource, ..Default::default() };
+        operation.options.force = force.code();
+        let topic = PlannedTopic { direction: direction as i8, ..Default::default() };
+        refusals(&operation, &[&topic]).pop().map(|refusal| refusal.reason.code)
+    };
+    assert_eq!(refusal(Direction::Onward, Force::No), None);
+    assert_eq!(refusal(Direction::Wrong, Force::No), Some(ReasonCode::NewSourceIsOld));
+    assert_eq!(refusal(Direction::Forked, Force::No), Some(ReasonCode::UnknownDirection));
+    assert_eq!(refusal(Direction::Unrecorded, Force::No), Some(ReasonCode::UnknownDirection));
+    assert_eq!(refusal(Direction::Wrong, Force::Always), None);
+}

@@ -7,6 +7,8 @@ mod from_kafka_tests;
 mod inheritance;
 mod request;
 mod room;
+#[cfg(test)]
+mod source_change_tests;
 mod switchover;
 #[cfg(test)]
 mod tests;

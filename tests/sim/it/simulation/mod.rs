@@ -10,3 +10,4 @@ mod t01_seeds;
 mod t02_replication;
 mod t03_unclean_elections;
 mod t04_coordinators;
+mod third_site;

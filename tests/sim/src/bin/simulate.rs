@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kagami_sim::simulation::{
-    Mutation, Outcome, Run, coordinators, direction, push, readiness, synchronous, verbs,
+    Mutation, Outcome, Run, coordinators, direction, push, readiness, synchronous, third_site, verbs,
 };
 
 const SYNC_SEEDS: u64 = 300;
@@ -69,6 +69,12 @@ struct Options {
     /// Only this one of the direction of a failback.
     #[arg(long)]
     direction_seed: Option<u64>,
+    /// How many seeds of a third site.
+    #[arg(long, default_value_t = 2_000)]
+    third_site_seeds: u64,
+    /// Only this one of a third site.
+    #[arg(long)]
+    third_site_seed: Option<u64>,
     /// How many seeds of a push to Apache Kafka.
     #[arg(long, default_value_t = 500)]
     push_seeds: u64,
@@ -107,6 +113,10 @@ impl Options {
 
     fn of_direction(&self) -> Options {
         Options { seeds: self.direction_seeds, minutes: None, ..self.clone() }
+    }
+
+    fn of_third_site(&self) -> Options {
+        Options { seeds: self.third_site_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_push(&self) -> Options {
@@ -151,6 +161,13 @@ fn main() -> anyhow::Result<()> {
     }
     if of_direction.is_some() {
         return check_direction(&options, of_direction);
+    }
+    let of_third_site = options.mutation.as_deref().and_then(third_site::Mutation::named);
+    if let Some(seed) = options.third_site_seed {
+        return show(&third_site::run(seed, of_third_site, options.trace));
+    }
+    if of_third_site.is_some() {
+        return check_third_site(&options, of_third_site);
     }
     let of_push = options.mutation.as_deref().and_then(push::Mutation::named);
     if let Some(seed) = options.push_seed {
@@ -212,6 +229,7 @@ fn main() -> anyhow::Result<()> {
     }
     check_readiness(&options, None)?;
     check_direction(&options, None)?;
+    check_third_site(&options, None)?;
     check_push(&options, None)?;
     check_sync(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
@@ -221,6 +239,12 @@ fn main() -> anyhow::Result<()> {
 fn check_direction(options: &Options, mutation: Option<direction::Mutation>) -> anyhow::Result<()> {
     print!("direction: ");
     check_seeds(&options.of_direction(), &|seed| direction::run(seed, mutation, false), "--direction-seed")
+}
+
+#[allow(clippy::print_stdout)] // what it finds is its output
+fn check_third_site(options: &Options, mutation: Option<third_site::Mutation>) -> anyhow::Result<()> {
+    print!("third site: ");
+    check_seeds(&options.of_third_site(), &|seed| third_site::run(seed, mutation, false), "--third-site-seed")
 }
 
 #[allow(clippy::print_stdout)] // what it finds is its output
@@ -324,6 +348,10 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| direction::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_direction(), &run, mutation.name(), mutation.rule())?);
     }
+    for &mutation in third_site::Mutation::ALL {
+        let run = |seed| third_site::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_third_site(), &run, mutation.name(), mutation.rule())?);
+    }
     for &mutation in push::Mutation::ALL {
         let run = |seed| push::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_push(), &run, mutation.name(), mutation.rule())?);
@@ -337,6 +365,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
             + coordinators::Mutation::ALL.len()
             + readiness::Mutation::ALL.len()
             + direction::Mutation::ALL.len()
+            + third_site::Mutation::ALL.len()
             + push::Mutation::ALL.len()
             + synchronous::Mutation::ALL.len()
             + quorum::mutations()

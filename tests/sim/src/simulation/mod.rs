@@ -41,6 +41,7 @@ pub mod scenario;
 pub mod source;
 pub mod switchover;
 pub mod synchronous;
+pub mod third_site;
 pub mod verbs;
 pub mod world;
 

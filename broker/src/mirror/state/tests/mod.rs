@@ -9,6 +9,7 @@ mod heard;
 mod properties;
 mod salvage;
 mod taken_back;
+mod third_site;
 mod time;
 
 use common::ids::*;

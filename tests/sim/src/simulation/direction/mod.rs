@@ -1,7 +1,7 @@
 //! One topic at three clusters that change sides in any order (ADR 60). The images, the chains and the direction are
 //! the product's. The oracle has what no cluster has: one clock, and unbounded lists of whose records each log holds.
 
-mod site;
+pub(super) mod site;
 
 use common::metadata::writer_epochs::WriterEpoch;
 use common::mirror::direction::{Direction, direction};

@@ -242,20 +242,20 @@ impl Site {
     }
 }
 
-fn level(level: i16) -> MetadataRecord {
+pub fn level(level: i16) -> MetadataRecord {
     MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level }
 }
 
-fn mirror_name(value: String) -> MetadataRecord {
+pub fn mirror_name(value: String) -> MetadataRecord {
     let resource = ConfigResource { resource_type: ConfigResourceType::Topic, name: TOPIC.into() };
     MetadataRecord::Config { resource, key: MIRROR_NAME_CONFIG.to_owned(), value: Some(value) }
 }
 
-fn removal(mirror: &str) -> MetadataRecord {
+pub fn removal(mirror: &str) -> MetadataRecord {
     mirror_name(format!("{mirror}{REMOVED_SUFFIX}"))
 }
 
-fn drill(mirror: &str, runs: bool) -> MetadataRecord {
+pub fn drill(mirror: &str, runs: bool) -> MetadataRecord {
     let drill = runs.then(|| Drill { id: Uuid::nil(), since_ms: 0, until_ms: 0, topics: vec![topic_id()] });
     MetadataRecord::MirrorMode { name: mirror.into(), mode: MirrorMode { drill, ..Default::default() } }
 }
@@ -274,7 +274,7 @@ fn cut(association: Association, partition: i32) -> MetadataRecord {
     }
 }
 
-fn new_topic() -> Vec<MetadataRecord> {
+pub fn new_topic() -> Vec<MetadataRecord> {
     let registration = PartitionRegistration {
         replicas: vec![BrokerId(1)],
         directories: vec![DirectoryId::ZERO],

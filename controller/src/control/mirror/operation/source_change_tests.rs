@@ -1,0 +1,154 @@
+use common::ids::*;
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::record::{ConfigResourceType, CutKind};
+use common::metadata::snapshot;
+use protocol::mirror::StartMirrorOperationRequest;
+
+use super::*;
+use crate::control::mirror::cut::{CutRequest, cut};
+use crate::control::mirror::release::{ReleaseRequest, release};
+use crate::control::testing::*;
+
+const LEADER: BrokerId = BrokerId(1);
+
+fn first_partition(image: &MetadataImage, name: &str) -> (TopicIdPartition, LeaderEpoch, Association) {
+    let topic = image.topic(name).unwrap();
+    let epoch = topic.partitions[0].registration.leader_epoch;
+    (TopicIdPartition::new(topic.id, 0), epoch, topic.mirror.as_ref().unwrap().association)
+}
+
+fn make_cut(image: &mut MetadataImage, name: &str, kind: CutKind) {
+    let (id, leader_epoch, association) = first_partition(image, name);
+    let request = CutRequest {
+        id,
+        leader_epoch,
+        kind,
+        association: Some(association),
+        offset: Offset(7),
+        highest_batch_epoch: leader_epoch,
+        directory: directory(1),
+        only_release: false,
+        source_cut_id: None,
+        log_end: None,
+    };
+    let records = cut(image, LEADER, &request).unwrap();
+    replay(image, records);
+}
+
+fn add_copy(image: &mut MetadataImage, id: u128, name: &str) {
+    add_topic(image, name, topic_id(id), vec![registration(&[1], &[1], Some(1))]);
+    set_mirror_name(image, name, "m");
+    make_cut(image, name, CutKind::Preparing);
+}
+
+fn with_copy(level: i16) -> MetadataImage {
+    let mut image = with_brokers(&[1, 2, 3]);
+    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level }]);
+    add_mirror(&mut image, "m", Some("source"));
+    add_copy(&mut image, 1, "copy");
+    image
+}
+
+fn decide<T>(image: &MetadataImage, decide: impl FnOnce(&mut Deciding<'_>) -> T) -> T {
+    decide(&mut Deciding { image, settings: &settings(), random: &mut Numbers::default(), wall_ms: 5 })
+}
+
+fn started(image: &mut MetadataImage, id: u128) -> Result<MirrorOperation, Refusal> {
+    let mut request = StartMirrorOperationRequest {
+        id: Uuid::from_u128(id),
+        mirror_name: "m".into(),
+        kind: Kind::ChangeSource,
+        ..Default::default()
+    };
+    (request.options.source_cluster_id, request.consent.delete_local_records) = ("new".into(), true);
+    let asked = requested(request, Asker::default())?;
+    let decided = decide(image, |deciding| start(deciding, asked, &|_, _| true))?;
+    replay(image, decided.records);
+    Ok(decided.response)
+}
+
+fn apply(image: &mut MetadataImage, operation: &MirrorOperation) {
+    let mut proposal = operation.proposal();
+    (proposal.apply, proposal.progress.step) = (true, Step::Preparing);
+    let records = decide(image, |deciding| take_step(deciding, "m", proposal)).unwrap();
+    replay(image, records);
+}
+
+fn source(image: &MetadataImage) -> Option<&str> {
+    image.mirrors.get("m")?.source_cluster_id.as_deref()
+}
+
+#[test]
+fn a_change_of_source_takes_all_copies_or_none() {
+    let mut image = with_copy(4);
+    let outdated = started(&mut image, 1).unwrap();
+    add_copy(&mut image, 2, "late");
+    apply(&mut image, &outdated);
+    assert_eq!(
+        (find(&image, outdated.id).unwrap().progress.state, source(&image)),
+        (State::Failed, Some("source"))
+    );
+
+    let change = started(&mut image, 2).unwrap();
+    apply(&mut image, &change);
+    let image = snapshot::read(&snapshot::write(&image)).unwrap();
+    assert_eq!(source(&image), Some("new"));
+    for name in ["copy", "late"] {
+        assert!(image.is_source_change("m", first_partition(&image, name).2));
+        assert!(image.topic(name).unwrap().partitions[0].mirror.preparing_cut.is_none());
+    }
+}
+
+#[test]
+fn a_repeated_change_of_source_begins_no_new_association() {
+    let mut image = with_copy(4);
+    let change = started(&mut image, 1).unwrap();
+    apply(&mut image, &change);
+    let before = first_partition(&image, "copy");
+    let again = started(&mut image, 2).unwrap();
+    apply(&mut image, &again);
+    assert_eq!(
+        (find(&image, again.id).unwrap().progress.step, first_partition(&image, "copy")),
+        (Step::Preparing, before)
+    );
+}
+
+#[test]
+fn a_change_of_source_needs_its_level_and_a_mirror_at_rest() {
+    assert_eq!(started(&mut with_copy(3), 1).unwrap_err().code, ErrorCode::UnsupportedVersion);
+    let refusal = |change: &dyn Fn(&mut MetadataImage)| {
+        let mut image = with_copy(4);
+        change(&mut image);
+        started(&mut image, 1).unwrap_err().reason.code
+    };
+    let strict = |image: &mut MetadataImage| {
+        set_config(image, ConfigResourceType::Mirror, "m", "mirror.sync.mode", Some("strict"));
+    };
+    assert_eq!(refusal(&strict), ReasonCode::TopicIsSynchronous);
+    for (name, code) in [("m", ReasonCode::Preparing), ("m.removed", ReasonCode::FailingOver)] {
+        let unsettled = |image: &mut MetadataImage| {
+            add_copy(image, 2, "other");
+            set_mirror_name(image, "other", name);
+        };
+        assert_eq!(refusal(&unsettled), code);
+    }
+}
+
+#[test]
+fn a_failover_in_the_middle_of_a_change_of_source_cuts_and_records_nothing() {
+    let mut image = with_copy(4);
+    let change = started(&mut image, 1).unwrap();
+    apply(&mut image, &change);
+    set_mirror_name(&mut image, "copy", "m.removed");
+    let released = |image: &MetadataImage, offset| {
+        let (id, leader_epoch, association) = first_partition(image, "copy");
+        release(image, LEADER, &ReleaseRequest { id, leader_epoch, association, offset, checked_cut_id: -1 })
+    };
+    // Without the cut, no leader would end the transactions that were copied from the old source.
+    assert!(released(&image, None).is_err());
+    make_cut(&mut image, "copy", CutKind::Stopping);
+    let records = released(&image, Some(Offset(7))).unwrap();
+    replay(&mut image, records);
+    let stored = image.topic("copy").unwrap().partitions[0].mirror.release.as_ref().unwrap();
+    assert_eq!((stored.source_cluster_id.as_str(), stored.offset), ("new", None));
+}
