@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::config::mirror::{acls, synchronous, users};
 use common::mirror::operation::following::EXCLUDE as EXCLUDED_CONFIGS;
 use common::mirror::reverse::{Heir, Keys, inheritable, modest};
@@ -63,6 +64,12 @@ impl Filters {
             configs.entry(EXCLUDED_CONFIGS.to_owned()).or_insert_with(|| list.clone());
         }
         configs
+    }
+
+    /// The patterns that a reverse mirror with these own configs would have.
+    pub fn patterns(&self, configs: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let value = |key: &str| Some((key.to_owned(), configs.get(key).or(self.set.get(key))?.clone()));
+        [INCLUDE, EXCLUDE].into_iter().filter_map(value).collect()
     }
 
     /// Patterns, ACL rules and a synchronous mode need more rights than a mirror. Without these rights the records

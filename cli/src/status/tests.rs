@@ -380,7 +380,8 @@ fn stopped_patterns_need_attention_unless_the_whole_mirror_is_failed_over() {
     let writable = || PartitionDetail { writable: true, ..stopping() };
     for (details, condition, is_told) in [
         (vec![], Condition::PatternsStopped, true),
-        (vec![writable(), copying()], Condition::PatternsStopped, true),
+        (vec![copying()], Condition::PatternsStopped, true),
+        (vec![writable(), copying()], Condition::Copying, false),
         (vec![silent()], Condition::SourceSilent, true),
         (vec![writable(), stopping()], Condition::FailingOver, false),
         (vec![writable()], Condition::FailedOver, false),
@@ -389,7 +390,7 @@ fn stopped_patterns_need_attention_unless_the_whole_mirror_is_failed_over() {
         status.mirrors[0].described.stopped_patterns = Some("o.*,p".into());
         let page = page::text(&status);
         assert_eq!(status.mirrors[0].condition(), condition);
-        assert_eq!(status.is_healthy(), condition == Condition::FailedOver);
+        assert_eq!(status.is_healthy(), matches!(condition, Condition::FailedOver | Condition::Copying));
         for words in ["stopped the patterns", "--config mirror.topics.include= ", "include=o.*,p'"] {
             assert_eq!(page.contains(words), is_told, "{words}: {page}");
         }

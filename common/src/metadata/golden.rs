@@ -238,6 +238,7 @@ fn samples() -> Vec<MetadataRecord> {
                 overdue: Some(Overdue { topic: "t".into(), loss: "loss".into() }),
                 inherits: true,
                 source_change: Some(ASSOCIATION),
+                has_rejoined: true,
             },
         },
         R::WriterChain {
@@ -274,6 +275,7 @@ fn samples() -> Vec<MetadataRecord> {
                 topics: [(topic_id, Association(8))].into(),
                 leaving: [(topic_id, Association(9))].into(),
                 is_accepted: true,
+                patterns: Some(sync_patterns()),
             })),
         },
         R::InSync {
@@ -282,6 +284,7 @@ fn samples() -> Vec<MetadataRecord> {
                 request_id: 5,
                 mode: SyncMode::Fallback,
                 topics: [(topic_id, Association(8))].into(),
+                covers_patterns: true,
             })),
         },
         R::SyncHold {
@@ -291,8 +294,22 @@ fn samples() -> Vec<MetadataRecord> {
                 id: 5,
                 mode: SyncMode::Off,
                 timeout_ms: 6,
-                topics: [(topic_id, HeldTopic { since: MetadataOffset(7), partitions: 3 })].into(),
+                topics: [(
+                    topic_id,
+                    HeldTopic {
+                        since: MetadataOffset(7),
+                        partitions: 3,
+                        cause: super::synchronous::HoldCause::Fits,
+                    },
+                )]
+                .into(),
                 lift: Some(Lift { id: 8, is_forced: true }),
+                patterns: Some(super::synchronous::HeldPatterns {
+                    wanted: sync_patterns(),
+                    principal: "User:mirror".into(),
+                    address: "10.0.3.7".into(),
+                    since: MetadataOffset(9),
+                }),
             }),
         },
         R::SettledTopic {
@@ -568,6 +585,12 @@ fn operation() -> super::operations::MirrorOperation {
                 nothing_lost: true,
                 sync_topics: vec!["t".into()],
                 transactions: Some(settled_transactions()),
+                covers_patterns: true,
+            }),
+            coverage: Some(protocol::mirror::patterns::Coverage {
+                patterns: sync_patterns().patterns,
+                late: vec![OperationTopic { name: "t".into(), topic_id }],
+                refused: vec![id],
             }),
             inheritance: Some(protocol::mirror::operations::Inheritance {
                 configs: vec![protocol::mirror::create_mirror::MirrorConfig {
@@ -578,6 +601,14 @@ fn operation() -> super::operations::MirrorOperation {
             }),
         },
         has_stopped_patterns: true,
+    }
+}
+
+fn sync_patterns() -> protocol::mirror::patterns::SyncPatterns {
+    use protocol::mirror::patterns::{SyncPatterns, TopicFilter};
+    SyncPatterns {
+        patterns: TopicFilter { include: "t.*".into(), exclude: "tx".into() },
+        sync_topics: "t.".into(),
     }
 }
 
@@ -607,6 +638,7 @@ fn failover_report() -> protocol::mirror::failover_report::FailoverReport {
             nothing_lost: true,
             sync_topics: vec!["s".into()],
             transactions: Some(settled_transactions()),
+            covers_patterns: true,
         }),
         doubt: Doubt::GroupInUse,
         records: CopiedRecords {

@@ -30,9 +30,12 @@ pub struct MirrorMode {
     pub inherits: bool,
     /// The association that the newest change of source has given to all copies (ADR 92).
     pub source_change: Option<Association>,
+    /// A failback or a switchover has made this cluster the copy. So a fitting topic that only this cluster has was
+    /// left behind (ADR 91).
+    pub has_rejoined: bool,
 }
 
-fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change });
+fields!(MirrorMode { pause, drill, patterns_stopped, @3 overdue, @4 inherits, @4 source_change, @4 has_rejoined });
 
 /// Why a pause goes on. Both fields are empty until a broker has counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,6 +13,7 @@ use protocol::mirror::operations::{
 pub use protocol::mirror::operations::{
     Kind, OperationConsent, OperationOptions, OperationTopic, Progress, State, Step,
 };
+use protocol::mirror::patterns::{Coverage, TopicFilter};
 use protocol::mirror::plan_mirror::StricterConfig;
 use protocol::mirror::preview::{PreviewReason, PreviewSummary, TopicCounts};
 use protocol::mirror::reason::DescribedReason;
@@ -94,7 +95,7 @@ fields!(OperationOptions {
     @4 source_cluster_id
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
-fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance });
+fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance, @4 coverage });
 fields!(PreviewSummary { topics, reasons, left_out });
 fields!(TopicCounts {
     name,
@@ -110,7 +111,9 @@ fields!(TopicCounts {
 fields!(PreviewReason { reason, may_pass });
 fields!(Inheritance { configs, warnings });
 fields!(MirrorConfig { name, value });
-fields!(FailoverClaim { nothing_lost, sync_topics, transactions });
+fields!(FailoverClaim { nothing_lost, sync_topics, transactions, @4 covers_patterns });
+fields!(Coverage { patterns, late, refused });
+fields!(TopicFilter { include, exclude });
 fields!(KafkaPreview { topics, changes, notes, pause_ms, @4 carried });
 fields!(PreviewedTopic { name, partitions, to_push, kept_there, repairs, pads, shifts, is_copied_whole });
 fields!(KafkaChange { kind, name, text });

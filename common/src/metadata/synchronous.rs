@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::mirror::patterns::SyncPatterns;
 pub use protocol::mirror::synchronous::SyncMode;
 
 use super::delta::MetadataDelta;
@@ -27,6 +28,8 @@ pub struct SyncRequest {
     /// Topics of earlier requests, which the source may hold until it accepts this request.
     pub leaving: BTreeMap<TopicId, Association>,
     pub is_accepted: bool,
+    /// Only a strict request with a topic has them (ADR 91).
+    pub patterns: Option<SyncPatterns>,
 }
 
 /// At the copy: every leader of the source has acted on that request, and the copy had all that came before.
@@ -35,6 +38,8 @@ pub struct InSync {
     pub request_id: i64,
     pub mode: SyncMode,
     pub topics: BTreeMap<TopicId, Association>,
+    /// The source has shown that it holds each topic that fits the patterns of the request, also a future one.
+    pub covers_patterns: bool,
 }
 
 /// At the source: an accepted request. It outlives its topics, so that a late request finds a higher id.
@@ -49,6 +54,18 @@ pub struct SyncHold {
     pub timeout_ms: i32,
     pub topics: BTreeMap<TopicId, HeldTopic>,
     pub lift: Option<Lift>,
+    pub patterns: Option<HeldPatterns>,
+}
+
+/// A new topic that fits joins the hold in the batch that creates it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HeldPatterns {
+    pub wanted: SyncPatterns,
+    /// Of the request. It must be allowed to hold the new topic.
+    pub principal: String,
+    pub address: String,
+    /// When the hold got these patterns. If those of two holds fit a topic, the older ones take it.
+    pub since: MetadataOffset,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +74,18 @@ pub struct HeldTopic {
     pub since: MetadataOffset,
     /// When the source accepted the request with this id.
     pub partitions: i32,
+    pub cause: HoldCause,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HoldCause {
+    /// The request has named the topic.
+    #[default]
+    Named,
+    /// The topic has fitted the patterns at its creation. The copy may not know it.
+    Fits,
+    /// The copy has taken the topic over, and has then deleted it.
+    DeletedAtCopy,
 }
 
 /// The source goes on without the copy.
@@ -68,10 +97,13 @@ pub struct Lift {
     pub is_forced: bool,
 }
 
-fields!(SyncRequest { id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted });
-fields!(InSync { request_id, mode, topics });
-fields!(SyncHold { copy_cluster_id, mirror, id, mode, timeout_ms, topics, lift });
-fields!(HeldTopic { since, partitions });
+fields!(SyncRequest { id, mode, timeout_ms, lift_seen, topics, leaving, is_accepted, @4 patterns });
+fields!(InSync { request_id, mode, topics, @4 covers_patterns });
+fields!(SyncHold { copy_cluster_id, mirror, id, mode, timeout_ms, topics, lift, @4 patterns });
+fields!(HeldPatterns { wanted, principal, address, since });
+fields!(SyncPatterns { patterns, sync_topics });
+fields!(HeldTopic { since, partitions, @4 cause });
+codes!(HoldCause { 0 Named, 1 Fits, 2 DeletedAtCopy });
 fields!(Lift { id, is_forced });
 codes!(SyncMode { 0 Off, 1 Strict, 2 Fallback });
 
@@ -88,6 +120,12 @@ impl SyncRequest {
     /// The source may wait for this association of the topic.
     pub fn covers(&self, topic: TopicId, association: Association) -> bool {
         [&self.topics, &self.leaving].iter().any(|topics| topics.get(&topic) == Some(&association))
+    }
+}
+
+impl HeldTopic {
+    pub fn named(since: MetadataOffset, partitions: i32) -> HeldTopic {
+        HeldTopic { since, partitions, cause: HoldCause::Named }
     }
 }
 

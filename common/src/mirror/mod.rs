@@ -5,6 +5,7 @@ pub mod acl_command;
 pub mod borrowing;
 pub mod direction;
 pub mod expiry;
+pub mod fitting;
 pub mod group_survey;
 pub mod hindrance;
 pub mod history;

@@ -54,8 +54,12 @@ impl Preview {
     /// After a client has added the partitions of other leaders to the plan.
     pub fn judge_again(&mut self, operation: &MirrorOperation) {
         let before = std::mem::replace(&mut self.summary, judged(operation, &self.plan)).reasons;
-        let staying =
-            before.into_iter().filter(|one| one.reason.code.as_str() == ReasonCode::TopicStays.name());
+        let staying = before.into_iter().filter(|one| {
+            matches!(
+                ReasonCode::from_name(&one.reason.code),
+                Some(ReasonCode::TopicStays | ReasonCode::OnlyAtOldSource)
+            )
+        });
         self.summary.reasons.extend(staying);
     }
 

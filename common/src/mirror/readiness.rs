@@ -94,9 +94,10 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
     let (image, described) = (facts.image, facts.described);
     let name = described.mirror_name.as_str();
     let topics = image.topics.by_id.values().filter_map(|topic| topic.mirror.as_ref());
-    let mut topics = topics.filter(|topic| *topic.mirror == *name).peekable();
-    let is_empty = topics.peek().is_none();
-    let copies = topics.any(|topic| !topic.removed && topic.source_gone.is_none());
+    let topics = Vec::from_iter(topics.filter(|topic| *topic.mirror == *name));
+    let copies = topics.iter().any(|topic| !topic.removed && topic.source_gone.is_none());
+    // After a failover of the whole mirror nobody expects new topics, and the watch over the old site names them.
+    let expects_topics = topics.is_empty() || (copies && !topics.iter().any(|topic| topic.removed));
     let has_patterns = has_active_patterns(image, name);
     let mode = image.mirrors.get(name).map(|mirror| &mirror.mode);
     let should_sync = copies && facts.coordinator == Some(facts.broker) && !image.is_paused(name);
@@ -107,8 +108,7 @@ fn of_mirror(facts: &Facts<'_>) -> Vec<Reason> {
         (skips_acls, ReasonCode::AclsDiffer, "mirror.acl.include is NONE, so the mirror copies none"),
         (image.is_paused(name), ReasonCode::Paused, ""),
         (mode.is_some_and(|mode| mode.drill.is_some()), ReasonCode::Drill, ""),
-        // After a failover of the whole mirror, nobody expects new topics.
-        ((copies || is_empty) && stopped_patterns(image, name).is_some(), ReasonCode::PatternsStopped, ""),
+        (expects_topics && stopped_patterns(image, name).is_some(), ReasonCode::PatternsStopped, ""),
         ((has_patterns || copies) && described.listing_fails, ReasonCode::ListingFails, ""),
         (copies && facts.coordinator.is_none(), ReasonCode::Coordinator, "it has no leader"),
         (

@@ -110,6 +110,7 @@ reason_codes! {
     OnlyAtSource "only_at_source" Warns "only the source has the topic, so the failback does not take it",
     NewSourceIsOld "new_source_is_old" Fails "another cluster has taken over from the new source",
     TopicStays "topic_stays" Warns "the switchover does not move the topic",
+    NewTopic "new_topic" Fails "the mirror has not created the copy of a new topic yet",
 
     // Of the round trip with Apache Kafka.
     KafkaRightMissing "kafka_right_missing" Fails "the mirror's user lacks a permission at Kafka",
@@ -171,6 +172,8 @@ reason_codes! {
     /// Stands beside the `SourceTakesWrites` of the same topic, which released programs read.
     TakenBack "taken_back" Fails "the old source has taken over again",
     LeftAtSource "left_at_source" Warns "the old source has records that were not copied",
+    OnlyAtOldSource "only_at_old_source" Warns "only the old source has a topic that matches the mirror's patterns",
+    LeftBehind "left_behind" Fails "a topic has stayed at the old site, and has no copy",
 
     // Of topics and their configs.
     ListingFails "listing_fails" Fails "the mirror cannot list the topics of the source",

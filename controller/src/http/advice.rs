@@ -36,10 +36,7 @@ fn advice(code: ReasonCode) -> Option<&'static str> {
             "if the coordinator of the mirror or of a group stays unavailable, start a `failover` with `no_settle`. It \
              can abort transactions that the source has committed"
         }
-        OnlyAtSource => {
-            "it gets no copy here, unless mirror.topics.include matches it. To copy it, name it in `topics`, or start \
-             an `add` afterwards"
-        }
+        OnlyAtSource => "it gets no copy here. To copy it, name it in `topics`, or start an `add` afterwards",
         Paused => "a `resume` ends the pause",
         Drill => "an `undo` ends the drill, and a `failover` makes it final",
         _ => return None,

@@ -143,6 +143,8 @@ pub struct Operation {
     at_kafka: Option<KafkaPreview>,
     /// A `failover`: the copy has each record of `sync_topics` that the source has acknowledged. False: not proven.
     nothing_lost: bool,
+    /// `nothing_lost` also holds for topics that match the mirror's patterns, and that the copy has never seen.
+    covers_patterns: bool,
     /// The synchronous topics that `nothing_lost` speaks of.
     sync_topics: Vec<String>,
     /// A `failover` of synchronous topics. Null: not known.
@@ -189,6 +191,7 @@ impl From<wire::DescribedOperation> for Operation {
             copy: None,
             at_kafka: operation.progress.preview.map(Into::into),
             nothing_lost: claim.nothing_lost,
+            covers_patterns: claim.covers_patterns,
             report_state: None,
             report: FailoverReport(serde_json::Value::Null),
             sync_topics: claim.sync_topics.iter().map(ToString::to_string).collect(),
@@ -325,7 +328,7 @@ async fn completed(client: &Client, told: Option<wire::DescribedOperation>) -> R
         let told = claim.map(|claim| with_settling(claim, parts));
         let sync = SyncFacts { told, moment: Moment::Preview, ..SyncFacts::default() };
         let claim = conclude(&sync, &[]).claim.unwrap_or_default();
-        operation.nothing_lost = claim.nothing_lost;
+        (operation.nothing_lost, operation.covers_patterns) = (claim.nothing_lost, claim.covers_patterns);
         operation.transactions = claim.transactions.as_ref().map(Into::into);
     }
     operation.copy = Some(super::status::of_mirror(&operation.mirror, brokers, &[], &[])?);

@@ -400,6 +400,12 @@ impl Writer {
             }
             return;
         }
+        records.extend(mirror::new_topics::follow(
+            draft.image(),
+            &self.settings,
+            self.clock.now_ms(),
+            &records,
+        ));
         records.extend(mirror::synchronous::follow(draft.image(), &records));
         match secrets::seal(&mut records, &self.settings, new_salt) {
             Ok(0) => {}

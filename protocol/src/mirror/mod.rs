@@ -22,6 +22,7 @@ pub mod list_mirrors;
 pub mod list_source_topics;
 pub mod mirror_commands;
 pub mod operations;
+pub mod patterns;
 pub mod plan_mirror;
 pub mod preview;
 pub mod push_plan;

@@ -227,6 +227,8 @@ structure! {
         85 => plan: Option<super::preview::PreviewSummary>,
         /// `Failback` and `SwitchoverSource`. Null: the driver has not read the first mirror yet.
         86 => inheritance: Option<Inheritance>,
+        /// A switchover or a failback of a whole mirror that has patterns. Only the other half is told this.
+        91 => coverage: Option<super::patterns::Coverage>,
     }
 
     /// What a reverse mirror gets from the mirror of the other direction, when the operation makes its change.

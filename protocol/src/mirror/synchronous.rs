@@ -7,6 +7,7 @@ use super::CommandNote;
 use super::alter_fence::coded;
 use super::commits::SettledTransactions;
 use super::operations::named;
+use super::patterns::SyncPatterns;
 use super::reason::DescribedReason;
 use crate::error::{DecodeError, EncodeError};
 use crate::wire::{Field, Reader, Writer, structure};
@@ -59,6 +60,19 @@ coded! {
         /// The copy has all that the leader had when it began to hold.
         CaughtUp = 2,
     }
+
+    /// What a hold does about the topics that fit the mirror's patterns.
+    PatternState {
+        /// The source is below metadata level 4, or this is not its controller's answer to a `Look`.
+        #[default]
+        NotTold = 0,
+        /// The hold has no patterns.
+        Missing = 1,
+        /// A fitting topic is outside the hold, or a new one might be.
+        Partial = 2,
+        /// The hold has each fitting topic, and will take each new one.
+        Covered = 3,
+    }
 }
 
 structure! {
@@ -82,6 +96,15 @@ structure! {
         topics: Vec<Uuid>,
         /// The copy has taken these topics over. They stay in the hold if they are in it, and never join it.
         failed_over: Vec<Uuid>,
+    }
+    tagged {
+        0 => patterns: Option<SyncPatterns>,
+        /// The copy adds no topic now. So `patterns` stay in the hold if it has any, and never join it.
+        1 => are_patterns_stopped: bool,
+        /// New topics that the patterns have put into the hold, and that the copy will not take.
+        2 => declined: Vec<Uuid>,
+        /// Those of `failed_over` that the copy has deleted since.
+        3 => deleted: Vec<Uuid>,
     }
 
     pub struct AlterSyncHoldResponse {
@@ -113,6 +136,7 @@ structure! {
     tagged {
         /// The partitions that the broker leads, and for which the copy has confirmed nothing to this leader.
         0 => unconfirmed_partitions: i32,
+        1 => pattern_state: PatternState,
     }
 
     pub struct DescribedHeldTopic {
@@ -121,6 +145,10 @@ structure! {
         /// At the hold's record. Later partitions are held from their beginning.
         partitions_at_start: i32,
         partitions: i32,
+    }
+    tagged {
+        /// The patterns have put it into the hold, and no request has named it yet.
+        0 => is_new: bool,
     }
 
     pub struct ConfirmCopiesRequest {
@@ -187,5 +215,9 @@ structure! {
         sync_topics: Vec<StrBytes>,
         /// Null: not known. Before the settling only the mirror's coordinator can tell.
         transactions: Option<SettledTransactions>,
+    }
+    tagged {
+        /// `nothing_lost` also holds for the fitting topics that this cluster has never seen.
+        0 => covers_patterns: bool,
     }
 }

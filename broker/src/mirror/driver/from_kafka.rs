@@ -6,13 +6,14 @@ use std::sync::Arc;
 use common::config::topic::copying::FENCE;
 use common::metadata::MetadataImage;
 use common::metadata::operations::MirrorOperation;
-use common::mirror::operation::from_kafka::{Answers, Memory, Next, Question, next};
+use common::mirror::operation::from_kafka::{Answers, Memory, Next, Question, copied_late_topics, next};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::process::fault;
 use protocol::ApiKey;
 use tokio::time::Instant;
 
 use super::Driver;
+use super::plain::listed_topics;
 use super::steps::Turn;
 use super::switchover::questions::Questions;
 use crate::mirror::metadata_sync::findings::printable;
@@ -34,7 +35,7 @@ pub(super) async fn turn(
                 Box::pin(questions.ask(operation, question, &mut answers.here)).await;
             }
             Next::Ask(question) => match driver.mirroring.manager.source(&operation.mirror, image) {
-                Some(client) => Box::pin(ask_kafka(&client, operation, question, &mut answers)).await,
+                Some(client) => Box::pin(ask_kafka(&client, operation, image, question, &mut answers)).await,
                 None => return Turn::Wait(Some(Reason::new(ReasonCode::NotKnown, "the mirror was deleted"))),
             },
             Next::Propose(proposal) => return Turn::Propose(proposal),
@@ -46,6 +47,7 @@ pub(super) async fn turn(
 async fn ask_kafka(
     client: &SourceClient,
     operation: &MirrorOperation,
+    image: &MetadataImage,
     question: Question,
     answers: &mut Answers,
 ) {
@@ -67,6 +69,19 @@ async fn ask_kafka(
         Question::EpochEnds => {
             let copies = answers.here.copy_ends.clone().unwrap_or_default();
             answers.epoch_ends = told(configs::epoch_ends(client, &topics, &copies).await);
+        }
+        Question::AllTopics => {
+            answers.all_topics = told(client.metadata(None).await.map(|listing| listed_topics(&listing)));
+        }
+        Question::LateTopics => {
+            let listed = answers.all_topics.as_ref().and_then(|all| all.as_deref().ok()).unwrap_or_default();
+            let (late, keys) = (copied_late_topics(operation, image, listed), FENCE.map(|(key, _)| key));
+            answers.late_topics = match configs::read_configs(client, &late, &keys).await {
+                Ok(shown) => {
+                    told(configs::missing_rights(client, &late).await.map(|missing| (shown, missing)))
+                }
+                Err(why) => told(Err(why)),
+            };
         }
         Question::SecondLook => {
             fault::point("switchover.second_look", &operation.mirror).await;

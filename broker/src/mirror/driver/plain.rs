@@ -10,6 +10,7 @@ use common::metadata::operations::{MirrorOperation, OperationTopic};
 use common::mirror::operation::{Next, Observed, Question, next};
 use common::mirror::reason::Refusal;
 use common::mirror::reverse::excluded_keys;
+use common::names::is_valid_topic_name;
 use futures::future::join_all;
 use protocol::Response;
 use protocol::mirror::DescribeMirrorsRequest;
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 
 use super::Driver;
 use super::steps::Turn;
+use crate::mirror::source::SourceMetadata;
 use crate::mirror::synchronous::holder;
 use crate::mirror::{Mirroring, plan};
 
@@ -91,9 +93,13 @@ async fn source_topics(mirroring: &Mirroring, mirror: &str) -> Result<Vec<Operat
     let client = plan::source_of(mirroring, mirror).map_err(|(code, why)| Refusal::new(code, why))?;
     let listing =
         client.metadata(None).await.map_err(|failure| plan::source_refusal(&failure, failure.to_string()))?;
+    Ok(listed_topics(&listing))
+}
+
+pub(super) fn listed_topics(listing: &SourceMetadata) -> Vec<OperationTopic> {
     let topics = listing.topics.values().filter(|topic| !topic.internal).map(|topic| OperationTopic {
         name: topic.name.to_string().into(),
         topic_id: listing.id_of(topic).map(|id| id.0).unwrap_or_default(),
     });
-    Ok(topics.collect())
+    topics.filter(|topic| is_valid_topic_name(&topic.name)).collect()
 }

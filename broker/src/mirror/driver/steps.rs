@@ -168,6 +168,9 @@ pub(super) async fn drive(driver: &Driver, id: Uuid) {
                 Some(Reason::new(ReasonCode::NotKnown, format!("the controller has not taken a step: {why}")))
             }
         };
+        if waits_for.as_ref().is_some_and(|reason| reason.code == ReasonCode::NewTopic) {
+            driver.mirroring.manager.mirrors().hurry_refresh(&operation.mirror);
+        }
         // A switchover to Kafka that goes back keeps its cause.
         if let Some(reason) = waits_for.filter(|_| (rules, step) != (Rules::ToKafka, Step::Cancelling))
             && told_at.elapsed() > TELLS_AFTER.max(moved_at.elapsed() / 10)

@@ -12,7 +12,9 @@ use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::synchronous::copies;
 use common::mirror::synchronous::report::SyncReport;
 use common::mirror::synchronous::status::state_of;
-use common::mirror::synchronous::step::{Coordinator, Next, Seen, Source, is_joining, needs_source};
+use common::mirror::synchronous::step::{
+    Coordinator, NewTopics, Next, Seen, Source, is_joining, needs_source,
+};
 use common::process::fault;
 use common::process::task::spawn_on;
 use futures::future::join_all;
@@ -251,7 +253,12 @@ impl Job {
         let source = holder::look(&client).await?;
         let mut seen = Seen { leaders, source_partitions, ..self.seen(source, &client) };
         let may_list = self.listed_at.is_none_or(|at| at.elapsed() >= BETWEEN_LISTINGS);
-        if lacks_partitions(image, request, &seen) || (may_list && has_deleted_topic(image, request, &seen)) {
+        let lacks_topic = matches!(&seen.source, Source::Hold(Some(hold))
+            if NewTopics::of(image, &self.mirror, request, hold).arriving.is_some());
+        if lacks_topic
+            || lacks_partitions(image, request, &seen)
+            || (may_list && has_deleted_topic(image, request, &seen))
+        {
             self.listed_at = Some(Instant::now());
             self.mirroring.manager.mirrors().hurry_refresh(&self.mirror);
         }
@@ -336,6 +343,12 @@ impl Job {
         }
         match (report, doubt(report)) {
             (SyncReport::InSync { .. }, _) => info!(mirror = %self.mirror, "the copy is in sync"),
+            (SyncReport::Covered { is_covered, .. }, _) => {
+                info!(mirror = %self.mirror, is_covered, "whether the source waits for all fitting topics has changed")
+            }
+            (SyncReport::AskAgain { .. }, _) => {
+                info!(mirror = %self.mirror, "the source's hold must take the patterns, or must free a new topic")
+            }
             (_, Some(reason)) => warn!(mirror = %self.mirror, why = reason.detail, "the copy is not in sync"),
             (_, None) => {
                 info!(mirror = %self.mirror, "the source has accepted the mirror's synchronous mode")
@@ -349,6 +362,7 @@ impl Job {
 fn doubt(report: SyncReport) -> Option<Reason> {
     let detail = match report {
         SyncReport::Accepted { .. } | SyncReport::InSync { .. } => return None,
+        SyncReport::Covered { .. } | SyncReport::AskAgain { .. } => return None,
         SyncReport::Lifted { .. } => "the source has gone on alone",
         SyncReport::HoldLost { .. } => "the source does not wait as this cluster has asked",
     };

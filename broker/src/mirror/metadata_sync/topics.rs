@@ -7,6 +7,8 @@ use common::config::mirror::topics::StandingPatterns;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
+pub use common::mirror::fitting::NEEDS_LEVEL;
+use common::mirror::fitting::why_skipped;
 use common::mirror::stand_in::STAND_IN_LEVEL;
 use common::mirror_state::SourceGone;
 use protocol::ErrorCode;
@@ -15,9 +17,6 @@ use crate::mirror::source::{SourceMetadata, SourceTopic};
 
 /// Complete listings in a row that must leave a topic out before it counts as gone (rules.md#source-identity).
 const LISTINGS_WITHOUT: u32 = 2;
-
-pub const NEEDS_LEVEL: &str =
-    "the source is too old to tell topic ids, so run `kagami quorum upgrade` here first";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicPlan {
@@ -123,17 +122,6 @@ fn add_by_patterns(image: &MetadataImage, mirror: &str, listing: &SourceMetadata
             plan.complaints.push(format!("{name} fits a pattern, but is not copied: {why}"));
             plan.skips.push((name.clone(), why));
         }
-    }
-}
-
-/// For a topic that no pattern takes. `None`: this cluster has that very topic, or waits to create it.
-fn why_skipped(image: &MetadataImage, name: &str, id: Option<TopicId>) -> Option<&'static str> {
-    match (image.topic(name), id) {
-        (Some(here), id) => id.filter(|id| *id != here.id).map(|_| "another topic has its name here"),
-        _ if image.pending_mirror_topics.contains_key(name) => None,
-        (None, None) => Some(NEEDS_LEVEL),
-        (None, Some(id)) if image.topic_by_id(id).is_some() => Some("another topic has its id here"),
-        (None, Some(_)) => Some("it was deleted here, and only `kagami mirror add` brings it back"),
     }
 }
 

@@ -13,6 +13,7 @@ use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use uuid::Uuid;
 
+use super::left_behind::LeftBehind;
 use crate::mirror::metadata_sync::checked::Checked;
 use crate::mirror::metadata_sync::findings::bounded;
 use crate::mirror::to_kafka::push::QUIET_MS;
@@ -48,6 +49,7 @@ pub struct Findings {
     /// By partition and the offset of its release: up to here the old source has only markers behind that offset.
     pub(super) markers_until: HashMap<(TopicIdPartition, Offset), Offset>,
     silence: Option<DrillSilence>,
+    pub(super) left_behind: LeftBehind,
 }
 
 /// The source has answered no question in this drill since then.
@@ -59,7 +61,7 @@ struct DrillSilence {
 
 /// The records that the old source has behind the offsets at which this cluster took over.
 #[derive(Clone, Default)]
-struct BeyondRelease {
+pub(super) struct BeyondRelease {
     /// Of each partition whose leader has answered since the release.
     records: BTreeMap<i32, i64>,
     /// `None`: no log has grown since its first answer. What that answer shows may be the lag at the failover.
@@ -69,7 +71,7 @@ struct BeyondRelease {
 }
 
 impl BeyondRelease {
-    fn note(&mut self, partition: i32, records: i64, is_promised: bool, now_ms: i64) {
+    pub(super) fn note(&mut self, partition: i32, records: i64, is_promised: bool, now_ms: i64) {
         let earlier = self.records.get(&partition).copied();
         if earlier.is_some_and(|earlier| records > earlier) {
             self.grew_ms = Some(now_ms);
@@ -82,7 +84,7 @@ impl BeyondRelease {
         self.records.values().copied().fold(0, i64::saturating_add)
     }
 
-    fn is_growing(&self, now_ms: i64) -> bool {
+    pub(super) fn is_growing(&self, now_ms: i64) -> bool {
         self.grew_ms.is_some_and(|grew_ms| now_ms - grew_ms < QUIET_MS)
     }
 
@@ -156,6 +158,7 @@ impl Findings {
             .chain(writes.flatten())
             .chain(self.silence_in_drill(drill_of(image, mirror), now_ms))
             .chain(skipped.cloned())
+            .chain(self.left_behind.reasons(image, mirror, now_ms))
             .chain(bounded(borrowing::reasons(image, mirror)))
             .collect()
     }

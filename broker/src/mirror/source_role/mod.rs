@@ -2,6 +2,7 @@
 //! be a ready copy itself. After a failover, the old source should take no writes. The mirror's coordinator asks.
 
 mod findings;
+mod left_behind;
 mod markers;
 
 use std::collections::{HashMap, HashSet};
@@ -21,13 +22,14 @@ use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::{ApiKey, Request, Response};
 
 pub use self::findings::Findings;
+use self::left_behind::{Seen, Stage};
 use super::metadata_sync::checked::Checked;
 use super::metadata_sync::findings::printable;
 use super::metadata_sync::runner::SyncJob;
 use super::source::client::unexpected;
 use super::source::metadata::by_leader;
 use super::source::position::{self, Asked};
-use super::source::{SourceClient, ends, writer_epochs};
+use super::source::{SourceClient, SourceMetadata, ends, writer_epochs};
 use super::state::{LastMirrored, SourceFailure};
 use crate::metadata::MetadataCache;
 
@@ -114,7 +116,11 @@ impl RoleWatch {
     async fn look(&self, image: &MetadataImage) -> Result<(), SourceFailure> {
         let client = &self.client;
         let mut topics = findings::watched_topics(image, &client.mirror);
+        let is_pushing = image.pushes_of(&client.mirror).any(|(_, push)| push.is_running());
         if topics.is_empty() {
+            let stage = Stage { has_failed_back: false, is_complete: is_pushing };
+            let left = Box::pin(left_behind::look(client, image, stage)).await?;
+            self.findings.lock().left_behind.note(left, self.clock.steady_ms());
             return Ok(());
         }
         fault::point("mirror.role.ask", &client.mirror).await;
@@ -123,6 +129,7 @@ impl RoleWatch {
         let checked = Checked::of(&topics);
         let (mut released, mut chained): (Vec<_>, Vec<_>) =
             topics.into_iter().partition(|topic| topic.is_failover_accepted());
+        let has_failed_back = released.iter().any(|topic| copies.contains(&topic.id));
         released.retain(|topic| !copies.contains(&topic.id));
         chained.retain(|topic| copies.contains(&topic.id));
         let verdicts = if chained.is_empty() { None } else { verdicts(client).await.ok() };
@@ -131,7 +138,8 @@ impl RoleWatch {
         let has_taken_back = |topic: &&Arc<TopicImage>| {
             chains.get(&topic.id).is_some_and(|theirs| direction(image, topic, theirs) == Direction::Onward)
         };
-        let taken_back = released.iter().filter(has_taken_back).map(|topic| topic.id).collect();
+        let taken_back: HashSet<TopicId> =
+            released.iter().filter(has_taken_back).map(|topic| topic.id).collect();
         let switched = findings::switched_topics(image, &client.mirror, self.clock.now_ms());
         let (unspoiled, known) = {
             let found = self.findings.lock();
@@ -146,7 +154,15 @@ impl RoleWatch {
                 self.findings.lock().pass_over_markers(topic, partition, end);
             }
         }
+        let is_switched = released.iter().any(|topic| switched.contains(&topic.id));
+        let stage = Stage { has_failed_back, is_complete: is_pushing || is_switched };
+        // The new topics of a source that has taken over again are those of production.
+        let left = match taken_back.is_empty() {
+            true => Box::pin(left_behind::look(client, image, stage)).await?,
+            false => Seen::default(),
+        };
         let mut found = self.findings.lock();
+        found.left_behind.note(left, self.clock.steady_ms());
         found.note_chain(&chained, verdicts.as_deref(), &client.identity().own_cluster_id);
         found.note_skipped(image, &client.mirror, verdicts.as_deref().unwrap_or_default());
         found.note_ends(&released, &ends, &switched, self.clock.steady_ms());
@@ -223,12 +239,33 @@ async fn ends_of(
     client: &SourceClient,
     topics: &[Arc<TopicImage>],
 ) -> Result<HashMap<TopicIdPartition, Offset>, SourceFailure> {
-    let ids: HashMap<Arc<str>, TopicId> = topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect();
-    let names = Vec::from_iter(ids.keys().cloned());
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let metadata = client.metadata(Some(&names)).await?;
+    let listed = |topic: &Arc<TopicImage>| Listed {
+        name: topic.name.clone(),
+        id: topic.id,
+        partitions: topic.partitions.len(),
+    };
+    let topics = Vec::from_iter(topics.iter().map(listed));
+    ends_at_leaders(client, &metadata, &topics).await
+}
+
+/// A topic of the source, which this cluster need not have.
+struct Listed {
+    name: Arc<str>,
+    id: TopicId,
+    partitions: usize,
+}
+
+async fn ends_at_leaders(
+    client: &SourceClient,
+    metadata: &SourceMetadata,
+    topics: &[Listed],
+) -> Result<HashMap<TopicIdPartition, Offset>, SourceFailure> {
+    let ids: HashMap<Arc<str>, TopicId> = topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect();
     let mut led = Vec::new();
     for topic in topics {
-        for index in (0..).take(topic.partitions.len()) {
+        for index in (0..).take(topic.partitions) {
             if let Ok(leader) = metadata.leader_of(&topic.name, TopicIdPartition::new(topic.id, index)) {
                 let wanted = ends::of(index, leader.epoch);
                 led.push((leader, (topic.name.clone(), wanted)));

@@ -25,7 +25,7 @@ use crate::replica::state::CopyReport;
 use crate::replica::{AppendOptions, WaitFailure};
 
 fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
-    let held = HeldTopic { since: cluster.image().offset.next(), partitions: 1 };
+    let held = HeldTopic::named(cluster.image().offset.next(), 1);
     let hold = Arc::new(SyncHold {
         copy_cluster_id: "berlin".into(),
         mirror: "dr".into(),
@@ -33,7 +33,7 @@ fn hold(cluster: &Cluster, mode: SyncMode, timeout_ms: i32) -> Arc<SyncHold> {
         mode,
         timeout_ms,
         topics: [(topic_id(), held)].into(),
-        lift: None,
+        ..Default::default()
     });
     cluster.commit(vec![MetadataRecord::SyncHold { hold: hold.clone() }]);
     hold

@@ -25,6 +25,7 @@ const END_PATIENCE_MS: i32 = 2_000;
 pub struct Claim {
     /// False: not proven.
     pub nothing_lost: bool,
+    pub covers_patterns: bool,
     pub topics: Vec<String>,
     pub transactions: Option<SettledTransactions>,
     pub(super) facts: SyncFacts,
@@ -39,7 +40,13 @@ impl Claim {
         let claim = conclude(&facts, &[]).claim.unwrap_or_default();
         let topics = texts(&claim.sync_topics);
         facts.topics.extend(topics.iter().cloned());
-        Claim { nothing_lost: claim.nothing_lost, topics, transactions: claim.transactions, facts }
+        Claim {
+            nothing_lost: claim.nothing_lost,
+            covers_patterns: claim.covers_patterns,
+            topics,
+            transactions: claim.transactions,
+            facts,
+        }
     }
 
     /// As the cluster stands now. The claim is none of a failover that moves no synchronous topic.
@@ -129,7 +136,7 @@ mod tests {
         let failover = Some(FailoverClaim {
             nothing_lost: true,
             sync_topics: vec!["orders".into()],
-            transactions: None,
+            ..Default::default()
         });
         let sync = SyncStatus { mode: SyncMode::Strict, failover, ..Default::default() };
         Claim::of(&sync, &chosen.split(' ').map(str::to_owned).collect(), Moment::Before)

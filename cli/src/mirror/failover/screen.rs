@@ -137,7 +137,12 @@ pub fn claim_rows(claim: Option<&FailoverClaim>, doubt: Doubt, source: &str, ten
             format!(
                 "This holds unless somebody ran `unsync --force` at {source}, or restored its quorum, while the link was down."
             ),
-            format!("Topics that {source} created after its last answer are not covered."),
+            match claim.covers_patterns {
+                true => format!(
+                    "{source} has acknowledged no record in a new topic that matches the synchronous patterns."
+                ),
+                false => format!("Topics that {source} created after its last answer are not covered."),
+            },
         ],
         Doubt::Fallback => vec![may_lack(&format!("in the mode fallback {source} may have continued alone"))],
         Doubt::NotSettled => vec![may_lack("--no-settle aborts transactions that were committed")],

@@ -145,8 +145,12 @@ fn the_result_of_a_strict_mirror_names_the_topics_that_its_claim_does_not_cover(
         mixed_topics: Some(Vec::new()),
         ..Default::default()
     });
-    let failover =
-        Some(FailoverClaim { nothing_lost: true, sync_topics: vec!["payments".into()], transactions });
+    let failover = Some(FailoverClaim {
+        nothing_lost: true,
+        sync_topics: vec!["payments".into()],
+        transactions,
+        covers_patterns: false,
+    });
     let sync = SyncStatus { mode: SyncMode::Strict, failover, ..Default::default() };
     check("result-strict", &result_page(MirrorLook { sync, ..dead_source() }, None));
 }

@@ -86,7 +86,9 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         let older = OlderConsent { delete_older_records };
         return rejoin::verb::undo(&mut session, &mirror, &selection, no_salvage, older, consent).await;
     }
-    output::fields(json!({ "nothing_lost": false, "report": null, "report_state": null }));
+    output::fields(
+        json!({ "nothing_lost": false, "covers_patterns": false, "report": null, "report_state": null }),
+    );
     output::fields(Claim::default().fields(None));
     if accept_fewer_replicas {
         Box::pin(request::require_fewer_replicas_level(&mut session)).await?;
@@ -106,7 +108,9 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         note(&seen, seen.writable);
         drill_seen = number_in_drill(&seen);
         if consent.dry_run {
-            output::fields(json!({ "nothing_lost": seen.claim.nothing_lost }));
+            output::fields(
+                json!({ "nothing_lost": seen.claim.nothing_lost, "covers_patterns": seen.claim.covers_patterns }),
+            );
             println!("{}", pages::DRY_RUN);
             return Ok(());
         }
@@ -213,6 +217,7 @@ async fn tell_end(
     let FailedOver { before, standing, took, .. } = over;
     note(before, standing.done);
     output::fields(json!({ "left": standing.left, "nothing_lost": before.claim.nothing_lost }));
+    output::fields(json!({ "covers_patterns": before.claim.covers_patterns }));
     let flags = session.site().flags();
     if before.topics.is_empty() && standing.left.is_empty() {
         let status = output::next(session.site().status_command());

@@ -142,7 +142,8 @@ impl Run<'_> {
         let ids = [self.pair.source_id.clone(), self.pair.copy_id.clone()];
         let operation = self.halves[own].0.clone();
         let (cluster_id, peer_id) = (ids[own].clone(), ids[other].clone());
-        let half = Half { operation: &operation, topics: standings[own].clone(), cluster_id, peer_id };
+        let half =
+            Half { operation: &operation, topics: standings[own].clone(), cluster_id, peer_id, image: None };
         let mut answers = Answers::default();
         let proposal = loop {
             let now = Instant::now();

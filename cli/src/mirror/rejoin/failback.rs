@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
 use common::mirror::direction::Force;
 use protocol::ApiKey;
 use protocol::mirror::list_mirrors::ListedMirror;
@@ -156,22 +157,22 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     let force =
         if force { Force::Always } else { Box::pin(sides.check(&name, &new_configs, &topics)).await? };
     check_ids(&topics, &ours, &theirs, from.name())?;
-    let new = theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
-    let new = words::some_of(new);
-    if selection.is_none() && !new.is_empty() {
-        println!(
-            "Only {} has these topics, and only --topic or a pattern of the mirror copies them: {new}",
-            from.name()
-        );
-    }
     let first =
         their_past.mirrors.iter().find(|look| look.partitions.iter().any(|one| topics.contains(&one.topic)));
     let filters = match first {
         Some(look) => Filters::of(&mut there, &look.head.mirror_name).await?,
         None => Filters::default(),
     };
+    let mut patterns = BTreeMap::new();
+    if selection.is_none() {
+        patterns = filters.patterns(&new_configs);
+        let new =
+            theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
+        tell_of_new_topics(new.collect(), &patterns, from.name());
+    }
     let topics = topics.into_iter().collect();
     let mut rejoin = Rejoin {
+        patterns,
         no_salvage,
         older,
         filters,
@@ -197,6 +198,25 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         println!("Production still runs at {}. To move it back: {home}", from.name());
     }
     Ok(())
+}
+
+fn tell_of_new_topics(new: Vec<&String>, patterns: &BTreeMap<String, String>, other: &str) {
+    let list = |key: &str| patterns.get(key).map_or("", String::as_str);
+    let compiled = StandingPatterns::parse(list(INCLUDE), list(EXCLUDE));
+    let (fitting, others): (Vec<&String>, Vec<&String>) =
+        new.into_iter().partition(|name| compiled.as_ref().is_some_and(|patterns| patterns.fits(name)));
+    if !fitting.is_empty() {
+        let names = words::some_of(fitting);
+        println!(
+            "Only {other} has these topics, and a reverse mirror with the same patterns copies them: {names}"
+        );
+    }
+    if !others.is_empty() {
+        let names = words::some_of(others);
+        println!(
+            "Only {other} has these topics, and only --topic or a pattern of the mirror copies them: {names}"
+        );
+    }
 }
 
 /// The topics that the other cluster has copied from this cluster.

@@ -28,7 +28,7 @@ use super::selection::Selection;
 use crate::admin::configs::{alter_mirror, wire_configs};
 use crate::admin::gather::{DescribedPartition, MirrorLook, look_at};
 use crate::admin::history::Command;
-use crate::admin::operation::{Operation, Watched, await_undo};
+use crate::admin::operation::{Operation, Watched, await_undo, stores_operations};
 use crate::admin::text;
 use crate::admin::wait::{OnProgress, Standing, Wanted, watch};
 use crate::failure::{Failure, and};
@@ -50,6 +50,8 @@ struct Rejoin {
     new_source: Option<NewSource>,
     filters: Filters,
     topics: Vec<String>,
+    /// Of a failback of all topics: the patterns by which its preview names the topics that stay behind.
+    patterns: BTreeMap<String, String>,
     may_cut: MayCut,
     /// Of a failback and of a change of source.
     force: Force,
@@ -124,6 +126,7 @@ impl Rejoin {
             new_source: None,
             filters: Filters::default(),
             topics,
+            patterns: BTreeMap::new(),
             may_cut,
             force: Force::No,
             no_salvage: false,
@@ -197,6 +200,7 @@ impl Rejoin {
             request.topics.clear();
             request.options.source_cluster_id = text(&new_source.cluster_id);
         }
+        request.configs = wire_configs(&self.patterns);
         request
     }
 
@@ -228,7 +232,7 @@ impl Rejoin {
     }
 
     async fn carry_out(
-        self,
+        mut self,
         session: &mut Session,
         command: &Command,
         progress: OnProgress<'_>,
@@ -249,6 +253,14 @@ impl Rejoin {
             // The last step of a switchover is no operation of its own.
             (_, MayCut::Nothing) => operation.send_as_older_request(session).await?,
             _ => operation.start(session).await?,
+        }
+        // The cluster adds the fitting topics that only the source has.
+        if kind == Kind::Failback
+            && stores_operations(session).await?
+            && let Ok(started) = Box::pin(Watched::of(session, command.note().id)).await
+        {
+            self.topics =
+                Vec::from_iter(BTreeSet::from_iter(self.topics.into_iter().chain(started.topics())));
         }
         let (standing, partitions) =
             watch(session, &self.mirror, &self.topics, Wanted::Mirroring, PREPARING_CUTS, progress).await?;

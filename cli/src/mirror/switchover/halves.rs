@@ -1,12 +1,14 @@
 //! Steps 2 to 5 if both clusters store operations: the command starts a half at each cluster, and only watches.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use common::metadata::operations::CONFIRMED_LEVEL;
 use common::mirror::operation::switchover::{Side, listed, peer_name};
 use common::mirror::reason::ReasonCode;
+use protocol::messages::TopicName;
 use protocol::mirror::DeleteMirrorRequest;
-use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::alter_fence::{TopicStanding, TopicToFence};
 use protocol::mirror::cut_detail::PREPARING_CUTS;
 use protocol::mirror::operations::{
     DescribedOperation, Kind, OperationConsent, OperationOptions, Progress, StartMirrorOperationRequest,
@@ -24,10 +26,11 @@ use crate::interrupt::Interrupts;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::pair::steps::{despite, drained_text, fenced_text, step_done};
 use crate::mirror::pair::way_back::WayBack;
-use crate::mirror::pair::{PEER_PATIENCE, Pair, and, copies_groups, finish, topic_names};
+use crate::mirror::pair::{PEER_PATIENCE, Pair, and, copies_groups, finish, partition_count, topic_names};
+use crate::mirror::results::tell;
 use crate::session::Session;
-use crate::terminal;
 use crate::verdict::{code, sentence};
+use crate::{terminal, words};
 
 /// What the clusters know of a switchover of this mirror.
 #[derive(Clone, Copy, PartialEq)]
@@ -81,7 +84,8 @@ pub async fn cancel(session: &mut Session, id: Uuid) -> Result<(), Failure> {
 
 struct Watch<'a> {
     pair: &'a mut Pair,
-    topics: &'a [TopicStanding],
+    /// The patterns of the mirror can add topics until the copy takes over.
+    topics: Vec<TopicStanding>,
     way_back: &'a WayBack,
     id: Uuid,
     /// The last moment at which the source surely took writes.
@@ -103,7 +107,8 @@ pub async fn run(
     let with_groups = copies_groups(&mut pair.copy, &pair.mirror).await?;
     let is_done_confirmed = has_level(&mut pair.copy, CONFIRMED_LEVEL).await?;
     let (id, round_trip) = (pair.command.note().id, Duration::ZERO);
-    let mut watch = Watch { id, pair, topics, way_back, open_at: None, round_trip, is_done_confirmed };
+    let mut watch =
+        Watch { id, pair, topics: topics.to_vec(), way_back, open_at: None, round_trip, is_done_confirmed };
     if let Err(failure) = Box::pin(watch.start(found)).await {
         Box::pin(watch.delete_new_mirror()).await;
         return Err(failure);
@@ -167,7 +172,7 @@ impl Watch<'_> {
             id: self.id,
             mirror_name: text(mirror),
             kind,
-            topics: Some(listed(self.topics)),
+            topics: Some(listed(&self.topics)),
             consent,
             options: OperationOptions {
                 duration_ms: arguments.max_pause.as_millis() as i64,
@@ -189,10 +194,10 @@ impl Watch<'_> {
         self.pair.go_on_for(max_pause + self.pair.arguments.target.common.timeout());
         Box::pin(self.until(|source, _| has_fenced(source))).await?;
         self.pair.go_on_for(max_pause + PEER_PATIENCE);
-        step_done(2, &fenced_text(&self.pair.names().0, self.topics, None)).await;
+        step_done(2, &fenced_text(&self.pair.names().0, &self.topics, None)).await;
         Box::pin(self.until(|source, copy| source.step == Step::Sealed || copy.step == Step::Releasing))
             .await?;
-        step_done(3, &drained_text(self.topics, with_groups)).await;
+        step_done(3, &drained_text(&self.topics, with_groups)).await;
         Ok(())
     }
 
@@ -292,18 +297,41 @@ impl Watch<'_> {
         }
         let pause = Box::pin(self.await_release()).await?;
         self.pair.renew();
+        Box::pin(self.follow_topics()).await;
+        self.pair.renew();
         let result = Box::pin(self.await_way_back()).await;
         if result.is_ok() {
             // The controller has ended the entry of the history. Only the command has measured the pause.
             let pair = &mut *self.pair;
             pair.command.ended(&mut pair.copy, &pair.mirror, Ended::Done, pause, "nothing").await;
         }
-        Box::pin(finish::tell_end(self.pair, self.topics, self.way_back, result)).await
+        Box::pin(finish::tell_end(self.pair, &self.topics, self.way_back, result)).await
+    }
+
+    /// Step 5 waits for the topics that have really moved. If the copy does not tell them, it waits for those of step 1.
+    async fn follow_topics(&mut self) {
+        let Ok(half) = Watched::of(&mut self.pair.copy, self.id).await else { return };
+        let (before, moved) =
+            (BTreeSet::from_iter(topic_names(&self.topics)), BTreeSet::from_iter(half.topics()));
+        if before == moved {
+            return;
+        }
+        let named = half.told.topics.into_iter().map(|topic| TopicToFence {
+            name: TopicName(topic.name),
+            topic_id: topic.topic_id,
+            ..Default::default()
+        });
+        let Ok(topics) = self.pair.look(Side::Copy, named.collect()).await else { return };
+        self.topics = topics;
+        tell!(Switchover { topics: topic_names(&self.topics), partitions: partition_count(&self.topics) });
+        if !moved.is_subset(&before) {
+            println!("These new topics have moved too: {}", words::some_of(moved.difference(&before)));
+        }
     }
 
     async fn await_release(&mut self) -> Result<Duration, Failure> {
         if !self.is_done_confirmed {
-            return finish::await_release(self.pair, self.topics, self.open_at).await;
+            return finish::await_release(self.pair, &self.topics, self.open_at).await;
         }
         self.pair.renew();
         let (began, goes_on) = (Instant::now(), format!("The release goes on. Then: {}", self.pair.again()));
@@ -316,7 +344,7 @@ impl Watch<'_> {
     }
 
     async fn await_way_back(&mut self) -> Result<usize, Failure> {
-        let (session, names) = (&mut self.pair.source, topic_names(self.topics));
+        let (session, names) = (&mut self.pair.source, topic_names(&self.topics));
         let source = await_end(session, self.id, &[Step::Preparing]).await?;
         if source.step != Step::Preparing {
             return Err(Failure::refused(why(&source)));

@@ -88,7 +88,8 @@ impl Peer {
         operation.options.force = if force { Force::Always } else { Force::No }.code();
         let fence = Some(DescribedFence { stage, ..Default::default() });
         let topics = vec![TopicStanding { released: true, fence, ..Default::default() }];
-        let half = Half { operation: &operation, topics, cluster_id, peer_id: StrBytes::default() };
+        let half =
+            Half { operation: &operation, topics, cluster_id, peer_id: StrBytes::default(), image: None };
         let (answers, mut memory) = (Answers { peer, ..Default::default() }, Memory::default());
         let [_, last] = [0, i64::MAX].map(|now_ms| half.next(&answers, &mut memory, now_ms));
         matches!(last, Next::Propose(end) if end.progress.state == State::Done)

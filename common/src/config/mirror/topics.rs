@@ -1,6 +1,8 @@
 //! The standing patterns of a mirror: which new topics of the source are copied without a command (ADR 38).
 
-use super::Patterns;
+use protocol::mirror::patterns::TopicFilter;
+
+use super::{MAX_VALUE_BYTES, Patterns};
 use crate::config::Properties;
 use crate::config::definition::{ConfigDef, ValueType};
 use crate::expression::split_expressions;
@@ -40,6 +42,14 @@ pub fn has_active_patterns(image: &MetadataImage, mirror: &str) -> bool {
         && expressions(value(image, mirror, INCLUDE)).next().is_some()
 }
 
+/// The patterns as they travel to the source, also if they are stopped. `None`: the mirror has none.
+pub fn filter_of(image: &MetadataImage, mirror: &str) -> Option<TopicFilter> {
+    let text = |key: &str| value(image, mirror, key).to_owned().into();
+    let filter = TopicFilter { include: text(INCLUDE), exclude: text(EXCLUDE) };
+    let has_patterns = expressions(&filter.include).next().is_some();
+    has_patterns.then_some(filter)
+}
+
 /// The value of `INCLUDE`, if a failover has stopped these patterns.
 pub fn stopped_patterns<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
     let is_stopped = image.mirrors.get(mirror)?.mode.patterns_stopped;
@@ -76,6 +86,14 @@ impl StandingPatterns {
     /// Also after a failover has stopped the patterns.
     pub fn configured(image: &MetadataImage, mirror: &str) -> Option<StandingPatterns> {
         StandingPatterns::parse(value(image, mirror, INCLUDE), value(image, mirror, EXCLUDE))
+    }
+
+    /// `None`: no mirror can have these patterns. The other cluster has chosen them.
+    pub fn of(filter: &TopicFilter) -> Option<StandingPatterns> {
+        if filter.include.len().max(filter.exclude.len()) > MAX_VALUE_BYTES {
+            return None;
+        }
+        StandingPatterns::parse(&filter.include, &filter.exclude)
     }
 
     pub fn parse(include: &str, exclude: &str) -> Option<StandingPatterns> {

@@ -3,6 +3,7 @@
 
 pub mod addition;
 mod end;
+mod failback;
 pub mod following;
 pub mod from_kafka;
 mod release;
@@ -22,8 +23,8 @@ use protocol::mirror::synchronous::WantedHold;
 
 pub use self::end::{settled, unprepared, unreleased};
 use super::loss::{LossKind, LossKinds, Losses};
-use super::preview::{Preview, of_switchover, stored, summary, warning};
-use super::reason::{Reason, ReasonCode, Refusal};
+use super::preview::{Preview, of_switchover, stored, summary};
+use super::reason::{Reason, Refusal};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic, State, Step};
 
@@ -86,6 +87,7 @@ fn check(
         (Step::Checking, Kind::Drill) => release::check_drill(operation, image, seen),
         (Step::Checking, Kind::Add | Kind::Undo | Kind::Failback) => {
             addition::check(operation, image, seen, proposal)
+                .and_then(|()| failback::take_arriving(operation, image, seen, proposal))
         }
         (Step::Checking, Kind::ChangeSource) => source_change::require_possible(operation, image)
             .map_err(Stop::from)
@@ -142,14 +144,7 @@ fn summary_of(
             summary.reasons.push(PreviewReason { reason, may_pass: false });
         }
     }
-    // The controller has checked the permissions only for topics that exist here, so "all" cannot mean the others.
-    if let (Kind::Failback, true, Some(Ok(at_source))) =
-        (operation.kind, operation.is_all, &seen.source_topics)
-    {
-        let names = at_source.iter().map(|topic| topic.name.as_str());
-        let absent = names.filter(|name| image.topic(name).is_none() && !name.starts_with("__"));
-        summary.reasons.extend(absent.map(|name| warning(ReasonCode::OnlyAtSource, name)));
-    }
+    summary.reasons.extend(failback::warnings(operation, image, seen));
     summary
 }
 

@@ -67,8 +67,12 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
             .so("They stay in this cluster, and their clients must go on using it.")
             .fix("to move a topic, first add it to the mirror of the other cluster."),
         Some(OnlyAtSource) => says("the failback does not take topics that exist only at the source")
-            .so("They get no copy in this cluster, unless mirror.topics.include of the reverse mirror matches them.")
+            .so("They get no copy in this cluster.")
             .fix("to copy them too, name them among the topics of the failback, or add them afterwards."),
+        Some(OnlyAtOldSource) => says("some topics match the mirror's patterns, but exist only in this cluster")
+            .so("The failback leaves them writable and without a copy, so the readiness check fails afterwards.")
+            .fix("at the other cluster, add them to the mirror that copied this one, and move them with a switchover. \
+                  If you do not need them there, delete them, or name them in mirror.topics.exclude."),
         Some(NeedsConsent) => plain
             .so(format!("The {} does not begin, and no record is deleted.", kind.noun()))
             .fix("check the numbers. If you accept the loss, repeat the request with that consent."),

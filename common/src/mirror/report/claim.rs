@@ -77,6 +77,7 @@ fn weigh(claim: &mut FailoverClaim, sync: &SyncFacts) -> Doubt {
     }
     let lacks_preview = claim.nothing_lost && sync.moment == Moment::Preview && claim.transactions.is_none();
     claim.nothing_lost &= !lacks_preview && sync.moment != Moment::Unfinished;
+    claim.covers_patterns &= claim.nothing_lost;
     match &claim.transactions {
         _ if sync.is_fallback => Doubt::Fallback,
         _ if lacks_preview => Doubt::SettlingUnknown,

@@ -184,6 +184,7 @@ fn synchronous_value(report: &FailoverReport) -> Option<Value> {
     let settled = claim.transactions.as_ref();
     Some(json!({
         "topics": texts(&claim.sync_topics), "doubt": (!claim.nothing_lost).then(|| report.doubt.name()),
+        "covers_patterns": claim.covers_patterns,
         "committed": settled.and_then(|told| known(told.committed.into())),
         "aborted": settled.and_then(|told| known(told.aborted.into())),
         "mixed": settled.and_then(|told| told.mixed_topics.as_deref()).map(texts),

@@ -33,7 +33,12 @@ fn claim(mixed: Option<&[&'static str]>) -> Option<FailoverClaim> {
         mixed_topics: Some(topics.iter().map(|topic| StrBytes::from_static_str(topic)).collect()),
         groups_in_use: Vec::new(),
     });
-    Some(FailoverClaim { nothing_lost: true, sync_topics: vec!["orders".into()], transactions })
+    Some(FailoverClaim {
+        nothing_lost: true,
+        sync_topics: vec!["orders".into()],
+        transactions,
+        covers_patterns: false,
+    })
 }
 
 #[test]

@@ -301,6 +301,18 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "Consumers of this cluster do not see them.",
             "if you need these records, read them at the old source before a failback.",
         ],
+        OnlyAtOldSource => [
+            code.text(),
+            "Clients of this cluster do not see its records, and a failback does not move it.",
+            "if you need the topic, add it to this mirror, and move it with a switchover after the failback. \
+             Otherwise delete it at the old source, or name it in mirror.topics.exclude.",
+        ],
+        LeftBehind => [
+            code.text(),
+            "Production does not have its records, and they are lost if the old site is lost.",
+            "at the production site, add the topic to the mirror that copied the old site, and then move it with a \
+             switchover. If you do not need it there, delete it, or name it in mirror.topics.exclude.",
+        ],
 
         ListingFails => [
             code.text(),

@@ -30,6 +30,11 @@ pub fn finding(listed: &ListedFence, here: &Access, now_ms: i64) -> Finding {
             .to(format!("ends the switchover; with --cancel, the source stays the source{doubt}"))
     };
     let finding = match fence.stage {
+        FenceStage::Closing if fence.until_ms < 0 => unfinished("to")
+            .so(format!(
+                "Since {since}, {name} holds back the writes to {topics} that came too late to move."
+            ))
+            .fix("wait. The writes continue when the switchover has ended."),
         FenceStage::Closing | FenceStage::Closed => unfinished("to")
             .so(format!("Since {since}, {name} holds back the writes to {topics}."))
             .fix(format!("wait. If the switchover does not finish, the writes continue at {until}.")),

@@ -451,7 +451,10 @@ impl MirrorStatus {
     pub fn stopped_patterns(&self) -> Option<&str> {
         let is_empty = self.groups.is_empty() && self.described.hidden_topics == 0;
         let copies = self.read_only().any(|group| !matches!(group.kind, Kind::Stopping | Kind::Unknown));
-        self.described.stopped_patterns.as_deref().filter(|_| is_empty || copies)
+        self.described
+            .stopped_patterns
+            .as_deref()
+            .filter(|_| is_empty || (copies && self.count(Kind::Writable) == 0))
     }
 
     /// After a failover the broker may still tell of its last listing, because the source is lost.

@@ -87,7 +87,9 @@ impl Verdict {
             Some(topic) => moves(topic),
             None => !matches!(
                 code(reason),
-                Some(PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped)
+                Some(
+                    PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped | LeftBehind
+                )
             ),
         })
     }

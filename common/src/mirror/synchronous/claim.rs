@@ -33,6 +33,10 @@ pub fn failover_claim(
     let is_unsure = |topic: &TopicImage| image.settled(topic).is_some_and(|settled| !settled.is_complete);
     let nothing_lost =
         !proven.is_empty() && !proven.iter().any(|topic| starts_late(topic) || is_unsure(topic));
+    // A new topic has no promise until it is proven.
+    let covers_patterns = nothing_lost
+        && in_sync.is_some_and(|in_sync| in_sync.covers_patterns)
+        && proven.len() == request.topics.keys().filter(|id| image.topic_by_id(**id).is_some()).count();
     let mut topics = if nothing_lost { proven } else { moved(&request.topics) };
     if topics.is_empty() {
         topics = moved(&request.leaving);
@@ -42,7 +46,12 @@ pub fn failover_claim(
     let is_settled = topics.iter().all(|topic| image.settled(topic).is_some());
     let transactions =
         image.settlements.transactions.get(mirror).filter(|_| is_settled).map(|it| (**it).clone());
-    (!sync_topics.is_empty()).then_some(FailoverClaim { nothing_lost, sync_topics, transactions })
+    (!sync_topics.is_empty()).then_some(FailoverClaim {
+        nothing_lost,
+        sync_topics,
+        transactions,
+        covers_patterns,
+    })
 }
 
 /// The source has acknowledged records below a start point, and the copy has never read them.
@@ -65,8 +74,8 @@ pub fn claim_of_operation(
     // A dry run, and the batch that begins the failover, see no settlement yet.
     if operation.options.no_settle && claim.transactions.is_none() {
         let transactions = Some(Settlement::skipped(&[]).transactions);
-        return Some(FailoverClaim { nothing_lost: false, transactions, ..claim });
+        return Some(FailoverClaim { nothing_lost: false, covers_patterns: false, transactions, ..claim });
     }
     let nothing_lost = claim.nothing_lost && matches!(state, State::Running | State::Done);
-    Some(FailoverClaim { nothing_lost, ..claim })
+    Some(FailoverClaim { nothing_lost, covers_patterns: nothing_lost && claim.covers_patterns, ..claim })
 }

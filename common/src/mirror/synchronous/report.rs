@@ -14,6 +14,10 @@ pub enum SyncReport {
     /// The source's hold is missing, or is not the hold that this cluster has asked for. Without `request_id`, the
     /// mirror has no request and the source holds topics for it.
     HoldLost { request_id: Option<i64>, hold_id: Option<i64> },
+    /// Under this request, the source holds all topics that fit the patterns, or no longer does.
+    Covered { request_id: i64, is_covered: bool },
+    /// The hold lacks the patterns, or has a new topic that this cluster will not take. Only a new request changes that.
+    AskAgain { request_id: i64 },
 }
 
 impl SyncReport {
@@ -26,6 +30,8 @@ impl SyncReport {
             SyncReport::HoldLost { request_id, hold_id } => {
                 (3, request_id.unwrap_or(-1), hold_id.unwrap_or(-1))
             }
+            SyncReport::Covered { request_id, is_covered } => (4 + i32::from(is_covered), request_id, -1),
+            SyncReport::AskAgain { request_id } => (6, request_id, -1),
         };
         let report = wire::SyncReport { mirror: mirror.to_owned(), kind, request_id, at_source };
         ProposeMirrorRequest { sync_reports: vec![report], ..Default::default() }
@@ -38,6 +44,8 @@ impl SyncReport {
             1 => SyncReport::InSync { request_id },
             2 => SyncReport::Lifted { request_id, lift: known(report.at_source)? },
             3 => SyncReport::HoldLost { request_id: known(request_id), hold_id: known(report.at_source) },
+            4 | 5 => SyncReport::Covered { request_id, is_covered: report.kind == 5 },
+            6 => SyncReport::AskAgain { request_id },
             _ => return None,
         })
     }
@@ -55,9 +63,12 @@ mod tests {
             SyncReport::Lifted { request_id: 7, lift: 9 },
             SyncReport::HoldLost { request_id: Some(7), hold_id: None },
             SyncReport::HoldLost { request_id: None, hold_id: Some(5) },
+            SyncReport::Covered { request_id: 7, is_covered: false },
+            SyncReport::Covered { request_id: 7, is_covered: true },
+            SyncReport::AskAgain { request_id: 7 },
         ] {
             assert_eq!(SyncReport::of_proposal(&report.proposal("m").sync_reports[0]), Some(report));
         }
-        assert_eq!(SyncReport::of_proposal(&wire::SyncReport { kind: 4, ..Default::default() }), None);
+        assert_eq!(SyncReport::of_proposal(&wire::SyncReport { kind: 7, ..Default::default() }), None);
     }
 }

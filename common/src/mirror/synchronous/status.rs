@@ -14,7 +14,7 @@ use super::copies;
 use super::step::is_joining;
 use crate::config::mirror::synchronous::mode_of;
 use crate::metadata::MetadataImage;
-use crate::metadata::synchronous::{SyncHold, SyncMode};
+use crate::metadata::synchronous::{HoldCause, SyncHold, SyncMode};
 use crate::mirror::readiness::of_partition;
 use crate::mirror::reason::{Reason, ReasonCode};
 
@@ -183,6 +183,7 @@ pub fn described_hold(image: &MetadataImage, hold: &SyncHold, sees: &dyn Fn(&str
                 topic_id: id.0,
                 partitions_at_start,
                 partitions,
+                is_new: held.cause == HoldCause::Fits,
             });
         } else {
             described.hidden_topics += 1;

@@ -5,15 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::mirror::synchronous::{DescribedHeldTopic, DescribedHold, TopicProgress, WantedHold};
+use protocol::mirror::synchronous::{
+    DescribedHeldTopic, DescribedHold, PatternState, TopicProgress, WantedHold,
+};
+use uuid::Uuid;
 
 use super::copies;
 use super::report::SyncReport;
 use crate::config::mirror::synchronous::SyncSettings;
+use crate::config::mirror::topics::has_active_patterns;
 use crate::ids::TopicId;
 use crate::metadata::MetadataImage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::synchronous::{SyncMode, SyncRequest};
+use crate::mirror::fitting::{Fit, Fitting, patterns_of_request};
 use crate::mirror::reason::{Reason, ReasonCode};
 
 /// What the source's controller has answered.
@@ -112,9 +117,7 @@ impl Coordinator {
         }) {
             return lost;
         }
-        if own.is_none() {
-            return unsent(image, request, seen);
-        }
+        let Some(own) = own else { return unsent(image, mirror, request, seen) };
         if !request.is_accepted {
             return Next::Report(SyncReport::Accepted { request_id });
         }
@@ -127,10 +130,20 @@ impl Coordinator {
             }
             None => {}
         }
-        if !is_joining(image, mirror) {
-            return Next::Rest;
+        let new = NewTopics::of(image, mirror, request, own);
+        if let Some(report) = of_patterns(image, mirror, request, own, &new) {
+            return Next::Report(report);
         }
-        self.prove(image, request, &held, seen)
+        if is_joining(image, mirror) {
+            return self.prove(image, request, &held, seen);
+        }
+        match new.arriving {
+            Some(topic) => {
+                let detail = "the producers of a new topic wait until this cluster has created its copy";
+                Next::Wait(Reason::new(ReasonCode::SyncJoining, detail).of_topic(topic))
+            }
+            None => Next::Rest,
+        }
     }
 
     /// First the records and markers, and then the group offsets that point into them.
@@ -167,8 +180,75 @@ impl Coordinator {
     }
 }
 
+/// The topics that the patterns have put into the hold. Their producers wait for this cluster.
+#[derive(Default)]
+pub struct NewTopics<'a> {
+    /// One of those that the mirror has yet to create.
+    pub arriving: Option<&'a str>,
+    /// This cluster will never confirm them.
+    declined: Vec<Uuid>,
+}
+
+impl<'a> NewTopics<'a> {
+    /// After a failover none is declined, because the source would acknowledge the writes that wait (ADR 74).
+    pub fn of(
+        image: &MetadataImage,
+        mirror: &str,
+        request: &SyncRequest,
+        hold: &'a DescribedHold,
+    ) -> NewTopics<'a> {
+        let is_unknown = |topic: &&DescribedHeldTopic| {
+            topic.is_new && !request.topics.contains_key(&TopicId(topic.topic_id))
+        };
+        let (unknown, mut new) =
+            (Vec::from_iter(hold.topics.iter().filter(is_unknown)), NewTopics::default());
+        if unknown.is_empty() || !takes_new_topics(image, mirror, request) {
+            return new;
+        }
+        let fitting = Fitting::in_force(image, mirror);
+        for topic in unknown {
+            match fitting.of(&topic.name, TopicId(topic.topic_id)) {
+                Fit::Arrives => new.arriving = Some(topic.name.as_str()),
+                _ => new.declined.push(topic.topic_id),
+            }
+        }
+        new
+    }
+}
+
+fn takes_new_topics(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> bool {
+    has_active_patterns(image, mirror) && copies(image, &request.topics).next().is_some()
+}
+
+fn covers_patterns(image: &MetadataImage, mirror: &str) -> bool {
+    image.synchronous.in_sync.get(mirror).is_some_and(|proven| proven.covers_patterns)
+}
+
+/// `own` is the hold of the accepted request.
+fn of_patterns(
+    image: &MetadataImage,
+    mirror: &str,
+    request: &SyncRequest,
+    own: &DescribedHold,
+    new: &NewTopics<'_>,
+) -> Option<SyncReport> {
+    let request_id = request.id;
+    // One of the clusters has raised its metadata level since the request.
+    let is_missing = own.pattern_state == PatternState::Missing
+        && patterns_of_request(image, mirror, request).is_some()
+        && takes_new_topics(image, mirror, request);
+    if is_missing || !new.declined.is_empty() {
+        return Some(SyncReport::AskAgain { request_id });
+    }
+    let is_covered = own.pattern_state == PatternState::Covered && request.patterns.is_some();
+    let is_proven =
+        image.synchronous.in_sync.get(mirror).is_some_and(|proven| proven.request_id == request_id);
+    (is_covered != covers_patterns(image, mirror) && (is_proven || !is_covered))
+        .then_some(SyncReport::Covered { request_id, is_covered })
+}
+
 /// Producers must not wait behind a backlog. So the copy comes close before the source waits for more.
-fn unsent(image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> Next {
+fn unsent(image: &MetadataImage, mirror: &str, request: &SyncRequest, seen: &Seen) -> Next {
     let hold = match &seen.source {
         Source::Hold(hold) => hold.as_ref(),
         Source::CannotHold(_) if copies(image, &request.topics).next().is_none() => {
@@ -185,19 +265,40 @@ fn unsent(image: &MetadataImage, request: &SyncRequest, seen: &Seen) -> Next {
     });
     match count_missing(new, request, seen, |told| &told.close_behind) {
         missing @ 1.. => joining("are not close behind the source yet", missing),
-        _ => Next::Send(wanted(image, request)),
+        _ => {
+            // The copy gives up its claim before it lets the source go.
+            let hold = hold.filter(|_| !covers_patterns(image, mirror));
+            let declined = hold.map(|hold| NewTopics::of(image, mirror, request, hold).declined);
+            Next::Send(WantedHold {
+                declined: declined.unwrap_or_default(),
+                ..wanted(image, mirror, request)
+            })
+        }
     }
 }
 
-pub fn wanted(image: &MetadataImage, request: &SyncRequest) -> WantedHold {
+pub fn wanted(image: &MetadataImage, mirror: &str, request: &SyncRequest) -> WantedHold {
     let copied = BTreeSet::from_iter(copies(image, &request.topics).map(|topic| topic.id));
+    let others = request.topics.keys().copied().filter(|id| !copied.contains(id));
+    let (mut failed_over, mut deleted): (Vec<TopicId>, Vec<TopicId>) =
+        others.partition(|id| image.topic_by_id(*id).is_some());
+    // The source is production again, so it must not wait for a topic that nobody will confirm.
+    let is_stopped = image.mirrors.get(mirror).is_some_and(|known| known.mode.patterns_stopped);
+    if failed_over.is_empty() && !copied.is_empty() && !is_stopped {
+        deleted.clear();
+    }
+    failed_over.extend(&deleted);
     WantedHold {
         id: request.id,
         mode: request.mode,
         timeout_ms: request.timeout_ms,
         lift_seen: request.lift_seen.unwrap_or(-1),
         topics: copied.iter().map(|id| id.0).collect(),
-        failed_over: request.topics.keys().filter(|id| !copied.contains(id)).map(|id| id.0).collect(),
+        failed_over: failed_over.iter().map(|id| id.0).collect(),
+        patterns: request.patterns.clone(),
+        are_patterns_stopped: request.patterns.is_some() && !takes_new_topics(image, mirror, request),
+        declined: Vec::new(),
+        deleted: deleted.iter().map(|id| id.0).collect(),
     }
 }
 

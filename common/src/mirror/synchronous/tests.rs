@@ -65,7 +65,8 @@ fn copy(request: SyncRequest, proven: Option<i64>) -> MetadataImage {
     let mut image = MetadataImage::default();
     image.topics.by_id.insert(ORDERS, Arc::new(topic));
     if let Some(request_id) = proven {
-        let in_sync = InSync { request_id, mode: request.mode, topics: request.topics.clone() };
+        let in_sync =
+            InSync { request_id, mode: request.mode, topics: request.topics.clone(), covers_patterns: false };
         image.synchronous.in_sync.insert("dr".into(), Arc::new(in_sync));
     }
     image.synchronous.requests.insert("dr".into(), Arc::new(request));

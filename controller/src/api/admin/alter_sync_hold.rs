@@ -8,6 +8,7 @@ use protocol::mirror::{AlterSyncHoldRequest, AlterSyncHoldResponse};
 use super::{commands, failure};
 use crate::api::ApiContext;
 use crate::control::mirror::synchronous::alter_hold;
+use crate::control::mirror::synchronous::new_topics::tell_pattern_state;
 use crate::quorum::WriteError;
 
 pub async fn handle(
@@ -28,8 +29,12 @@ pub async fn handle(
         written.await.map(|committed| committed.response)
     } else if context.controller.is_active() {
         // Each copy looks once a second, and must not keep the writer busy.
-        let looked = alter_hold(&context.image(), &request, &asker, 0, &may);
-        looked.map(|decided| decided.response).map_err(WriteError::Refused)
+        let image = context.image();
+        let mut looked = alter_hold(&image, &request, &asker, 0, &may).map(|decided| decided.response);
+        if let Ok(answer) = &mut looked {
+            tell_pattern_state(&image, &context.settings, answer);
+        }
+        looked.map_err(WriteError::Refused)
     } else {
         Err(WriteError::NotController)
     };

@@ -247,6 +247,7 @@ fn described(call: &Call, image: &MetadataImage, operation: &MirrorOperation) ->
         // The proof may have ended since the start.
         progress.sync = claim_of_operation(image, operation, progress.state);
     }
+    progress.coverage = None;
     if let Some(claim) = &mut progress.sync {
         hide_in_claim(call, claim);
     }

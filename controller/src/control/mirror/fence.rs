@@ -18,6 +18,7 @@ use protocol::{ErrorCode, StrBytes};
 
 use super::history::{self, Asker};
 use super::mode::{after_removal, require_no_drill};
+use super::operation::late_topics::covers_patterns;
 use super::synchronous::refusals::{require_held_only_for, require_together};
 use super::topics::{INTERNAL_TOPICS, TopicState, removed};
 use super::{every_partition_writable, validate_mirror_name};
@@ -86,7 +87,8 @@ pub fn with_history(
             };
             let topics: Vec<TopicState> = request.topics.iter().map(state).collect();
             let decided = ControllerResult::new(records, Vec::new());
-            return Ok(after_removal(image, asker, wall_ms, (mirror, &topics, false), decided)?.records);
+            let all = covers_patterns(image, mirror);
+            return Ok(after_removal(image, asker, wall_ms, (mirror, &topics, all), decided)?.records);
         }
         _ => return Ok(records),
     };
@@ -254,7 +256,10 @@ impl Change<'_> {
             }
         }
         // A synchronous topic that comes during the switchover must not hold up its end.
-        if self.request.action == FenceAction::Expect && self.ticket().is_none() {
+        if self.request.action == FenceAction::Expect
+            && self.ticket().is_none()
+            && !covers_patterns(self.image, &self.request.mirror_name)
+        {
             require_together(
                 self.image,
                 &self.request.mirror_name,

@@ -18,6 +18,7 @@ pub mod history;
 pub mod last_mirrored;
 pub mod late;
 pub mod mode;
+pub mod new_topics;
 pub mod operation;
 pub mod overdue;
 pub mod patterns;

@@ -11,6 +11,7 @@ use common::metadata::fences::FenceStage;
 use common::metadata::image::{MirrorImage, TopicImage};
 use common::metadata::mirror_mode::{Drill, MirrorMode, Pause, refusal_in_pause};
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::fitting::COVERAGE_LEVEL;
 use common::mirror::reason::ReasonCode;
 use common::mirror::reverse::INHERITANCE_LEVEL;
 use protocol::ErrorCode;
@@ -275,6 +276,7 @@ pub fn after_removal(
     if all || (!ids.is_empty() && copied(image, name).all(|topic| ids.contains(&topic.id))) {
         mode.patterns_stopped |= has_active_patterns(image, name);
         (mode.pause, mode.overdue) = (None, None);
+        mode.has_rejoined &= mode.drill.is_some();
     }
     decided.records.extend(changed(mirror, mode));
     if !decided.records.is_empty() {
@@ -395,6 +397,8 @@ pub fn after_addition(
         if let Some(topics) = by_mirror.remove(&*mirror.name) {
             require_no_pause(mirror)?;
             mode.inherits = false;
+            mode.has_rejoined |=
+                matches!(verb, "failback" | "switchover") && image.metadata_level() >= COVERAGE_LEVEL;
             mode.patterns_stopped &=
                 verb != "switchover" && topics.iter().all(|name| returns(name).is_none());
             let ends_drill =

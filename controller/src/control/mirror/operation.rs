@@ -5,6 +5,7 @@ pub mod from_kafka;
 #[cfg(test)]
 mod from_kafka_tests;
 mod inheritance;
+pub(super) mod late_topics;
 mod request;
 mod room;
 #[cfg(test)]
@@ -206,7 +207,7 @@ fn begin(
 pub fn take_step(
     deciding: &mut Deciding<'_>,
     mirror: &str,
-    proposal: StepProposal,
+    mut proposal: StepProposal,
 ) -> Result<Vec<MetadataRecord>, ControlError> {
     if proposal.id.is_nil() {
         return to_kafka::take_new_topics(deciding, &proposal, mirror);
@@ -220,6 +221,9 @@ pub fn take_step(
             "the operation has left the step that this proposal follows",
         );
     };
+    if let Some(mut refusing) = late_topics::with_refusals(image, deciding.settings, current, &proposal) {
+        return Ok(store(image, &mut refusing, wall_ms));
+    }
     let at_kafka = to_kafka::of_step(deciding, current, &proposal)?;
     let mut operation = MirrorOperation { progress: proposal.progress, ..MirrorOperation::clone(current) };
     if let Some(topics) = proposal.topics {
@@ -233,12 +237,15 @@ pub fn take_step(
         progress.state = State::Failed;
         (progress.error_code, progress.reason) = (refusal.code.code(), Some(refusal.reason.described()));
     }
+    late_topics::widen_fence(image, deciding.settings, &mut operation, proposal.fence.as_mut());
     let mut records = Vec::new();
     if let Some(fence) = &proposal.fence {
         records = switchover::change_fence(image, &operation, fence, wall_ms)?;
     }
     records.extend(at_kafka);
+    records.extend(late_topics::free_unsealed(image, current, &operation));
     if proposal.apply {
+        late_topics::name_staying(image, deciding.settings, &mut operation);
         records.extend(inheritance::vet(deciding, &mut operation));
     } else if current.progress.inheritance.is_none() {
         // The checks that follow count on these keys.
@@ -341,6 +348,7 @@ pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i6
         }
         records.extend(switchover::restart_patterns(image, operation));
     }
+    records.extend(late_topics::free_waiting(image, operation));
     records.push(MetadataRecord::MirrorOperation { operation: Arc::new(operation.clone()) });
     records
 }

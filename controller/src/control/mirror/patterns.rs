@@ -3,6 +3,7 @@
 //! A person who leads the mirror to another machine decides on the same topics, and so needs the same rights.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 use common::config::mirror::start::{EXEMPT_TOPICS, EXEMPT_TOPICS_LEVEL};
 use common::config::mirror::topics::{EXCLUDE, INCLUDE, expressions};
@@ -11,7 +12,7 @@ use common::metadata::mirror_mode::MirrorMode;
 use common::metadata::record::ConfigResourceType;
 use common::metadata::writer_epochs::WRITER_EPOCHS_LEVEL;
 use common::metadata::{MetadataImage, MetadataRecord};
-use common::security::acl::{Operation, Resource, ResourceType};
+use common::security::acl::{Asker, Operation, Resource, ResourceType};
 use protocol::ErrorCode;
 
 use super::acls::change_of;
@@ -20,9 +21,36 @@ use super::synchronous::refusals::require_able_to_confirm;
 use super::{expiry, mode};
 use crate::control::config::{AlterResource, AlterResults};
 use crate::control::result::{ControlError, ControllerResult, refuse};
+use crate::control::settings::ControlSettings;
 
 /// The rights of the client.
 pub type May<'a> = &'a dyn Fn(Operation, Resource<'_>) -> bool;
+
+/// The rights of a client whose request has ended long ago. A denial is no line of the audit log.
+pub(super) fn rights_of<'a>(
+    image: &'a MetadataImage,
+    settings: &'a ControlSettings,
+    principal: &'a str,
+    address: &str,
+) -> impl Fn(Operation, Resource<'_>) -> bool + use<'a> {
+    let asker = Asker { principal, address: address.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) };
+    move |wanted: Operation, resource: Resource<'_>| {
+        let policy = settings.acl.policy.as_ref();
+        policy.is_none_or(|policy| policy.decide(&image.acls, asker, wanted, resource).allows())
+    }
+}
+
+/// False: no name fits both lists.
+pub(super) fn may_overlap(one: &str, other: &str) -> bool {
+    let others = Vec::from_iter(expressions(other).map(literal_start));
+    expressions(one).map(literal_start).any(|(start, is_whole)| {
+        others.iter().any(|(other, is_other_whole)| {
+            start == *other
+                || (!is_whole && other.starts_with(&start))
+                || (!is_other_whole && start.starts_with(other))
+        })
+    })
+}
 
 /// The text with which every fitting name begins, and whether only that text fits.
 fn literal_start(expression: &str) -> (String, bool) {

@@ -126,6 +126,7 @@ impl World {
             topics: standings(self.clusters[cluster].image(), &operation.topics),
             cluster_id: text(&cluster_name(cluster)),
             peer_id: text(&cluster_name(1 - cluster)),
+            image: None,
         };
         let is_late = matches!(operation.progress.step, Step::Confirmed | Step::Sealed);
         let is_cancelled = self.random.chance(if is_late { 40 } else { 2 });

@@ -76,7 +76,7 @@ fn a_load_finds_the_stamp_that_the_writer_has_told_and_only_a_mirror_hears_it() 
 #[test]
 fn a_gather_gives_the_offsets_that_the_marker_will_show_with_the_same_stamps() {
     let (image, mut shard) = (source(), GroupShard::default());
-    let held = HeldTopic { since: MetadataOffset(100), partitions: 1 };
+    let held = HeldTopic::named(MetadataOffset(100), 1);
     let hold = SyncHold { topics: BTreeMap::from([(topic_id(1), held)]), ..SyncHold::default() };
     let log = [(Some(1), TOPIC), (None, TOPIC), (Some(2), TOPIC), (Some(2), OFFSETS_TOPIC), (Some(3), TOPIC)];
     for (at, (producer, topic)) in (0..).zip(log) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::metadata::operations::{Kind, MirrorOperation};
+use common::metadata::operations::{Kind, MirrorOperation, Step};
 use common::mirror::operation::switchover::{Answers, Ends, Question, Side};
 use common::mirror::reason::{Reason, ReasonCode};
 use common::mirror::reverse::excluded_keys;
@@ -143,7 +143,9 @@ impl<'a> Questions<'a> {
 
     /// With `include_cuts` also an empty log asks the other cluster, which makes the first contact of a new mirror.
     async fn way_back(&self, operation: &MirrorOperation) -> Result<Vec<PlannedTopic>, String> {
-        let topics = operation.topics.iter();
+        // The producers wait, and the other topics were checked before the fence.
+        let late = operation.progress.coverage.as_ref().filter(|_| operation.progress.step == Step::Fenced);
+        let topics = late.map_or(&operation.topics, |coverage| &coverage.late).iter();
         let topics =
             topics.map(|topic| TopicToPlan { topic_id: topic.topic_id, name: TopicName(topic.name.clone()) });
         let (mirror_name, topics) = (operation.mirror.to_string().into(), topics.collect());

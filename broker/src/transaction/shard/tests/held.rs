@@ -17,7 +17,7 @@ fn held(lift: Option<i64>) -> (MetadataImage, Arc<SyncHold>) {
     let hold = Arc::new(SyncHold {
         id: 7,
         mode: SyncMode::Strict,
-        topics: [(topic_id(1), HeldTopic { since, partitions: 1 })].into(),
+        topics: [(topic_id(1), HeldTopic::named(since, 1))].into(),
         lift: lift.map(|id| Lift { id, is_forced: false }),
         ..Default::default()
     });

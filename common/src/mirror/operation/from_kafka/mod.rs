@@ -9,6 +9,7 @@
 //! | `Releasing` | the copy has taken over, and the fence is permanent |
 //! | `Cancelling` | the brokers lift the fence. With a reason, the operation then fails |
 
+mod late;
 mod look;
 mod preview;
 mod probe;
@@ -24,13 +25,14 @@ use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
 use protocol::mirror::operations::{KafkaPreview, StepProposal};
 use protocol::{ErrorCode, StrBytes};
 
+pub use self::late::copied_late_topics;
 pub use self::look::{KafkaPartition, KafkaTopic, Look};
 pub use self::probe::AcceptedProbe;
 use super::switchover::{self, Ends, Hindrance, Side, checks, named, standings};
 use crate::config::mirror::TRUE_OFFSETS_LEVEL;
 use crate::metadata::MetadataImage;
 use crate::metadata::borrowed::{BorrowStage, BorrowedConfigs, Purpose};
-use crate::metadata::operations::{MirrorOperation, State, Step};
+use crate::metadata::operations::{MirrorOperation, OperationTopic, State, Step};
 use crate::mirror::borrowing::{self, Shown};
 use crate::mirror::reason::{Reason, ReasonCode};
 
@@ -59,6 +61,9 @@ pub enum Question {
     EpochEnds,
     /// With the probe.
     SecondLook,
+    AllTopics,
+    /// `Configs` and `Rights`, of the [`copied_late_topics`].
+    LateTopics,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -84,6 +89,8 @@ pub struct Answers {
     pub look: Option<Result<Look, String>>,
     pub epoch_ends: Option<Result<EpochEnds, String>>,
     pub second_look: Option<Result<Look, String>>,
+    pub all_topics: Option<Result<Vec<OperationTopic>, String>>,
+    pub late_topics: Option<Result<(ShownTopics, Vec<MissingRight>), String>>,
     /// All that this broker knows of, as of the newest answer.
     pub accepted_probes: Vec<AcceptedProbe>,
 }
@@ -136,10 +143,12 @@ pub fn next(
     let turn = leaving.require_copies().and_then(|()| match step {
         Step::Checking => leaving.check(answers, memory, now_ms, in_step_ms),
         Step::Ready => {
-            let fence = leaving.fence(answers, memory, now_ms);
+            let fence = leaving
+                .widen_before_fence(answers, in_step_ms)
+                .and_then(|()| leaving.fence(answers, memory, now_ms));
             leaving.within(in_step_ms, leaving.rounds_patience_ms(), fence)
         }
-        Step::Fenced => leaving.take_over(answers),
+        Step::Fenced => leaving.take_over(answers, in_step_ms),
         _ => Err(wait(ReasonCode::FailingOver, "")),
     });
     turn.map_or_else(|next| next, |proposal| Next::Propose(Box::new(proposal)))
@@ -284,6 +293,10 @@ impl<'a> Leaving<'a> {
 
     fn watch_writers(&self, look: &Look, memory: &mut Memory, now_ms: i64, shown: &KafkaPreview) -> Turn<()> {
         let (_, first) = memory.first_look.get_or_insert_with(|| (now_ms, look.clone()));
+        // The records that a late topic has at its first look are not those of a running writer.
+        for (name, topic) in &look.topics {
+            first.topics.entry(name.clone()).or_insert_with(|| topic.clone());
+        }
         let Some((topic, index)) = look.moved_since(first) else { return Ok(()) };
         let advice = if self.is_forced() { "" } else { ". Stop the writers, or fence them with --force" };
         let detail = format!(
@@ -357,8 +370,9 @@ impl<'a> Leaving<'a> {
     }
 
     /// The ticket is older than both looks, and the copy's ends are read between the looks.
-    fn take_over(&self, answers: &Answers) -> Turn {
+    fn take_over(&self, answers: &Answers, fenced_ms: i64) -> Turn {
         let (ticket, seals) = self.require_fence()?;
+        let staying = self.widen(answers, fenced_ms < self.operation.options.duration_ms / 2)?;
         let look = of_kafka(&answers.look, Question::Look { probes: true })?;
         look.require_topics(&self.topics, ReasonCode::Draining).map_err(Next::Wait)?;
         look.require_final().map_err(Next::Wait)?;
@@ -393,7 +407,7 @@ impl<'a> Leaving<'a> {
         let repeats = self.names().filter(has_grown);
         let repeats =
             repeats.map(|topic| preview::note(&Reason::new(ReasonCode::WorkMayRepeat, "").of_topic(topic)));
-        proposal.progress.preview.get_or_insert_default().notes.extend(repeats);
+        proposal.progress.preview.get_or_insert_default().notes.extend(repeats.chain(staying));
         Ok(proposal)
     }
 

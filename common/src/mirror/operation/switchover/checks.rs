@@ -27,7 +27,10 @@ pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) 
     use ReasonCode::*;
     match (reason.topic.as_deref(), ReasonCode::from_name(&reason.code)) {
         (Some(topic), _) if !moves(topic) => false,
-        (None, Some(PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped)) => false,
+        (
+            None,
+            Some(PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped | LeftBehind),
+        ) => false,
         // The way back counts these records, and asks for their own consent.
         (_, Some(StartsAboveSource)) => false,
         // The copy lacks nothing, but as production it would bring deleted records back.

@@ -6,6 +6,7 @@ use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::{FenceAction, FenceStage, TopicStanding};
 use protocol::mirror::operations::StepProposal;
 
+use super::late::first_outside_patterns;
 use super::{Answers, AtCopy, Ends, Half, Hindrance, Memory, Next, Question, SETTLES_MS, Side, Turn};
 use super::{answer, checks, fence_for, given_up, wait};
 use crate::metadata::operations::{State, Step};
@@ -51,13 +52,15 @@ impl Half<'_> {
                 ));
             }
             let moved = BTreeSet::from_iter(&source.moved);
-            if let Some(topic) = self.topics.iter().find(|topic| !moved.contains(&topic.topic_id)) {
+            let lacking = self.topics.iter().filter(|topic| !moved.contains(&topic.topic_id));
+            if let Some(topic) = first_outside_patterns(source, lacking) {
                 let reason = Reason::new(ReasonCode::NotReady, "the operation at the source lacks a topic");
                 return Ok(self.end(State::Failed, reason.of_topic(topic.name.as_str())));
             }
             return self.check_copy(answers, memory.checked_for_ms(now_ms), self.go_to(Step::Ready, None));
         }
         let there = self.there(source)?;
+        self.follow_topics_of_source(source, there, memory, now_ms)?;
         let fence = there.first().and_then(|topic| fence_for(topic, &self.cluster_id));
         let fence = fence.filter(|fence| there.iter().all(|topic| topic.fence.as_ref() == Some(*fence)));
         let Some(fence) = fence.filter(|fence| fence.stage != FenceStage::Closing) else {

@@ -7,6 +7,7 @@
 pub mod checks;
 mod copy;
 mod drain;
+mod late;
 mod source;
 mod standing;
 #[cfg(test)]
@@ -84,6 +85,7 @@ pub struct Memory {
     checks_since_ms: Option<i64>,
     ready_since_ms: Option<i64>,
     alone_since_ms: Option<i64>,
+    fenced_since_ms: Option<i64>,
     comparison: Option<copy::Comparison>,
 }
 
@@ -100,6 +102,8 @@ pub struct Half<'a> {
     pub cluster_id: StrBytes,
     /// Empty until the mirror has had its first contact.
     pub peer_id: StrBytes,
+    /// `None`: the command runs this half, and covers no patterns.
+    pub image: Option<&'a MetadataImage>,
 }
 
 /// An error stands for a question or a wait, so `?` ends the turn.
@@ -123,7 +127,7 @@ fn given_up(peer: &SwitchoverView) -> Option<State> {
 }
 
 impl<'a> Half<'a> {
-    pub fn of(operation: &'a MirrorOperation, image: &MetadataImage) -> Half<'a> {
+    pub fn of(operation: &'a MirrorOperation, image: &'a MetadataImage) -> Half<'a> {
         let id = |id: Option<&str>| StrBytes::from_string(id.unwrap_or_default().to_owned());
         let mirror = image.mirrors.get(&operation.mirror);
         Half {
@@ -131,6 +135,7 @@ impl<'a> Half<'a> {
             topics: standings(image, &operation.topics),
             cluster_id: id(image.cluster_id.as_deref()),
             peer_id: id(mirror.and_then(|mirror| mirror.source_cluster_id.as_deref())),
+            image: Some(image),
         }
     }
 

@@ -49,7 +49,14 @@ impl Half<'_> {
         if let Some(confirmed) =
             confirmed.filter(|copy| copy.ticket > fence.ticket && step != Step::Cancelling)
         {
-            let mut proposal = self.go_to(Step::Sealed, Some(self.seal(&held, confirmed.ticket)));
+            let staying = self.late_topics_that_stay(copy, answers)?;
+            let mut sealed = Held { fence, topics: held.topics.clone() };
+            sealed.topics.retain(|topic| !staying.contains(&topic.topic_id));
+            if sealed.topics.is_empty() {
+                return Ok(self.give_up_fence(State::Failed, Reason::new(ReasonCode::SourceDeleted, "")));
+            }
+            let mut proposal = self.go_to(Step::Sealed, Some(self.seal(&sealed, confirmed.ticket)));
+            self.leave_out(&staying, &mut proposal);
             (proposal.progress.fence_version, proposal.progress.ticket) = (fence.version, confirmed.ticket);
             return Ok(proposal);
         }
@@ -57,7 +64,11 @@ impl Half<'_> {
             return self.after_seal(fence, copy, answers);
         }
         if let Some(state) = given_up(copy) {
-            let mut fates = copy.topics.iter().map(|topic| AtCopy::of(topic, &self.cluster_id));
+            // A pattern also stops a topic that was failed over long ago.
+            let late = self.operation.progress.coverage.iter().flat_map(|coverage| &coverage.late);
+            let late = BTreeSet::from_iter(late.map(|topic| topic.topic_id));
+            let agreed = copy.topics.iter().filter(|topic| !late.contains(&topic.topic_id));
+            let mut fates = agreed.map(|topic| AtCopy::of(topic, &self.cluster_id));
             let reason = if fates.any(|fate| fate == AtCopy::TakenOver) {
                 Reason::new(ReasonCode::TakenOver, "a failover came first, so both clusters take writes")
             } else {
@@ -119,7 +130,7 @@ impl Half<'_> {
         }
     }
 
-    /// The list only shrinks, so the other cluster cannot fence a topic on which the asker has no right.
+    /// The list only shrinks here, so the other cluster cannot fence a topic on which the asker has no right.
     fn choose_topics(&self, copy: &SwitchoverView) -> StepProposal {
         let moved = BTreeSet::from_iter(&copy.moved);
         let copied = copy.topics.iter().filter(|topic| AtCopy::of(topic, &self.cluster_id) == AtCopy::Copied);
@@ -132,7 +143,9 @@ impl Half<'_> {
                 Reason::new(ReasonCode::NotReady, "the other cluster does not take a topic over from here");
             return self.end(State::Failed, reason.of_topic(topic.name.as_str()));
         }
-        StepProposal { topics: Some(chosen), ..self.go_to(Step::Ready, None) }
+        let mut proposal = StepProposal { topics: Some(chosen), ..self.go_to(Step::Ready, None) };
+        proposal.progress.coverage = self.coverage_with(copy);
+        proposal
     }
 
     /// The copy is still read-only, so the plan tells only of older records and of configs.
@@ -152,7 +165,7 @@ impl Half<'_> {
         self.if_agreed(&Losses::of_following(plan), passed)
     }
 
-    fn if_agreed(&self, losses: &Losses, agreed: StepProposal) -> Turn {
+    pub(super) fn if_agreed(&self, losses: &Losses, agreed: StepProposal) -> Turn {
         let uncovered = losses.beyond(kinds(self.operation), shown(self.operation).as_ref());
         let reason = uncovered.described().next();
         let mut proposal = match reason
@@ -276,12 +289,12 @@ impl Half<'_> {
     }
 }
 
-fn way_back(answers: &Answers) -> Turn<&[PlannedTopic]> {
+pub(super) fn way_back(answers: &Answers) -> Turn<&[PlannedTopic]> {
     answer(&answers.way_back, Question::WayBack)?.as_deref().map_err(|why| wait(ReasonCode::NotKnown, why))
 }
 
 /// Before the take-over, each plan says that the topic cannot become a copy yet.
-fn require_counted(plan: &[PlannedTopic], has_taken_over: bool) -> Turn<()> {
+pub(super) fn require_counted(plan: &[PlannedTopic], has_taken_over: bool) -> Turn<()> {
     for topic in plan {
         let mut partitions = topic.partitions.iter();
         let why = match partitions

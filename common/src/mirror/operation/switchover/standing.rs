@@ -4,6 +4,7 @@ use protocol::StrBytes;
 use protocol::messages::TopicName;
 use protocol::mirror::alter_fence::{DescribedFence, LONGEST_NAME, TopicStanding, TopicToFence};
 use protocol::mirror::describe_drain::{SwitchoverQuestion, SwitchoverView};
+use protocol::mirror::patterns::Coverage;
 
 use crate::metadata::MetadataImage;
 use crate::metadata::fences::Fence;
@@ -64,6 +65,11 @@ pub fn view(
                 sync: None,
                 plan: None,
                 inheritance: None,
+                coverage: half.progress.coverage.as_ref().map(|coverage| Coverage {
+                    patterns: coverage.patterns.clone(),
+                    late: coverage.late.iter().filter(is_shown).cloned().collect(),
+                    refused: Vec::new(),
+                }),
                 ..half.progress
             });
         }

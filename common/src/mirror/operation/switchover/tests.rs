@@ -56,7 +56,8 @@ fn decide(
     let progress = Progress { step, fence_version: FENCE, ticket: TICKET, ..Default::default() };
     let operation = &MirrorOperation { kind, progress, ..Default::default() };
     let (own, other) = if kind == Kind::SwitchoverCopy { ("copy", "source") } else { ("source", "copy") };
-    let half = Half { operation, topics: vec![topic], cluster_id: own.into(), peer_id: other.into() };
+    let half =
+        Half { operation, topics: vec![topic], cluster_id: own.into(), peer_id: other.into(), image: None };
     let Next::Propose(proposal) = half.next(answers, memory, 0) else { return None };
     Some((proposal.progress.state, proposal.progress.step, proposal.fence.map(|request| request.action)))
 }
@@ -185,7 +186,8 @@ fn a_copy_that_stays_unready_fails_before_the_fence_unless_the_operator_accepts_
             MirrorOperation { kind: Kind::SwitchoverCopy, validate_only: true, ..Default::default() };
         operation.options.accept_differences = accept_differences;
         let (cluster_id, peer_id) = ("copy".into(), "source".into());
-        let half = Half { operation: &operation, topics: vec![copied(None)], cluster_id, peer_id };
+        let half =
+            Half { operation: &operation, topics: vec![copied(None)], cluster_id, peer_id, image: None };
         let verdict = Some(vec![Reason::new(ReasonCode::AclsNotCopied, "").described()]);
         let (copy_ends, rounds) = (Some(ends(-1, 0, 0)), Some(Ok(())));
         let answers = Answers { verdict, copy_ends, rounds, ..told("source", writable(), 0) };

@@ -13,7 +13,7 @@ use protocol::ErrorCode;
 use protocol::mirror::operations::{OperationTopic, StepProposal};
 
 use super::switchover::change_fence;
-use super::{Deciding, store};
+use super::{Deciding, late_topics, store};
 use crate::control::mirror::before_add::needed_state_topic;
 use crate::control::mirror::borrowed;
 use crate::control::mirror::fence::LONGEST_MS;
@@ -64,6 +64,7 @@ pub(super) fn begin(
     if operation.topics.is_empty() {
         return Err(invalid("no topic is a copy in this mirror".to_owned()));
     }
+    operation.progress.coverage = late_topics::coverage(image, operation);
     Ok(needed_state_topic(image, deciding.settings, deciding.random)?)
 }
 

@@ -1,16 +1,15 @@
 //! The other cluster has told the keys that a reverse mirror inherits, and it is not trusted (ADR 86). So each key is
 //! checked as if the client that has started the operation had set it.
 
-use std::net::{IpAddr, Ipv4Addr};
-
 use common::metadata::MetadataRecord;
 use common::metadata::operations::{Kind, MirrorOperation};
 use common::mirror::reverse::{FAMILIES, Heir, kept, keys_of};
-use common::security::acl::{Asker, Operation, Resource};
+use common::security::acl::{Operation, Resource};
 use protocol::ErrorCode;
 use protocol::mirror::create_mirror::MirrorConfig;
 
 use super::{Deciding, changes};
+use crate::control::mirror::patterns::rights_of;
 use crate::control::result::refuse;
 
 const LONGEST_CAUSE: usize = 500;
@@ -19,12 +18,7 @@ const LONGEST_CAUSE: usize = 500;
 pub(super) fn vet(deciding: &Deciding<'_>, operation: &mut MirrorOperation) -> Vec<MetadataRecord> {
     let Some(inheritance) = &mut operation.progress.inheritance else { return Vec::new() };
     let (image, mirror) = (deciding.image, &operation.mirror);
-    let address = operation.address.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let asker = Asker { principal: &operation.principal, address };
-    let may = |wanted: Operation, resource: Resource<'_>| {
-        let policy = deciding.settings.acl.policy.as_ref();
-        policy.is_none_or(|policy| policy.decide(&image.acls, asker, wanted, resource).allows())
-    };
+    let may = rights_of(image, deciding.settings, &operation.principal, &operation.address);
     let (heir, own) = (Heir::in_image(image, mirror), keys_of(image, mirror));
     let may_set = may(Operation::AlterConfigs, Resource::Mirror(mirror))
         || (heir == Heir::New && may(Operation::Create, Resource::Mirror(mirror)));

@@ -147,9 +147,9 @@ pub(super) fn repeated(
         return Ok(None);
     };
     let asked = |operation: &MirrorOperation| {
-        // The source of a switchover takes its topics from the copy.
-        let named =
-            operation.topics.iter().filter(|_| !operation.is_all && operation.kind != Kind::SwitchoverSource);
+        // The source of a switchover takes its topics from the copy, and patterns add topics.
+        let keeps_topics = operation.kind != Kind::SwitchoverSource && old.progress.coverage.is_none();
+        let named = operation.topics.iter().filter(|_| !operation.is_all && keeps_topics);
         let flags = OperationConsent { up_to: None, ..operation.consent.clone() };
         (
             Vec::from_iter(named.map(|topic| topic.name.clone())),

@@ -18,7 +18,7 @@ use protocol::ErrorCode;
 use protocol::mirror::AlterFenceRequest;
 use protocol::mirror::alter_fence::LONGEST_NAME;
 
-use super::{Deciding, asker_of, require_rights, store};
+use super::{Deciding, asker_of, late_topics, require_rights, store};
 use crate::control::mirror::before_add::needed_state_topic;
 use crate::control::mirror::every_partition_writable;
 use crate::control::mirror::fence::{LONGEST_MS, alter_fence, with_history};
@@ -110,6 +110,7 @@ pub(super) fn begin(
             operation.has_stopped_patterns = true;
             records.extend(changed(mirror, MirrorMode { patterns_stopped: true, ..mirror.mode.clone() }));
         }
+        Kind::SwitchoverCopy => operation.progress.coverage = late_topics::coverage(image, operation),
         Kind::Unfence => records.extend(cancel_halves(deciding, operation, may)?),
         _ => {}
     }

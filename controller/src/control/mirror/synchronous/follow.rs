@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use common::config::mirror::synchronous::{KEYS, SyncSettings};
+use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::ids::TopicId;
 use common::metadata::record::{ConfigResource, ConfigResourceType, CutKind, LeaderRecoveryState};
 use common::metadata::synchronous::SyncMode;
 use common::metadata::{MetadataBatch, MetadataDelta, MetadataImage, MetadataRecord};
+use common::mirror::fitting::{COVERAGE_LEVEL, patterns_of_request};
 use common::mirror_state::{MIRROR_NAME_CONFIG, MIRROR_STATE_TOPIC};
 use common::names::OFFSETS_TOPIC;
 
@@ -29,6 +31,8 @@ struct Change<'a> {
     topics: Vec<&'a str>,
     /// This cluster may have lost records, or a part of its metadata.
     ends_proof: bool,
+    /// A topic that was failed over is deleted, and the source must learn that.
+    deletes_topic: bool,
 }
 
 #[derive(Default)]
@@ -70,7 +74,10 @@ fn small_segments(image: &MetadataImage) -> Option<MetadataRecord> {
     })
 }
 
-fn replayed(image: &MetadataImage, records: &[MetadataRecord]) -> Option<MetadataImage> {
+pub(in crate::control::mirror) fn replayed(
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Option<MetadataImage> {
     let batch = MetadataBatch {
         term: image.term,
         offset: image.offset.next(),
@@ -93,6 +100,13 @@ impl<'a> Touched<'a> {
                 self.of(&resource.name).sets_keys = true;
             }
             _ if requests.is_empty() && holds.is_empty() => {}
+            R::Config { resource, key, .. }
+                if resource.resource_type == ConfigResourceType::Mirror
+                    && (key == INCLUDE || key == EXCLUDE)
+                    && requests.contains_key(&resource.name) =>
+            {
+                self.of(&resource.name);
+            }
             // The value of a failover has a suffix, and so names no mirror: a failover changes no request.
             R::Config { resource, key, value: Some(mirror) } if key == MIRROR_NAME_CONFIG => {
                 let request = requests.get(mirror.as_str());
@@ -131,6 +145,12 @@ impl<'a> Touched<'a> {
             }
             _ => {}
         }
+        if let R::RemoveTopic { topic_id } = record
+            && image.metadata_level() >= COVERAGE_LEVEL
+            && let Some((mirror, _)) = asked_for(image, *topic_id)
+        {
+            self.of(mirror).deletes_topic = true;
+        }
     }
 
     fn of(&mut self, mirror: &'a str) -> &mut Change<'a> {
@@ -165,7 +185,8 @@ fn of_mirror(after: &MetadataImage, mirror: &str, change: &Change<'_>) -> Vec<Me
         let changed = change.topics.iter().filter_map(|name| after.topic(name));
         wanted_topics(&mut request, mirror, &settings, changed.map(Arc::as_ref))
     };
-    if old == Some(&request) && !change.ends_proof {
+    request.patterns = patterns_of_request(after, mirror, &request);
+    if old == Some(&request) && !change.ends_proof && !change.deletes_topic {
         return Vec::new();
     }
     let proof = if is_undone || change.ends_proof { Proof::Ends } else { Proof::Stays };

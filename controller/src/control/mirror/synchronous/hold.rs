@@ -6,8 +6,11 @@ use std::sync::Arc;
 use common::config::mirror::synchronous::SHORTEST_TIMEOUT_MS;
 use common::ids::TopicId;
 use common::metadata::image::TopicImage;
-use common::metadata::synchronous::{HeldTopic, Lift, SYNCHRONOUS_LEVEL, SyncHold, SyncMode};
+use common::metadata::synchronous::{
+    HeldPatterns, HeldTopic, HoldCause, Lift, SYNCHRONOUS_LEVEL, SyncHold, SyncMode,
+};
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::fitting::{COVERAGE_LEVEL, Holding};
 use common::mirror::synchronous::status::described_hold;
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
@@ -50,7 +53,7 @@ pub fn alter_hold(
     let call = HoldCall { image, request, may };
     let mut decided = match request.action {
         HoldAction::Look => call.look(),
-        HoldAction::Request => call.accept(),
+        HoldAction::Request => call.accept(asker),
         HoldAction::Lift | HoldAction::Delete => call.lift_by_force(asker, wall_ms),
     }?;
     if request.validate_only {
@@ -63,7 +66,7 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, ControlError> {
     refuse(ErrorCode::InvalidRequest, why)
 }
 
-fn stored(hold: SyncHold) -> MetadataRecord {
+pub(super) fn stored(hold: SyncHold) -> MetadataRecord {
     MetadataRecord::SyncHold { hold: Arc::new(hold) }
 }
 
@@ -173,7 +176,7 @@ impl HoldCall<'_> {
         }
     }
 
-    fn accept(&self) -> Decided {
+    fn accept(&self, asker: &Asker) -> Decided {
         let (wanted, old) = (self.validated()?, self.named_hold());
         let held = old.iter().flat_map(|old| old.topics.keys().copied());
         self.require_rights_of_copy(held.chain(wanted.topics.iter().copied().map(TopicId)))?;
@@ -199,14 +202,20 @@ impl HoldCall<'_> {
                 return Ok(ControllerResult::unchanged(answer));
             }
         }
+        // After a lift this cluster has gone on alone. What the copy has taken over must not stop it again.
+        let unlifted = old.filter(|old| old.lift.is_none() && wanted.mode != SyncMode::Off);
+        let patterns = self.patterns(wanted, unlifted, asker)?;
+        let mut topics = self.staying_topics(wanted, unlifted);
+        topics.extend(self.named_topics(wanted)?);
         let hold = SyncHold {
             copy_cluster_id: self.request.copy_cluster_id.as_str().into(),
             mirror: self.request.mirror_name.as_str().into(),
             id: wanted.id,
             mode: wanted.mode,
             timeout_ms: wanted.timeout_ms,
-            topics: self.topics(wanted, old)?,
+            topics,
             lift: None,
+            patterns,
         };
         let answer = self.answer(Some(&hold));
         // The id of an empty hold keeps late requests out. A client that may hold no topic has no such requests, and
@@ -226,16 +235,62 @@ impl HoldCall<'_> {
             .any(|name| self.may_hold(name))
     }
 
-    fn topics(
+    fn patterns(
         &self,
         wanted: &WantedHold,
-        old: Option<&SyncHold>,
-    ) -> Result<BTreeMap<TopicId, HeldTopic>, ControlError> {
-        // After a lift this cluster has gone on alone. A topic that the copy has taken over must not stop it again.
-        let unlifted = old.filter(|old| old.lift.is_none() && wanted.mode != SyncMode::Off);
-        let staying = wanted.failed_over.iter().map(|id| TopicId(*id));
-        let mut topics: BTreeMap<TopicId, HeldTopic> =
-            staying.filter_map(|id| Some((id, *unlifted?.topics.get(&id)?))).collect();
+        unlifted: Option<&SyncHold>,
+        asker: &Asker,
+    ) -> Result<Option<HeldPatterns>, ControlError> {
+        let may_have = wanted.mode == SyncMode::Strict && self.image.metadata_level() >= COVERAGE_LEVEL;
+        let Some(patterns) = wanted.patterns.as_ref().filter(|_| may_have) else { return Ok(None) };
+        if Holding::of(patterns).is_none() {
+            return invalid("the patterns of the request are too long, or are no regular expressions");
+        }
+        let before = unlifted.and_then(|old| old.patterns.as_ref());
+        let same = before.filter(|before| before.wanted == *patterns);
+        let may_join = !wanted.are_patterns_stopped && !wanted.topics.is_empty();
+        Ok((may_join || before.is_some()).then(|| HeldPatterns {
+            wanted: patterns.clone(),
+            principal: asker.principal.clone(),
+            address: asker.address.clone(),
+            since: same.map_or(self.image.offset.next(), |same| same.since),
+        }))
+    }
+
+    /// The topics of the old hold that the copy has taken over, or does not know yet.
+    fn staying_topics(
+        &self,
+        wanted: &WantedHold,
+        unlifted: Option<&SyncHold>,
+    ) -> BTreeMap<TopicId, HeldTopic> {
+        let Some(old) = unlifted else { return BTreeMap::new() };
+        let [failed_over, declined, deleted] = [&wanted.failed_over, &wanted.declined, &wanted.deleted]
+            .map(|ids| BTreeSet::from_iter(ids.iter().copied().map(TopicId)));
+        let holding =
+            wanted.patterns.as_ref().filter(|_| wanted.mode == SyncMode::Strict).and_then(Holding::of);
+        let still_fits = |id: TopicId| {
+            holding
+                .as_ref()
+                .zip(self.image.topic_by_id(id))
+                .is_some_and(|(holding, topic)| holding.fits(topic))
+        };
+        let has_level = self.image.metadata_level() >= COVERAGE_LEVEL;
+        let staying = old.topics.iter().filter_map(|(id, held)| {
+            let cause = match held.cause {
+                _ if failed_over.contains(id) && deleted.contains(id) && has_level => {
+                    HoldCause::DeletedAtCopy
+                }
+                _ if failed_over.contains(id) => HoldCause::Named,
+                HoldCause::Fits if !declined.contains(id) && still_fits(*id) => HoldCause::Fits,
+                _ => return None,
+            };
+            Some((*id, HeldTopic { cause, ..*held }))
+        });
+        staying.collect()
+    }
+
+    fn named_topics(&self, wanted: &WantedHold) -> Result<BTreeMap<TopicId, HeldTopic>, ControlError> {
+        let mut topics = BTreeMap::new();
         for id in wanted.topics.iter().copied().map(TopicId) {
             let Some(topic) = self.image.topic_by_id(id) else {
                 return refuse(
@@ -245,7 +300,7 @@ impl HoldCall<'_> {
             };
             self.require_free(topic)?;
             let partitions = topic.partitions.len() as i32;
-            topics.insert(id, HeldTopic { since: self.image.offset.next(), partitions });
+            topics.insert(id, HeldTopic::named(self.image.offset.next(), partitions));
         }
         Ok(topics)
     }
@@ -285,6 +340,7 @@ impl HoldCall<'_> {
         let mut detail = format!("goes on without cluster {}", hold.copy_cluster_id);
         if self.request.action == HoldAction::Delete {
             hold.topics.clear();
+            hold.patterns = None;
             detail.push_str(", deletes the hold");
         }
         let entry = history::done(image, asker, wall_ms, &hold.mirror, UNSYNC, detail);
@@ -305,7 +361,8 @@ pub fn lift_after_timeout(
     Vec::from_iter(hold.map(|hold| stored(SyncHold { lift, ..SyncHold::clone(hold) })))
 }
 
-/// Of these topics, a hold gives up those that are deleted, or are copies here in all partitions.
+/// Of these topics, a hold gives up those that are deleted, or are copies here in all partitions. A cluster that
+/// has become the copy is no longer production, so the hold also gives up its patterns.
 pub(super) fn pruned(image: &MetadataImage, changed: &BTreeSet<TopicId>) -> Vec<MetadataRecord> {
     let pruned = image.synchronous.holds.values().filter_map(|hold| {
         let is_held = |id: TopicId| {
@@ -319,6 +376,7 @@ pub(super) fn pruned(image: &MetadataImage, changed: &BTreeSet<TopicId>) -> Vec<
         (!ended.is_empty()).then(|| {
             let mut hold = SyncHold::clone(hold);
             hold.topics.retain(|id, _| !ended.contains(id));
+            hold.patterns.take_if(|_| ended.iter().any(|id| image.topic_by_id(*id).is_some()));
             stored(hold)
         })
     });

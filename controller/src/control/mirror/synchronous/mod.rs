@@ -3,6 +3,7 @@
 
 mod follow;
 mod hold;
+pub mod new_topics;
 pub mod refusals;
 mod request;
 mod settle;
@@ -10,6 +11,7 @@ mod settle;
 mod tests;
 
 pub use follow::follow;
+pub(super) use follow::replayed;
 pub use hold::{alter_hold, lift_after_timeout};
 pub use request::report;
 pub use settle::{settle, skip_settling};

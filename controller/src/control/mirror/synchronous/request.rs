@@ -7,6 +7,7 @@ use common::config::mirror::synchronous::SyncSettings;
 use common::metadata::image::TopicImage;
 use common::metadata::synchronous::{InSync, SYNCHRONOUS_LEVEL, SyncMode, SyncRequest};
 use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::fitting::patterns_of_request;
 use common::mirror::synchronous::copies;
 use common::mirror::synchronous::report::SyncReport;
 
@@ -14,6 +15,8 @@ use common::mirror::synchronous::report::SyncReport;
 pub(super) enum Proof {
     /// For the topics that stay, if the mode stays.
     Stays,
+    /// As `Stays`, but it no longer covers the patterns.
+    Narrows,
     Ends,
 }
 
@@ -53,9 +56,11 @@ pub(super) fn renewed(
     let id = least_id.max(request.id.saturating_add(1));
     let request = SyncRequest { id, is_accepted: false, ..request };
     let old = image.synchronous.in_sync.get(mirror);
-    let kept = old.filter(|old| proof == Proof::Stays && old.mode == request.mode).and_then(|old| {
+    let kept = old.filter(|old| proof != Proof::Ends && old.mode == request.mode).and_then(|old| {
         let mut kept = InSync::clone(old);
         kept.topics.retain(|id, association| request.topics.get(id) == Some(&*association));
+        let asked_before = image.synchronous.requests.get(mirror).and_then(|before| before.patterns.as_ref());
+        kept.covers_patterns &= proof == Proof::Stays && asked_before == request.patterns.as_ref();
         (!kept.topics.is_empty()).then(|| Arc::new(kept))
     });
     let mut records = vec![stored(mirror, request)];
@@ -90,6 +95,21 @@ pub fn report(image: &MetadataImage, mirror: &str, report: SyncReport) -> Vec<Me
             let least_id = hold_id.map_or(next_id, |id| next_id.max(id.saturating_add(1)));
             renewed(image, mirror, newest.cloned().unwrap_or_default(), least_id, Proof::Ends)
         }
+        (SyncReport::Covered { request_id, is_covered }, Some(newest)) if request_id == newest.id => {
+            let old = image.synchronous.in_sync.get(mirror).filter(|old| {
+                old.covers_patterns != is_covered && (!is_covered || old.request_id == request_id)
+            });
+            let in_sync =
+                old.map(|old| Arc::new(InSync { covers_patterns: is_covered, ..InSync::clone(old) }));
+            Vec::from_iter(
+                in_sync.map(|new| MetadataRecord::InSync { mirror: mirror.clone(), in_sync: Some(new) }),
+            )
+        }
+        (SyncReport::AskAgain { request_id }, Some(newest)) if request_id == newest.id => {
+            let request =
+                SyncRequest { patterns: patterns_of_request(image, mirror, newest), ..newest.clone() };
+            renewed(image, mirror, request, next_id, Proof::Narrows)
+        }
         _ => Vec::new(),
     }
 }
@@ -118,6 +138,7 @@ fn proven(image: &MetadataImage, mirror: &Arc<str>, request: &SyncRequest) -> Op
         return None;
     }
     topics.extend(old.iter().flat_map(|old| old.topics.clone()));
-    let in_sync = InSync { request_id: request.id, mode: request.mode, topics };
+    let covers_patterns = old.is_some_and(|old| old.covers_patterns);
+    let in_sync = InSync { request_id: request.id, mode: request.mode, topics, covers_patterns };
     Some(MetadataRecord::InSync { mirror: mirror.clone(), in_sync: Some(Arc::new(in_sync)) })
 }

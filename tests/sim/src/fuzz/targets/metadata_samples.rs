@@ -383,8 +383,9 @@ fn synchronous() -> Vec<MetadataRecord> {
         id,
         mode,
         timeout_ms,
-        topics: [(ORDERS, HeldTopic { since: MetadataOffset(5), partitions: 1 })].into(),
+        topics: [(ORDERS, HeldTopic::named(MetadataOffset(5), 1))].into(),
         lift: Some(Lift { id: 6, is_forced: true }),
+        patterns: Some(Default::default()),
     };
     let commits = [(0, vec![TransactionRange { producer_id: 7, first_offset: 2, last_offset: 4 }])].into();
     let settled =
@@ -403,7 +404,7 @@ fn synchronous() -> Vec<MetadataRecord> {
         MetadataRecord::SyncRequest { mirror: "m1".into(), request: Some(Arc::new(request)) },
         MetadataRecord::InSync {
             mirror: "m1".into(),
-            in_sync: Some(Arc::new(InSync { request_id: id, mode, topics })),
+            in_sync: Some(Arc::new(InSync { request_id: id, mode, topics, covers_patterns: true })),
         },
         MetadataRecord::SyncHold { hold: Arc::new(hold) },
     ]

@@ -248,8 +248,13 @@ impl Sites {
         });
         let topic =
             TopicStanding { partitions: 1, copied_from: Some("source".into()), fence, ..Default::default() };
-        let half =
-            Half { operation, topics: vec![topic], cluster_id: "copy".into(), peer_id: "source".into() };
+        let half = Half {
+            operation,
+            topics: vec![topic],
+            cluster_id: "copy".into(),
+            peer_id: "source".into(),
+            image: None,
+        };
         let (mut answers, now_ms) = (Answers::default(), self.world.now_ms());
         loop {
             match half.next(&answers, memory, now_ms) {
