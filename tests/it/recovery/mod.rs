@@ -15,6 +15,7 @@ mod runbooks;
 mod setup;
 pub mod status;
 mod switchover;
+mod third_site;
 mod verbs;
 
 use anyhow::{Result, ensure};
