@@ -190,6 +190,7 @@ impl ControllerServer {
             raft: raft.clone(),
             reports: MirrorReports::default(),
             questions: Default::default(),
+            claims: Default::default(),
             rivals: Rivals::default(),
             forwarded: Forwarded::new(&client_threads),
             acls_known_at: Default::default(),

@@ -301,6 +301,8 @@ apis! {
     ListOpenTransactions = 12821, flexible 0, 0..=0, broker answered;
     // Ours: the checks of an operation that is never stored.
     PreviewMirrorOperation = 12822, flexible 0, 0..=0, broker answered;
+    // Ours: which site is production.
+    AlterSiteRole = 12824, flexible 0, 0..=0, both forwarded;
     // Ours: SCRAM users move without their passwords.
     ImportScramCredentials = 12830, flexible 0, 0..=0, both forwarded;
     ExportScramCredentials = 12831, flexible 0, 0..=0, broker answered;

@@ -298,6 +298,7 @@ messages! {
     StartMirrorOperation: StartMirrorOperationRequest by Own, StartMirrorOperationResponse by Own;
     DescribeMirrorOperations: DescribeMirrorOperationsRequest by Own, DescribeMirrorOperationsResponse by Own;
     CancelMirrorOperation: CancelMirrorOperationRequest by Own, CancelMirrorOperationResponse by Own;
+    AlterSiteRole: AlterSiteRoleRequest by Own, AlterSiteRoleResponse by Own;
     AlterSyncHold: AlterSyncHoldRequest by Own, AlterSyncHoldResponse by Own;
     ConfirmCopies: ConfirmCopiesRequest by Own, ConfirmCopiesResponse by Own;
     GatherCommits: GatherCommitsRequest by Own, GatherCommitsResponse by Own;

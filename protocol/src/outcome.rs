@@ -58,6 +58,7 @@ top_level_errors! {
         DescribeClientQuotas DescribeAcls
         AlterFence DescribeDrain StartMirrorOperation DescribeMirrorOperations CancelMirrorOperation
         AlterSyncHold ConfirmCopies GatherCommits FetchCommits ListOpenTransactions PreviewMirrorOperation
+        AlterSiteRole
         ShareAcknowledge ShareFetch
         AlterShareGroupOffsets DeleteShareGroupOffsets ShareGroupHeartbeat
         ConsumerGroupHeartbeat

@@ -239,6 +239,7 @@ fn sample(key: ApiKey, version: i16, topic_id: uuid::Uuid) -> Option<Request> {
         }
         ApiKey::CancelMirrorOperation => protocol::mirror::CancelMirrorOperationRequest::default().into(),
         ApiKey::AlterSyncHold => protocol::mirror::AlterSyncHoldRequest::default().into(),
+        ApiKey::AlterSiteRole => protocol::mirror::AlterSiteRoleRequest::default().into(),
         ApiKey::ConfirmCopies => protocol::mirror::ConfirmCopiesRequest::default().into(),
         ApiKey::GatherCommits => protocol::mirror::GatherCommitsRequest::default().into(),
         ApiKey::FetchCommits => protocol::mirror::FetchCommitsRequest::default().into(),

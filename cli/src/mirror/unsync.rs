@@ -83,15 +83,19 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
         hold: None,
         validate_only: true,
         command: Command::new("unsync").note(),
+        // The first request only reads the hold.
+        despite_failover: 1,
     };
     let hold = send(&mut session, request.clone()).await?;
     output::fields(json!({
         "copy_cluster_id": hold.copy_cluster_id.as_str(), "mode": hold.mode.name(), "topics": topic_names(&hold),
     }));
     let has_topics = !hold.topics.is_empty() || hold.hidden_topics > 0;
+    request.despite_failover = despite_failover.into();
     if has_topics && !despite_failover {
         Box::pin(require_no_failover(&hold, &here)).await?;
         session.renew();
+        send(&mut session, request.clone()).await?;
     }
     match has_topics {
         true => println!("{}", page(&hold, &here, delete)),
@@ -122,7 +126,8 @@ pub async fn run(arguments: UnsyncArguments) -> Result<(), Failure> {
     output::done(&line, json!({ "lifted": true, "deleted": delete }))
 }
 
-/// A failover does not tell the source. So the command asks the copy, if that cluster has a file and answers.
+/// The cluster itself refuses if the copy has told it of a failover. But the link between them may be down, or one of
+/// them may be older. So the command also asks the copy, if that cluster has a file and answers.
 async fn require_no_failover(hold: &DescribedHold, here: &str) -> Result<(), Failure> {
     let mut answers = FuturesUnordered::from_iter(Site::all_known().map(|site| ask_if_copy(site, hold)));
     let first = async {

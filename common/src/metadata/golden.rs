@@ -260,6 +260,8 @@ fn samples() -> Vec<MetadataRecord> {
         R::AccessGaps { mirror: mirror.clone(), gaps: Arc::new(access_gaps()) },
         R::CopiedQuota { entity: entity(), quota: Quota::FetchedBytes, mirror: mirror.clone() },
         R::OrphanAge { topic_id, age_ms: 90 },
+        site_role().record(),
+        R::HeardRole { mirror: mirror.clone(), heard: Some(Arc::new(heard_role())) },
         R::DeletedOffsets { topic_id, group: "g".into() },
         R::DeletedAcl {
             mirror: "m1".into(),
@@ -599,6 +601,7 @@ fn operation() -> super::operations::MirrorOperation {
                 }],
                 warnings: Vec::from_iter(reason),
             }),
+            role_change: super::roles::RoleChange::Moves,
         },
         has_stopped_patterns: true,
     }
@@ -609,6 +612,53 @@ fn sync_patterns() -> protocol::mirror::patterns::SyncPatterns {
     SyncPatterns {
         patterns: TopicFilter { include: "t.*".into(), exclude: "tx".into() },
         sync_topics: "t.".into(),
+    }
+}
+
+fn site_role() -> super::roles::SiteRole {
+    use super::roles::{Cause, Notice, Role, SiteRole};
+    SiteRole {
+        name: "m1".into(),
+        reverse: Some("back".into()),
+        role: Role::Superseded,
+        cause: Cause::Notice,
+        generation: 3,
+        since: MetadataOffset(4),
+        peer_cluster_id: "berlin".into(),
+        has_failed_back: true,
+        confirmed_at: MetadataOffset(5),
+        rival: Some("rome".into()),
+        notice: Some(Notice {
+            address: "b:1".into(),
+            keeps_listener: true,
+            topics: Some(Arc::new(vec![TOPIC])),
+        }),
+    }
+}
+
+fn heard_role() -> super::roles::HeardRole {
+    use protocol::mirror::roles::*;
+    HeardRole {
+        answer: RoleAnswer {
+            cluster_id: "paris".into(),
+            kind: PeerKind::Older,
+            mirror_name: "m1".into(),
+            role: Role::Production,
+            is_stored: true,
+            generation: 3,
+            peer_cluster_id: "berlin".into(),
+            rival_cluster_id: "rome".into(),
+            may_alter: true,
+            wants_topics: true,
+            listener: PeerListener::OtherName,
+        },
+        asked_since: 4,
+        highest_generation: 5,
+        successor: Some(Successor {
+            cluster_id: "rome".into(),
+            address: "r:1".into(),
+            topics: vec![TOPIC.0],
+        }),
     }
 }
 

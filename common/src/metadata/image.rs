@@ -27,6 +27,7 @@ use super::operations::Operations;
 use super::orphans::OrphanAges;
 use super::pushes::Pushes;
 use super::quotas::QuotaLimits;
+use super::roles::Roles;
 use super::scram::ScramUsers;
 use super::settlements::Settlements;
 use super::synchronous::Synchronous;
@@ -59,6 +60,7 @@ pub struct MetadataImage {
     pub mirrors: Mirrors,
     pub pending_mirror_topics: PendingMirrorTopics,
     pub fences: Fences,
+    pub roles: Roles,
     pub borrowed: Borrowed,
     pub pushes: Pushes,
     pub deleted_here: DeletedHere,

@@ -339,6 +339,7 @@ impl MetadataImage {
         delta.mirrors.insert(name.clone());
         self.set_sync_request(name, None, delta);
         self.set_in_sync(name, None, delta);
+        self.roles.set_heard(name, None);
         self.end_pushes_of(name, delta)
     }
 

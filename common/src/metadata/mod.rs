@@ -35,6 +35,7 @@ pub mod pushes;
 pub mod quotas;
 pub mod record;
 mod replay;
+pub mod roles;
 pub mod scram;
 pub mod settlements;
 pub mod snapshot;

@@ -95,7 +95,7 @@ fields!(OperationOptions {
     @4 source_cluster_id
 });
 fields!(CommandNote { id, verb, from_console, drill_ms, ends_drill, history_seen });
-fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance, @4 coverage });
+fields!(Progress { state, step, reason, error_code, loss, fence_version, ticket, preview, sync, @4 plan, @4 inheritance, @4 coverage, @4 role_change });
 fields!(PreviewSummary { topics, reasons, left_out });
 fields!(TopicCounts {
     name,

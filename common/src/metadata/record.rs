@@ -31,6 +31,7 @@ pub use super::mirrors::{
 use super::operations::MirrorOperation;
 use super::pushes::TopicPush;
 use super::quotas::{Entity, Quota};
+use super::roles::{HeardRole, SiteRole};
 use super::scram::ScramCredential;
 use super::settlements::SettledTopic;
 use super::start_points::{FirstListing, StartPoint};
@@ -321,6 +322,12 @@ records! {
 
     /// What a failover has lost (ADR 88). Its entries in the history no longer wait for the report.
     90 @4 FailoverReport { report: Arc<FailoverReport> },
+
+    /// This cluster's role for a mirror and its reverse mirror (ADR 89). `None`: it was the role of the original.
+    92 @4 SiteRole { name: Arc<str>, role: Option<Arc<SiteRole>> },
+
+    /// What the source of a mirror has last said of its own role.
+    93 @4 HeardRole { mirror: Arc<str>, heard: Option<Arc<HeardRole>> },
 
     /// What the applications of a mirror's source would miss in this cluster (ADR 93).
     100 @4 AccessGaps { mirror: Arc<str>, gaps: Arc<AccessGaps> },

@@ -233,6 +233,8 @@ impl MetadataImage {
                 self.commands.note_report(&report.entries);
                 self.failover_reports.add(report);
             }
+            R::SiteRole { name, role } => self.roles.set(name, role.as_ref()),
+            R::HeardRole { mirror, heard } => self.roles.set_heard(mirror, heard.as_ref()),
             R::MirrorOperation { operation } => self.operations.set(operation),
             R::MirrorMode { name, mode } => self.set_mirror_mode(name, mode, delta)?,
             R::Fence { topic_id, fence } => self.set_fence(*topic_id, fence.as_ref(), delta)?,

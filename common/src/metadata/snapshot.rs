@@ -144,6 +144,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         pending_mirror_topics,
         fences,
         borrowed,
+        roles,
         pushes,
         deleted_here,
         orphan_ages,
@@ -176,6 +177,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     deleted_topics.restate(&mut out);
     fences::restate(fences, &mut out);
     borrowed.restate(&mut out);
+    roles.restate(&mut out);
     pushes::restate(pushes, &mut out);
     deleted_here.restate(&mut out);
     orphan_ages.restate(&mut out);

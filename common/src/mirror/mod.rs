@@ -19,6 +19,7 @@ pub mod readiness;
 pub mod reason;
 pub mod report;
 pub mod reverse;
+pub mod role;
 pub mod source_check;
 pub mod stand_in;
 pub mod status;

@@ -70,6 +70,7 @@ pub struct ApiContext {
     pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,
+    pub claims: admin::alter_site_role::Claims,
     pub forwarded: Forwarded,
     /// The offset of the first image that was current since the start. No older image may decide on rights.
     pub acls_known_at: OnceLock<MetadataOffset>,

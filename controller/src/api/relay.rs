@@ -32,6 +32,7 @@ const RELAYED: &[ApiKey] = &[
     ApiKey::DescribeMirrorOperations,
     ApiKey::CancelMirrorOperation,
     ApiKey::AlterSyncHold,
+    ApiKey::AlterSiteRole,
 ];
 const CLIENT_ID: &str = "kagami-http";
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -117,6 +117,10 @@ pub struct Unsync {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     delete: bool,
+    /// Go on although the copy has taken over. Both clusters then accept writes.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    despite_failover: bool,
     /// Needed only if several clusters have a synchronous mirror of this name.
     copy_cluster_id: Option<String>,
     #[serde(default)]
@@ -153,6 +157,7 @@ pub(super) async fn unsync(
         copy_cluster_id: asked.copy_cluster_id.unwrap_or_default().into(),
         mirror_name: name.into(),
         validate_only: true,
+        despite_failover: asked.despite_failover.into(),
         ..Default::default()
     };
     // Only the preview still lists the topics of a hold that is deleted.

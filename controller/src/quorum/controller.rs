@@ -406,6 +406,7 @@ impl Writer {
             self.clock.now_ms(),
             &records,
         ));
+        records.extend(mirror::role::follow(draft.image(), &records));
         records.extend(mirror::synchronous::follow(draft.image(), &records));
         match secrets::seal(&mut records, &self.settings, new_salt) {
             Ok(0) => {}

@@ -209,6 +209,11 @@ fn line(record: &MetadataRecord, after: &MetadataImage) -> Option<String> {
             },
             settled.commits.len()
         ),
+        R::SiteRole { name, role: Some(role) } if role.since == after.offset => format!(
+            "the role of this cluster for mirror {name} is {}, generation {}",
+            role.role.name(),
+            role.generation
+        ),
         R::Mirror { name } => format!("mirror {name} created"),
         R::RemoveMirror { name } => format!("mirror {name} deleted"),
         R::MirrorSource { name, source_cluster_id } => {

@@ -263,6 +263,7 @@ async fn every_version_of_every_api_is_answered() {
         DeleteMirrorRequest::default().into(),
         protocol::mirror::AlterFenceRequest::default().into(),
         protocol::mirror::AlterSyncHoldRequest::default().into(),
+        protocol::mirror::AlterSiteRoleRequest::default().into(),
         AddTopicsToMirrorRequest::default().into(),
         RemoveTopicsFromMirrorRequest::default().into(),
         LastMirroredOffsetsRequest::default().into(),

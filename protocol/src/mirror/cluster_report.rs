@@ -47,6 +47,7 @@ structure! {
         /// Both as in the broker's answer to DescribeMirrors.
         0 => certificate_ends_ms: i64 = -1,
         1 => refused_commits: Option<super::transactions::RefusedCommits>,
+        89 => site: Option<super::roles::DescribedSite>,
     }
 
     pub struct DiskReport {

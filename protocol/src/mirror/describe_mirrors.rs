@@ -64,6 +64,8 @@ structure! {
         50 => cluster: Option<super::cluster_report::ClusterReport>,
         /// The synchronous copies for which this cluster waits. Only for a request that names no mirror.
         70 => holds: Vec<super::synchronous::DescribedHold>,
+        /// Roles and bootstrap listeners. Null: the request names a mirror, or the node is older or a controller.
+        89 => site: Option<super::roles::DescribedSite>,
     }
 
     pub struct DescribedMirror {

@@ -26,6 +26,10 @@ pub mod action {
     pub const BORROW: i8 = 8;
     /// Only from a broker itself: a client deletes group offsets in topics that have failed over.
     pub const NOTE_DELETIONS: i8 = 80;
+    /// Only from a broker itself: what the source of the mirror has said of its role.
+    pub const NOTE_ROLE: i8 = 89;
+    /// Only from a broker itself: a bootstrap listener needs its first record, or shows that the site is running.
+    pub const NOTE_LISTENER: i8 = 90;
 }
 
 structure! {
@@ -67,6 +71,10 @@ structure! {
         60 => borrow: Vec<super::borrowed::BorrowChange>,
         /// NOTE_DELETIONS.
         80 => deleted_offsets: Vec<DeletedOffsets>,
+        /// NOTE_ROLE.
+        89 => heard: Option<super::roles::HeardRole>,
+        /// NOTE_LISTENER.
+        90 => listener: Option<super::roles::ListenerFacts>,
     }
 
     pub struct DeletedOffsets {

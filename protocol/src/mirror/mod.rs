@@ -30,6 +30,7 @@ pub mod push_state;
 pub mod read_mirror_states;
 pub mod reason;
 pub mod remove_topics_from_mirror;
+pub mod roles;
 pub mod synchronous;
 pub mod transactions;
 pub mod verify_mirror;
@@ -66,6 +67,7 @@ pub use plan_mirror::{PlanMirrorRequest, PlanMirrorResponse};
 pub use preview::{PreviewMirrorOperationRequest, PreviewMirrorOperationResponse};
 pub use read_mirror_states::{ReadMirrorStatesRequest, ReadMirrorStatesResponse};
 pub use remove_topics_from_mirror::{RemoveTopicsFromMirrorRequest, RemoveTopicsFromMirrorResponse};
+pub use roles::{AlterSiteRoleRequest, AlterSiteRoleResponse};
 pub use synchronous::{
     AlterSyncHoldRequest, AlterSyncHoldResponse, ConfirmCopiesRequest, ConfirmCopiesResponse,
 };

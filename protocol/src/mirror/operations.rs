@@ -227,6 +227,8 @@ structure! {
         85 => plan: Option<super::preview::PreviewSummary>,
         /// `Failback` and `SwitchoverSource`. Null: the driver has not read the first mirror yet.
         86 => inheritance: Option<Inheritance>,
+        /// Of a switchover. The source reads it from the copy.
+        89 => role_change: super::roles::RoleChange,
         /// A switchover or a failback of a whole mirror that has patterns. Only the other half is told this.
         91 => coverage: Option<super::patterns::Coverage>,
     }

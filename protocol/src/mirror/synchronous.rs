@@ -86,6 +86,10 @@ structure! {
         validate_only: bool,
         command: CommandNote,
     }
+    tagged {
+        /// 1: lift although the copy has taken over. -1: the client is older than this field.
+        89 => despite_failover: i8 = -1,
+    }
 
     pub struct WantedHold {
         id: i64 = -1,

@@ -177,6 +177,10 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
             Handler("for the other cluster of a switchover, only READ on the topic (whole, or left out)"),
         ],
         Api::AlterFence => &[Whole(Alter, Mirror), Whole(AlterConfigs, Topic)],
+        Api::AlterSiteRole => &[
+            Handler("ALTER on the mirror (whole)"),
+            Handler("only to read the role: DESCRIBE on the cluster is enough"),
+        ],
         Api::AlterSyncHold => &[
             Handler("for the copy: READ and ALTER on the topic (whole)"),
             Handler("for a hold with topics: the rights of FetchCommits (whole)"),

@@ -235,6 +235,11 @@ fn mirrors() -> Vec<Row> {
                 ..Default::default()
             }
         }),
+        row(&[(Alter, mirror)], |_| AlterSiteRoleRequest {
+            action: roles::RoleAction::Overrule,
+            mirror_name: name(SPARE),
+            ..Default::default()
+        }),
         row(&[(Alter, mirror)], |_| AlterSyncHoldRequest {
             action: synchronous::HoldAction::Lift,
             mirror_name: name(SPARE),

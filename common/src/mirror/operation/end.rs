@@ -9,6 +9,7 @@ use crate::metadata::fences::FenceStage;
 use crate::metadata::image::TopicImage;
 use crate::metadata::operations::{Kind, MirrorOperation, Progress, State, Step};
 use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::role;
 use crate::mirror::synchronous::settling::obstacle;
 
 fn waits_for_leader(code: ReasonCode, topic: &TopicImage, index: usize) -> Reason {
@@ -40,7 +41,12 @@ pub fn unprepared(operation: &MirrorOperation, image: &MetadataImage) -> Option<
             Reason::new(ReasonCode::Preparing, "the topic is not here yet").of_topic(asked.name.as_str()),
         ),
     });
-    uncut.or_else(|| crate::mirror::borrowing::unreturned(operation, image))
+    let unwithdrawn = || {
+        let why =
+            role::asking::unwithdrawn(image, &operation.mirror).filter(|_| operation.kind == Kind::Undo)?;
+        Some(Reason::new(ReasonCode::WaitsForPeer, why))
+    };
+    uncut.or_else(|| crate::mirror::borrowing::unreturned(operation, image)).or_else(unwithdrawn)
 }
 
 /// Why the topics will never all be copies.

@@ -14,8 +14,12 @@ use crate::quorum::WriteError;
 pub async fn handle(
     call: &Call,
     context: &ApiContext,
-    request: AlterSyncHoldRequest,
+    mut request: AlterSyncHoldRequest,
 ) -> AlterSyncHoldResponse {
+    // The command of an older release asks the copy by itself, and cannot send its flag (ADR 54).
+    if request.despite_failover < 0 && call.header.client_id.as_deref() == Some("kagami") {
+        request.despite_failover = 1;
+    }
     let (asker, client) = (commands::noted_asker(call, &request.command), call.clone());
     // DESCRIBE only filters the answer, so its denial is no line of the audit log.
     let may = move |operation: Operation, resource: Resource<'_>| match operation {

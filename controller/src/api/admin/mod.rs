@@ -5,6 +5,7 @@
 mod acls;
 mod alter_client_quotas;
 mod alter_fence;
+pub mod alter_site_role;
 mod alter_sync_hold;
 mod alter_user_scram_credentials;
 mod back_up_metadata;
@@ -38,7 +39,9 @@ use common::metadata::MetadataImage;
 use common::network::Frame;
 use common::service::{Answer, Call, Node, Service, forwarding, gate, repeats};
 use protocol::error_code::ErrorCode;
-use protocol::mirror::mirror_commands::action::{BORROW, NOTE_DELETIONS, REPORT_LOSS, TAKE_STEP};
+use protocol::mirror::mirror_commands::action::{
+    BORROW, NOTE_DELETIONS, NOTE_LISTENER, NOTE_ROLE, REPORT_LOSS, TAKE_STEP,
+};
 use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
 use tonic::Status;
@@ -118,6 +121,7 @@ async fn answer(call: &Call, context: &ApiContext, request: Request) -> Option<R
         R::UpdateFeatures(request) => update_features::handle(call, context, request).await.into(),
         R::CreateMirror(request) => create_mirror::handle(call, context, request).await.into(),
         R::AlterFence(request) => alter_fence::handle(call, context, request).await.into(),
+        R::AlterSiteRole(request) => alter_site_role::handle(call, context, request).await.into(),
         R::AlterSyncHold(request) => alter_sync_hold::handle(call, context, request).await.into(),
         R::DeleteMirror(request) => delete_mirror::handle(call, context, request).await.into(),
         R::ControlMirror(request) => commands::control(call, context, request).await.into(),
@@ -180,6 +184,11 @@ async fn answer_forwarded(
         }
         Request::ControlMirror(report) if request.for_the_broker && report.action == NOTE_DELETIONS => {
             commands::note_deletions(context, report).await.into()
+        }
+        Request::ControlMirror(report)
+            if request.for_the_broker && matches!(report.action, NOTE_ROLE | NOTE_LISTENER) =>
+        {
+            alter_site_role::note(context, report).await.into()
         }
         Request::ControlMirror(step) if request.for_the_broker && step.action == TAKE_STEP => {
             operations::take_step(context, step).await.into()

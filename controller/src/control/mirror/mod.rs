@@ -26,6 +26,7 @@ pub mod propose;
 pub mod release;
 pub mod repeated;
 pub mod report;
+pub mod role;
 pub mod source;
 mod source_change;
 pub mod start_points;

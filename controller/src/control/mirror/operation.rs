@@ -30,6 +30,7 @@ use common::mirror::operation::switchover::runs as is_switchover;
 use common::mirror::operation::to_kafka::runs as leads_to_kafka;
 use common::mirror::operation::{Next, Observed, next, settled};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
+use common::mirror::role;
 use common::mirror::synchronous::claim::claim_of_operation;
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
@@ -113,6 +114,7 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
     if !is_failover {
         require_level(image)?;
     }
+    operation.progress.role_change = role::change::of_switchover(image, &operation);
     let mut changes = begin(deciding, &mut operation, may)?;
     if operation.consent.fewer_replicas {
         fewer_replicas::check_consent(image, may)?;
@@ -335,6 +337,10 @@ pub fn settle(image: &MetadataImage, wall_ms: i64) -> Vec<MetadataRecord> {
 pub fn store(image: &MetadataImage, operation: &mut MirrorOperation, wall_ms: i64) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     operation.revision = image.offset.next().0;
+    if !role::keeps_roles(image) {
+        // The source of a switchover has read it from a copy at a higher level.
+        operation.progress.role_change = Default::default();
+    }
     operation.progress.sync = claim_of_operation(image, operation, operation.progress.state);
     if !operation.is_running() {
         operation.ended_ms = Some(wall_ms);

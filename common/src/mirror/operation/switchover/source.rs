@@ -145,6 +145,8 @@ impl Half<'_> {
         }
         let mut proposal = StepProposal { topics: Some(chosen), ..self.go_to(Step::Ready, None) };
         proposal.progress.coverage = self.coverage_with(copy);
+        proposal.progress.role_change =
+            copy.progress.as_ref().map(|copy| copy.role_change).unwrap_or_default();
         proposal
     }
 

@@ -11,6 +11,7 @@ use common::metadata::synchronous::{
 };
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::fitting::{COVERAGE_LEVEL, Holding};
+use common::mirror::role::exchange::refusal_to_unsync;
 use common::mirror::synchronous::status::described_hold;
 use common::names::MIRROR_COMMITS_PREFIX;
 use common::security::acl::{Operation, Resource};
@@ -333,6 +334,12 @@ impl HoldCall<'_> {
         let (image, old) = (self.image, self.hold_of_operator()?);
         if is_retry(image, asker) {
             return Ok(ControllerResult::unchanged(self.answer(Some(old))));
+        }
+        if self.request.despite_failover != 1
+            && !old.topics.is_empty()
+            && let Some(why) = refusal_to_unsync(image, &old.mirror)
+        {
+            return refuse(ErrorCode::PolicyViolation, why);
         }
         let mut hold =
             SyncHold { lift: Some(Lift { id: image.offset.next().0, is_forced: true }), ..old.clone() };

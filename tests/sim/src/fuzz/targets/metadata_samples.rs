@@ -285,6 +285,15 @@ pub fn batches() -> Vec<MetadataBatch> {
             mirror: "m1".into(),
         }],
         vec![MetadataRecord::OrphanAge { topic_id: COPIES, age_ms: 60_000 }],
+        vec![
+            common::metadata::roles::SiteRole {
+                name: "m1".into(),
+                notice: Some(Default::default()),
+                ..Default::default()
+            }
+            .record(),
+        ],
+        vec![MetadataRecord::HeardRole { mirror: "m1".into(), heard: Some(Arc::default()) }],
         vec![MetadataRecord::DeletedOffsets { topic_id: ORDERS, group: "billing".into() }],
         vec![MetadataRecord::CopiedScramUser {
             user: "u".into(),

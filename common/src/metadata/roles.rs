@@ -1,0 +1,153 @@
+//! PURE: whether this cluster is production for a mirror, and what the sources of its mirrors say of themselves
+//! (ADR 89). `crate::mirror::role` decides.
+
+use std::sync::Arc;
+
+use protocol::mirror::roles::Successor;
+pub use protocol::mirror::roles::{HeardRole, PeerKind, PeerListener, Role, RoleAnswer, RoleChange};
+
+use super::fields::{codes, fields};
+use super::record::MetadataRecord;
+use crate::ids::{MetadataOffset, TopicId};
+
+/// The first level of `kagami.metadata.version` that has these records.
+pub const ROLES_LEVEL: i16 = 4;
+
+/// How a site has come to its role.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Cause {
+    /// It has not changed sides.
+    #[default]
+    First,
+    /// Production: by a failover or a switchover.
+    TakeOver,
+    /// Production again: a fence was lifted, or a notice was withdrawn or overruled.
+    Return,
+    /// Standby: the fence of a switchover is permanent.
+    Seal,
+    /// Standby: topics that were written here are copies now.
+    Copy,
+    /// Superseded.
+    Notice,
+}
+
+/// For one mirror and its reverse mirror. It outlives both.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SiteRole {
+    pub name: Arc<str>,
+    /// The mirror of the other direction, if it has another name.
+    pub reverse: Option<Arc<str>>,
+    pub role: Role,
+    pub cause: Cause,
+    pub generation: i64,
+    /// The batch of the last change of sides.
+    pub since: MetadataOffset,
+    /// Empty: not known yet.
+    pub peer_cluster_id: Arc<str>,
+    /// After a take-over: the old source has become the standby.
+    pub has_failed_back: bool,
+    /// A broker that registered before this batch need not wait after its start.
+    pub confirmed_at: MetadataOffset,
+    /// A site whose notice has lost, and that has not given up its claim.
+    pub rival: Option<Arc<str>>,
+    /// Of the role `Superseded`.
+    pub notice: Option<Notice>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Notice {
+    /// A broker of the sender.
+    pub address: Arc<str>,
+    /// This site was production, and the sender has no open bootstrap listener yet.
+    pub keeps_listener: bool,
+    /// The topics here that the sender has taken over. `None`: it has not told them yet.
+    pub topics: Option<Arc<Vec<TopicId>>>,
+}
+
+fields!(SiteRole {
+    name,
+    reverse,
+    role,
+    cause,
+    generation,
+    since,
+    peer_cluster_id,
+    has_failed_back,
+    confirmed_at,
+    rival,
+    notice
+});
+fields!(Notice { address, keeps_listener, topics });
+fields!(HeardRole { answer, asked_since, highest_generation, successor });
+fields!(RoleAnswer {
+    cluster_id,
+    kind,
+    mirror_name,
+    role,
+    is_stored,
+    generation,
+    peer_cluster_id,
+    rival_cluster_id,
+    may_alter,
+    wants_topics,
+    listener
+});
+fields!(Successor { cluster_id, address, topics });
+codes!(Role { 0 Standby, 1 Production, 2 Superseded });
+codes!(Cause { 0 First, 1 TakeOver, 2 Return, 3 Seal, 4 Copy, 5 Notice });
+codes!(PeerKind { 0 KeepsRoles, 1 Older, 2 Kafka });
+codes!(PeerListener { 0 Absent, 1 Follows, 2 OtherName, 3 NotTold });
+codes!(RoleChange { 0 Untold, 1 Stays, 2 Moves });
+
+impl SiteRole {
+    pub fn has_name(&self, mirror: &str) -> bool {
+        *self.name == *mirror || self.reverse.as_deref() == Some(mirror)
+    }
+
+    pub fn record(self) -> MetadataRecord {
+        MetadataRecord::SiteRole { name: self.name.clone(), role: Some(Arc::new(self)) }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Roles {
+    /// By `SiteRole::name`.
+    pub own: imbl::OrdMap<Arc<str>, Arc<SiteRole>>,
+    /// By the mirror here that has asked. An entry ends with that mirror.
+    pub heard: imbl::OrdMap<Arc<str>, Arc<HeardRole>>,
+}
+
+impl Roles {
+    /// In either direction.
+    pub fn named(&self, mirror: &str) -> Option<&SiteRole> {
+        self.own.get(mirror).or_else(|| self.own.values().find(|role| role.has_name(mirror))).map(Arc::as_ref)
+    }
+
+    pub(super) fn set(&mut self, name: &Arc<str>, role: Option<&Arc<SiteRole>>) {
+        match role {
+            Some(role) => self.own.insert(name.clone(), role.clone()),
+            None => self.own.remove(name),
+        };
+    }
+
+    pub(super) fn set_heard(&mut self, mirror: &Arc<str>, heard: Option<&Arc<HeardRole>>) {
+        match heard {
+            Some(heard) => self.heard.insert(mirror.clone(), heard.clone()),
+            None => self.heard.remove(mirror),
+        };
+    }
+
+    pub(super) fn restate(&self, out: &mut impl Extend<MetadataRecord>) {
+        let Roles { own, heard } = self;
+        out.extend(
+            own.iter().map(|(name, role)| MetadataRecord::SiteRole {
+                name: name.clone(),
+                role: Some(role.clone()),
+            }),
+        );
+        out.extend(heard.iter().map(|(mirror, heard)| MetadataRecord::HeardRole {
+            mirror: mirror.clone(),
+            heard: Some(heard.clone()),
+        }));
+    }
+}
