@@ -24,6 +24,14 @@ const INTERNAL_PORT: u16 = 9590;
 const FRONT: u16 = 1000;
 /// Controllers are nodes 101, 102, ...; brokers 1, 2, ...
 const FIRST_CONTROLLER: i32 = 101;
+/// In place of the product's defaults, so that tests wait less.
+const SHORT_TIMES: [(&str, &str); 5] = [
+    ("group.initial.rebalance.delay.ms", "100"),
+    ("mirror.metadata.refresh.interval.ms", "1000"),
+    ("broker.heartbeat.interval.ms", "300"),
+    ("broker.session.timeout.ms", "1500"),
+    ("replica.lag.time.max.ms", "2000"),
+];
 
 /// What to start.
 #[derive(Clone, Debug)]
@@ -48,6 +56,8 @@ pub struct ClusterSpec {
     pub format_arguments: Vec<String>,
     /// The folder of other programs than those of this build.
     pub programs: Option<PathBuf>,
+    /// The nodes keep the product's own time-outs and intervals.
+    pub default_times: bool,
 }
 
 /// What goes over a link.
@@ -85,6 +95,7 @@ impl ClusterSpec {
             environment: BTreeMap::new(),
             format_arguments: Vec::new(),
             programs: None,
+            default_times: false,
         }
     }
 
@@ -100,6 +111,10 @@ impl ClusterSpec {
     pub fn with(mut self, key: &str, value: &str) -> ClusterSpec {
         self.properties.insert(key.to_owned(), value.to_owned());
         self
+    }
+
+    pub fn with_default_times(self) -> ClusterSpec {
+        ClusterSpec { default_times: true, ..self }
     }
 
     /// Each broker is in the rack `rack-ID`, and sends a consumer to the replica in the consumer's rack.
@@ -244,11 +259,9 @@ impl Cluster {
         }
         set("offsets.topic.num.partitions", "3".to_owned());
         set("offsets.topic.replication.factor", replicas.to_string());
-        set("group.initial.rebalance.delay.ms", "100".to_owned());
-        set("mirror.metadata.refresh.interval.ms", "1000".to_owned());
-        set("broker.heartbeat.interval.ms", "300".to_owned());
-        set("broker.session.timeout.ms", "1500".to_owned());
-        set("replica.lag.time.max.ms", "2000".to_owned());
+        for (key, value) in SHORT_TIMES.into_iter().filter(|_| !self.spec.default_times) {
+            set(key, value.to_owned());
+        }
         let host = &self.host;
         match kind {
             NodeKind::Controller => {

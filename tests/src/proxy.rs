@@ -33,6 +33,10 @@ pub enum Link {
     SilentFor {
         pid: u32,
     },
+    /// The same for three processes, such as all brokers of a cluster.
+    SilentForThree {
+        pids: [u32; 3],
+    },
     /// A load balancer that has lost its state: silent for the older connections, and open for new ones.
     SilentBefore {
         time: Instant,
@@ -56,7 +60,7 @@ impl Link {
     fn forwards(self, direction: Direction) -> bool {
         match self {
             Link::Open | Link::SilentFor { .. } | Link::Slow { .. } | Link::Distant { .. } => true,
-            Link::SilentBefore { .. } => true,
+            Link::SilentForThree { .. } | Link::SilentBefore { .. } => true,
             Link::Refused | Link::Silent => false,
             Link::NoAnswers => direction == Direction::Request,
             Link::NoRequests => direction == Direction::Answer,
@@ -170,11 +174,14 @@ async fn is_silenced(
     opened: Instant,
 ) -> bool {
     let now = *link.borrow_and_update();
-    if let Link::SilentBefore { time } = now {
-        return opened < time;
-    }
-    let Link::SilentFor { pid } = now else { return false };
-    matches!(spawn_blocking(move || has_socket(pid, from, to)).await, Ok(Some(true)))
+    let pids = match now {
+        Link::SilentBefore { time } => return opened < time,
+        Link::SilentFor { pid } => vec![pid],
+        Link::SilentForThree { pids } => pids.to_vec(),
+        _ => return false,
+    };
+    let is_theirs = move || pids.into_iter().any(|pid| has_socket(pid, from, to) == Some(true));
+    spawn_blocking(is_theirs).await.unwrap_or(false)
 }
 
 /// All processes connect from the same address, so only the kernel knows whose socket this is. `None`: the kernel does

@@ -5,6 +5,8 @@
 //! recovery between two sites.
 //!
 //! `chaos --money --lost-sites N [--sync] [--seed S]` moves the money test from a lost site to its copy, N times.
+//!
+//! `chaos --sick-nodes [--case NAME,...] [--jobs N] [--seed S]` fails over to a standby that has a sick node.
 
 // Tests start tasks as they like: the names and owners of clippy.toml are for the daemons.
 #![allow(clippy::disallowed_methods)]
@@ -61,6 +63,18 @@ struct Arguments {
     /// One site of the dance is a real Apache Kafka.
     #[arg(long, requires = "dance", conflicts_with = "sync")]
     kafka: bool,
+    /// Fails over to a standby with a dead, frozen, full or cut-off node, and prints the time of each case.
+    #[arg(long, conflicts_with_all = [
+        "faults", "minutes", "no_full_disks", "money", "lost_sites", "history", "dance", "rounds", "sync", "small",
+        "kafka",
+    ])]
+    sick_nodes: bool,
+    /// Runs only these cases, such as broker-full or broker-frozen+controller-dead.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "sick_nodes")]
+    case: Vec<String>,
+    /// Runs so many cases at once, one by default. More jobs disturb the times.
+    #[arg(long, requires = "sick_nodes")]
+    jobs: Option<NonZeroUsize>,
 }
 
 fn main() -> Result<ExitCode> {
@@ -87,6 +101,10 @@ fn main() -> Result<ExitCode> {
         let run = async {
             match arguments.lost_sites {
                 Some(losses) => chaos::lost_site::run(options.seed, losses.get(), mode).await,
+                None if arguments.sick_nodes => {
+                    let jobs = arguments.jobs.map_or(1, NonZeroUsize::get);
+                    chaos::sick::run(options.seed, &arguments.case, jobs).await
+                }
                 None if arguments.dance => dance::run(options.seed, options.until, choice).await,
                 None => Ok(chaos::run(&options).await?.line()),
             }

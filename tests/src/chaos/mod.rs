@@ -19,6 +19,7 @@ mod fault;
 mod groups;
 mod load;
 mod money;
+pub mod sick;
 mod stage;
 
 pub use fault::{Action, Fault, Kind, Node, Nodes, Plan};

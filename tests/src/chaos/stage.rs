@@ -84,9 +84,14 @@ pub struct Stage {
 
 impl Stage {
     pub async fn start(controllers: i32, brokers: i32, small_disks: bool) -> Result<Stage> {
+        Stage::start_as(ClusterSpec::new(controllers, brokers), small_disks).await
+    }
+
+    pub async fn start_as(spec: ClusterSpec, small_disks: bool) -> Result<Stage> {
+        let brokers = spec.brokers;
         let directory = TempDir::with_prefix("kagami-disks-")?;
         // The records of the load have old timestamps, and the checks need every record.
-        let mut spec = ClusterSpec::new(controllers, brokers).with("log.retention.ms", "-1");
+        let mut spec = spec.with("log.retention.ms", "-1");
         spec.linked = true;
         let mut disks = BTreeMap::new();
         for broker in (1..=brokers).filter(|_| small_disks) {
