@@ -2,6 +2,7 @@
 
 mod direction;
 mod impaired;
+mod patterns;
 mod pulses;
 mod push;
 mod readiness;

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kagami_sim::simulation::{
-    Mutation, Outcome, Run, coordinators, direction, push, readiness, synchronous, third_site, verbs,
+    Mutation, Outcome, Run, coordinators, direction, patterns, push, readiness, synchronous, third_site,
+    verbs,
 };
 
 const SYNC_SEEDS: u64 = 300;
@@ -75,6 +76,12 @@ struct Options {
     /// Only this one of a third site.
     #[arg(long)]
     third_site_seed: Option<u64>,
+    /// How many seeds in which topics come and go under a pattern.
+    #[arg(long, default_value_t = 400)]
+    pattern_seeds: u64,
+    /// Only this one of those.
+    #[arg(long)]
+    pattern_seed: Option<u64>,
     /// How many seeds of a push to Apache Kafka.
     #[arg(long, default_value_t = 500)]
     push_seeds: u64,
@@ -117,6 +124,10 @@ impl Options {
 
     fn of_third_site(&self) -> Options {
         Options { seeds: self.third_site_seeds, minutes: None, ..self.clone() }
+    }
+
+    fn of_patterns(&self) -> Options {
+        Options { seeds: self.pattern_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_push(&self) -> Options {
@@ -168,6 +179,13 @@ fn main() -> anyhow::Result<()> {
     }
     if of_third_site.is_some() {
         return check_third_site(&options, of_third_site);
+    }
+    let of_patterns = options.mutation.as_deref().and_then(patterns::Mutation::named);
+    if let Some(seed) = options.pattern_seed {
+        return show(&patterns::run(seed, of_patterns, options.trace));
+    }
+    if of_patterns.is_some() {
+        return check_patterns(&options, of_patterns);
     }
     let of_push = options.mutation.as_deref().and_then(push::Mutation::named);
     if let Some(seed) = options.push_seed {
@@ -230,6 +248,7 @@ fn main() -> anyhow::Result<()> {
     check_readiness(&options, None)?;
     check_direction(&options, None)?;
     check_third_site(&options, None)?;
+    check_patterns(&options, None)?;
     check_push(&options, None)?;
     check_sync(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
@@ -245,6 +264,12 @@ fn check_direction(options: &Options, mutation: Option<direction::Mutation>) -> 
 fn check_third_site(options: &Options, mutation: Option<third_site::Mutation>) -> anyhow::Result<()> {
     print!("third site: ");
     check_seeds(&options.of_third_site(), &|seed| third_site::run(seed, mutation, false), "--third-site-seed")
+}
+
+#[allow(clippy::print_stdout)] // what it finds is its output
+fn check_patterns(options: &Options, mutation: Option<patterns::Mutation>) -> anyhow::Result<()> {
+    print!("patterns: ");
+    check_seeds(&options.of_patterns(), &|seed| patterns::run(seed, mutation, false), "--pattern-seed")
 }
 
 #[allow(clippy::print_stdout)] // what it finds is its output
@@ -352,6 +377,10 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| third_site::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_third_site(), &run, mutation.name(), mutation.rule())?);
     }
+    for &mutation in patterns::Mutation::ALL {
+        let run = |seed| patterns::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_patterns(), &run, mutation.name(), mutation.rule())?);
+    }
     for &mutation in push::Mutation::ALL {
         let run = |seed| push::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_push(), &run, mutation.name(), mutation.rule())?);
@@ -366,6 +395,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
             + readiness::Mutation::ALL.len()
             + direction::Mutation::ALL.len()
             + third_site::Mutation::ALL.len()
+            + patterns::Mutation::ALL.len()
             + push::Mutation::ALL.len()
             + synchronous::Mutation::ALL.len()
             + quorum::mutations()

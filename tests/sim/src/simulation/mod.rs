@@ -23,6 +23,7 @@ pub mod network;
 pub mod node;
 pub mod operator;
 pub mod oracle;
+pub mod patterns;
 pub mod profile;
 pub mod push;
 pub mod queue;

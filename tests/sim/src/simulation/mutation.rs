@@ -180,7 +180,7 @@ mutations! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simulation::{synchronous, third_site};
+    use crate::simulation::{patterns, synchronous, third_site};
 
     #[test]
     fn the_list_of_rules_names_every_mutation_of_a_rule_and_no_other() {
@@ -190,6 +190,7 @@ mod tests {
         let cites_a_rule = |(_, rule): &&(&str, &str)| rule.contains(concat!("rules.md", "#"));
         let mut all = Vec::from_iter(Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
         all.extend(synchronous::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
+        all.extend(patterns::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
         all.extend(third_site::Mutation::ALL.iter().map(|one| (one.name(), one.rule())));
         let of_rules = Vec::from_iter(all.iter().filter(cites_a_rule));
         assert!(!of_rules.is_empty(), "no mutation cites a rule");

@@ -274,8 +274,8 @@ fn cut(association: Association, partition: i32) -> MetadataRecord {
     }
 }
 
-pub fn new_topic() -> Vec<MetadataRecord> {
-    let registration = PartitionRegistration {
+pub fn registration() -> PartitionRegistration {
+    PartitionRegistration {
         replicas: vec![BrokerId(1)],
         directories: vec![DirectoryId::ZERO],
         isr: vec![BrokerId(1)],
@@ -287,10 +287,13 @@ pub fn new_topic() -> Vec<MetadataRecord> {
         leader_epoch: LeaderEpoch(0),
         partition_epoch: PartitionEpoch(0),
         leader_recovery_state: LeaderRecoveryState::Recovered,
-    };
+    }
+}
+
+pub fn new_topic() -> Vec<MetadataRecord> {
     let topic_id = topic_id();
     let partition =
-        |partition| MetadataRecord::Partition { topic_id, partition, registration: registration.clone() };
+        |partition| MetadataRecord::Partition { topic_id, partition, registration: registration() };
     [MetadataRecord::Topic { topic_id, name: TOPIC.into() }]
         .into_iter()
         .chain((0..PARTITIONS).map(partition))
