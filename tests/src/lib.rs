@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods)]
 
 pub mod acls;
+pub mod bootstrap_listeners;
 pub mod chaos;
 pub mod client;
 pub mod cluster;

@@ -45,6 +45,11 @@ pub async fn await_status(
     Ok((outcome.code, serde_json::from_str(&outcome.output)?))
 }
 
+/// The role of the site for each of its mirrors, from the command or from the HTTP API.
+pub fn roles(status: &Value) -> Vec<&str> {
+    status["roles"].as_array().into_iter().flatten().filter_map(|role| role["role"].as_str()).collect()
+}
+
 pub fn time_ms(time: &Value) -> Result<i64> {
     let time = humantime::parse_rfc3339(time.as_str().context("the time is not known")?)?;
     Ok(time.duration_since(UNIX_EPOCH)?.as_millis().try_into()?)

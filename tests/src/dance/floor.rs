@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::LIMIT;
 use super::check::Site;
 use super::defaults::Defaults;
 use super::features::{Features, Interface, START_AGE_MS, StartPoint};
@@ -16,16 +17,15 @@ use super::logs::{IDLE, Partition, TOPICS};
 use super::operator::{Operator, Script, Verb};
 use super::plan::{Disaster, Round, Trouble};
 use super::readiness::ARCHIVE;
-use super::{LIMIT, listeners};
 use crate::client::Client;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::eventually::eventually;
 use crate::interop::mirroring::active_controller;
 use crate::interop::note;
-use crate::ports;
 use crate::process::{Outcome, last_lines};
 use crate::proxy::Link;
 use crate::sites::{BERLIN, PARIS, Running, Sites};
+use crate::{bootstrap_listeners, ports};
 
 pub const NAMES: [&str; 2] = [PARIS, BERLIN];
 const REPLICAS: i32 = 3;
@@ -35,7 +35,7 @@ pub struct Floor {
     /// `None`: that site is Apache Kafka.
     pub clusters: [Option<Cluster>; 2],
     kafka: Option<Kafka>,
-    operator: Operator,
+    pub operator: Operator,
     pub features: Features,
     /// Production.
     pub source: Site,
@@ -50,6 +50,7 @@ pub struct Floor {
     pub archive_defaults: Defaults,
     /// How often a ready copy was compared with its source.
     pub checked_verdicts: usize,
+    pub late_topics: usize,
 }
 
 /// An order on its way.
@@ -94,7 +95,7 @@ impl Floor {
         }
         let berlin = sites.format(BERLIN, PARIS, defaults[1].set_in(spec_of_kagami(features))).await?;
         if let Some(paris) = paris.as_ref().filter(|_| features.bootstrap_listeners) {
-            [paris, &berlin].into_iter().try_for_each(|it| listeners::add(it, paris.cluster_id()))?;
+            [paris, &berlin].into_iter().try_for_each(|it| bootstrap_listeners::add(it, Some(paris)))?;
         }
         let mut clusters = [paris, Some(berlin)];
         Sites::launch(&mut Vec::from_iter(clusters.iter_mut().flatten())).await?;
@@ -124,6 +125,7 @@ impl Floor {
             repeated: 0,
             archive_defaults: if is_copied { defaults[0] } else { defaults[0].with_shortest_retention() },
             checked_verdicts: 0,
+            late_topics: 0,
         };
         floor.client(0).create_topic(ARCHIVE, 1, -1, &[]).await?;
         for (topic, partitions) in TOPICS {
@@ -217,6 +219,12 @@ impl Floor {
         Ok(())
     }
 
+    /// From the start of an order to the moment that the round has drawn.
+    pub fn delay_within(&self, verb: Verb, round: &Round) -> Duration {
+        let usual = self.took.get(&discriminant(&verb)).copied().unwrap_or(Duration::from_millis(200));
+        usual * round.after_percent / 100
+    }
+
     /// `false`: the order has to be given again.
     pub async fn attempt(&mut self, verb: Verb, round: Option<&Round>) -> Result<bool> {
         let trouble = match round.filter(|round| round.trouble != Trouble::Nothing) {
@@ -233,9 +241,8 @@ impl Floor {
         };
         let began = Instant::now();
         if let Some((round, victim)) = trouble {
-            let usual = self.took.get(&discriminant(&verb)).copied().unwrap_or(Duration::from_millis(200));
             self.set_store_slow(true)?;
-            sleep(usual * round.after_percent / 100).await;
+            sleep(self.delay_within(verb, round)).await;
             self.cause(round, victim, &mut attempt).await?;
             self.set_store_slow(false)?;
         }

@@ -1,6 +1,6 @@
 //! Clients that know nothing of the dance. They try to write at both sites all the time, and note each acknowledgement.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ pub const RECORDS_PER_BATCH: u64 = 3;
 pub const PAUSE: Duration = Duration::from_millis(10);
 /// A kill can leave a transaction open. The copy then waits for this time-out.
 const TRANSACTION_TIMEOUT_MS: i32 = 1_500;
+/// Of a fence at Kagami, and at Apache Kafka.
+const FENCE_ERRORS: [ErrorCode; 2] = [ErrorCode::NotEnoughReplicas, ErrorCode::MessageTooLarge];
 
 struct Shared {
     began: Instant,
@@ -38,6 +40,8 @@ struct Shared {
     committed: Mutex<Vec<Record>>,
     /// The newest write of the client that follows the bootstrap listeners: its site, and when it began.
     followed: Mutex<Option<(Site, Moment)>>,
+    /// For each site and partition: when the newest write began that got the error of a fence.
+    fenced: Mutex<HashMap<(Site, usize), Moment>>,
     /// A client holds the lock of its site for reading while it writes there.
     gates: [Arc<RwLock<()>>; 2],
 }
@@ -64,6 +68,7 @@ impl Load {
             transactional: Mutex::default(),
             committed: Mutex::default(),
             followed: Mutex::default(),
+            fenced: Mutex::default(),
             gates: Default::default(),
         });
         Load { shared, bootstraps, busy: Vec::new(), tasks: JoinSet::new() }
@@ -128,6 +133,17 @@ impl Load {
                 || writes[known..].iter().filter(|write| write.site == site && write.during.start >= since);
             let all = self.busy.iter().all(|place| new().any(|write| write.record.partition == *place));
             Ok(all.then_some(()))
+        })
+        .await
+    }
+
+    /// Waits until each busy partition of a site has refused a new write as a fence does.
+    pub async fn await_fence(&self, site: Site) -> Result<()> {
+        let since = self.now();
+        eventually(&format!("each partition of site {site} is fenced"), LIMIT, || async {
+            let fenced = lock(&self.shared.fenced);
+            let is_fenced = |place: &usize| fenced.get(&(site, *place)).is_some_and(|began| *began >= since);
+            Ok(self.busy.iter().all(is_fenced).then_some(()))
         })
         .await
     }
@@ -231,6 +247,10 @@ impl Shared {
                 return Some(attempt.sent);
             }
             Ok(produced) if produced.error_code == ErrorCode::ReadOnlyTopic.code() => {}
+            Ok(produced) if FENCE_ERRORS.iter().any(|error| error.code() == produced.error_code) => {
+                lock(&self.fenced).insert((site, partition.place), attempt.sent);
+                client.forget_leaders();
+            }
             _ => client.forget_leaders(),
         }
         None

@@ -10,12 +10,13 @@ mod features;
 mod floor;
 mod groups;
 mod kafka;
-mod listeners;
+mod late_topics;
 mod load;
 mod logs;
 mod operator;
 mod plan;
 mod readiness;
+mod roles;
 mod round_trip;
 mod survey;
 
@@ -32,11 +33,13 @@ use features::{Features, HISTORY_AGES_MS, OLD_AGE_MS, START_AGE_MS, StartPoint};
 use floor::{Floor, NAMES};
 use futures::future::try_join_all;
 use groups::{Group, Habit};
+use late_topics::LateTopic;
 use load::{Hold, Load, PAUSE, RECORDS_PER_BATCH};
 use logs::{IDLE, TRANSACTIONAL};
 use operator::Verb;
-use plan::{Chore, Disaster, Figure, Round};
+use plan::{Chore, Disaster, Figure, Round, Trouble};
 
+use crate::bootstrap_listeners;
 use crate::chaos::Until;
 use crate::interop::note;
 
@@ -56,6 +59,8 @@ struct Dance {
     tails: HashSet<u64>,
     /// Keeps the writers away from Kafka.
     hold: Option<Hold>,
+    /// Of this round.
+    late_topic: Option<LateTopic>,
 }
 
 /// Each round counts as one fault. Returns a line that sums up the dance. An error names the broken promise.
@@ -74,6 +79,7 @@ pub async fn run(seed: u64, until: Until, choice: Choice) -> Result<String> {
         deleted: HashSet::new(),
         tails: HashSet::new(),
         hold: None,
+        late_topic: None,
     };
     let outcome = Box::pin(dance.all(seed, until)).await;
     if outcome.is_err() {
@@ -101,8 +107,10 @@ impl Dance {
             let (now, source) = (self.load.now(), NAMES[self.floor.source]);
             let chore = round.chore.map(|chore| format!("{chore:?}, ")).unwrap_or_default();
             note(&format!(
-                "round {rounds} at {now:.1?}, source {source}: {chore}{:?}, {:?}",
-                round.figure, round.trouble
+                "round {rounds} at {now:.1?}, source {source}: {chore}{:?}{}, {:?}",
+                round.figure,
+                round.variant(),
+                round.trouble
             ));
             Box::pin(self.round(&round)).await.with_context(|| format!("round {rounds}, {round:?}"))?;
         }
@@ -144,7 +152,7 @@ impl Dance {
         self.load.add_transactions(self.floor.partitions[TRANSACTIONAL], pause, seed);
         if features.bootstrap_listeners {
             let (paris, berlin) = (self.floor.cluster(0)?, self.floor.cluster(BERLIN)?);
-            let addresses = [paris, berlin].map(listeners::addresses).concat().join(",");
+            let addresses = [paris, berlin].map(bootstrap_listeners::addresses).concat().join(",");
             self.load.add_follower(self.floor.partitions[0], &addresses, paris.host());
         }
         self.settle().await
@@ -200,7 +208,7 @@ impl Dance {
         let (first, second) = if round.meets_second { (None, Some(round)) } else { (Some(round), None) };
         match round.figure {
             Figure::Failback(disaster) => {
-                let offsets = self.fail_over(disaster, first).await?;
+                let offsets = self.fail_over(disaster, round, first).await?;
                 self.floor.order(Verb::Failback, second).await?;
                 // A strict source has acknowledged nothing that the failback cuts.
                 self.became_copy(
@@ -209,7 +217,7 @@ impl Dance {
                 );
             }
             Figure::Undo(disaster) => {
-                let offsets = self.fail_over(disaster, first).await?;
+                let offsets = self.fail_over(disaster, round, first).await?;
                 self.floor.order(Verb::Undo, second).await?;
                 self.became_copy(copy, &offsets);
             }
@@ -217,12 +225,17 @@ impl Dance {
                 let began = self.expect_writes_at_copy();
                 // With a short pause, trouble can outlast the fence.
                 let hurried = Verb::Switchover { max_pause_s: if first.is_some() { 1 } else { 10 } };
+                let delay = self.floor.delay_within(hurried, round);
+                let creation = round.creates_topic.then(|| self.floor.create_late_topic(delay));
                 if !self.floor.attempt(hurried, Some(round)).await? {
                     self.floor.order(Verb::Switchover { max_pause_s: 30 }, None).await?;
                 }
                 self.became_copy(source, &[]);
                 self.load.await_writes(copy).await?;
                 self.journal.switchovers.push((source, began..self.load.now()));
+                if let Some(creation) = creation {
+                    self.late_topic = Some(creation.await??);
+                }
             }
             Figure::Drill => {
                 let readable = self.floor.ends(copy, true, &[]).await?;
@@ -236,16 +249,18 @@ impl Dance {
             }
             Figure::Pause => {
                 self.floor.order(Verb::Pause, first).await?;
+                self.floor.await_roles().await?;
                 self.load.await_writes(source).await?;
                 self.floor.order(Verb::Resume, second).await?;
             }
             Figure::OffAndOn => {
                 self.floor.order(Verb::SetMode(Mode::Asynchronous), first).await?;
                 self.floor.await_sync("off").await?;
+                self.floor.await_roles().await?;
                 self.load.await_writes(source).await?;
                 self.floor.order(Verb::SetMode(Mode::Strict), second).await?;
             }
-            Figure::LeaveKafka(disaster) => self.leave_kafka(disaster, first, second).await?,
+            Figure::LeaveKafka(disaster) => self.leave_kafka(disaster, round, first, second).await?,
             Figure::LoseAnswers => self.lose_answers(round).await?,
             Figure::GoHome => self.go_home(round).await?,
         }
@@ -253,14 +268,26 @@ impl Dance {
         if !self.floor.is_pushing() && self.floor.ensure_ready().await.is_ok() {
             self.floor.check_ready_copy().await?;
         }
+        if let Some(topic) = self.late_topic.take() {
+            self.floor.judge_late_topic(&topic).await?;
+        }
         self.floor.ensure_calm().await?;
         self.settle().await
     }
 
-    /// Ends when both sites take writes, or only the copy if the mode is strict. Returns the last mirrored offsets.
-    async fn fail_over(&mut self, disaster: Disaster, trouble: Option<&Round>) -> Result<Vec<i64>> {
+    /// Ends when both sites take writes, or only the copy if the mode is strict or the source is fenced. Returns the last
+    /// mirrored offsets.
+    async fn fail_over(
+        &mut self,
+        disaster: Disaster,
+        round: &Round,
+        trouble: Option<&Round>,
+    ) -> Result<Vec<i64>> {
         let (source, copy) = (self.floor.source, 1 - self.floor.source);
         self.floor.strike(disaster)?;
+        if round.creates_topic {
+            self.late_topic = Some(self.floor.create_topic_without_link().await?);
+        }
         // A copy that lacks older records claims nothing.
         let is_whole = copy != BERLIN || self.floor.features.start_point == StartPoint::Earliest;
         if self.floor.features.mode == Mode::Strict && is_whole {
@@ -269,22 +296,36 @@ impl Dance {
         let readable = self.floor.ends(copy, true, &[]).await?;
         let undecided = self.floor.read(copy, &readable).await?;
         self.expect_writes_at_copy();
-        self.floor.order(Verb::Failover, trouble).await?;
+        let failover = Verb::Failover { fences_source: round.fences_source };
+        self.floor.order(failover, trouble).await?;
         self.load.await_writes(copy).await?;
+        self.floor.await_take_over().await?;
         let offsets = self.floor.last_mirrored_offsets(copy).await?;
         self.journal.note_failover(copy, &readable, &undecided, &offsets);
         self.consume(copy).await?;
         self.floor.repair()?;
-        if self.floor.features.mode == Mode::Asynchronous {
+        self.floor.await_superseded().await?;
+        let is_strict = self.floor.features.mode == Mode::Strict;
+        if round.fences_source {
+            // After a start of all its brokers, a cluster fences Kafka only on a repeated order.
+            if self.floor.features.kafka.is_some()
+                && trouble.is_some_and(|it| it.trouble == Trouble::KillBroker)
+            {
+                self.floor.order(failover, None).await?;
+            }
+            self.load.await_fence(source).await?;
+        } else if is_strict {
+            self.floor.await_blocked().await?;
+        } else {
             self.load.await_writes(source).await?;
             // At one of the sites, the groups now stand behind records that will be cut.
             self.consume(source).await?;
-            return Ok(offsets);
         }
-        // An undo would copy a missing record, and so hide the loss from the final check.
-        self.floor.await_blocked().await?;
-        let lost = self.load.write_beyond(source, self.read_only_since, &offsets);
-        ensure!(lost.is_none(), "the copy has taken over at {offsets:?}, without {lost:?}");
+        if is_strict {
+            // An undo would copy a missing record, and so hide the loss from the final check.
+            let lost = self.load.write_beyond(source, self.read_only_since, &offsets);
+            ensure!(lost.is_none(), "the copy has taken over at {offsets:?}, without {lost:?}");
+        }
         Ok(offsets)
     }
 

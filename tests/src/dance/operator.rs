@@ -21,7 +21,7 @@ const PARIS: Site = 0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
     Create,
-    Failover,
+    Failover { fences_source: bool },
     Undo,
     Failback,
     Switchover { max_pause_s: u32 },
@@ -58,7 +58,8 @@ impl Operator {
                 let keys: String = keys.collect();
                 at_copy(&format!("create --source {}{topics}{keys}", self.far_addresses[source]))
             }
-            Verb::Failover => at_copy("failover --all"),
+            Verb::Failover { fences_source: false } => at_copy("failover --all"),
+            Verb::Failover { fences_source: true } => at_copy("failover --all --fence-source"),
             Verb::Undo => at_copy("failover --undo --all --yes"),
             Verb::Failback => format!("mirror failback --cluster {from} --mirror dr --from {copy} --yes"),
             Verb::Switchover { max_pause_s } => {
@@ -84,7 +85,9 @@ impl Operator {
         let operations = match verb {
             Verb::Drill | Verb::Pause => return None,
             Verb::Create => Vec::new(),
-            Verb::Failover => vec![(copy, json!({"kind": "failover"}))],
+            Verb::Failover { fences_source } => {
+                vec![(copy, json!({"kind": "failover", "fence_source": fences_source}))]
+            }
             Verb::Undo => vec![(copy, cutting("undo"))],
             Verb::Failback => vec![(source, cutting("failback"))],
             Verb::Switchover { max_pause_s } => vec![
@@ -111,6 +114,12 @@ impl Operator {
         };
         let mirror = mirror.map(|site| (site, self.mirror_at(site)));
         Some(Script { apis: self.apis.clone(), id: Uuid::new_v4(), mirror, operations })
+    }
+
+    pub async fn status(&self, site: Site) -> Result<Value> {
+        let (code, status) = ask(&self.apis, site, "GET /v1/status", "").await?;
+        ensure!(code == 200, "GET /v1/status: {code} {status}");
+        Ok(status)
     }
 
     fn keys_at(&self, site: Site) -> impl Iterator<Item = (&str, &str)> {
@@ -144,7 +153,7 @@ impl Script {
     /// Returns why the verb has to be given again, if it has to.
     pub async fn run(self) -> Result<Option<String>> {
         if let Some((site, body)) = &self.mirror {
-            let (status, answer) = self.ask(*site, "PUT /v1/mirrors/dr", &body.to_string()).await?;
+            let (status, answer) = ask(&self.apis, *site, "PUT /v1/mirrors/dr", &body.to_string()).await?;
             if !matches!(status, 200 | 201) {
                 return Ok(Some(format!("PUT: {status} {answer}")));
             }
@@ -152,7 +161,7 @@ impl Script {
         let (mut running, mut failure) = (Vec::new(), None);
         for (site, mut body) in self.operations.clone() {
             body["id"] = self.id.to_string().into();
-            match self.ask(site, "POST /v1/mirrors/dr/operations", &body.to_string()).await? {
+            match ask(&self.apis, site, "POST /v1/mirrors/dr/operations", &body.to_string()).await? {
                 (200..300, _) => running.push(site),
                 (409, answer) => {
                     failure = Some(format!("{body}: {answer}"));
@@ -165,9 +174,9 @@ impl Script {
         while let Some(site) = running.pop() {
             // One half of a switchover would wait long for the other half.
             if failure.is_some() {
-                self.ask(site, &format!("DELETE {path}"), "").await?;
+                ask(&self.apis, site, &format!("DELETE {path}"), "").await?;
             }
-            let (status, told) = self.ask(site, &format!("GET {path}?wait_ms=200"), "").await?;
+            let (status, told) = ask(&self.apis, site, &format!("GET {path}?wait_ms=200"), "").await?;
             ensure!(status == 200 && began.elapsed() < LIMIT, "an operation does not end: {status} {told}");
             match told["state"].as_str().context("no state")? {
                 "done" => {}
@@ -177,24 +186,24 @@ impl Script {
         }
         Ok(failure)
     }
+}
 
-    /// Asks one controller after the other, until the outcome is known.
-    async fn ask(&self, site: Site, line: &str, body: &str) -> Result<(u16, Value)> {
-        let began = Instant::now();
-        for address in self.apis[site].iter().cycle() {
-            let host = format!("Host: {address}");
-            let headers = [&*host, "Content-Type: application/json"];
-            let last = match http::send(address, line, &headers, body, LIMIT / 3).await {
-                Ok(answer) if answer.status != 503 => {
-                    let value = serde_json::from_str(&answer.body).with_context(|| format!("{answer:?}"))?;
-                    return Ok((answer.status, value));
-                }
-                Ok(answer) => answer.body,
-                Err(error) => format!("{error:#}"),
-            };
-            ensure!(began.elapsed() < LIMIT, "{line} at {}: {last}", NAMES[site]);
-            sleep(Duration::from_millis(100)).await;
-        }
-        bail!("{} has no HTTP API", NAMES[site])
+/// Asks one controller after the other, until the outcome is known.
+async fn ask(apis: &[Vec<String>; 2], site: Site, line: &str, body: &str) -> Result<(u16, Value)> {
+    let began = Instant::now();
+    for address in apis[site].iter().cycle() {
+        let host = format!("Host: {address}");
+        let headers = [&*host, "Content-Type: application/json"];
+        let last = match http::send(address, line, &headers, body, LIMIT / 3).await {
+            Ok(answer) if answer.status != 503 => {
+                let value = serde_json::from_str(&answer.body).with_context(|| format!("{answer:?}"))?;
+                return Ok((answer.status, value));
+            }
+            Ok(answer) => answer.body,
+            Err(error) => format!("{error:#}"),
+        };
+        ensure!(began.elapsed() < LIMIT, "{line} at {}: {last}", NAMES[site]);
+        sleep(Duration::from_millis(100)).await;
     }
+    bail!("{} has no HTTP API", NAMES[site])
 }

@@ -78,6 +78,33 @@ pub struct Round {
     /// When the trouble begins, in hundredths of the time that the same verb took last.
     pub after_percent: u32,
     pub lasts: Duration,
+    /// The failover has `--fence-source`.
+    pub fences_source: bool,
+    /// A topic that fits the patterns appears at the source, during the switchover or while the link is down.
+    pub creates_topic: bool,
+}
+
+impl Round {
+    /// The words that follow the figure.
+    pub fn variant(&self) -> &'static str {
+        match (self.fences_source, self.creates_topic) {
+            (false, false) => "",
+            (true, false) => " with a fence",
+            (false, true) => " with a late topic",
+            (true, true) => " with a fence and a late topic",
+        }
+    }
+}
+
+impl Figure {
+    /// `None`: the figure has no failover.
+    fn disaster(self) -> Option<Disaster> {
+        match self {
+            Figure::Failback(disaster) | Figure::Undo(disaster) => Some(disaster),
+            Figure::LeaveKafka(disaster) => disaster,
+            _ => None,
+        }
+    }
 }
 
 const TROUBLES: [Trouble; 10] = [
@@ -110,13 +137,16 @@ const CHORES: [Chore; 5] = [
 
 /// Each new partition gets writers, so a long dance must stop growing.
 const MOST_NEW_PARTITIONS: usize = 8;
+const MOST_LATE_TOPICS: usize = 30;
 
 /// Draws without putting back. So between Kagami clusters the first ten rounds have every figure, every disaster and
 /// every trouble, and the first five rounds have every chore, as far as the features allow them.
 pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
     let (mut random, mut for_chores) = (Random::new(seed), Random::new(seed.rotate_left(16)));
     let (mut figures, mut troubles, mut chores) = (Figures::default(), Vec::new(), Vec::new());
-    let mut new_partitions = 0;
+    let (mut for_variants, mut fences, mut topics) =
+        (Random::new(seed.rotate_left(24)), Vec::new(), Vec::new());
+    let (mut new_partitions, mut late_topics) = (0, 0);
     std::iter::repeat_with(move || {
         let random = &mut random;
         let figure = if features.kafka.is_some() {
@@ -134,7 +164,17 @@ pub fn rounds(seed: u64, features: Features) -> impl Iterator<Item = Round> {
             Chore::DeleteRecords => true,
             Chore::ShortenRetention => features.own_retention,
         });
+        let fences_source =
+            figure.disaster().is_some() && draw(&mut for_variants, &mut fences, &[true, false]);
+        let has_gap = figure == Figure::Switchover || matches!(figure.disaster(), Some(Disaster::LinkCut(_)));
+        let creates_topic = has_gap
+            && features.kafka.is_none()
+            && late_topics < MOST_LATE_TOPICS
+            && draw(&mut for_variants, &mut topics, &[true, true, false]);
+        late_topics += usize::from(creates_topic);
         let round = Round {
+            fences_source,
+            creates_topic,
             chore,
             figure,
             trouble: draw(random, &mut troubles, &TROUBLES),
@@ -166,11 +206,9 @@ struct Figures {
 
 impl Figures {
     fn between_kagamis(&mut self, random: &mut Random, features: Features) -> Figure {
-        // A lost site that returns opens its bootstrap listener, because it knows of no failover.
-        let may_lose_site = !features.bootstrap_listeners;
         match draw(random, &mut self.numbers, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]) {
-            0..=2 => Figure::Failback(self.disaster(random, may_lose_site)),
-            3..=4 => Figure::Undo(self.disaster(random, may_lose_site)),
+            0..=2 => Figure::Failback(self.disaster(random, true)),
+            3..=4 => Figure::Undo(self.disaster(random, true)),
             5..=7 => Figure::Switchover,
             _ if features.mode == Mode::Strict => Figure::OffAndOn,
             8 => Figure::Drill,
@@ -223,6 +261,12 @@ mod tests {
         for round in rounds(seed, features).take(count) {
             let text = format!("{:?} {:?} {:?}", round.figure, round.chore, round.trouble);
             names.extend(text.split([' ', '(', ')']).map(str::to_owned));
+            let figure = text.split([' ', '(']).next().unwrap();
+            names.extend(round.fences_source.then(|| format!("{figure} with a fence")));
+            names.extend(round.creates_topic.then(|| format!("{figure} with a late topic")));
+            let is_lost = round.figure.disaster() == Some(Disaster::SiteLost);
+            names
+                .extend(is_lost.then(|| format!("a lost site, listeners: {}", features.bootstrap_listeners)));
         }
         names
     }
@@ -245,18 +289,10 @@ mod tests {
     }
 
     #[test]
-    fn a_site_with_a_bootstrap_listener_is_never_lost() {
-        for seed in 0..100 {
-            let names = drawn(seed, Choice::default(), 10);
-            assert_ne!(names.contains("with bootstrap listeners"), names.contains("SiteLost"), "seed {seed}");
-        }
-    }
-
-    #[test]
     fn ten_rounds_have_every_verb_and_every_fault() {
         for seed in 0..100 {
             let drawn = Features::draw(seed, Choice::default());
-            let features = Features { mode: Mode::Asynchronous, bootstrap_listeners: false, ..drawn };
+            let features = Features { mode: Mode::Asynchronous, ..drawn };
             let ten: Vec<Round> = rounds(seed, features).take(10).collect();
             assert!(TROUBLES.iter().all(|trouble| ten.iter().any(|round| round.trouble == *trouble)));
             let text = format!("{ten:?}");

@@ -23,12 +23,13 @@ impl Dance {
     pub(super) async fn leave_kafka(
         &mut self,
         disaster: Option<Disaster>,
+        round: &Round,
         first: Option<&Round>,
         second: Option<&Round>,
     ) -> Result<()> {
         let mut tail_from = Vec::new();
         if let Some(disaster) = disaster {
-            tail_from = self.fail_over(disaster, first).await?;
+            tail_from = self.fail_over(disaster, round, first).await?;
         } else {
             self.floor.dry_run_at_kafka(Verb::SwitchoverFromKafka).await?;
             let began = self.expect_writes_at_copy();

@@ -15,7 +15,7 @@ use super::check::{Record, Remains, Site, records};
 use super::features::Mode;
 use super::floor::{Floor, NAMES, nodes};
 use super::logs::{self, Partition, TRANSACTIONAL};
-use super::{LIMIT, listeners, readiness};
+use super::{LIMIT, readiness};
 use crate::client::text;
 use crate::cluster::Cluster;
 use crate::eventually::eventually;
@@ -130,9 +130,8 @@ impl Floor {
             self.await_sync("in_sync").await?;
             await_hold(&self.sites, NAMES[self.source], "holding").await?;
         }
-        if self.features.bootstrap_listeners {
-            listeners::await_open_at(self.cluster(self.source)?, self.cluster(1 - self.source)?).await?;
-        }
+        self.await_roles().await?;
+        self.await_listeners().await?;
         if self.is_pushing() {
             return Ok(());
         }

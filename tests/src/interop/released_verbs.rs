@@ -17,8 +17,11 @@ use super::note;
 use super::upgrade::old_programs;
 use crate::client::{Client, text};
 use crate::cluster::{Cluster, ClusterSpec, binary};
+use crate::eventually::eventually;
+use crate::foreign::script;
 use crate::group_offset::GroupOffset;
-use crate::process::run;
+use crate::process::{Conversation, run};
+use crate::status::roles;
 use crate::transactional::batch_of;
 
 const RELEASED_LEVEL: i16 = 3;
@@ -54,7 +57,37 @@ pub async fn each_verb_of_the_last_release_works() -> Result<()> {
         Box::pin(strictly_there(sites().await?)).await.context(name)?;
         note(&format!("{name}: each verb works"));
     }
+    let sites = (Site::start(&released, Daemons::New).await?, Site::start(&released, Daemons::New).await?);
+    Box::pin(rehearse(sites)).await.context("a rehearsal with the released command")?;
+    note("a rehearsal with the released command stops no producer at the source");
     Ok(())
+}
+
+/// A released script rehearses with a failover and its undo. The source has no bootstrap listener. It learns of the
+/// failover, and must still serve its producers.
+async fn rehearse((ref paris, ref berlin): (Site, Site)) -> Result<()> {
+    let at_paris = paris.cluster.bootstrap();
+    paris.kagami(&[&format!("topic create --topic {TOPIC} --partitions 1")]).await?;
+    let create = format!("mirror create --mirror dr --source {at_paris} --topic {TOPIC}");
+    berlin.kagami(&[&create, "status --wait"]).await?;
+    let mut java = Command::new(script("interop/java.sh"));
+    java.args(["SteadyProducers", TOPIC, "1"]);
+    let mut java = Conversation::start("SteadyProducers.java", java)?;
+    // Each answer says that all producers have written more records, and that none has seen an error.
+    java.ask(&format!("start before {at_paris} /dev/null"), LIMIT).await?;
+
+    berlin.kagami(&["mirror failover --all"]).await?;
+    paris.await_role("superseded").await?;
+    berlin.write().await?;
+    java.ask(&format!("start during {at_paris} /dev/null"), LIMIT).await?;
+    berlin.kagami(&["mirror failover --all --undo --yes"]).await?;
+    paris.await_role("production").await?;
+    for line in ["progress", "stop before", "stop during"] {
+        java.ask(line, LIMIT).await?;
+    }
+    let acknowledged = java.ask("verify before", LIMIT).await?.parse()?;
+    berlin.holds_copy_of(paris, acknowledged).await?;
+    paris.kagami(&["status --wait"]).await
 }
 
 async fn there_and_back((ref paris, ref berlin): (Site, Site)) -> Result<()> {
@@ -130,6 +163,19 @@ impl Site {
             Box::pin(run(line, command, LIMIT)).await?.success(line)?;
         }
         Ok(())
+    }
+
+    /// The released command does not know roles, so this version's command asks.
+    async fn await_role(&self, role: &str) -> Result<()> {
+        eventually(&format!("the role {role}"), LIMIT, || async {
+            let mut command = Command::new(binary("kagami")?);
+            command.args(["status", "-o", "json", "--bootstrap-server", &self.cluster.bootstrap()]);
+            let status: serde_json::Value =
+                serde_json::from_str(&Box::pin(run("status", command, LIMIT)).await?.output)?;
+            ensure!(roles(&status) == [role], "{status}");
+            Ok(Some(()))
+        })
+        .await
     }
 
     async fn write(&self) -> Result<()> {

@@ -33,22 +33,25 @@ pub struct Library {
     quick: &'static [&'static str],
 }
 
+const JAVA: Library = Library {
+    name: "java",
+    program: ["interop/java.sh", "Applications"],
+    groups: &["classic", "consumer", "share"],
+    producers: &PRODUCERS,
+    quick: &[],
+};
+const LIBRDKAFKA: Library = Library {
+    name: "librdkafka",
+    program: ["interop/python.sh", "applications.py"],
+    groups: &["classic", "consumer", "share"],
+    producers: &PRODUCERS,
+    quick: &["reconnect.backoff.max.ms=500"],
+};
+
 /// The first `MOVING` libraries move while they run. The last needs a restart.
 pub static LIBRARIES: [Library; 4] = [
-    Library {
-        name: "java",
-        program: ["interop/java.sh", "Applications"],
-        groups: &["classic", "consumer", "share"],
-        producers: &PRODUCERS,
-        quick: &[],
-    },
-    Library {
-        name: "librdkafka",
-        program: ["interop/python.sh", "applications.py"],
-        groups: &["classic", "consumer", "share"],
-        producers: &PRODUCERS,
-        quick: &["reconnect.backoff.max.ms=500"],
-    },
+    JAVA,
+    LIBRDKAFKA,
     Library {
         name: "franz-go",
         program: ["interop/go.sh", "applications.go"],
@@ -63,6 +66,10 @@ pub static LIBRARIES: [Library; 4] = [
         producers: &[],
         quick: &[],
     },
+];
+pub static ONLY_PRODUCERS: [Library; 2] = [
+    Library { groups: &[], producers: &["idempotent"], ..JAVA },
+    Library { groups: &[], producers: &["idempotent"], ..LIBRDKAFKA },
 ];
 /// A cluster that takes over again still knows the members of its groups. Short sessions let these members end soon.
 const QUICK_GROUPS: [&str; 2] = ["session.timeout.ms=6000", "heartbeat.interval.ms=1000"];
@@ -137,6 +144,18 @@ impl Applications {
             }
         }
         self.await_commits().await
+    }
+
+    /// So many more idempotent producers in each program. Does not wait until they work.
+    pub async fn add_producers(&mut self, count: usize) -> Result<()> {
+        for program in &mut self.programs {
+            for _ in 0..count {
+                let name = format!("{}-{}-idempotent", program.library, self.producers.len());
+                program.conversation.ask(&format!("start {name} idempotent"), LIMIT).await?;
+                self.producers.push(name);
+            }
+        }
+        Ok(())
     }
 
     pub fn kill(&mut self, libraries: &[Library]) {

@@ -3,6 +3,7 @@
 
 mod applications;
 mod mirror;
+pub mod old_site;
 mod scripted;
 
 use std::time::{Duration, Instant};
