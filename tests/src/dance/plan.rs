@@ -264,6 +264,8 @@ mod tests {
             let figure = text.split([' ', '(']).next().unwrap();
             names.extend(round.fences_source.then(|| format!("{figure} with a fence")));
             names.extend(round.creates_topic.then(|| format!("{figure} with a late topic")));
+            let lacks_link = round.creates_topic && round.figure.disaster().is_some();
+            names.extend(lacks_link.then(|| format!("a topic without a link, {:?}", features.mode)));
             let is_lost = round.figure.disaster() == Some(Disaster::SiteLost);
             names
                 .extend(is_lost.then(|| format!("a lost site, listeners: {}", features.bootstrap_listeners)));
