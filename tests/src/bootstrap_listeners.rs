@@ -40,7 +40,7 @@ pub fn addresses(cluster: &Cluster) -> Vec<String> {
     cluster.brokers().into_iter().map(|id| format!("{}:{}", cluster.host(), BOOT_PORT + id)).collect()
 }
 
-pub async fn is_open(address: &str) -> bool {
+async fn is_open(address: &str) -> bool {
     TcpStream::connect(address).await.is_ok()
 }
 

@@ -163,8 +163,9 @@ async fn fail_over(
     applications.check_log(&berlin.bootstrap()).await
 }
 
+/// Asks for metadata, because a starting broker listens on the port for an instant to see whether that port is free.
 async fn await_opening(listener: &str) {
-    while !bootstrap_listeners::is_open(listener).await {
+    while Client::new(listener).metadata(None).await.is_err() {
         sleep(PAUSE).await;
     }
 }
