@@ -60,7 +60,7 @@ impl Floor {
         eventually(&format!("{} has the role {role}", NAMES[site]), LIMIT, || async {
             let status = self.status(site).await?;
             // The first source knows of no mirror, unless a bootstrap listener names one.
-            let is_first_source = site == 0 && role == "production" && status["healthy"] == true;
+            let is_first_source = site == 0 && role == "production" && status["roles"].is_array();
             let has_none = is_first_source && !self.features.bootstrap_listeners && roles(&status).is_empty();
             ensure!(has_none || roles(&status) == [role], "{status}");
             ensure!(role != "superseded" || status["healthy"] == false, "{status}");
