@@ -1,6 +1,7 @@
 use protocol::ErrorCode;
 
 use super::*;
+use crate::mirror::reason::ReasonCode;
 
 fn proposed(operation: &MirrorOperation, seen: &Observed) -> StepProposal {
     match next(operation, &MetadataImage::default(), seen) {
@@ -33,7 +34,7 @@ fn an_alter_to_a_synchronous_mode_fails_only_if_the_source_refuses() {
     let first = next(&strict, &MetadataImage::default(), &Observed::default());
     assert!(matches!(first, Next::Ask(Question::WouldHold(_))));
     let told = |refusal| Observed { hold_refusal: Some(refusal), ..Default::default() };
-    let refused = told(Some(Reason::new(crate::mirror::reason::ReasonCode::SyncRefused, "")));
+    let refused = told(Some(Reason::new(ReasonCode::SyncRefused, "")));
     assert_eq!(proposed(&strict, &refused).progress.state, State::Failed);
     assert!(proposed(&strict, &told(None)).apply);
     assert!(proposed(&alter(&[("mirror.sync.mode", "off")]), &refused).apply);
