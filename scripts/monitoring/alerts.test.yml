@@ -80,6 +80,54 @@ tests:
         alertname: KagamiSyncLifted
         exp_alerts: []
 
+  - name: KagamiTwoProductionSites fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_role_conflict{cluster="paris",mirror="dr",instance="a"}
+        values: 0 1x9
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiTwoProductionSites
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: paris knows of two sites that claim production for mirror dr.
+              next: kagami status --cluster paris
+              runbook: failback
+  - name: KagamiTwoProductionSites is quiet if it passes at once
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_role_conflict{cluster="paris",mirror="dr",instance="a"}
+        values: 0 0 0 0 1 0
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiTwoProductionSites
+        exp_alerts: []
+
+  - name: KagamiSuperseded fires
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_role{cluster="paris",mirror="dr",role="superseded",instance="a"}
+        values: 0 1x9
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: KagamiSuperseded
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: paris, mirror: dr}
+            exp_annotations:
+              summary: Another site has taken over mirror dr, and paris has not failed back.
+              next: kagami status --cluster paris
+              runbook: failback
+  - name: KagamiSuperseded is quiet if it passes at once
+    interval: 1m
+    input_series:
+      - series: kagami_mirror_role{cluster="paris",mirror="dr",role="superseded",instance="a"}
+        values: 0 0 0 0 1 0
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: KagamiSuperseded
+        exp_alerts: []
+
   - name: KagamiNotInSync fires if one broker goes from state to state
     interval: 1m
     input_series:

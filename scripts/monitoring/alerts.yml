@@ -55,6 +55,27 @@ groups:
           next: kagami status --cluster {{ $labels.cluster }}
           runbook: copy-lost
 
+      - alert: KagamiTwoProductionSites
+        expr: max by (cluster, mirror) (kagami_mirror_role_conflict) == 1
+        for: 30s
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.cluster }} knows of two sites that claim production for mirror {{ $labels.mirror }}.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: failback
+
+      # At the old source, from the failover until its failback.
+      - alert: KagamiSuperseded
+        expr: max by (cluster, mirror) (kagami_mirror_role{role="superseded"}) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            Another site has taken over mirror {{ $labels.mirror }}, and {{ $labels.cluster }} has not failed back.
+          next: kagami status --cluster {{ $labels.cluster }}
+          runbook: failback
+
       # At the copy. Each broker knows only its own part.
       - alert: KagamiNotInSync
         expr: max by (cluster, mirror) (kagami_mirror_sync_state{state=~"joining|unknown|leaving"}) == 1

@@ -32,6 +32,7 @@ pub fn broker(id: BrokerId, cluster_id: &str, replicas: &Arc<ReplicaManager>) ->
     let controller = Arc::new(controller);
     let metadata = Arc::new(MetadataCache::new(Arc::default()));
     let mirrors = MirrorManagerConfig {
+        bootstrap_listeners: Vec::new(),
         file: Default::default(),
         salvage: Default::default(),
         own_rights: None,

@@ -62,6 +62,7 @@ use stalled::watch_stalled;
 
 #[derive(Clone, Debug)]
 pub struct MirrorManagerConfig {
+    pub bootstrap_listeners: Vec<common::config::bootstrap::BootstrapListener>,
     pub broker: BrokerId,
     pub cluster_id: String,
     /// The broker's configuration file.

@@ -11,6 +11,7 @@ use common::mirror::hindrance;
 use common::mirror::loss::held_pause;
 use common::mirror::readiness::{Facts, judge};
 use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
+use common::mirror::role;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::security::acl::Resource;
 use protocol::mirror::describe_mirrors::DescribedMirror;
@@ -39,6 +40,7 @@ impl Mirroring {
             found.extend(self.manager.mirrors().access_reasons(name, image, sees(Resource::Cluster)));
         }
         found.extend(self.manager.mirrors().source_role(name, image));
+        found.extend(role::findings::reasons(image, name, &self.listeners));
         found.extend(self.manager.pushers().reasons(name));
         found.extend(hindrance::of_mirror(image, name));
         found.extend(self.push_findings.reasons(name, sees));

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use common::ids::*;
 use common::metadata::{MetadataDelta, MetadataImage};
+use common::mirror::role::listener;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::process::clock::Clock;
+use protocol::mirror::roles::ListenerFacts;
 use tokio::runtime::Handle;
 
 use crate::coordinator::replica_log::ReplicaLogs;
@@ -36,6 +38,8 @@ pub struct Mirroring {
     /// For work that talks to sources.
     pub runtime: Handle,
     pub clock: Arc<dyn Clock>,
+    /// The bootstrap listeners of this broker, as they are at its start.
+    pub listeners: Vec<ListenerFacts>,
     pub tail_jobs: super::to_kafka::prepare::Jobs,
     pub push_findings: super::to_kafka::metadata::Findings,
     pub sync_findings: super::synchronous::findings::Findings,
@@ -76,6 +80,7 @@ impl Mirroring {
             peers: peers.clone(),
             connector: Arc::new(NetworkConnector(config.source_hosts.clone())),
         };
+        let listeners = listener::facts(&config.bootstrap_listeners, &config.cluster_id);
         let manager = MirrorManager::start(runtime, config, deps);
         let runtime = runtime.clone();
         Arc::new(Mirroring {
@@ -89,6 +94,7 @@ impl Mirroring {
             salvage,
             runtime,
             clock,
+            listeners,
             tail_jobs: Default::default(),
             push_findings: Default::default(),
             sync_findings: Default::default(),

@@ -1,4 +1,4 @@
-//! Opens and closes a bootstrap listener (ADR 69).
+//! Opens and closes a bootstrap listener (ADR 69 and 89).
 //!
 //! A closed listener refuses connections. If it accepted and then closed them, franz-go would take that for a wrong
 //! security protocol, and would not try its next address.
@@ -8,18 +8,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::BrokerId;
+use common::ids::{BrokerEpoch, BrokerId};
+use common::metadata::MetadataImage;
+use common::mirror::role::listener;
 use common::network::{self, Entrance, Limits};
 use common::service::Dispatcher;
+use protocol::mirror::ControlMirrorRequest;
+use protocol::mirror::mirror_commands::action;
+use protocol::mirror::roles::ListenerState;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::{debug, error, info};
 
 use crate::api::BrokerContext;
-use crate::api::moving::{ListenerPair, Standing};
+use crate::api::moving::ListenerPair;
 use crate::metadata::lifecycle::is_unfenced;
+use crate::mirror::report::report;
 
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
 const LISTEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The port of a closed listener. The system gives a bound port to no outgoing connection.
@@ -54,6 +62,8 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
 
 pub(super) struct BootstrapDoor {
     pub(super) pair: Arc<ListenerPair>,
+    /// `mirror.bootstrap.wait.ms`.
+    pub(super) longest_wait: Duration,
     pub(super) entrance: Entrance,
     pub(super) limits: Limits,
     pub(super) dispatcher: Arc<Dispatcher<BrokerContext>>,
@@ -63,34 +73,74 @@ impl BootstrapDoor {
     pub(super) async fn serve(self, port: ClosedPort, shutdown: CancellationToken) {
         let (sender, is_open) = watch::channel(false);
         tokio::join!(
+            shutdown.run_until_cancelled(Box::pin(self.keep_reporting(is_open.clone()))),
             shutdown.run_until_cancelled(self.follow_metadata(sender)),
             self.listen_while(is_open, port, &shutdown)
         );
     }
 
-    async fn follow_metadata(&self, is_open: watch::Sender<bool>) {
+    /// After a restart, the broker first replays metadata from before the change of sides.
+    fn current_epoch(&self, image: &MetadataImage) -> Option<BrokerEpoch> {
         let broker = &self.dispatcher.0;
-        let (mut images, mut told) = (broker.metadata.watch(), None);
+        Some(broker.controller.broker_epoch())
+            .filter(|epoch| is_unfenced(image, BrokerId(broker.node.id), *epoch))
+    }
+
+    async fn follow_metadata(&self, is_open: watch::Sender<bool>) {
+        let (mut images, mut told) = (self.dispatcher.0.metadata.watch(), None);
+        let mut unfenced_at: Option<Instant> = None;
         loop {
             let image = images.borrow_and_update().clone();
-            let standing = self.pair.standing(&image);
-            // After a restart, the broker first replays metadata from before the change of sides.
-            let is_current = is_unfenced(&image, BrokerId(broker.node.id), broker.controller.broker_epoch());
-            is_open.send_replace(is_current && standing == Standing::TakesWrites);
-            if is_current && told.replace(standing) != Some(standing) {
+            let epoch = self.current_epoch(&image);
+            unfenced_at = unfenced_at.or_else(|| epoch.map(|_| Instant::now()));
+            let left =
+                self.longest_wait.saturating_sub(unfenced_at.map_or(Duration::ZERO, |at| at.elapsed()));
+            let state = self.pair.follow(&image, epoch, left.is_zero());
+            is_open.send_replace(state == ListenerState::Open);
+            if epoch.is_some() && told.replace(state) != Some(state) {
                 let config = &self.pair.config;
-                let what = match standing {
-                    Standing::TakesWrites => "is open",
-                    Standing::StandsBy => "is closed",
-                    Standing::GaveUp => "is closed, and its clients are sent away",
+                let what = match state {
+                    ListenerState::Open => "is open",
+                    ListenerState::Closed => "is closed",
+                    ListenerState::Waiting => "stays closed until a copy confirms the role of this cluster",
+                    ListenerState::SendsAway => "is closed, and its clients are sent away",
                 };
                 info!(listener = %config.name, mirror = %config.mirror, "the bootstrap listener {what}");
-                if standing == Standing::GaveUp {
+                if state == ListenerState::SendsAway {
                     self.pair.close_connections();
                 }
             }
             drop(image);
-            if images.changed().await.is_err() {
+            let changed = match state {
+                ListenerState::Waiting => timeout(left, images.changed()).await.unwrap_or(Ok(())),
+                _ => images.changed().await,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Gets the first record of the role stored, and ends the wait of brokers that start later. `judged` changes with
+    /// each look of `follow_metadata`.
+    async fn keep_reporting(&self, mut judged: watch::Receiver<bool>) {
+        let broker = &self.dispatcher.0;
+        loop {
+            judged.mark_unchanged();
+            let (image, facts) = (broker.metadata.image(), self.pair.facts());
+            let is_due = self.current_epoch(&image).is_some() && listener::records(&image, &facts).is_some();
+            drop(image);
+            if is_due {
+                let request = ControlMirrorRequest {
+                    action: action::NOTE_LISTENER,
+                    listener: Some(facts),
+                    ..Default::default()
+                };
+                if let Err((_, why)) = report(&broker.mirroring, &broker.controller, request).await {
+                    debug!(listener = %self.pair.config.name, why, "the role was not stored");
+                }
+                sleep(REPORT_PAUSE).await;
+            } else if judged.changed().await.is_err() {
                 return;
             }
         }

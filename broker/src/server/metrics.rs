@@ -25,6 +25,7 @@ pub fn register(metrics: &Metrics, config: &BrokerConfig, broker: &Arc<BrokerCon
         directories(page, &broker.replicas, &log_dirs);
         topics(page, &broker, &image);
         mirror_metrics::write(page, &broker.mirroring, &image);
+        mirror_metrics::write_site(page, &broker.moving.described(&image));
         hold_metrics::write(page, &broker.transactions, &image);
         coordinator_metrics::write(page, &broker);
     });

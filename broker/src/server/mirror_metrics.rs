@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use common::metadata::MetadataImage;
 use common::mirror::expiry::only_warns;
 use common::process::telemetry::Page;
+use protocol::mirror::roles::{DescribedSite, ListenerState, Role};
 use protocol::mirror::synchronous::SyncState;
 
 use crate::api::mirror::describe_mirrors::standing;
@@ -74,6 +75,30 @@ pub(super) fn write(page: &mut Page<'_>, mirroring: &Mirroring, image: &Metadata
         "Records of __mirror_state that this broker could not read",
     )
     .set(mirroring.coordinator.records_left_out() as f64);
+}
+
+pub(super) fn write_site(page: &mut Page<'_>, site: &DescribedSite) {
+    let mut samples =
+        page.gauge("mirror_role", "1 for the role of this cluster for a mirror, and 0 for the other roles");
+    for own in &site.roles {
+        for &role in Role::ALL {
+            samples.add(
+                &[("mirror", own.mirror_name.as_str()), ("role", role.name())],
+                f64::from(role == own.role),
+            );
+        }
+    }
+    let help = "1 while this cluster knows of two sites that claim production for a mirror, else 0";
+    let mut samples = page.gauge("mirror_role_conflict", help);
+    for own in &site.roles {
+        samples.add(&[("mirror", own.mirror_name.as_str())], f64::from(!own.rival_cluster_id.is_empty()));
+    }
+    let help = "1 while this bootstrap listener of the broker is open, else 0";
+    let mut samples = page.gauge("mirror_bootstrap_listener_open", help);
+    for one in &site.listeners {
+        let labels = [("mirror", one.mirror_name.as_str()), ("listener", one.name.as_str())];
+        samples.add(&labels, f64::from(one.state == ListenerState::Open));
+    }
 }
 
 /// Since when an open transaction at the source holds each mirror back. A copy stops at such a transaction, so the

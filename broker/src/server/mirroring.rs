@@ -60,6 +60,7 @@ pub fn start(
 ) -> Arc<Mirroring> {
     let offered = config.security.sasl.values().flat_map(|listener| &listener.mechanisms);
     let manager_config = MirrorManagerConfig {
+        bootstrap_listeners: config.bootstrap_listeners.clone(),
         broker: config.node_id,
         cluster_id: cluster_id.to_owned(),
         file: Arc::new(config.properties.clone()),

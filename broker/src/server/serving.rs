@@ -42,7 +42,14 @@ pub(super) fn serve_listeners(
     for (name, port) in bound.bootstrap_ports {
         let Some(entrance) = context.certificates.entrances.get(&name).cloned() else { continue };
         let Some(pair) = context.moving.with_bootstrap_listener(&name).cloned() else { continue };
-        let door = BootstrapDoor { pair, entrance, limits: limits_of(&name), dispatcher: dispatcher.clone() };
+        let longest_wait = std::time::Duration::from_millis(config.mirror_bootstrap_wait_ms);
+        let door = BootstrapDoor {
+            pair,
+            longest_wait,
+            entrance,
+            limits: limits_of(&name),
+            dispatcher: dispatcher.clone(),
+        };
         group.spawn(format!("listener-{name}"), door.serve(port, group.shutdown_token()));
     }
     for (name, listener, _) in bound.listeners {

@@ -74,7 +74,8 @@ pub enum MirrorCommand {
     /// Move production to this cluster while the source is running. The source becomes the copy, and no acknowledged
     /// record is lost.
     Switchover(pair::SwitchoverArguments),
-    /// Let a source accept writes again, if a switchover has fenced it (blocked its writes) and the copy was then lost.
+    /// Make a source production again after the other cluster was lost. This lifts the fence of a switchover (the block
+    /// on its writes), or overrules the notice of a failover.
     Unfence(switchover::UnfenceArguments),
     /// Let the source of a synchronous mirror acknowledge writes without waiting for a copy that is lost. Run it
     /// against the source.

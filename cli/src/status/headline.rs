@@ -16,6 +16,10 @@ pub fn summary(status: &Status) -> Vec<String> {
     status.report.as_ref().map_or_else(|| vec!["NO NODE ANSWERS".to_owned()], |report| report.summary())
 }
 
+pub fn roles(status: &Status) -> Vec<String> {
+    status.report.as_ref().map(|report| report.role_lines()).unwrap_or_default()
+}
+
 /// Stays the same while the condition lasts, so that a screen reader reads the headline once.
 pub fn headline(mirror: &MirrorStatus) -> String {
     let source = mirror.source_name();

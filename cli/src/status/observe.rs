@@ -26,13 +26,16 @@ use protocol::{ApiKey, ApiRequest};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
+use crate::admin::metadata::cluster_id;
 use crate::failure::Failure;
-use crate::site::Site;
+use crate::session::Session;
+use crate::site::{CLIENT_ID, Site};
 
 /// An address gets this lead before the next address is asked too.
 const LEAD: Duration = Duration::from_millis(100);
 /// A firewall may keep operators from the controllers. Then only their versions stay unknown.
 const CONTROLLER_PATIENCE: Duration = Duration::from_millis(500);
+const OTHER_SITE_PATIENCE: Duration = Duration::from_secs(1);
 const FIRST_VERSION_WITH_FENCED_BROKERS: i16 = 2;
 
 pub fn now_ms() -> i64 {
@@ -53,6 +56,8 @@ pub struct Observer {
     idle: Mutex<BTreeMap<String, Vec<Connection>>>,
     /// These addresses have refused TLS or the login.
     distrusting: Mutex<BTreeSet<String>>,
+    /// The names of the cluster files that have answered, by cluster id.
+    known_clusters: BTreeMap<String, String>,
 }
 
 impl Observer {
@@ -65,6 +70,7 @@ impl Observer {
             addresses: site.addresses().addresses.clone(),
             idle: Mutex::default(),
             distrusting: Mutex::default(),
+            known_clusters: BTreeMap::new(),
         })
     }
 
@@ -77,11 +83,17 @@ impl Observer {
             false => Box::pin(self.see_brokers()).await,
         };
         let mut access = self.site.access();
-        let (entry, report) = match seen {
+        let (entry, mut report) = match seen {
             Ok(seen) => seen,
             Err(why) => return Status::unreachable(access, now_ms(), &why),
         };
         self.remember(entry, &report.nodes);
+        if report.other_production_sites().iter().any(|id| !self.known_clusters.contains_key(*id)) {
+            let sites = Vec::from_iter(Site::all_known());
+            let identified = Box::pin(join_all(sites.into_iter().map(identify))).await;
+            self.known_clusters.extend(identified.into_iter().flatten().rev());
+        }
+        report.known_clusters.clone_from(&self.known_clusters);
         let broker = report.nodes.iter().find(|node| node.role == Role::Broker && node.trouble.is_none());
         if let Some(broker) = broker.filter(|_| are_controllers) {
             access.bootstrap.clone_from(&broker.address);
@@ -265,6 +277,7 @@ impl Observer {
         }
         node.refused_commits = answer.refused_commits;
         node.holds = answer.holds;
+        node.site = answer.site;
         let at_ms = now_ms();
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         node.disks = self.ask(&node.address, request).await.ok().flatten().map(disks).unwrap_or_default();
@@ -295,6 +308,14 @@ impl Observer {
         let answer = self.ask(entry, ListMirrorsRequest::default()).await?.unwrap_or_default();
         check(entry, answer.error_code, answer.error_message.as_deref()).map(|()| answer.fences)
     }
+}
+
+/// A cluster knows another site only by its id. The operator knows it by the name of a file.
+async fn identify(site: Site) -> Option<(String, String)> {
+    let mut session = Session::new(&site, OTHER_SITE_PATIENCE, CLIENT_ID).ok()?;
+    let id =
+        tokio::time::timeout(OTHER_SITE_PATIENCE, Box::pin(cluster_id(&mut session))).await.ok()?.ok()?;
+    Some((id.to_string(), site.name().to_owned()))
 }
 
 fn completed(

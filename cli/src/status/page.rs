@@ -12,7 +12,8 @@ use crate::words::rfc3339;
 
 /// A few lines for the cluster and for each mirror, and then a paragraph for each finding.
 pub fn text(status: &Status) -> String {
-    let mut blocks = vec![(status.access.name.clone(), vec![headline::summary(status).join(" · ")])];
+    let of_cluster = [headline::summary(status).join(" · ")].into_iter().chain(headline::roles(status));
+    let mut blocks = vec![(status.access.name.clone(), Vec::from_iter(of_cluster))];
     blocks.extend(
         status.mirrors.iter().map(|mirror| (format!("mirror {}", mirror.name), mirror_lines(mirror))),
     );
@@ -68,6 +69,8 @@ pub fn as_value(status: &Status) -> Value {
         "partitions": partitions, "findings": findings.collect::<Value>(),
         "mirrors": facts.map(|_| status.mirrors.iter().map(|mirror| mirror_value(mirror, access)).collect::<Value>()),
         "holds": facts.map(|facts| facts.holds().iter().map(synchronous::hold_value).collect::<Value>()),
+        "roles": facts.and_then(|facts| facts.roles_value()),
+        "bootstrap_listeners": facts.and_then(|facts| facts.listeners_value()),
         "next": status.next().into_iter().map(|next| next.line(access)).collect::<Value>(),
     })
 }

@@ -7,6 +7,7 @@ use crate::names::is_valid_topic_name;
 
 pub(super) const LISTENERS: &str = "mirror.bootstrap.listeners";
 pub(super) const FIRST_CLUSTER: &str = "mirror.bootstrap.first.cluster.id";
+pub(super) const WAIT: &str = "mirror.bootstrap.wait.ms";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapListener {
@@ -14,7 +15,7 @@ pub struct BootstrapListener {
     /// The ordinary listener whose addresses the clients are told.
     pub hands_out: String,
     pub mirror: String,
-    /// The cluster that takes the writes while its mirror has no topics.
+    /// The cluster that is production until it stores another role.
     pub first_cluster_id: Option<String>,
 }
 

@@ -45,6 +45,7 @@ pub struct BrokerConfig {
     /// Without the bootstrap listeners.
     pub advertised_listeners: Vec<ListenerEndpoint>,
     pub bootstrap_listeners: Vec<BootstrapListener>,
+    pub mirror_bootstrap_wait_ms: u64,
     /// The name of one of `advertised_listeners`.
     pub inter_broker_listener_name: String,
     pub controller_quorum_voters: Vec<QuorumVoter>,
@@ -147,6 +148,7 @@ impl BrokerConfig {
             listeners: listeners.bound,
             advertised_listeners: listeners.advertised,
             bootstrap_listeners: listeners.bootstrap,
+            mirror_bootstrap_wait_ms: reader.number(super::bootstrap::WAIT)?,
             controller_quorum_voters: parse_voters(reader.text("controller.quorum.voters")?)?,
             log_dirs: log_dirs(&reader)?,
             metrics_listener: metrics_listener(&reader)?,

@@ -636,7 +636,14 @@ const KEYS: &[ConfigDef] = &[
         super::bootstrap::FIRST_CLUSTER,
         ValueType::String,
         None,
-        "The id of the cluster whose bootstrap listeners are open while their mirror has no topics.",
+        "The id of the cluster that is production before the first change of sides. Its bootstrap listeners open.",
+    ),
+    ConfigDef::new(
+        super::bootstrap::WAIT,
+        types::long_from(0),
+        Some("15000"),
+        "After a start of all brokers, the bootstrap listeners stay closed for this time, unless a copy confirms \
+         earlier that this cluster is still production.",
     ),
     ConfigDef::new(
         "mirror.salvage.dir",

@@ -175,6 +175,16 @@ reason_codes! {
     OnlyAtOldSource "only_at_old_source" Warns "only the old source has a topic that matches the mirror's patterns",
     LeftBehind "left_behind" Fails "a topic has stayed at the old site, and has no copy",
 
+    // Of the role of a site.
+    Superseded "superseded" Fails "another cluster has taken over from this one",
+    TwoProductionSites "two_production_sites" Fails "two clusters claim production",
+    SourceSuperseded "source_superseded" Fails "another cluster has taken over from the source",
+    ListenerFollowsNothing "listener_follows_nothing" Fails "a bootstrap listener names a mirror that this cluster does not have",
+    SourceListenerClosed "source_listener_closed" Fails "this cluster is a source, but its bootstrap listener is closed",
+    SourceStaysOpen "source_stays_open" Warns "a failover would not close the bootstrap listener of the source",
+    OldSourceNotTold "old_source_not_told" Warns "the old source does not know of the failover",
+    TopicOffRole "topic_off_role" Warns "a topic is not writable where production runs",
+
     // Of topics and their configs.
     ListingFails "listing_fails" Fails "the mirror cannot list the topics of the source",
     PatternsStopped "patterns_stopped" Fails "a failover has stopped the patterns of mirror.topics.include",

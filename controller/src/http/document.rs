@@ -7,7 +7,8 @@ use utoipa::openapi::{Ref, RefOr, Schema};
 use utoipa::{OpenApi, PartialSchema, ToSchema};
 
 use super::{
-    checks, groups, history, mirrors, operations, partitions, pause, reports, status, synchronous, verify,
+    checks, groups, history, mirrors, operations, partitions, pause, reports, roles, status, synchronous,
+    verify,
 };
 
 const SCHEMAS: &str = "#/components/schemas/";
@@ -19,7 +20,8 @@ macro_rules! schema_files {
 /// With each file that these files refer to.
 const OF_THE_COMMAND: &[(&str, &str)] = schema_files!(
     "checks.json" "group-describe.json" "group-list.json" "group-side.json" "mirror-describe.json" "mirror-verify.json"
-    "sync.json" "mirror-history.json" "failover-report.json" "names.json" "possibly-torn.json");
+    "sync.json" "mirror-history.json" "failover-report.json" "names.json" "possibly-torn.json"
+    "roles.json" "bootstrap-listeners.json");
 
 macro_rules! json_of_the_command {
     ($($name:ident $file:literal,)*) => {$(
@@ -38,6 +40,8 @@ macro_rules! json_of_the_command {
 
 json_of_the_command! {
     CheckRows "checks.json",
+    ListenerRows "bootstrap-listeners.json",
+    RoleRows "roles.json",
     FailoverReport "failover-report.json",
     GroupRows "group-list.json",
     OneGroup "group-describe.json",
@@ -68,6 +72,7 @@ json_of_the_command! {
         operations::get_operation,
         operations::cancel_operation,
         synchronous::unsync,
+        roles::unfence,
         get_openapi,
     ),
     security((), ("basic" = []), ("bearer" = []))

@@ -18,6 +18,7 @@ mod operations;
 mod partitions;
 mod pause;
 mod reports;
+mod roles;
 mod status;
 mod synchronous;
 mod verdict;
@@ -72,6 +73,7 @@ pub fn router(context: Arc<ApiContext>, listener: AdminListener) -> Router {
         .route("/v1/mirrors/{name}/operations", post(operations::start_operation))
         .route("/v1/operations/{id}", get(operations::get_operation).delete(operations::cancel_operation))
         .route("/v1/holds/{name}/unsync", post(synchronous::unsync))
+        .route("/v1/roles/{name}/unfence", post(roles::unfence))
         .route("/v1/openapi.json", get(document::get_openapi))
         .layer(middleware::from_fn(body::read))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))

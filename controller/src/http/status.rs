@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use super::document::{ListenerRows, RoleRows};
 use super::error::ApiError;
 use super::finding::Finding;
 use super::synchronous::Hold;
@@ -47,6 +48,8 @@ pub struct Status {
     mirrors: Vec<MirrorStatus>,
     /// Null: no broker has answered.
     holds: Option<Vec<Hold>>,
+    roles: RoleRows,
+    bootstrap_listeners: ListenerRows,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -103,6 +106,8 @@ impl Status {
             partitions_without_leader: gathered.without_leader.len(),
             partitions_with_small_isr: gathered.small_isr.len(),
             mirrors: mirrors.collect(),
+            roles: RoleRows(report.roles_value().into()),
+            bootstrap_listeners: ListenerRows(report.listeners_value().into()),
             holds: has_answer.then(|| report.holds().into_iter().map(Into::into).collect()),
         }
     }

@@ -73,7 +73,7 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
         for method in methods.as_object().context("no methods")?.keys() {
             let body = match method.as_str() {
                 "put" => settings.clone(),
-                "post" if path.ends_with("unsync") => json!({"force": true}),
+                "post" if path.ends_with("unsync") || path.ends_with("unfence") => json!({"force": true}),
                 "post" if path.ends_with("operations") => json!({"kind": "failover"}),
                 "post" => json!({}),
                 _ => Null,
@@ -81,7 +81,7 @@ async fn each_route_needs_its_right_at_each_controller_and_no_secret_comes_back(
             routes.push((format!("{} {path}", method.to_uppercase()), body));
         }
     }
-    assert_eq!(routes.len(), 20);
+    assert_eq!(routes.len(), 21);
     for controller in secured.cluster.controllers() {
         let stranger = over_tls(&secured, controller);
         for (line, body) in &routes {

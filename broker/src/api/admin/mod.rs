@@ -15,12 +15,13 @@ use common::service::{Answer, Call, forwarding, gate};
 use protocol::frame::encode_response_header;
 use protocol::message::{decode_response_body, encode_request_body};
 use protocol::outcome::refuse;
-use protocol::{ErrorCode, Request};
+use protocol::{ErrorCode, Request, Response};
 use tracing::warn;
 
 use super::error::ApiError;
 use super::mirror::failback::Judged;
 use super::{BrokerContext, mirror};
+use crate::mirror::driver::role::before_addition;
 
 /// Kafka's brokers give a forwarded request `request.timeout.ms`, 30 s.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,6 +57,12 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
                     Err(error) => return Answer::Close(error.to_string()),
                 }
             }
+        }
+        if let Some(name) = addition.topics.first().and_then(|topic| topic.mirror_name.as_deref()) {
+            let topics = Vec::from_iter(addition.topics.iter().map(|topic| topic.topic_name.as_str()));
+            let is_failback = addition.command.verb.as_str() == "failback";
+            Box::pin(before_addition(&broker.mirroring, &broker.controller, name, &topics, is_failback))
+                .await;
         }
         // A silent source holds the request for seconds. An operator who gave up may have failed over since then.
         if call.session.closed.is_cancelled() {
@@ -96,6 +103,14 @@ pub async fn handle(call: &Call, broker: &BrokerContext, mut body: Bytes) -> Ans
             // What a client has been told is done it finds at the broker that told it.
             broker.metadata.wait_for(MetadataOffset(response.metadata_offset), APPLY_TIMEOUT).await;
             stores::reload(broker, changed_listeners).await;
+            if let Request::AlterSiteRole(asked) = &request
+                && let Ok(Response::AlterSiteRole(mut told)) =
+                    decode_response_body(call.spec.key, version, response.body.clone())
+            {
+                broker.moving.complete(&broker.metadata.image(), asked.action, &mut told.answer);
+                call.session.mute(told.throttle_time_ms);
+                return Answer::Response(told.into());
+            }
             // The controller counts mutations, but only this broker can mute the client.
             if !call.image.quotas.is_empty()
                 && let Ok(decoded) = decode_response_body(call.spec.key, version, response.body.clone())

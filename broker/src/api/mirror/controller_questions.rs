@@ -164,6 +164,7 @@ async fn report(broker: &BrokerContext, question: Question) -> Result<BrokerRepo
         log_damage: described.log_damage,
         login_trouble: described.login_trouble,
         holds: described.holds,
+        site: described.site,
         certificate_ends_ms: described.certificate_ends_ms,
         refused_commits: described.refused_commits,
         disks,

@@ -50,6 +50,7 @@ pub async fn handle(
     let sees_topic = |topic: &str| sees(Resource::Topic(topic));
     let mut response = DescribeMirrorsResponse::default();
     if request.mirror_names.as_ref().is_none_or(Vec::is_empty) {
+        response.site = Some(broker.moving.described(&image));
         response.holds = described_holds(&image, &sees_topic);
         for told in &mut response.holds {
             broker.transactions.describe_hold(&image, told, &sees_topic);

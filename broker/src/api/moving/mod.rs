@@ -1,24 +1,25 @@
 //! Running clients follow a change of sides: which clients this broker sends away, and where it lets them in (ADR 69).
 
+mod changing;
 pub(super) mod consumers;
+mod pair;
 pub(super) mod refusals;
-mod standing;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use common::config::BrokerConfig;
-use common::config::bootstrap::BootstrapListener;
-use common::ids::{MetadataOffset, TopicId};
+use common::ids::TopicId;
 use common::metadata::MetadataImage;
 use common::metadata::fences::FenceStage;
+use common::mirror::role::{findings, listener};
+use common::service::Call;
 use common::service::api_versions::STATUS_SOFTWARE;
-use common::service::{Call, Session};
-use parking_lot::{Mutex, RwLock};
 use protocol::ApiKey;
 use protocol::api::CLIENT_SOFTWARE_NAME;
+use protocol::mirror::roles::{DescribedSite, ListenerState, RoleAction, RoleAnswer};
 
-pub use self::standing::Standing;
-use self::standing::{Past, is_changing_sides, mirror_in_force, standing};
+use self::changing::is_changing_sides;
+pub use self::pair::ListenerPair;
 
 /// Clients send these requests to any address that they know. An idempotent producer may ask for its id there.
 const BOOTSTRAP_APIS: [ApiKey; 4] =
@@ -27,22 +28,6 @@ const BOOTSTRAP_APIS: [ApiKey; 4] =
 /// Empty: the broker has no bootstrap listener.
 #[derive(Default)]
 pub struct Moving(Vec<Arc<ListenerPair>>);
-
-/// A bootstrap listener, and the ordinary listener that it hands out.
-pub struct ListenerPair {
-    pub config: BootstrapListener,
-    /// Of all bootstrap listeners of this broker.
-    mirrors: Vec<String>,
-    /// A standing takes a look at each topic, so each image is judged once.
-    judged: RwLock<Judged>,
-    /// The connections of applications to the ordinary listener.
-    sessions: Mutex<Vec<Weak<Session>>>,
-}
-
-struct Judged {
-    newest: Option<(MetadataOffset, Standing)>,
-    past: Past,
-}
 
 /// What a client may no longer use here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,17 +45,22 @@ impl Departure {
 
 impl Moving {
     pub fn new(config: &BrokerConfig, cluster_id: &str) -> Moving {
-        let pair = |listener: &BootstrapListener| {
-            let is_first_cluster = listener.first_cluster_id.as_deref() == Some(cluster_id);
-            let judged = Judged { newest: None, past: Past { is_first_cluster, took_writes: false } };
-            Arc::new(ListenerPair {
-                config: listener.clone(),
-                mirrors: config.bootstrap_listeners.iter().map(|one| one.mirror.clone()).collect(),
-                judged: RwLock::new(judged),
-                sessions: Mutex::default(),
-            })
-        };
-        Moving(config.bootstrap_listeners.iter().map(pair).collect())
+        let both =
+            config.bootstrap_listeners.iter().zip(listener::facts(&config.bootstrap_listeners, cluster_id));
+        Moving(both.map(|(config, facts)| Arc::new(ListenerPair::new(config.clone(), facts))).collect())
+    }
+
+    pub fn described(&self, image: &MetadataImage) -> DescribedSite {
+        let listeners = self.0.iter().map(|pair| pair.described(image)).collect();
+        DescribedSite { roles: findings::described(image), listeners }
+    }
+
+    /// Adds to the controller's answer to another site what only a broker knows.
+    pub(super) fn complete(&self, image: &MetadataImage, asked: RoleAction, answer: &mut RoleAnswer) {
+        let facts = Vec::from_iter(self.0.iter().map(|pair| pair.facts()));
+        answer.listener = listener::for_peer(image, &facts, &answer.mirror_name);
+        let own = self.0.iter().filter(|pair| *pair.config.mirror == *answer.mirror_name);
+        own.filter(|_| asked == RoleAction::Confirm).for_each(|pair| pair.note_copy());
     }
 
     pub fn with_bootstrap_listener(&self, name: &str) -> Option<&Arc<ListenerPair>> {
@@ -101,13 +91,14 @@ impl Moving {
 
     /// `None`: the client is served as usual.
     pub(super) fn departure(&self, call: &Call, image: &MetadataImage) -> Option<Departure> {
-        let departure = if self.pair_of(call).is_some_and(|pair| pair.standing(image) == Standing::GaveUp) {
-            Departure::Everything
-        } else if image.fences.is_empty() {
-            return None;
-        } else {
-            Departure::MovedTopics
-        };
+        let departure =
+            if self.pair_of(call).is_some_and(|pair| pair.by_role(image) == ListenerState::SendsAway) {
+                Departure::Everything
+            } else if image.fences.is_empty() {
+                return None;
+            } else {
+                Departure::MovedTopics
+            };
         (!stays(call)).then_some(departure)
     }
 
@@ -118,39 +109,6 @@ impl Moving {
         [&*call.image, newest].into_iter().any(|image| {
             image.topic_by_id(topic).is_some_and(|topic| is_changing_sides(image, topic, has_listener))
         })
-    }
-}
-
-impl ListenerPair {
-    pub fn standing(&self, image: &MetadataImage) -> Standing {
-        let past = match *self.judged.read() {
-            Judged { newest: Some((offset, known)), .. } if offset == image.offset => return known,
-            Judged { past, .. } => past,
-        };
-        let found = standing(image, mirror_in_force(image, &self.config.mirror, &self.mirrors), past);
-        let mut judged = self.judged.write();
-        if judged.newest.is_none_or(|(offset, _)| offset < image.offset) {
-            judged.newest = Some((image.offset, found));
-            judged.past.took_writes |= found == Standing::TakesWrites;
-        }
-        found
-    }
-
-    fn remember(&self, session: &Arc<Session>) {
-        let mut sessions = self.sessions.lock();
-        if sessions.len() == sessions.capacity() {
-            sessions.retain(|session| session.strong_count() > 0);
-            // Else each further connection could cost another pass.
-            let living = sessions.len();
-            sessions.reserve(living);
-        }
-        sessions.push(Arc::downgrade(session));
-    }
-
-    /// An idle client would hear nothing until its next request.
-    pub fn close_connections(&self) {
-        let sessions = std::mem::take(&mut *self.sessions.lock());
-        sessions.iter().filter_map(Weak::upgrade).for_each(|session| session.dismiss());
     }
 }
 

@@ -4,6 +4,7 @@
 mod from_kafka;
 pub mod plain;
 mod reverse;
+pub mod role;
 mod steps;
 mod switchover;
 mod synchronous;
@@ -12,7 +13,7 @@ mod to_kafka;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use common::metadata::operations::MirrorOperation;
+use common::metadata::operations::{Kind, MirrorOperation};
 use common::process::fault;
 use common::process::task::spawn_on;
 use protocol::ErrorCode;
@@ -43,6 +44,7 @@ impl Driver {
         let mut images = driver.mirroring.cache.watch();
         let mut tasks: HashMap<Uuid, AbortOnDropHandle<()>> = HashMap::new();
         let mut pushes = to_kafka::Pushes::default();
+        let mut askers = role::Askers::default();
         let mut synchronous = Coordinators::new(MirrorController(driver.controller.clone()));
         loop {
             if !tasks.is_empty() {
@@ -62,6 +64,7 @@ impl Driver {
                 tasks.insert(id, task);
             }
             pushes.follow(&driver, &image);
+            askers.follow(&driver, &image);
             synchronous.follow(&driver.mirroring, &image);
             drop((before, image));
             if !matches!(shutdown.run_until_cancelled(images.changed()).await, Some(Ok(()))) {
@@ -81,6 +84,24 @@ impl Driver {
 
     /// Ends when the image here holds what the controller knew at its answer.
     pub async fn propose(&self, proposal: StepProposal) -> Result<(), (ErrorCode, String)> {
+        let adds = |operation: &Arc<MirrorOperation>| {
+            let is_addition =
+                matches!(operation.kind, Kind::Add | Kind::Undo | Kind::Failback | Kind::SwitchoverSource);
+            proposal.apply && is_addition && !operation.validate_only
+        };
+        if let Some(operation) = self.operation(proposal.id).filter(adds) {
+            let topics = proposal.topics.as_ref().unwrap_or(&operation.topics);
+            let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+            let is_failback = operation.kind == Kind::Failback;
+            Box::pin(role::before_addition(
+                &self.mirroring,
+                &self.controller,
+                &operation.mirror,
+                &names,
+                is_failback,
+            ))
+            .await;
+        }
         let request = ControlMirrorRequest {
             action: action::TAKE_STEP,
             proposal: Some(proposal),

@@ -3,6 +3,7 @@
 mod cancel;
 mod check;
 mod halves;
+mod overrule;
 mod unfence;
 
 use protocol::ApiKey;

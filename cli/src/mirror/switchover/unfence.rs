@@ -15,6 +15,7 @@ use protocol::mirror::describe_drain::SwitchoverView;
 use protocol::mirror::{AlterFenceRequest, AlterFenceResponse};
 use serde_json::json;
 
+use super::overrule::Overruling;
 use crate::admin::history::Command;
 use crate::admin::metadata::listing;
 use crate::admin::text;
@@ -44,6 +45,9 @@ pub struct UnfenceArguments {
     /// Go on although the other cluster is unreachable, or lacks a fenced topic. Both clusters may then accept writes.
     #[arg(long)]
     force: bool,
+    /// With --force: overrule the notice of a failover although the other cluster still answers as production.
+    #[arg(long, requires = "force")]
+    despite_failover: bool,
     #[command(flatten)]
     consent: Consent,
 }
@@ -320,7 +324,7 @@ fn undo_command(ListedFence { fence, topics }: &ListedFence, peer: &Peer) -> Opt
 }
 
 pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
-    let UnfenceArguments { target, argument, mirror, force, consent } = arguments;
+    let UnfenceArguments { target, argument, mirror, force, despite_failover, consent } = arguments;
     let mirror = argument.name.or(mirror);
     consent
         .require()
@@ -332,6 +336,10 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         fences.iter().flat_map(|it| &it.topics).map(|topic| topic.name.to_string()).collect();
     output::fields(json!({ "topics": names }));
     if fences.is_empty() {
+        let overruling = Overruling { mirror: mirror.as_deref(), force, despite_failover, consent: &consent };
+        if Box::pin(overruling.run(&mut session)).await? {
+            return Ok(());
+        }
         println!(
             "{here} has no fence that this user may see. A read-only copy needs `kagami mirror failover` if the \
              source is lost."

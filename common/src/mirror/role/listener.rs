@@ -2,11 +2,23 @@
 
 use protocol::mirror::roles::{ListenerFacts, ListenerState};
 
-use super::{inference, keeps_roles, mirrors_of, taken_over};
+use super::{inference, keeps_roles, mirrors_of, taken_over, text};
+use crate::config::bootstrap::BootstrapListener;
 use crate::ids::BrokerEpoch;
 use crate::metadata::roles::{Cause, PeerListener, Role, SiteRole};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::names::is_valid_topic_name;
+
+/// Of a broker that starts, in the order of `listeners`.
+pub fn facts(listeners: &[BootstrapListener], cluster_id: &str) -> Vec<ListenerFacts> {
+    let facts = |listener: &BootstrapListener| ListenerFacts {
+        mirror_name: text(&listener.mirror),
+        all_mirrors: listeners.iter().map(|one| text(&one.mirror)).collect(),
+        is_first_cluster: listener.first_cluster_id.as_deref() == Some(cluster_id),
+        ..ListenerFacts::default()
+    };
+    listeners.iter().map(facts).collect()
+}
 
 /// The cluster has a mirror of that name, or has changed sides under it.
 fn is_known(image: &MetadataImage, name: &str) -> bool {
@@ -72,10 +84,11 @@ pub fn is_wait_over(image: &MetadataImage, listener: &ListenerFacts, epoch: Brok
 
 /// For a broker that is unfenced under `epoch`.
 pub fn state(image: &MetadataImage, listener: &ListenerFacts, epoch: BrokerEpoch) -> ListenerState {
-    match by_role(image, listener) {
-        ListenerState::Open if !is_wait_over(image, listener, epoch) => ListenerState::Waiting,
-        state => state,
-    }
+    after_wait(by_role(image, listener), is_wait_over(image, listener, epoch))
+}
+
+pub fn after_wait(by_role: ListenerState, is_wait_over: bool) -> ListenerState {
+    if by_role == ListenerState::Open && !is_wait_over { ListenerState::Waiting } else { by_role }
 }
 
 pub(super) fn has_unconfirmed_broker(image: &MetadataImage, role: &SiteRole) -> bool {

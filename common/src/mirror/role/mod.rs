@@ -11,6 +11,7 @@
 pub mod asking;
 pub mod change;
 pub mod exchange;
+pub mod findings;
 pub mod inference;
 pub mod listener;
 

@@ -22,6 +22,8 @@ impl ClusterReport {
         let mut reasons =
             Vec::from_iter(self.missing_parts(|node| node.trouble.is_none()).into_iter().map(unknown));
         reasons.extend(self.fences.iter().filter_map(fences::reason));
+        let here = Access { name: "this cluster".to_owned(), ..Access::default() };
+        reasons.extend(self.role_findings(&here).into_iter().map(|(reason, _)| reason));
         reasons.extend(self.without_leader());
         reasons.extend(
             (self.hidden_mirrors > 0).then(|| unknown("the client lacks DESCRIBE on a mirror".into())),
@@ -63,6 +65,7 @@ fn not_known(severity: Severity, problem: &str) -> Finding {
 
 pub fn findings(report: &ClusterReport, here: &Access, now_ms: i64) -> Vec<Finding> {
     let mut found = Vec::from_iter(report.fences.iter().map(|fence| fences::finding(fence, here, now_ms)));
+    found.extend(report.role_findings(here).into_iter().map(|(_, finding)| finding));
     found.extend(synchronous::of_holds(&report.holds(), &here.name));
     found.extend(report.quorum_error.as_ref().map(of_quorum));
     for node in &report.nodes {

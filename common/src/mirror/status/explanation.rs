@@ -296,6 +296,49 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "Production runs in the other cluster. This cluster still accepts writes, but production never sees them.",
             "keep all clients away from this cluster, and make it a copy again with a failback.",
         ],
+        Superseded => [
+            code.text(),
+            "Clients that are connected to this cluster can still write, but production never sees their records.",
+            "move these clients to production, and make this cluster a copy with a failback.",
+        ],
+        TwoProductionSites => [
+            code.text(),
+            "Clients can write to both, and the records of one of them will be truncated.",
+            "decide where production runs. At the other cluster, undo its failover or fail back. If that cluster no \
+             longer exists, run `kagami mirror unfence --force`.",
+        ],
+        SourceSuperseded => [
+            code.text(),
+            "This copy gets nothing that production writes, so a failover to it would lose all those records.",
+            "change the source of this mirror to that cluster, or fail back at the source.",
+        ],
+        ListenerFollowsNothing => [
+            code.text(),
+            "That listener would stay closed after a failover or a switchover, so clients could not move here.",
+            "correct the name in mirror.bootstrap.listeners, and restart the brokers. If the name is right, create that \
+             mirror.",
+        ],
+        SourceListenerClosed => [
+            code.text(),
+            "Clients that list the bootstrap listeners find no cluster.",
+            "if this cluster is production, set mirror.bootstrap.first.cluster.id to its id, and restart the brokers. \
+             If it has lost its data, fail over at the copy.",
+        ],
+        SourceStaysOpen => [
+            code.text(),
+            "If the source returned after a failover, new clients could write there.",
+            "remove the cause named above.",
+        ],
+        OldSourceNotTold => [
+            code.text(),
+            "Its status does not show that production has moved, and its bootstrap listener can be open.",
+            "grant that permission. Until then, keep the clients away from the old source.",
+        ],
+        TopicOffRole => [
+            code.text(),
+            "Clients that use a bootstrap listener cannot write to such a topic.",
+            "if that is not intended, move the topic with a switchover, or with an undo of its failover.",
+        ],
         LeftAtSource => [
             code.text(),
             "Consumers of this cluster do not see them.",

@@ -9,6 +9,7 @@ pub mod finding;
 pub mod mirror;
 pub mod mirror_findings;
 pub mod report;
+pub mod roles;
 pub mod synchronous;
 pub mod verdict;
 

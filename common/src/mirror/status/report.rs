@@ -8,6 +8,7 @@ use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::cluster_report::{self as wire, BrokerReport};
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use protocol::mirror::reason::DescribedReason;
+use protocol::mirror::roles::DescribedSite;
 use protocol::mirror::synchronous::DescribedHold;
 use protocol::mirror::transactions::RefusedCommits;
 use protocol::quorum::certificate_ends_ms;
@@ -80,6 +81,8 @@ pub struct Node {
     pub refused_commits: Option<RefusedCommits>,
     /// The synchronous copies for which the broker waits.
     pub holds: Vec<DescribedHold>,
+    /// `None`: not a broker, or an older one.
+    pub site: Option<DescribedSite>,
     pub is_fenced: bool,
 }
 
@@ -97,6 +100,7 @@ impl Node {
             login_trouble: None,
             refused_commits: None,
             holds: Vec::new(),
+            site: None,
             is_fenced: false,
         }
     }
@@ -150,6 +154,8 @@ pub struct ClusterReport {
     pub mirrors: BTreeMap<String, Vec<Told>>,
     /// So many mirrors exist that the user may not describe. Only a controller tells this.
     pub hidden_mirrors: i32,
+    /// The names by which the user knows other clusters, by their ids. Only the command has them.
+    pub known_clusters: BTreeMap<String, String>,
 }
 
 impl ClusterReport {
@@ -264,6 +270,7 @@ fn node_of(report: BrokerReport, level: i16) -> Node {
         login_trouble: report.login_trouble.as_deref().map(str::to_owned),
         refused_commits: report.refused_commits,
         holds: report.holds,
+        site: report.site,
         is_fenced: report.is_fenced,
         ..Node::new(report.broker_id, Role::Broker, report.address.to_string())
     }

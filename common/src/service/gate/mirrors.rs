@@ -94,6 +94,15 @@ pub fn shown(
         response.mirrors.retain(|mirror| call.sees(Resource::Mirror(&mirror.mirror_name)));
         // `status` needs DESCRIBE on the cluster, and must miss no hold.
         response.holds.retain(|hold| !hold.topics.is_empty() || call.sees(Resource::Cluster));
+        if let Some(site) = &mut response.site {
+            // A source has no mirror, so its operator may have no permission on that name.
+            let sees = |name: &str| {
+                call.sees(Resource::Mirror(name))
+                    || call.sees(Resource::Cluster) && !call.image.mirrors.contains_key(name)
+            };
+            site.roles.retain(|role| sees(&role.mirror_name));
+            site.listeners.retain(|listener| sees(&listener.mirror_name));
+        }
     }
     for mirror in &mut response.mirrors {
         if let Err(denied) = call.require(Verb::Describe, Kind::Mirror, &mirror.mirror_name) {

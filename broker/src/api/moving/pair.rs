@@ -1,0 +1,108 @@
+//! A bootstrap listener, and the ordinary listener that it hands out. `common::mirror::role::listener` decides.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use common::config::bootstrap::BootstrapListener;
+use common::ids::{BrokerEpoch, MetadataOffset};
+use common::metadata::MetadataImage;
+use common::mirror::role::{keeps_roles, listener};
+use common::service::Session;
+use parking_lot::{Mutex, RwLock};
+use protocol::mirror::roles::{DescribedListener, ListenerFacts, ListenerState};
+
+/// A copy asks about once a second, but only one broker.
+const COPY_IS_REMEMBERED: Duration = Duration::from_secs(30);
+
+pub struct ListenerPair {
+    pub config: BootstrapListener,
+    known: RwLock<Known>,
+    /// The connections of applications to the ordinary listener.
+    sessions: Mutex<Vec<Weak<Session>>>,
+}
+
+struct Known {
+    facts: ListenerFacts,
+    /// A judgement can take a look at each topic, so each image is judged once.
+    by_role: Option<(MetadataOffset, ListenerState)>,
+    /// Of the socket.
+    state: ListenerState,
+    copy_asked: Option<Instant>,
+}
+
+impl ListenerPair {
+    pub(super) fn new(config: BootstrapListener, facts: ListenerFacts) -> ListenerPair {
+        let known = Known { facts, by_role: None, state: ListenerState::Closed, copy_asked: None };
+        ListenerPair { config, known: RwLock::new(known), sessions: Mutex::default() }
+    }
+
+    pub fn facts(&self) -> ListenerFacts {
+        self.known.read().facts.clone()
+    }
+
+    pub(super) fn by_role(&self, image: &MetadataImage) -> ListenerState {
+        let judged = self.known.read().by_role;
+        if let Some((_, state)) = judged.filter(|(offset, _)| *offset == image.offset) {
+            return state;
+        }
+        let state = listener::by_role(image, &self.facts());
+        let mut known = self.known.write();
+        if known.by_role.is_none_or(|(offset, _)| offset < image.offset) {
+            known.by_role = Some((image.offset, state));
+            known.facts.was_open |= state == ListenerState::Open;
+        }
+        state
+    }
+
+    /// What the socket must do now. `epoch` is `None` while the broker is fenced, or replays old metadata.
+    pub fn follow(
+        &self,
+        image: &MetadataImage,
+        epoch: Option<BrokerEpoch>,
+        is_time_over: bool,
+    ) -> ListenerState {
+        let by_role = self.by_role(image);
+        let mut known = self.known.write();
+        let state = match epoch {
+            Some(epoch) => {
+                known.facts.has_waited = is_time_over || listener::is_wait_over(image, &known.facts, epoch);
+                listener::after_wait(by_role, known.facts.has_waited)
+            }
+            None => ListenerState::Closed,
+        };
+        known.state = state;
+        state
+    }
+
+    pub(super) fn note_copy(&self) {
+        self.known.write().copy_asked = Some(Instant::now());
+    }
+
+    pub fn described(&self, image: &MetadataImage) -> DescribedListener {
+        let known = self.known.read();
+        DescribedListener {
+            name: self.config.name.clone().into(),
+            mirror_name: known.facts.mirror_name.clone(),
+            state: known.state,
+            follows_nothing: keeps_roles(image) && listener::follows_nothing(image, &known.facts),
+            has_copy: known.copy_asked.is_some_and(|at| at.elapsed() < COPY_IS_REMEMBERED),
+        }
+    }
+
+    pub(super) fn remember(&self, session: &Arc<Session>) {
+        let mut sessions = self.sessions.lock();
+        if sessions.len() == sessions.capacity() {
+            sessions.retain(|session| session.strong_count() > 0);
+            // Else each further connection could cost another pass.
+            let living = sessions.len();
+            sessions.reserve(living);
+        }
+        sessions.push(Arc::downgrade(session));
+    }
+
+    /// An idle client would hear nothing until its next request.
+    pub fn close_connections(&self) {
+        let sessions = std::mem::take(&mut *self.sessions.lock());
+        sessions.iter().filter_map(Weak::upgrade).for_each(|session| session.dismiss());
+    }
+}

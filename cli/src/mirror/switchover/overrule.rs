@@ -1,0 +1,116 @@
+//! `unfence --force` without a fence: this cluster is production again, although another site has told it of a
+//! failover. The cluster decides (ADR 89).
+
+use protocol::mirror::roles::{DescribedRole, Role, RoleAction};
+use protocol::mirror::{AlterSiteRoleRequest, DescribeMirrorsRequest};
+use serde_json::json;
+
+use crate::admin::history::Command;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::terminal::Consent;
+use crate::{output, words};
+
+pub struct Overruling<'a> {
+    pub mirror: Option<&'a str>,
+    pub force: bool,
+    pub despite_failover: bool,
+    pub consent: &'a Consent,
+}
+
+async fn roles(session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
+    let ask_brokers = session.site().addresses().are_controllers;
+    let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
+    let told = Box::pin(session.call(request)).await?;
+    let of_brokers =
+        told.cluster.into_iter().flat_map(|cluster| cluster.brokers).find_map(|broker| broker.site);
+    Ok(told.site.or(of_brokers).unwrap_or_default().roles)
+}
+
+impl Overruling<'_> {
+    async fn send(
+        &self,
+        session: &mut Session,
+        role: &DescribedRole,
+        validate_only: bool,
+    ) -> Result<(), Failure> {
+        let request = AlterSiteRoleRequest {
+            action: RoleAction::Overrule,
+            mirror_name: role.mirror_name.clone(),
+            despite_failover: self.despite_failover,
+            validate_only,
+            command: Command::new("unfence").note(),
+            ..Default::default()
+        };
+        let what = format!("mirror {}", role.mirror_name.as_str());
+        let response = Box::pin(session.change(&what, request)).await?.response;
+        Failure::check(&what, response.error_code, response.error_message.as_deref())
+    }
+
+    async fn chosen(&self, session: &mut Session) -> Result<Vec<DescribedRole>, Failure> {
+        let mut chosen = Vec::new();
+        for role in roles(session).await? {
+            let has_name =
+                |name: &str| *role.mirror_name == *name || role.reverse_name.as_deref() == Some(name);
+            if !self.mirror.is_none_or(has_name) {
+                continue;
+            }
+            let is_contested = role.role == Role::Superseded || !role.rival_cluster_id.is_empty();
+            // The cluster accepts a standby only if it has no copy left that a failover could take.
+            let is_named_standby = self.force && self.mirror.is_some() && role.role == Role::Standby;
+            if is_contested || (is_named_standby && self.send(session, &role, true).await.is_ok()) {
+                chosen.push(role);
+            }
+        }
+        Ok(chosen)
+    }
+
+    /// False: no role was overruled, and none would be.
+    pub async fn run(&self, session: &mut Session) -> Result<bool, Failure> {
+        let (here, flags) = (session.site().name().to_owned(), session.site().flags());
+        let chosen = Box::pin(self.chosen(session)).await?;
+        for role in &chosen {
+            let (mirror, peer) = (role.mirror_name.as_str(), role.peer_cluster_id.as_str());
+            match role.role {
+                Role::Superseded => {
+                    println!("Cluster {peer} has told {here} that it has taken over mirror {mirror}.")
+                }
+                Role::Standby => println!("{here} is the standby for mirror {mirror}, but copies nothing."),
+                Role::Production => {
+                    println!(
+                        "Cluster {} also claims production for mirror {mirror}.",
+                        role.rival_cluster_id.as_str()
+                    );
+                }
+            }
+            if !self.force {
+                let forced =
+                    format!("kagami mirror unfence {flags} --mirror {} --force", words::quoted(mirror));
+                println!("  Only if that cluster is lost, or was a clone: {}", output::next(forced));
+            }
+        }
+        if chosen.is_empty() || !self.force {
+            return Ok(false);
+        }
+        println!(
+            "  Afterwards {here} is production, and opens its bootstrap listener. Keep the clients away from the other cluster."
+        );
+        if !self.consent.dry_run {
+            self.consent
+                .ask(session, ("this cluster's name", &here), (), async |_: &mut Session, ()| Ok(()))
+                .await?;
+        }
+        for role in &chosen {
+            session.renew();
+            Box::pin(self.send(session, role, self.consent.dry_run)).await?;
+        }
+        if self.consent.dry_run {
+            println!("Nothing was changed.");
+            return Ok(true);
+        }
+        let names = Vec::from_iter(chosen.iter().map(|role| role.mirror_name.to_string()));
+        println!("{here} is production for mirror {} again.", words::some_of(&names));
+        output::fields(json!({ "overruled": names }));
+        Ok(true)
+    }
+}

@@ -1,0 +1,131 @@
+//! PURE: what one broker tells of the roles of its cluster, and what they mean for the readiness check of a mirror.
+
+use protocol::mirror::roles::{DescribedRole, ListenerFacts, ListenerState};
+
+use super::asking::{notifies, present_answer, rival};
+use super::{
+    copies, heard_by, keeps_roles, listener, living, mirrors_of, role_of, source_of, taken_over, text,
+    unstored,
+};
+use crate::metadata::MetadataImage;
+use crate::metadata::roles::{PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
+use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror_summary::NAMED;
+
+/// The stored roles, and the role of each other mirror that has topics.
+pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
+    let stored = |role: &SiteRole| {
+        let heard = || mirrors_of(image, role).find_map(|mirror| rival(image, mirror));
+        DescribedRole {
+            mirror_name: text(&role.name),
+            reverse_name: role.reverse.as_deref().map(text),
+            role: role.role,
+            generation: role.generation,
+            peer_cluster_id: text(&role.peer_cluster_id),
+            peer_address: text(role.notice.as_ref().map_or("", |notice| &*notice.address)),
+            rival_cluster_id: text(role.rival.as_deref().or_else(heard).unwrap_or_default()),
+        }
+    };
+    let mut all = Vec::from_iter(image.roles.own.values().map(|role| stored(role)));
+    for mirror in image.mirrors.keys() {
+        if role_of(image, mirror).is_none() && living(image, mirror).next().is_some() {
+            all.push(DescribedRole {
+                mirror_name: text(mirror),
+                role: unstored(image, mirror),
+                peer_cluster_id: text(source_of(image, mirror)),
+                ..DescribedRole::default()
+            });
+        }
+    }
+    all
+}
+
+/// `listeners` are the bootstrap listeners of this broker.
+pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts]) -> Vec<Reason> {
+    if !keeps_roles(image) {
+        return Vec::new();
+    }
+    let role = role_of(image, mirror);
+    let has_listener = listeners.iter().any(|one| {
+        *one.mirror_name == *mirror
+            || role.is_some_and(|role| {
+                listener::followed(image, one).is_some_and(|other| other.name == role.name)
+            })
+    });
+    let is_copy = copies(image, mirror).next().is_some();
+    let mut reasons = Vec::new();
+    let astray = listeners.iter().filter(|one| {
+        !has_listener
+            && listener::follows_nothing(image, one)
+            && listener::by_role(image, one) == ListenerState::Closed
+    });
+    reasons.extend(astray.map(|one| {
+        let detail = format!(
+            "mirror.bootstrap.listeners names '{}', and no listener names '{mirror}'",
+            one.mirror_name.as_str()
+        );
+        Reason::new(ReasonCode::ListenerFollowsNothing, detail)
+    }));
+    if is_copy {
+        reasons.extend(heard_by(image, mirror).and_then(|heard| heard.successor.as_ref()).map(|successor| {
+            let detail =
+                format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
+            Reason::new(ReasonCode::SourceSuperseded, detail)
+        }));
+    }
+    if is_copy && role.is_none_or(|role| role.role == Role::Standby) {
+        let obstacle = obstacle_to_notice(image, mirror, has_listener);
+        reasons.extend(obstacle.map(|why| Reason::new(ReasonCode::SourceStaysOpen, why)));
+    }
+    let is_untold = present_answer(image, mirror).is_some_and(|answer| {
+        answer.kind == PeerKind::KeepsRoles && answer.role == Role::Production && !answer.may_alter
+    });
+    if is_untold && notifies(image, mirror) {
+        reasons.push(Reason::new(ReasonCode::OldSourceNotTold, lacking_permission(mirror)));
+    }
+    reasons.extend(role.into_iter().flat_map(|role| of_other_topics(image, mirror, role)));
+    reasons
+}
+
+fn lacking_permission(mirror: &str) -> String {
+    format!("the mirror's user lacks ALTER on the mirror '{mirror}' at the source")
+}
+
+/// Why the notice of a failover would not close the bootstrap listener of the source.
+fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -> Option<String> {
+    let answer = &heard_by(image, mirror).filter(|heard| heard.answer.role == Role::Production)?.answer;
+    let name = answer.mirror_name.as_str();
+    Some(match (answer.listener, answer.kind) {
+        (PeerListener::Absent, _) | (_, PeerKind::Kafka) => return None,
+        // An older program does not tell its listeners. Sites usually have the same.
+        (PeerListener::NotTold | PeerListener::OtherName, _) if !has_listener => return None,
+        (_, PeerKind::Older) => format!("the source is below metadata level {ROLES_LEVEL}"),
+        (PeerListener::OtherName, _) => {
+            format!("no bootstrap listener of the source names the mirror '{name}'")
+        }
+        _ if !answer.may_alter => lacking_permission(name),
+        _ if !has_listener => "this cluster has no bootstrap listener for the mirror".to_owned(),
+        _ => return None,
+    })
+}
+
+/// Such as a later wave of a migration, or a topic that was failed over alone.
+fn of_other_topics(image: &MetadataImage, mirror: &str, role: &SiteRole) -> Vec<Reason> {
+    let (mut names, detail) = match role.role {
+        Role::Production => (
+            Vec::from_iter(copies(image, mirror).map(|topic| &*topic.name)),
+            "this cluster is production, and the topic is a read-only copy",
+        ),
+        // The topics of a switchover take writes until its end.
+        Role::Standby if copies(image, mirror).next().is_some() => (
+            Vec::from_iter(taken_over(image, mirror).map(|topic| &*topic.name)),
+            "this cluster is the standby, and the topic takes writes",
+        ),
+        _ => return Vec::new(),
+    };
+    names.sort_unstable();
+    let more = names.len().saturating_sub(NAMED);
+    let detail = if more > 0 { format!("{detail} (and {more} more topics)") } else { detail.to_owned() };
+    let reason = |name: &&str| Reason::new(ReasonCode::TopicOffRole, detail.as_str()).of_topic(*name);
+    names.iter().take(NAMED).map(reason).collect()
+}
