@@ -60,7 +60,8 @@ pub enum MirrorCommand {
     /// Kafka, the other cluster pushes its records to Kafka, and nothing is truncated.
     Failback(rejoin::failback::FailbackArguments),
     /// After a failover between two other clusters, let a mirror copy from the cluster that took over. The copies keep
-    /// the records that both clusters have. Records that only this cluster has are saved to salvage files and truncated.
+    /// the records that both clusters have. Records that only this cluster has are saved to salvage files and
+    /// truncated.
     ChangeSource(rejoin::change_source::ChangeSourceArguments),
     /// The older name of `failover`. It asks no question, and waits only with --wait.
     #[command(hide = true)]

@@ -45,8 +45,8 @@ impl Renewals {
         }
     }
 
-    /// While a topic was no copy, a client may have committed the same offset. Third clusters get that offset only after
-    /// the mirror has written it again.
+    /// While a topic was no copy, a client may have committed the same offset. Third clusters get that offset only
+    /// after the mirror has written it again.
     pub fn follow_topics(&mut self, before: &Topics, now: &Topics) {
         let association =
             |topics: &Topics, id: &TopicIdPartition| topics.by_id.get(&id.topic_id).map(|it| it.association);
