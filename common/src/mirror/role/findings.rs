@@ -9,8 +9,9 @@ use super::{
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::roles::{PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
-use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::mirror_summary::NAMED;
+use crate::words::flag;
 
 /// The stored roles, and the role of each other mirror that has topics.
 pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
@@ -38,6 +39,12 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
         }
     }
     all
+}
+
+/// Another cluster has told the address, so it must pass neither for a flag nor for shell code.
+fn change_of_source(mirror: &str, address: &str) -> String {
+    let from = flag("--from", if address.is_empty() { "NAME" } else { address });
+    format!("kagami mirror change-source {CLUSTER_FLAGS} {} {from} --dry-run", flag("--mirror", mirror))
 }
 
 /// `listeners` are the bootstrap listeners of this broker.
@@ -71,6 +78,7 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
             let detail =
                 format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
             Reason::new(ReasonCode::SourceSuperseded, detail)
+                .mended_by(change_of_source(mirror, &successor.address))
         }));
     }
     if is_copy && role.is_none_or(|role| role.role == Role::Standby) {

@@ -310,7 +310,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         SourceSuperseded => [
             code.text(),
             "This copy gets nothing that production writes, so a failover to it would lose all those records.",
-            "change the source of this mirror to that cluster, or fail back at the source.",
+            "change the source of this mirror to that cluster, or fail back at the source. First make sure that the \
+             address is yours. If that cluster needs credentials, give --from its name instead.",
         ],
         ListenerFollowsNothing => [
             code.text(),
