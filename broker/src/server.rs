@@ -66,7 +66,7 @@ use crate::metadata::store::MetadataStore;
 use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
 };
-use crate::mirror::driver::Driver;
+use crate::mirror::driver::{Driver, source_fence};
 use crate::mirror::subsystem::Mirroring;
 use crate::mirror::to_kafka::configs;
 use crate::own_rights::OwnRights;
@@ -312,6 +312,9 @@ impl BrokerServer {
         listeners.spawn("mirror-operations", driver.run(listeners.shutdown_token()));
         let (mirrors, to_controller) = (context.mirroring.clone(), context.controller.clone());
         listeners.spawn("borrowed-configs", configs::run(mirrors, to_controller, listeners.shutdown_token()));
+        let (mirrors, to_controller) = (context.mirroring.clone(), context.controller.clone());
+        listeners
+            .spawn("source-fences", source_fence::run(mirrors, to_controller, listeners.shutdown_token()));
         listeners.spawn("overdue-pauses", count_overdue_pauses(context.clone(), listeners.shutdown_token()));
         let health = HealthWatch {
             mirroring: mirroring.clone(),

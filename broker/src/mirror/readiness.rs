@@ -12,6 +12,7 @@ use common::mirror::loss::held_pause;
 use common::mirror::readiness::{Facts, judge};
 use common::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use common::mirror::role;
+use common::mirror::source_fence;
 use common::mirror_state::MIRROR_STATE_TOPIC;
 use common::security::acl::Resource;
 use protocol::mirror::describe_mirrors::DescribedMirror;
@@ -19,7 +20,7 @@ use protocol::mirror::reason::DescribedReason;
 
 use super::Mirroring;
 use super::metadata_sync::coverage::of_synchronous_topics;
-use super::metadata_sync::findings::SomeGroups;
+use super::metadata_sync::findings::{SomeGroups, bounded};
 use super::state::StartFacts;
 use crate::coordinator::locator::Locator;
 
@@ -41,6 +42,9 @@ impl Mirroring {
         }
         found.extend(self.manager.mirrors().source_role(name, image));
         found.extend(role::findings::reasons(image, name, &self.listeners));
+        if let Some(own) = image.brokers.get(&broker).filter(|_| coordinator == Some(broker)) {
+            found.extend(bounded(source_fence::reasons(image, name, own.broker_epoch)));
+        }
         found.extend(self.manager.pushers().reasons(name));
         found.extend(hindrance::of_mirror(image, name));
         found.extend(self.push_findings.reasons(name, sees));

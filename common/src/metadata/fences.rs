@@ -17,6 +17,9 @@ use crate::security::acl::Resource;
 
 pub type Fences = imbl::OrdMap<TopicId, Fence>;
 
+/// Marks the permanent fence that a failover at the other cluster has ordered (ADR 90). No switchover has this ticket.
+pub const FAILOVER_TICKET: i64 = -2;
+
 /// All topics of one switchover have equal fences.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fence {
@@ -38,6 +41,10 @@ fields!(Fence { stage, version, ticket, mirror, peer_cluster_id, peer_name, sinc
 codes!(FenceStage { 0 Closing, 1 Closed, 2 Permanent, 3 Moved, 4 Expected });
 
 impl Fence {
+    pub fn is_of_failover(&self) -> bool {
+        self.ticket == Some(FAILOVER_TICKET)
+    }
+
     /// At the copy of a switchover: the metadata offset of its ticket.
     pub fn ticket_of_copy(&self) -> Option<MetadataOffset> {
         (self.stage == FenceStage::Expected).then_some(self.version)

@@ -261,6 +261,7 @@ fn samples() -> Vec<MetadataRecord> {
         R::CopiedQuota { entity: entity(), quota: Quota::FetchedBytes, mirror: mirror.clone() },
         R::OrphanAge { topic_id, age_ms: 90 },
         site_role().record(),
+        fence_order().record("m1"),
         R::HeardRole { mirror: mirror.clone(), heard: Some(Arc::new(heard_role())) },
         R::DeletedOffsets { topic_id, group: "g".into() },
         R::DeletedAcl {
@@ -558,6 +559,7 @@ fn operation() -> super::operations::MirrorOperation {
             no_padding: true,
             no_settle: true,
             source_cluster_id: "id".into(),
+            fence_source: true,
         },
         configs: [("key".into(), Some("value".into()))].into(),
         principal: "User:anna".into(),
@@ -633,6 +635,22 @@ fn site_role() -> super::roles::SiteRole {
             keeps_listener: true,
             topics: Some(Arc::new(vec![TOPIC])),
         }),
+    }
+}
+
+fn fence_order() -> super::fence_orders::FenceOrder {
+    use super::fence_orders::{FenceOrder, Mandate, SourceKind};
+    FenceOrder {
+        version: MetadataOffset(4),
+        topics: [(TOPIC, Mandate::Lapsed)].into(),
+        source_cluster_id: "paris".into(),
+        generation: 3,
+        confirmed_at: MetadataOffset(5),
+        source: SourceKind::Kafka,
+        trouble: "why".into(),
+        is_delivered: true,
+        has_fences: true,
+        awaits_lifting: true,
     }
 }
 

@@ -16,6 +16,7 @@ use super::configs::Configs;
 use super::deleted_here::DeletedHere;
 use super::failover_reports::FailoverReports;
 use super::features::FeatureLevels;
+use super::fence_orders::FenceOrders;
 use super::fences::Fences;
 use super::impairments::Impairments;
 use super::lineage::Lineage;
@@ -61,6 +62,7 @@ pub struct MetadataImage {
     pub pending_mirror_topics: PendingMirrorTopics,
     pub fences: Fences,
     pub roles: Roles,
+    pub fence_orders: FenceOrders,
     pub borrowed: Borrowed,
     pub pushes: Pushes,
     pub deleted_here: DeletedHere,

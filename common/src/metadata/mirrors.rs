@@ -340,6 +340,7 @@ impl MetadataImage {
         self.set_sync_request(name, None, delta);
         self.set_in_sync(name, None, delta);
         self.roles.set_heard(name, None);
+        self.fence_orders.remove(name);
         self.end_pushes_of(name, delta)
     }
 

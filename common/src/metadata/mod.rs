@@ -17,6 +17,7 @@ pub mod deletions;
 pub mod delta;
 pub mod failover_reports;
 pub mod features;
+pub mod fence_orders;
 pub mod fences;
 mod fields;
 pub mod first_release;

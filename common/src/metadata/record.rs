@@ -21,6 +21,7 @@ pub use super::commands::MirrorCommand;
 pub use super::configs::{ConfigMap, ConfigResource, ConfigResourceType};
 use super::deletions::Deletions;
 use super::features::KnownLevels;
+use super::fence_orders::FenceOrder;
 use super::fences::Fence;
 use super::fields::{FieldError, Reader, Writer, put_field, take_field};
 use super::impairments::Impairment;
@@ -328,6 +329,9 @@ records! {
 
     /// What the source of a mirror has last said of its own role.
     93 @4 HeardRole { mirror: Arc<str>, heard: Option<Arc<HeardRole>> },
+
+    /// A failover has ordered to fence the source of the mirror (ADR 90). `None`: nothing is left of that order.
+    96 @4 FenceOrder { mirror: Arc<str>, order: Option<Arc<FenceOrder>> },
 
     /// What the applications of a mirror's source would miss in this cluster (ADR 93).
     100 @4 AccessGaps { mirror: Arc<str>, gaps: Arc<AccessGaps> },

@@ -235,6 +235,9 @@ impl MetadataImage {
             }
             R::SiteRole { name, role } => self.roles.set(name, role.as_ref()),
             R::HeardRole { mirror, heard } => self.roles.set_heard(mirror, heard.as_ref()),
+            R::FenceOrder { mirror, order } => {
+                super::fence_orders::set(&mut self.fence_orders, mirror, order.as_ref())
+            }
             R::MirrorOperation { operation } => self.operations.set(operation),
             R::MirrorMode { name, mode } => self.set_mirror_mode(name, mode, delta)?,
             R::Fence { topic_id, fence } => self.set_fence(*topic_id, fence.as_ref(), delta)?,

@@ -145,6 +145,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
         fences,
         borrowed,
         roles,
+        fence_orders,
         pushes,
         deleted_here,
         orphan_ages,
@@ -178,6 +179,7 @@ fn restate(image: &MetadataImage, take: impl FnMut(MetadataRecord)) {
     fences::restate(fences, &mut out);
     borrowed.restate(&mut out);
     roles.restate(&mut out);
+    super::fence_orders::restate(fence_orders, &mut out);
     pushes::restate(pushes, &mut out);
     deleted_here.restate(&mut out);
     orphan_ages.restate(&mut out);

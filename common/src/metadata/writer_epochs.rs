@@ -44,6 +44,10 @@ pub struct WriterChains {
 }
 
 impl WriterChains {
+    pub fn forgotten_at(&self) -> Option<MetadataOffset> {
+        self.forgotten_at
+    }
+
     pub(super) fn set(&mut self, id: TopicId, chain: WriterChain) {
         if chain.is_empty() {
             self.stored.remove(&id);

@@ -21,6 +21,7 @@ pub mod report;
 pub mod reverse;
 pub mod role;
 pub mod source_check;
+pub mod source_fence;
 pub mod stand_in;
 pub mod status;
 pub mod synchronous;

@@ -174,6 +174,10 @@ reason_codes! {
     LeftAtSource "left_at_source" Warns "the old source has records that were not copied",
     OnlyAtOldSource "only_at_old_source" Warns "only the old source has a topic that matches the mirror's patterns",
     LeftBehind "left_behind" Fails "a topic has stayed at the old site, and has no copy",
+    FenceDue "fence_due" Warns "the old source is not fenced yet",
+    SourceNotFenced "source_not_fenced" Fails "the old source could not be fenced",
+    FenceAwaitsOrder "fence_awaits_order" Fails "the order to fence the old source must be repeated",
+    FencedByFailover "fenced_by_failover" Fails "a failover to another cluster has fenced this cluster",
 
     // Of the role of a site.
     Superseded "superseded" Fails "another cluster has taken over from this one",

@@ -3,6 +3,7 @@
 use common::ids::{LeaderEpoch, MetadataOffset, Term};
 use common::metadata::record::PartitionChange;
 use common::metadata::{MetadataImage, MetadataRecord, scram};
+use common::mirror::source_fence::order;
 use raft_log::recovery::TERMS_SKIPPED;
 
 use super::partition::elect_leaderless;
@@ -27,6 +28,7 @@ pub fn activate(
     if image.cluster_id.as_deref() != Some(settings.cluster_id.as_str()) {
         records.push(MetadataRecord::Cluster { cluster_id: settings.cluster_id.as_str().into() });
         records.extend(super::secrets::of_the_original(image, settings));
+        records.extend(order::forgotten(image));
     }
     records.extend(feature::bootstrap(image));
     if image.cluster_id.is_none() {
@@ -79,7 +81,7 @@ pub fn raise_epochs(image: &MetadataImage, before: Term, term: Term) -> Vec<Meta
         let change = PartitionChange { leader_epoch: Some(leader_epoch), ..PartitionChange::default() };
         MetadataRecord::PartitionChange { topic_id, partition, change }
     });
-    raised.chain(mirror::writer_epochs::forgotten(image)).collect()
+    raised.chain(mirror::writer_epochs::forgotten(image)).chain(order::lapsed(image)).collect()
 }
 
 #[cfg(test)]

@@ -94,6 +94,11 @@ pub struct NewOperation {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     no_settle: bool,
+    /// `failover`: fence these topics at the old source as soon as it answers, until an undo or a failback. The failover
+    /// does not wait for that. The mirror's `reasons` tell whether the fence stands.
+    #[serde(default, deserialize_with = "or_default")]
+    #[schema(nullable)]
+    fence_source: bool,
     /// `drill`: its planned length. A switchover: its longest pause.
     #[serde(default, deserialize_with = "whole")]
     #[schema(value_type = Option<u64>, maximum = 4294967295_u32)]
@@ -245,6 +250,7 @@ impl NewOperation {
             ),
             ("no_padding", self.no_padding, self.kind == FailbackToKafka),
             ("no_settle", self.no_settle, self.kind == Failover),
+            ("fence_source", self.fence_source, self.kind == Failover),
             ("duration_ms", self.duration_ms.is_some(), is_switchover || self.kind == Kind::Drill),
             ("move_clients", self.move_clients, is_half),
             ("accept_differences", self.accept_differences, is_switchover),
@@ -275,6 +281,7 @@ impl NewOperation {
                 peer_name: self.peer_name.unwrap_or_default().into(),
                 no_padding: self.no_padding,
                 no_settle: self.no_settle,
+                fence_source: self.fence_source,
                 source_cluster_id: self.source_cluster_id.unwrap_or_default().into(),
             },
             configs: wire_configs(self.configs),

@@ -566,6 +566,11 @@ impl Writer {
     }
 
     fn give_back_configs(&mut self) {
+        if self.draft.as_ref().is_some_and(|draft| !draft.image().fence_orders.is_empty()) {
+            self.run_operation(Operation::internal("an undo or a failback ends a fence", |context| {
+                common::mirror::source_fence::order::settle(context.image)
+            }));
+        }
         if self.draft.as_ref().is_some_and(|draft| !draft.image().borrowed.is_empty()) {
             self.run_operation(Operation::internal("their purpose has ended", |context| {
                 mirror::borrowed::settle(context.image, context.wall_ms)

@@ -30,6 +30,8 @@ pub mod action {
     pub const NOTE_ROLE: i8 = 89;
     /// Only from a broker itself: a bootstrap listener needs its first record, or shows that the site is running.
     pub const NOTE_LISTENER: i8 = 90;
+    /// Only from a broker itself: what has become of the fence that a failover has ordered.
+    pub const NOTE_FENCE: i8 = 96;
 }
 
 structure! {
@@ -75,6 +77,8 @@ structure! {
         89 => heard: Option<super::roles::HeardRole>,
         /// NOTE_LISTENER.
         90 => listener: Option<super::roles::ListenerFacts>,
+        /// NOTE_FENCE, which also uses `borrow`.
+        96 => fence: Option<super::source_fence::SourceFenceReport>,
     }
 
     pub struct DeletedOffsets {

@@ -31,6 +31,7 @@ pub mod read_mirror_states;
 pub mod reason;
 pub mod remove_topics_from_mirror;
 pub mod roles;
+pub mod source_fence;
 pub mod synchronous;
 pub mod transactions;
 pub mod verify_mirror;

@@ -184,6 +184,8 @@ structure! {
     tagged {
         /// `ChangeSource`: the new source.
         92 => source_cluster_id: StrBytes,
+        /// `Failover`: the old source is fenced as soon as it answers (ADR 90).
+        96 => fence_source: bool,
     }
 
     pub struct PartitionLoss {

@@ -92,6 +92,10 @@ structure! {
         validate_only: bool,
         command: CommandNote,
     }
+    tagged {
+        /// With `Look`: what a failover at the asker has ordered (ADR 90).
+        90 => fence: Option<super::source_fence::SourceFenceRequest>,
+    }
 
     pub struct AlterSiteRoleResponse {
         throttle_time_ms: i32,
@@ -101,6 +105,10 @@ structure! {
         answer: RoleAnswer,
         /// The other sites that have taken over topics of the receiver.
         successors: Vec<Successor>,
+    }
+    tagged {
+        /// Null: not asked, or the receiver is below metadata level 4.
+        90 => fence: Option<super::source_fence::SourceFenceAnswer>,
     }
 
     pub struct RoleAnswer {

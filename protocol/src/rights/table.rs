@@ -180,6 +180,7 @@ pub(crate) const fn needs(api: Api) -> Option<&'static [Need]> {
         Api::AlterSiteRole => &[
             Handler("ALTER on the mirror (whole)"),
             Handler("only to read the role: DESCRIBE on the cluster is enough"),
+            Handler("to set or lift the fence of a failover: also ALTER_CONFIGS on the topic"),
         ],
         Api::AlterSyncHold => &[
             Handler("for the copy: READ and ALTER on the topic (whole)"),

@@ -2,6 +2,7 @@
 
 mod bodies;
 mod deleted_topics;
+mod fence_source;
 mod fewer_replicas;
 mod logins;
 mod reverse;

@@ -9,6 +9,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::borrowing;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::source_fence::is_ordered;
 use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
 use uuid::Uuid;
@@ -127,6 +128,8 @@ pub fn switched_topics(image: &MetadataImage, mirror: &str, wall_ms: i64) -> Has
     let fenced = image.borrowed.of_mirror(mirror).filter(|(_, borrowed)| borrowed.is_fence());
     let fenced =
         fenced.filter_map(|(name, _)| image.topic(name)).filter(|topic| topic.is_failover_accepted());
+    // A failover has promised nothing about the records before its fence.
+    let fenced = fenced.filter(|topic| !is_ordered(image, mirror, topic.id));
     let recent = image.commands.iter().rev().take_while(|entry| wall_ms - entry.at_ms < AFTER_SWITCHOVER_MS);
     let switchovers = recent.filter(|entry| entry.mirror == mirror && entry.verb == "switchover");
     let released = switchovers.flat_map(|entry| entry.released.iter().flatten().copied());

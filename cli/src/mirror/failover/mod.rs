@@ -56,6 +56,7 @@ pub struct Preview {
     no_settle: bool,
     /// The operator has accepted that.
     fewer_replicas: bool,
+    fence_source: bool,
     /// Of the whole mirror, because a FAILED partition asks the source nothing.
     source: Heard,
     /// Holds only the chosen topics.
@@ -217,6 +218,7 @@ impl Preview {
             is_all,
             no_settle: false,
             fewer_replicas: false,
+            fence_source: false,
             source,
             look,
         };
@@ -232,6 +234,10 @@ impl Preview {
 
     fn with_fewer_replicas(self, fewer_replicas: bool) -> Preview {
         Preview { fewer_replicas, ..self }
+    }
+
+    fn with_fence_source(self, fence_source: bool) -> Preview {
+        Preview { fence_source, ..self }
     }
 
     /// A leader tells which transactions are open at its cut, and not which of them commit.

@@ -242,7 +242,11 @@ impl Preview {
             ));
         }
         let proven = BTreeSet::from_iter(self.claim.topics.iter().filter(|_| self.claim.nothing_lost));
-        if self.topics.iter().any(|topic| !proven.contains(topic)) {
+        if self.fence_source {
+            texts.push(format!(
+                "As soon as {source} answers, it is fenced: it REFUSES writes to these topics until a failback or an undo."
+            ));
+        } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
             texts.push(format!(
                 "The failover cannot stop clients that still reach {source}. Stop them if you can."
             ));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
@@ -54,6 +55,18 @@ pub async fn require_fewer_replicas_level(session: &mut Session) -> Result<(), F
     )))
 }
 
+/// A lower level must not stop the failover.
+pub async fn can_fence_source(session: &mut Session) -> Result<bool, Failure> {
+    let can = has_level(session, FENCE_ORDERS_LEVEL).await?;
+    if !can {
+        eprintln!(
+            "warning: the old source will NOT be fenced, because --fence-source needs metadata level \
+             {FENCE_ORDERS_LEVEL}. The failover goes on. Keep the clients away from the old source"
+        );
+    }
+    Ok(can)
+}
+
 /// Gives the refusal that the failover of these topics would get.
 pub async fn validate(
     session: &mut Session,
@@ -78,19 +91,21 @@ pub async fn remove(
 ) -> Result<(), Failure> {
     let (look, all, fewer_replicas) = (&before.look, before.is_all, before.fewer_replicas);
     let command = command.having_seen(look.head.newest_number);
-    // A topic that is writable already may need the consent too.
-    let mut left = if fewer_replicas { all_topics(look) } else { to_ask(look, &command) };
+    // A topic that is writable already may need the consent or the fence too.
+    let takes_writable = fewer_replicas || before.fence_source;
+    let mut left = if takes_writable { all_topics(look) } else { to_ask(look, &command) };
     let stops_patterns = all && look.head.patterns_active;
     let kind = if command.begins_drill() { Kind::Drill } else { Kind::Failover };
     while !left.is_empty() || stops_patterns {
         let mut operation =
             Operation::new(kind, mirror, command.note()).of_topics(left.iter().map(|(name, id)| (name, *id)));
         operation.request.options.no_settle = before.no_settle;
+        operation.request.options.fence_source = before.fence_source;
         operation.request.consent.fewer_replicas = fewer_replicas;
         match (Operation { is_all: all, ..operation }).start(session).await {
             // One topic that is stopped already refuses an older request. Another command, or this one's unanswered
             // first try, may have stopped it: the rest is still to be done.
-            Err(Failure::Refused(why)) if !command.begins_drill() && !fewer_replicas => {
+            Err(Failure::Refused(why)) if !command.begins_drill() && !takes_writable => {
                 left = fewer(session, mirror, left, why).await?
             }
             result => return result,

@@ -45,6 +45,10 @@ pub struct FailoverArguments {
     /// return. One more failure can then lose acknowledged records. Also frees a failover that waits already.
     #[arg(long, conflicts_with = "undo")]
     accept_fewer_replicas: bool,
+    /// Make the old source refuse writes to these topics as soon as it answers, until an undo or a failback. The failover
+    /// does not wait for that. You can also give this flag after a failover.
+    #[arg(long, conflicts_with = "undo")]
+    fence_source: bool,
     /// Reverse a failover: save the records written since then to salvage files, truncate them, and copy from the same
     /// source again.
     #[arg(long, conflicts_with = "bootstrap_controller")]
@@ -68,6 +72,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         all,
         no_settle,
         accept_fewer_replicas,
+        fence_source,
         undo,
         no_salvage,
         delete_older_records,
@@ -93,13 +98,15 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     if accept_fewer_replicas {
         Box::pin(request::require_fewer_replicas_level(&mut session)).await?;
     }
+    let fence_source = fence_source && Box::pin(request::can_fence_source(&mut session)).await?;
     let command = Command::new("failover");
     let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
         let seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
             .await?
             .with_no_settle(no_settle)
-            .with_fewer_replicas(accept_fewer_replicas);
+            .with_fewer_replicas(accept_fewer_replicas)
+            .with_fence_source(fence_source);
         // The cluster refuses to take only some of the synchronous topics, and checks who may accept fewer replicas.
         if consent.dry_run && (accept_fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
             Box::pin(request::validate(&mut session, &mirror, &seen, &command)).await?;
@@ -114,10 +121,14 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
             println!("{}", pages::DRY_RUN);
             return Ok(());
         }
-        if !seen.is_done() || seen.stops_patterns || seen.look.head.drill.is_some() {
+        if !seen.is_done() || fence_source || seen.stops_patterns || seen.look.head.drill.is_some() {
             let look_again = async |session: &mut Session, _| {
                 let seen = Preview::last(session, &mirror, &selection, &command).await;
-                seen.map(|seen| seen.with_no_settle(no_settle).with_fewer_replicas(accept_fewer_replicas))
+                seen.map(|seen| {
+                    seen.with_no_settle(no_settle)
+                        .with_fewer_replicas(accept_fewer_replicas)
+                        .with_fence_source(fence_source)
+                })
             };
             confirmed =
                 Some(consent.ask(&mut session, ("the mirror's name", &mirror), seen, look_again).await?);
@@ -134,7 +145,8 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         None => Preview::last(&mut session, &mirror, &selection, &command)
             .await?
             .with_no_settle(no_settle)
-            .with_fewer_replicas(accept_fewer_replicas),
+            .with_fewer_replicas(accept_fewer_replicas)
+            .with_fence_source(fence_source),
     };
     submit(&mut session, &mirror, &before, &command).await?;
     let missing = shown::sentence(&before.report());

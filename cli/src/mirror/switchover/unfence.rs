@@ -219,6 +219,9 @@ fn require_no_risk(
         ))
     };
     let next = match (peer, site_of(name)) {
+        (Peer::TakenOver, _) if fence.ticket == common::metadata::fences::FAILOVER_TICKET => {
+            format!("To end the fence, fail back here, or undo the failover at {name}")
+        }
         (Peer::TakenOver, Some(site)) => format!(
             "A switchover or a failover can bring the writes back later. First end this switchover: {}",
             again(&site)
@@ -254,7 +257,9 @@ async fn withdraw(
 
 fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
     let (name, since) = (fence.peer_name.as_str(), words::rfc3339(fence.since_ms));
-    println!("A switchover to {name} has fenced {} here since {since}.", words::count(topics.len(), "topic"));
+    let cause =
+        if fence.ticket == common::metadata::fences::FAILOVER_TICKET { "failover" } else { "switchover" };
+    println!("A {cause} to {name} has fenced {} here since {since}.", words::count(topics.len(), "topic"));
     match peer {
         Peer::Copy(_) => {
             println!(

@@ -46,7 +46,10 @@ pub fn unprepared(operation: &MirrorOperation, image: &MetadataImage) -> Option<
             role::asking::unwithdrawn(image, &operation.mirror).filter(|_| operation.kind == Kind::Undo)?;
         Some(Reason::new(ReasonCode::WaitsForPeer, why))
     };
-    uncut.or_else(|| crate::mirror::borrowing::unreturned(operation, image)).or_else(unwithdrawn)
+    uncut
+        .or_else(|| crate::mirror::borrowing::unreturned(operation, image))
+        .or_else(unwithdrawn)
+        .or_else(|| crate::mirror::source_fence::unlifted(operation, image))
 }
 
 /// Why the topics will never all be copies.

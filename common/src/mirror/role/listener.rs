@@ -7,6 +7,7 @@ use crate::config::bootstrap::BootstrapListener;
 use crate::ids::BrokerEpoch;
 use crate::metadata::roles::{Cause, PeerListener, Role, SiteRole};
 use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::mirror::source_fence::receiving::is_fenced_by_successor;
 use crate::names::is_valid_topic_name;
 
 /// Of a broker that starts, in the order of `listeners`.
@@ -50,7 +51,9 @@ pub fn by_role(image: &MetadataImage, listener: &ListenerFacts) -> ListenerState
             mirrors_of(image, role).all(|mirror| is_released(image, mirror))
         }
         (Role::Production, _) => true,
-        (Role::Superseded, _) => role.notice.as_ref().is_some_and(|notice| notice.keeps_listener),
+        (Role::Superseded, _) if role.notice.as_ref().is_some_and(|notice| notice.keeps_listener) => true,
+        (Role::Superseded, _) if is_fenced_by_successor(image, role) => return ListenerState::SendsAway,
+        (Role::Superseded, _) => false,
         (Role::Standby, Cause::Copy) if !mirrors_of(image, role).any(|mirror| has_drill(image, mirror)) => {
             return ListenerState::SendsAway;
         }

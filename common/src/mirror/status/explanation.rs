@@ -531,6 +531,27 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "The broker refuses writes to the partitions on this disk, and mirrors cannot copy to them.",
             "add disk space, or shorten the retention of large topics.",
         ],
+        FenceDue => [
+            code.text(),
+            "The mirror fences it as soon as it answers and has these topics. Until then it may accept writes.",
+            "",
+        ],
+        SourceNotFenced => [
+            code.text(),
+            "Producers can write to the old source, and their records do not reach this cluster.",
+            "remove the cause named above, and keep the clients away from the old source until then.",
+        ],
+        FenceAwaitsOrder => [
+            code.text(),
+            "This cluster was restored, or all its brokers were down. Production may have gone back to the old source \
+             meanwhile, so the mirror does not fence it.",
+            "if production still runs in this cluster, repeat the failover with --fence-source. Otherwise undo it.",
+        ],
+        FencedByFailover => [
+            code.text(),
+            "This cluster refuses all writes to these topics.",
+            "move the clients to the other cluster, and fail back. If production must stay here, undo the failover there.",
+        ],
         FenceLost => [
             code.text(),
             "Producers can write to the old source again, and their records do not reach this cluster.",

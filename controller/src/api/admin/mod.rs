@@ -30,6 +30,7 @@ mod mutations;
 pub mod operations;
 mod raft_voters;
 mod reassignments;
+mod source_fence;
 mod unregister_broker;
 mod update_features;
 
@@ -40,7 +41,7 @@ use common::network::Frame;
 use common::service::{Answer, Call, Node, Service, forwarding, gate, repeats};
 use protocol::error_code::ErrorCode;
 use protocol::mirror::mirror_commands::action::{
-    BORROW, NOTE_DELETIONS, NOTE_LISTENER, NOTE_ROLE, REPORT_LOSS, TAKE_STEP,
+    BORROW, NOTE_DELETIONS, NOTE_FENCE, NOTE_LISTENER, NOTE_ROLE, REPORT_LOSS, TAKE_STEP,
 };
 use protocol::proto::controller as wire;
 use protocol::{Request, Response, StrBytes, encode_response};
@@ -189,6 +190,9 @@ async fn answer_forwarded(
             if request.for_the_broker && matches!(report.action, NOTE_ROLE | NOTE_LISTENER) =>
         {
             alter_site_role::note(context, report).await.into()
+        }
+        Request::ControlMirror(report) if request.for_the_broker && report.action == NOTE_FENCE => {
+            source_fence::note(context, report).await.into()
         }
         Request::ControlMirror(step) if request.for_the_broker && step.action == TAKE_STEP => {
             operations::take_step(context, step).await.into()

@@ -29,6 +29,7 @@ pub mod report;
 pub mod role;
 pub mod source;
 mod source_change;
+pub mod source_fence;
 pub mod start_points;
 pub mod synchronous;
 pub mod topics;

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use common::config::mirror::mirror_config_def;
 use common::ids::TopicId;
 use common::metadata::commands::CommandResult;
+use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::operations::{
     Kind, MirrorOperation, OperationTopic, Progress, STORED_OPERATIONS_LEVEL, State, Step,
 };
@@ -30,8 +31,8 @@ use common::mirror::operation::switchover::runs as is_switchover;
 use common::mirror::operation::to_kafka::runs as leads_to_kafka;
 use common::mirror::operation::{Next, Observed, next, settled};
 use common::mirror::reason::{Reason, ReasonCode, Refusal};
-use common::mirror::role;
 use common::mirror::synchronous::claim::claim_of_operation;
+use common::mirror::{role, source_fence};
 use protocol::ErrorCode;
 use protocol::mirror::operations::StepProposal;
 use uuid::Uuid;
@@ -104,6 +105,9 @@ pub fn find(image: &MetadataImage, id: Uuid) -> Option<MirrorOperation> {
 /// `operation` comes from [`requested`].
 pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: May<'_>) -> Decided {
     let image = deciding.image;
+    // Nothing may refuse a failover.
+    let lacks_level = operation.options.fence_source && image.metadata_level() < FENCE_ORDERS_LEVEL;
+    operation.options.fence_source &= !lacks_level;
     if let Some(earlier) = request::repeated(image, &operation)? {
         return Ok(ControllerResult::unchanged(earlier));
     }
@@ -152,8 +156,15 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
         records.extend(store(image, &mut old, deciding.wall_ms));
     }
     records.extend(changes);
+    if operation.options.fence_source && !operation.validate_only {
+        records.extend(source_fence::order::given(image, &operation, may));
+    }
     if room.is_ok() {
         records.extend(store(image, &mut operation, deciding.wall_ms));
+    }
+    if lacks_level {
+        let why = format!("this cluster is below metadata level {FENCE_ORDERS_LEVEL}");
+        operation.progress.reason.get_or_insert(Reason::new(ReasonCode::SourceNotFenced, why).described());
     }
     Ok(ControllerResult::new(records, operation))
 }

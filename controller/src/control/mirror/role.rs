@@ -26,13 +26,20 @@ pub fn alter_role(
     asker: &Asker,
     wall_ms: i64,
 ) -> Result<ControllerResult<AlterSiteRoleResponse>, ControlError> {
-    let Judged { record, response } = judge(image, request, circumstances)
+    let Judged { record, mut response } = judge(image, request, circumstances)
         .map_err(|refusal| ControlError::new(refusal.code, refusal.reason.detail))?;
     let mut records = Vec::from_iter(record);
     if request.action == RoleAction::Overrule && !records.is_empty() {
         let (mirror, detail) = (response.answer.mirror_name.as_str(), "makes this cluster production again");
         records.extend(history::done(image, asker, wall_ms, mirror, "overrule", detail));
     }
+    records.extend(super::source_fence::at_source(
+        image,
+        request,
+        (asker, circumstances.may),
+        wall_ms,
+        &mut response,
+    )?);
     Ok(ControllerResult::new(records, response))
 }
 

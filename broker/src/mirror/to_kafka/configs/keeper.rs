@@ -9,6 +9,7 @@ use common::metadata::MetadataImage;
 use common::metadata::borrowed::{BorrowStage, BorrowedConfigs};
 use common::mirror::borrowing::{Shown, about, writes};
 use common::mirror::operation::from_kafka::ShownTopics;
+use common::mirror::source_fence::is_withheld;
 use common::process::fault;
 use protocol::ErrorCode;
 use protocol::mirror::borrowed::{BorrowAction, BorrowChange};
@@ -157,7 +158,9 @@ impl Keeper {
     }
 
     fn changing(&self, image: &MetadataImage) -> Vec<Entry> {
-        self.entries(image, |stage| stage == BorrowStage::Changing)
+        let mut entries = self.entries(image, |stage| stage == BorrowStage::Changing);
+        entries.retain(|(topic, _)| !is_withheld(image, &self.mirror, topic, self.controller.broker_epoch()));
+        entries
     }
 
     /// True: the controller has answered, so the image here is current.

@@ -81,6 +81,7 @@ pub fn requested(
             "only a failover takes the consent fewer_replicas",
         ),
         (options.no_settle && kind != Kind::Failover, "only a failover takes no_settle"),
+        (options.fence_source && kind != Kind::Failover, "only a failover takes fence_source"),
         (options.duration_ms < 0, "a duration is not negative"),
     ];
     if let Some((_, why)) = mistakes.into_iter().find(|(is_made, _)| *is_made) {
@@ -157,6 +158,7 @@ pub(super) fn repeated(
             (
                 operation.options.force,
                 operation.options.no_settle,
+                operation.options.fence_source,
                 operation.options.source_cluster_id.clone(),
             ),
             kept_configs(operation),
@@ -236,7 +238,8 @@ pub fn require_rights(
         || consent.no_salvage;
     // A topic that failed over long ago must not hold up the failover of the rest.
     let is_over = |name: &str| {
-        let topic = image.topic(name).filter(|_| operation.is_all && kind == Kind::Failover);
+        let takes_rest = operation.is_all || (operation.options.fence_source && !consent.fewer_replicas);
+        let topic = image.topic(name).filter(|_| takes_rest && kind == Kind::Failover);
         topic.is_some_and(|topic| {
             topic.is_failover_accepted()
                 && image.drilled_by(topic).is_none()

@@ -37,6 +37,7 @@ pub(super) fn may_take(image: &MetadataImage, kind: Kind, mirror: &str, topic: &
         }
         Kind::SwitchoverSource => {
             every_partition_writable(topic)
+                && !fence.is_some_and(|fence| fence.is_of_failover())
                 && !INTERNAL_TOPICS.contains(&&*topic.name)
                 && image.running_push(topic.id).is_none()
         }

@@ -293,6 +293,7 @@ pub fn batches() -> Vec<MetadataBatch> {
             }
             .record(),
         ],
+        vec![MetadataRecord::FenceOrder { mirror: "m1".into(), order: Some(Arc::default()) }],
         vec![MetadataRecord::HeardRole { mirror: "m1".into(), heard: Some(Arc::default()) }],
         vec![MetadataRecord::DeletedOffsets { topic_id: ORDERS, group: "billing".into() }],
         vec![MetadataRecord::CopiedScramUser {

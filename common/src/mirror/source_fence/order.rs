@@ -1,0 +1,150 @@
+//! PURE: the record of an order to fence the old source. Nothing here can refuse or delay a failover.
+
+use std::collections::HashSet;
+
+use protocol::mirror::source_fence::SourceFenceReport;
+
+use super::{is_witness, should_vouch};
+use crate::ids::{BrokerEpoch, TopicId};
+use crate::metadata::fence_orders::{FenceOrder, Mandate, SourceKind};
+use crate::metadata::operations::{Kind, MirrorOperation, Step};
+use crate::metadata::roles::Cause;
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::mirror::direction::is_copy;
+use crate::mirror::role::{HIGHEST_GENERATION, highest_generation, role_of};
+use crate::security::acl::{Operation, Resource};
+
+const LONGEST_TROUBLE: usize = 300;
+
+fn source_of<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a str> {
+    image.mirrors.get(mirror)?.source_cluster_id.as_deref()
+}
+
+/// That of the notice, or that which a failover of the whole mirror would take.
+fn generation(image: &MetadataImage, mirror: &str) -> i64 {
+    let seen = match role_of(image, mirror) {
+        Some(role) if role.cause == Cause::TakeOver => return role.generation,
+        Some(role) => highest_generation(image, role),
+        None => image.roles.heard.get(mirror).map_or(0, |heard| heard.highest_generation),
+    };
+    seen.saturating_add(1).min(HIGHEST_GENERATION)
+}
+
+fn lapse(order: &mut FenceOrder) {
+    for mandate in order.topics.values_mut().filter(|mandate| **mandate == Mandate::Given) {
+        *mandate = Mandate::Lapsed;
+    }
+}
+
+/// In the batch of the failover. `image` is the image before that batch. A mirror that has never reached its source
+/// has copied nothing, and knows no cluster to fence.
+pub fn given(
+    image: &MetadataImage,
+    failover: &MirrorOperation,
+    may: &dyn Fn(Operation, Resource<'_>) -> bool,
+) -> Option<MetadataRecord> {
+    let (mirror, now) = (&*failover.mirror, image.offset.next());
+    let source = source_of(image, mirror)?;
+    let earlier = image.fence_orders.get(mirror).filter(|order| *order.source_cluster_id == *source);
+    let mut order = earlier.map(|order| FenceOrder::clone(order)).unwrap_or_default();
+    if !image.brokers.values().any(|broker| !broker.fenced && is_witness(&order, broker.broker_epoch)) {
+        lapse(&mut order);
+    }
+    for topic in failover.topics.iter().filter_map(|asked| image.topic(asked.name.as_str())) {
+        let is_at_source = topic.mirror.as_ref().is_some_and(|of| of.source_gone.is_none());
+        // After a switchover from Kafka, each record behind the fence counts as a broken promise.
+        let is_switched = topic.is_failover_accepted() && image.borrowed.is_fenced(mirror, &topic.name);
+        if !is_at_source || (is_switched && !order.topics.contains_key(&topic.id)) {
+            continue;
+        }
+        let mandate = order.topics.entry(topic.id).or_insert(Mandate::Denied);
+        if may(Operation::AlterConfigs, Resource::Topic(&topic.name)) {
+            *mandate = Mandate::Given;
+        }
+    }
+    let order = FenceOrder {
+        version: now,
+        confirmed_at: now,
+        source_cluster_id: source.into(),
+        generation: generation(image, mirror),
+        trouble: String::new(),
+        is_delivered: false,
+        ..order
+    };
+    Some(order.record(mirror))
+}
+
+/// What a broker has found. A report on an older version changes nothing.
+pub fn reported(image: &MetadataImage, mirror: &str, report: &SourceFenceReport) -> Option<MetadataRecord> {
+    let old = image.fence_orders.get(mirror)?;
+    let (mut order, now) = (FenceOrder::clone(old), image.offset.next());
+    if should_vouch(image, mirror, old, BrokerEpoch(report.broker_epoch)) {
+        order.confirmed_at = now;
+    }
+    if report.version == old.version.0 {
+        order.source = report.source;
+        order.trouble = report.trouble.chars().take(LONGEST_TROUBLE).collect();
+        if let Some(answer) = &report.answer {
+            order.is_delivered = true;
+            order.has_fences = answer.fenced > 0 || answer.unlifted > 0;
+            order.awaits_lifting = answer.unlifted > 0;
+            for id in &answer.failed_back {
+                if order.topics.remove(&TopicId(*id)).is_some() {
+                    order.version = now;
+                }
+            }
+        }
+    }
+    (order != **old).then(|| order.record(mirror))
+}
+
+/// Ends the order for the topics that an undo or a failback to Kafka has taken, whichever request has done that.
+///
+/// An order for a Kagami source stays, also without topics. So a fence that a late request has set is lifted.
+pub fn settle(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for (mirror, old) in &image.fence_orders {
+        let source = Some(&*old.source_cluster_id);
+        let failbacks = image.operations.running().filter(|one| {
+            let has_begun = !one.validate_only && one.progress.step != Step::Checking;
+            one.mirror == *mirror && one.kind == Kind::FailbackToKafka && has_begun
+        });
+        let failing_back: HashSet<TopicId> =
+            failbacks.flat_map(|one| &one.topics).map(|topic| TopicId(topic.topic_id)).collect();
+        let is_undone = |id: &TopicId| {
+            image.topic_by_id(*id).is_some_and(|topic| {
+                topic
+                    .mirror
+                    .as_ref()
+                    .is_some_and(|of| source_of(image, &of.mirror) == source && is_copy(topic, &of.mirror))
+            })
+        };
+        let is_over =
+            |id: &TopicId| is_undone(id) || failing_back.contains(id) || image.pushes.contains_key(id);
+        if source_of(image, mirror) != source || (old.source == SourceKind::Kafka && old.topics.is_empty()) {
+            records.push(MetadataRecord::FenceOrder { mirror: mirror.clone(), order: None });
+        } else if old.topics.keys().any(is_over) {
+            let mut order = FenceOrder::clone(old);
+            order.topics.retain(|id, _| !is_over(id));
+            (order.version, order.awaits_lifting) = (image.offset.next(), order.has_fences);
+            records.push(order.record(mirror));
+        }
+    }
+    records
+}
+
+/// After a restore or a recovery of the quorum.
+pub fn lapsed(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let lapsed = image.fence_orders.iter().map(|(mirror, old)| {
+        let mut order = FenceOrder::clone(old);
+        lapse(&mut order);
+        order.record(mirror)
+    });
+    lapsed.collect()
+}
+
+/// A clone of this cluster has not taken over from anybody.
+pub fn forgotten(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let mirrors = image.fence_orders.keys();
+    mirrors.map(|mirror| MetadataRecord::FenceOrder { mirror: mirror.clone(), order: None }).collect()
+}
