@@ -94,8 +94,8 @@ pub struct NewOperation {
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     no_settle: bool,
-    /// `failover`: fence these topics at the old source as soon as it answers, until an undo or a failback. The failover
-    /// does not wait for that. The mirror's `reasons` tell whether the fence stands.
+    /// `failover`: fence these topics at the old source as soon as it answers, until an undo or a failback. The
+    /// failover does not wait for that. The mirror's `reasons` tell whether the fence stands.
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     fence_source: bool,

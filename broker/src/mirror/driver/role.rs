@@ -231,7 +231,7 @@ fn still_copies(mirror: &DescribedMirror) -> bool {
 }
 
 /// For the operator of the other site, who may not reach the listener between the brokers.
-fn own_address(mirroring: &Mirroring, image: &MetadataImage) -> String {
+pub(super) fn own_address(mirroring: &Mirroring, image: &MetadataImage) -> String {
     let Some(broker) = image.brokers.get(&mirroring.broker) else { return String::new() };
     let inner = broker.inter_broker();
     let endpoint = broker.endpoints.iter().find(|one| Some(*one) != inner).or(inner);

@@ -1,5 +1,5 @@
-//! Carries out `failover --fence-source` (ADR 90). `common::mirror::source_fence` decides. At Apache Kafka this task only
-//! records the fence, and `mirror::to_kafka::configs` sets and lifts it.
+//! Carries out `failover --fence-source` (ADR 90). `common::mirror::source_fence` decides. At Apache Kafka this task
+//! only records the fence, and `mirror::to_kafka::configs` sets and lifts it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::role::own_address;
 use crate::metadata::ControllerChannel;
 use crate::mirror::Mirroring;
 use crate::mirror::metadata_sync::findings::printable;
@@ -242,8 +243,7 @@ impl Fencer {
         if !Box::pin(client.serves(ApiKey::AlterSiteRole)).await? {
             return Ok(Err(TOO_OLD.to_owned()));
         }
-        let own = seen.image.brokers.get(&self.mirroring.broker).and_then(|own| own.endpoints.first());
-        let address = own.map(|own| format!("{}:{}", own.host, own.port)).unwrap_or_default();
+        let address = own_address(&self.mirroring, &seen.image);
         let request = source_fence::request(&seen.image, &self.mirror, &seen.order, &address, names_topics);
         let (Response::AlterSiteRole(response), _) =
             Box::pin(client.call(Request::AlterSiteRole(request))).await?

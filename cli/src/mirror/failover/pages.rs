@@ -244,7 +244,7 @@ impl Preview {
         let proven = BTreeSet::from_iter(self.claim.topics.iter().filter(|_| self.claim.nothing_lost));
         if self.fence_source {
             texts.push(format!(
-                "As soon as {source} answers, it is fenced: it REFUSES writes to these topics until a failback or an undo."
+                "As soon as {source} answers, it REFUSES writes to these topics until a failback or an undo."
             ));
         } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
             texts.push(format!(

@@ -45,8 +45,8 @@ pub struct FailoverArguments {
     /// return. One more failure can then lose acknowledged records. Also frees a failover that waits already.
     #[arg(long, conflicts_with = "undo")]
     accept_fewer_replicas: bool,
-    /// Make the old source refuse writes to these topics as soon as it answers, until an undo or a failback. The failover
-    /// does not wait for that. You can also give this flag after a failover.
+    /// Make the old source refuse writes to these topics as soon as it answers, until an undo or a failback. The
+    /// failover does not wait for that. You can also give this flag after a failover.
     #[arg(long, conflicts_with = "undo")]
     fence_source: bool,
     /// Reverse a failover: save the records written since then to salvage files, truncate them, and copy from the same

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use common::metadata::fences::FAILOVER_TICKET;
 use common::metadata::operations::{Kind, MirrorOperation, State};
 use common::mirror::direction::Force;
 use common::mirror::operation::switchover::{Answers, AtCopy, Half, Memory, Next};
@@ -219,7 +220,7 @@ fn require_no_risk(
         ))
     };
     let next = match (peer, site_of(name)) {
-        (Peer::TakenOver, _) if fence.ticket == common::metadata::fences::FAILOVER_TICKET => {
+        (Peer::TakenOver, _) if fence.ticket == FAILOVER_TICKET => {
             format!("To end the fence, fail back here, or undo the failover at {name}")
         }
         (Peer::TakenOver, Some(site)) => format!(
@@ -257,8 +258,7 @@ async fn withdraw(
 
 fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
     let (name, since) = (fence.peer_name.as_str(), words::rfc3339(fence.since_ms));
-    let cause =
-        if fence.ticket == common::metadata::fences::FAILOVER_TICKET { "failover" } else { "switchover" };
+    let cause = if fence.ticket == FAILOVER_TICKET { "failover" } else { "switchover" };
     println!("A {cause} to {name} has fenced {} here since {since}.", words::count(topics.len(), "topic"));
     match peer {
         Peer::Copy(_) => {
@@ -417,6 +417,11 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         }
     }
     println!("{here} takes writes to {} again.", words::count(names.len(), "topic"));
+    // Otherwise the other cluster would set its fence again if it returned.
+    for (listed, _) in peers.iter().filter(|(listed, _)| listed.fence.ticket == FAILOVER_TICKET) {
+        let mirror = Some(listed.fence.mirror_name.as_str());
+        Box::pin(Overruling { mirror, force, despite_failover, consent: &consent }.run(&mut session)).await?;
+    }
     Ok(())
 }
 

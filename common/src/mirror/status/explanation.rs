@@ -550,7 +550,7 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         FencedByFailover => [
             code.text(),
             "This cluster refuses all writes to these topics.",
-            "move the clients to the other cluster, and fail back. If production must stay here, undo the failover there.",
+            "move the clients to the other cluster, and fail back. If production must stay here, undo that failover.",
         ],
         FenceLost => [
             code.text(),
