@@ -26,11 +26,11 @@ enum Outcome {
     Refused,
 }
 
-fn operations(mirror: &str) -> String {
+pub(super) fn operations(mirror: &str) -> String {
     format!("POST /v1/mirrors/{mirror}/operations")
 }
 
-fn cutting(kind: &str) -> Value {
+pub(super) fn cutting(kind: &str) -> Value {
     json!({"kind": kind, "consent": {"delete_local_records": true}})
 }
 
@@ -58,13 +58,13 @@ impl Site {
         Ok(Outcome::Done)
     }
 
-    async fn carry_out(&self, via: Via, mirror: &str, line: &str, body: Value) -> Result<()> {
+    pub(super) async fn carry_out(&self, via: Via, mirror: &str, line: &str, body: Value) -> Result<()> {
         let outcome = self.order(via, mirror, line, &[body]).await?;
         ensure!(outcome == Outcome::Done, "{line} is refused");
         Ok(())
     }
 
-    async fn create(&self, via: Via, source: &Site, keys: &[(&str, &str)]) -> Result<()> {
+    pub(super) async fn create(&self, via: Via, source: &Site, keys: &[(&str, &str)]) -> Result<()> {
         let source = source.side.bootstrap();
         if via == Via::Command {
             let keys = String::from_iter(keys.iter().map(|(key, value)| format!(" --config {key}={value}")));
@@ -81,7 +81,7 @@ impl Site {
     }
 
     /// The command creates the reverse mirror itself.
-    async fn prepare_reverse(&self, via: Via, source: &Site) -> Result<()> {
+    pub(super) async fn prepare_reverse(&self, via: Via, source: &Site) -> Result<()> {
         if via == Via::Http {
             let body = json!({"way_back": true, "configs": {"bootstrap.servers": source.side.bootstrap()}});
             self.api.expect(201, &format!("PUT /v1/mirrors/{MIRROR}"), body).await?;
@@ -104,7 +104,7 @@ impl Site {
     }
 
     /// Waits until the interface shows the mirror with this synchronous state, and with exactly these failing reasons.
-    async fn shows(&self, via: Via, sync: &str, failing: &[&str]) -> Result<()> {
+    pub(super) async fn shows(&self, via: Via, sync: &str, failing: &[&str]) -> Result<()> {
         eventually("the reasons", LIMIT, || async {
             let (mirror, path) = match via {
                 Via::Command => (self.command("status").await?.1["mirrors"][0].take(), "/readiness/reasons"),

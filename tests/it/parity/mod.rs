@@ -2,6 +2,8 @@
 //! interfaces, each on its own pair of clusters.
 
 mod changes;
+#[cfg(debug_assertions)]
+mod new_topics;
 mod previews;
 #[cfg(debug_assertions)]
 mod report;

@@ -6,6 +6,7 @@ use protocol::record_batch::BatchBuilder;
 use super::load::Load;
 use super::teller::*;
 use super::*;
+use crate::http_api::{Api, spec};
 use crate::share_delivery::member::{self, Member};
 
 /// Consumers of the leader and of the follower, and ListOffsets.
@@ -162,23 +163,41 @@ async fn fallback_goes_on_alone_rejoins_by_itself_and_never_claims() -> Result<(
 }
 
 #[tokio::test]
-async fn a_new_partition_waits_from_its_first_record_and_a_new_topic_has_no_promise_yet() -> Result<()> {
-    let mut stage = Stage::small().await?;
+async fn a_new_partition_and_a_new_topic_wait_from_their_first_record() -> Result<()> {
+    let mut stage = Stage::start(small(), spec(1)).await?;
     stage.sites.set_link(LINE);
     stage.paris.client.create_topic(ORDERS, 1, 1, &[]).await?;
     let create =
         format!("mirror create --cluster berlin --mirror dr --source paris --topic 'orders.*' {STRICT}");
     stage.sites.kagami(&create).await?;
-    await_sync(&stage.sites, BERLIN, "in_sync").await?;
+    eventually("the claim covers the pattern", LIMIT, || async {
+        Ok((preview(&stage).await?["covers_patterns"] == true).then_some(()))
+    })
+    .await?;
 
     stage.sites.set_link(Link::Refused);
     stage.paris.add_second_partition(ORDERS).await?;
     ensure_waits(&stage.paris, ORDERS, 1, batch(&["first"])).await?;
     assert_eq!(stage.paris.end(ORDERS, 1).await?, 0);
-    stage.paris.client.create_topic("orders-new", 1, 1, &[]).await?;
-    stage.paris.write("orders-new", 0, batch(&["no promise"])).await?;
-    let preview = preview(&stage).await?;
-    ensure!(preview["nothing_lost"] == true && preview["sync_topics"] == json!([ORDERS]), "{preview:#}");
+    for topic in ["orders-new", PAYMENTS] {
+        stage.paris.client.create_topic(topic, 1, 1, &[]).await?;
+    }
+    ensure_waits(&stage.paris, "orders-new", 0, batch(&["first"])).await?;
+    stage.paris.write(PAYMENTS, 0, batch(&["outside the pattern"])).await?;
+    let covers_all = |told: &Value| {
+        told["nothing_lost"] == true
+            && told["covers_patterns"] == true
+            && told["sync_topics"] == json!([ORDERS])
+    };
+    let api = Api::of(&stage.berlin.cluster, 101);
+    eventually("both dry runs", LIMIT, || async {
+        let dry_run = json!({"kind": "failover", "dry_run": true});
+        let (_, over_http) = api.send("POST /v1/mirrors/dr/operations", &dry_run).await?;
+        let by_command = preview(&stage).await?;
+        ensure!(covers_all(&by_command) && covers_all(&over_http), "{by_command:#}\n{over_http:#}");
+        Ok(Some(()))
+    })
+    .await?;
 
     stage.sites.set_link(LINE);
     stage.paris.write(ORDERS, 1, batch(&["second"])).await?;
@@ -187,7 +206,9 @@ async fn a_new_partition_waits_from_its_first_record_and_a_new_topic_has_no_prom
         json!({"mode": "strict", "state": "in_sync", "topics": [ORDERS, "orders-new"], "reason": null});
     await_status(&stage.sites, BERLIN, |status| status["mirrors"][0]["sync"] == both).await?;
     ensure_synchronous(&mut stage.paris, &mut stage.berlin, "orders-new").await?;
+    assert_eq!(consumed(&mut stage.berlin, "orders-new", 0).await?[0], "first");
     let told = done(&stage, FAILOVER).await?;
     ensure!(told["nothing_lost"] == true && told["sync_topics"] == both["topics"], "{told:#}");
+    ensure!(told["covers_patterns"] == true, "{told:#}");
     Ok(())
 }

@@ -163,16 +163,17 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
         Some(look) => Filters::of(&mut there, &look.head.mirror_name).await?,
         None => Filters::default(),
     };
-    let mut patterns = BTreeMap::new();
+    let (mut patterns, mut arriving) = (BTreeMap::new(), BTreeSet::new());
     if selection.is_none() {
         patterns = filters.patterns(&new_configs);
         let new =
             theirs.topics.keys().filter(|name| !ours.topics.contains_key(*name) && !topics.contains(*name));
-        tell_of_new_topics(new.collect(), &patterns, from.name());
+        arriving = tell_of_new_topics(new.collect(), &patterns, from.name());
     }
     let topics = topics.into_iter().collect();
     let mut rejoin = Rejoin {
         patterns,
+        arriving,
         no_salvage,
         older,
         filters,
@@ -200,13 +201,18 @@ pub async fn run(arguments: FailbackArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn tell_of_new_topics(new: Vec<&String>, patterns: &BTreeMap<String, String>, other: &str) {
+/// Gives those that fit the patterns.
+fn tell_of_new_topics(
+    new: Vec<&String>,
+    patterns: &BTreeMap<String, String>,
+    other: &str,
+) -> BTreeSet<String> {
     let list = |key: &str| patterns.get(key).map_or("", String::as_str);
     let compiled = StandingPatterns::parse(list(INCLUDE), list(EXCLUDE));
     let (fitting, others): (Vec<&String>, Vec<&String>) =
         new.into_iter().partition(|name| compiled.as_ref().is_some_and(|patterns| patterns.fits(name)));
     if !fitting.is_empty() {
-        let names = words::some_of(fitting);
+        let names = words::some_of(fitting.iter().copied());
         println!(
             "Only {other} has these topics, and a reverse mirror with the same patterns copies them: {names}"
         );
@@ -217,6 +223,7 @@ fn tell_of_new_topics(new: Vec<&String>, patterns: &BTreeMap<String, String>, ot
             "Only {other} has these topics, and only --topic or a pattern of the mirror copies them: {names}"
         );
     }
+    fitting.into_iter().cloned().collect()
 }
 
 /// The topics that the other cluster has copied from this cluster.

@@ -26,7 +26,7 @@ use super::preview::{self, Request};
 use super::reverse::Filters;
 use super::selection::Selection;
 use crate::admin::configs::{alter_mirror, wire_configs};
-use crate::admin::gather::{DescribedPartition, MirrorLook, look_at};
+use crate::admin::gather::{DescribedPartition, MirrorLook, copied_by, look_at};
 use crate::admin::history::Command;
 use crate::admin::operation::{Operation, Watched, await_undo, stores_operations};
 use crate::admin::text;
@@ -52,6 +52,8 @@ struct Rejoin {
     topics: Vec<String>,
     /// Of a failback of all topics: the patterns by which its preview names the topics that stay behind.
     patterns: BTreeMap<String, String>,
+    /// The topics that fit these patterns, and that only the source had when the command began.
+    arriving: BTreeSet<String>,
     may_cut: MayCut,
     /// Of a failback and of a change of source.
     force: Force,
@@ -127,6 +129,7 @@ impl Rejoin {
             filters: Filters::default(),
             topics,
             patterns: BTreeMap::new(),
+            arriving: BTreeSet::new(),
             may_cut,
             force: Force::No,
             no_salvage: false,
@@ -254,13 +257,17 @@ impl Rejoin {
             (_, MayCut::Nothing) => operation.send_as_older_request(session).await?,
             _ => operation.start(session).await?,
         }
-        // The cluster adds the fitting topics that only the source has.
+        // The operation takes the arriving topics, unless the patterns of a new mirror were faster.
         if kind == Kind::Failback
             && stores_operations(session).await?
             && let Ok(started) = Box::pin(Watched::of(session, command.note().id)).await
         {
-            self.topics =
-                Vec::from_iter(BTreeSet::from_iter(self.topics.into_iter().chain(started.topics())));
+            let mut topics = BTreeSet::from_iter(self.topics.into_iter().chain(started.topics()));
+            if !self.arriving.is_subset(&topics) {
+                let copied = Box::pin(copied_by(session, &self.mirror)).await.unwrap_or_default();
+                topics.extend(copied.intersection(&self.arriving).cloned());
+            }
+            self.topics = Vec::from_iter(topics);
         }
         let (standing, partitions) =
             watch(session, &self.mirror, &self.topics, Wanted::Mirroring, PREPARING_CUTS, progress).await?;

@@ -49,6 +49,7 @@ pub(super) fn cases() -> Vec<super::Case> {
         a_record_after_writers_stopped_fails_the_status,
         a_hand_made_fence_is_not_copied,
         a_partition_that_comes_behind_the_fence_is_taken_over_too,
+        a_topic_that_is_created_during_a_switchover_moves_too,
         leaving_names_missing_rights_and_lifts_its_fence_when_they_return,
     ]
 }
@@ -467,6 +468,27 @@ async fn a_partition_that_comes_behind_the_fence_is_taken_over_too(kafka: Kafka)
     let deleted = trip.succeed("mirror delete --cluster berlin --mirror dr").await?;
     ensure!(deleted["lift_commands"].as_array().map(Vec::len) == Some(1), "{deleted:#}");
     ensure_berlin_writes(&trip, topic).await
+}
+
+async fn a_topic_that_is_created_during_a_switchover_moves_too(kafka: Kafka) -> Result<()> {
+    let trip = Trip::start(&kafka).await?;
+    let topic = mirrored(&trip).await?;
+    // The switchover has chosen its topics, and is about to fence them.
+    let running = held_at(&trip, BEFORE_WRITE, "--max-pause 4m").await?;
+    let late = trip.topic("late", 2, &OLD).await?;
+    trip.paris.write(late, 0, "late", 3).await?;
+    release(&trip, BEFORE_WRITE)?;
+    let outcome = running.finish().await?;
+    ensure!(outcome.code == 0, "{outcome:?}");
+    ensure!(trip.berlin.end(late, 0).await? == 3, "berlin lacks records of the new topic");
+    ensure_berlin_writes(&trip, topic).await?;
+    ensure_berlin_writes(&trip, late).await?;
+
+    // Kafka lets anybody create a topic later, too.
+    let later = trip.topic("later", 1, &[]).await?;
+    await_status(&trip, 1, later).await?;
+    trip.paris.delete_topic(later).await?;
+    await_status(&trip, 0, "").await
 }
 
 /// The mirror has no login, so it is the anonymous user.

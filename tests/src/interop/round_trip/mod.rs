@@ -82,6 +82,7 @@ pub async fn kafka_3_6() -> Result<()> {
 pub async fn guards() -> Result<()> {
     const GUARDS: &[&str] = &[
         "a_commit_behind_the_fence_is_not_copied",
+        "a_topic_that_is_created_during_a_switchover_moves_too",
         "a_fence_that_somebody_lifts_stops_the_take_over_and_later_fails_the_status",
         "a_frozen_leader_with_an_uncleaned_log_doubles_no_record",
         "a_tail_is_saved_and_stays_at_kafka_and_groups_skip_it",
