@@ -139,15 +139,15 @@ pub fn store(image: &MetadataImage, mirror: &str, mut heard: HeardRole) -> Vec<M
     }
     let old = image.roles.heard.get(mirror);
     heard.highest_generation = heard.highest_generation.max(old.map_or(0, |old| old.highest_generation));
-    let has_failed_back = paired_role(image, mirror).filter(|role| {
-        role.cause == Cause::TakeOver
-            && !role.has_failed_back
-            && heard.asked_since == role.since.0
-            && heard.answer.role == Role::Standby
+    let asked_as = paired_role(image, mirror).filter(|role| heard.asked_since == role.since.0);
+    let changed = asked_as.and_then(|role| {
+        let (mut new, answer) = (role.clone(), &heard.answer);
+        new.has_failed_back |= role.cause == Cause::TakeOver && answer.role == Role::Standby;
+        // A superseded site sends no confirmation, so only its answer tells that it has given up its claim.
+        new.rival.take_if(|rival| **rival == *answer.cluster_id && answer.role != Role::Production);
+        (new != *role).then_some(new)
     });
-    let mut records = Vec::from_iter(
-        has_failed_back.map(|role| SiteRole { has_failed_back: true, ..role.clone() }.record()),
-    );
+    let mut records = Vec::from_iter(changed.map(SiteRole::record));
     if old.is_none_or(|old| **old != heard) {
         records.push(MetadataRecord::HeardRole { mirror: known.name.clone(), heard: Some(Arc::new(heard)) });
     }
