@@ -6,6 +6,7 @@ mod patterns;
 mod pulses;
 mod push;
 mod readiness;
+mod site_role;
 mod synchronous;
 mod t01_seeds;
 mod t02_replication;

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kagami_sim::simulation::{
-    Mutation, Outcome, Run, coordinators, direction, patterns, push, readiness, synchronous, third_site,
-    verbs,
+    Mutation, Outcome, Run, coordinators, direction, patterns, push, readiness, site_role, synchronous,
+    third_site, verbs,
 };
 
 const SYNC_SEEDS: u64 = 300;
@@ -82,6 +82,15 @@ struct Options {
     /// Only this one of those.
     #[arg(long)]
     pattern_seed: Option<u64>,
+    /// How many seeds of the roles of sites.
+    #[arg(long, default_value_t = 300)]
+    role_seeds: u64,
+    /// Only this one of the roles.
+    #[arg(long)]
+    role_seed: Option<u64>,
+    /// Only the seeds of the roles, or with `--mutations` only their mutations.
+    #[arg(long)]
+    only_roles: bool,
     /// How many seeds of a push to Apache Kafka.
     #[arg(long, default_value_t = 500)]
     push_seeds: u64,
@@ -128,6 +137,10 @@ impl Options {
 
     fn of_patterns(&self) -> Options {
         Options { seeds: self.pattern_seeds, minutes: None, ..self.clone() }
+    }
+
+    fn of_roles(&self) -> Options {
+        Options { seeds: self.role_seeds, minutes: None, ..self.clone() }
     }
 
     fn of_push(&self) -> Options {
@@ -186,6 +199,18 @@ fn main() -> anyhow::Result<()> {
     }
     if of_patterns.is_some() {
         return check_patterns(&options, of_patterns);
+    }
+    let of_roles = options.mutation.as_deref().and_then(site_role::Mutation::named);
+    if let Some(seed) = options.role_seed {
+        return show(&site_role::run(seed, of_roles, options.trace));
+    }
+    if options.only_roles && options.mutations {
+        let missed = find_role_mutations(&options)?;
+        anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
+        return Ok(());
+    }
+    if of_roles.is_some() || options.only_roles {
+        return check_roles(&options, of_roles);
     }
     let of_push = options.mutation.as_deref().and_then(push::Mutation::named);
     if let Some(seed) = options.push_seed {
@@ -249,6 +274,7 @@ fn main() -> anyhow::Result<()> {
     check_direction(&options, None)?;
     check_third_site(&options, None)?;
     check_patterns(&options, None)?;
+    check_roles(&options, None)?;
     check_push(&options, None)?;
     check_sync(&options, None)?;
     quorum::search(options.quorum_seeds, options.jobs, None)
@@ -270,6 +296,21 @@ fn check_third_site(options: &Options, mutation: Option<third_site::Mutation>) -
 fn check_patterns(options: &Options, mutation: Option<patterns::Mutation>) -> anyhow::Result<()> {
     print!("patterns: ");
     check_seeds(&options.of_patterns(), &|seed| patterns::run(seed, mutation, false), "--pattern-seed")
+}
+
+#[allow(clippy::print_stdout)] // what it finds is its output
+fn check_roles(options: &Options, mutation: Option<site_role::Mutation>) -> anyhow::Result<()> {
+    print!("roles: ");
+    check_seeds(&options.of_roles(), &|seed| site_role::run(seed, mutation, false), "--role-seed")
+}
+
+fn find_role_mutations(options: &Options) -> anyhow::Result<Vec<&'static str>> {
+    let mut missed = Vec::new();
+    for &mutation in site_role::Mutation::ALL {
+        let run = |seed| site_role::run(seed, Some(mutation), false);
+        missed.extend(find(&options.of_roles(), &run, mutation.name(), mutation.rule())?);
+    }
+    Ok(missed)
 }
 
 #[allow(clippy::print_stdout)] // what it finds is its output
@@ -385,6 +426,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
         let run = |seed| push::run(seed, Some(mutation), false);
         missed.extend(find(&options.of_push(), &run, mutation.name(), mutation.rule())?);
     }
+    missed.extend(find_role_mutations(options)?);
     missed.extend(find_sync_mutations(options)?);
     missed.extend(quorum::find_mutations(options.quorum_seeds, options.jobs)?);
     anyhow::ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
@@ -396,6 +438,7 @@ fn find_mutations(options: &Options) -> anyhow::Result<()> {
             + direction::Mutation::ALL.len()
             + third_site::Mutation::ALL.len()
             + patterns::Mutation::ALL.len()
+            + site_role::Mutation::ALL.len()
             + push::Mutation::ALL.len()
             + synchronous::Mutation::ALL.len()
             + quorum::mutations()

@@ -39,6 +39,7 @@ pub mod rules;
 pub mod run;
 mod salvage;
 pub mod scenario;
+pub mod site_role;
 pub mod source;
 pub mod switchover;
 pub mod synchronous;
