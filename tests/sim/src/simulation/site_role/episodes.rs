@@ -50,7 +50,11 @@ impl World {
             self.come_to_rest()?;
         }
         let (old, new) = (self.production, self.standby());
-        if self.random.chance(500) { self.two_copies(old, new) } else { self.standby_goes_back(new) }
+        match self.random.below(3) {
+            0 => self.two_copies(old, new),
+            1 => self.standby_goes_back(new),
+            _ => self.fenced_failover(old, new),
+        }
     }
 
     fn come_to_rest(&mut self) -> Checked {
@@ -317,7 +321,7 @@ impl World {
         self.settle(World::require_claims_are_named)
     }
 
-    fn fail_over(&mut self, site: usize) -> Checked {
+    pub(super) fn fail_over(&mut self, site: usize) -> Checked {
         let (asker, topics) = (asker("failover", Uuid::nil()), self.sites[site].copies());
         let (first, rest) = topics.split_at(self.random.below(2));
         if !first.is_empty() {
@@ -333,12 +337,12 @@ impl World {
         self.act(site, "releases its partitions", Ok(self.sites[site].releases()))
     }
 
-    fn release_failover(&mut self, site: usize) -> Checked {
+    pub(super) fn release_failover(&mut self, site: usize) -> Checked {
         self.release(site)?;
         self.require(self.is_open(site), NEEDS_NO_SOURCE, "the listener is closed after the release")
     }
 
-    fn settle_after_failover(&mut self, old: usize, new: usize) -> Checked {
+    pub(super) fn settle_after_failover(&mut self, old: usize, new: usize) -> Checked {
         self.settle(|world| {
             world.require_only(new)?;
             // A restore can have made a standby of the old site.
@@ -347,7 +351,7 @@ impl World {
         })
     }
 
-    fn undo(&mut self, old: usize, new: usize) -> Checked {
+    pub(super) fn undo(&mut self, old: usize, new: usize) -> Checked {
         let topics = self.sites[new].failed_over();
         let (first, rest) = topics.split_at(self.random.below(2));
         if !first.is_empty() {
@@ -383,7 +387,7 @@ impl World {
         self.step(|| format!("{} {how}", NAMES[site]))
     }
 
-    fn restore_any(&mut self, site: usize) -> Checked {
+    pub(super) fn restore_any(&mut self, site: usize) -> Checked {
         let index = self.random.below(self.sites[site].backups.len());
         let backup = self.sites[site].backups[index].clone();
         self.sites[site].go_on_from(backup, false);

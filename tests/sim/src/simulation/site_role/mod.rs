@@ -5,6 +5,7 @@
 //! on into later episodes. So the oracle always knows which site the operator means to be production.
 
 mod episodes;
+mod fencing;
 mod forgery;
 mod network;
 mod oracle;
@@ -74,6 +75,12 @@ mutations! {
     NoticeEndsWait,
     /// rules.md#wait-after-a-start: a confirmation ends the wait
     ConfirmationKeepsWait,
+    /// ADR 90: the old source is fenced as soon as it answers, also after a restore
+    SourceIsNotFenced,
+    /// ADR 90: an undo ends the fence
+    UndoKeepsFence,
+    /// ADR 90: a Kagami source judges the fence by its generation
+    LateFenceWins,
 }
 
 type Checked<T = ()> = Result<T, Violation>;

@@ -6,7 +6,7 @@ use common::ids::*;
 use common::metadata::features::METADATA_LEVEL;
 use common::metadata::image::TopicImage;
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic};
-use common::metadata::record::{MetadataBatch, MetadataRecord};
+use common::metadata::record::{CutKind, MetadataBatch, MetadataRecord};
 use common::metadata::roles::SiteRole;
 use common::metadata::{MetadataDelta, MetadataImage};
 use common::mirror::role;
@@ -207,6 +207,24 @@ impl Site {
             }));
         }
         records
+    }
+
+    /// The PREPARING cuts of the copies.
+    pub fn cuts(&self) -> Vec<MetadataRecord> {
+        let cuts = role::copies(&self.image, self.mirror).flat_map(|topic| {
+            (0..topic.partitions.len() as i32).map(move |partition| MetadataRecord::Cut {
+                topic_id: topic.id,
+                partition,
+                kind: CutKind::Preparing,
+                association: topic.mirror.as_ref().map(|mirror| mirror.association),
+                offset: Offset::ZERO,
+                leader_epoch: LeaderEpoch(0),
+                broker_id: BROKER,
+                directory: DirectoryId::ZERO,
+                log_end: None,
+            })
+        });
+        cuts.collect()
     }
 
     pub fn addition(&self, verb: &str, topics: &[TopicState]) -> Decided {
