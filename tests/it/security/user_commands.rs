@@ -151,3 +151,32 @@ async fn a_mirror_copies_credentials_only_with_tls_and_the_permissions_of_both_c
     kagami(&source, "user delete --user shop").await?;
     await_listed(&here, "user list", json!([])).await
 }
+
+#[tokio::test]
+async fn a_switchover_moves_the_newest_password() -> Result<()> {
+    // Only a round that the switchover asks for can bring the second password.
+    let spec = || {
+        small_cluster()
+            .with("mirror.metadata.refresh.interval.ms", "3600000")
+            .with("broker.session.timeout.ms", "9000")
+    };
+    let _slots = slots::take(&[&spec().cluster; 2]).await?;
+    let (source, here) = tokio::try_join!(Secured::start(spec()), Secured::start(spec()))?;
+    let mut client = source.client(acls::SASL, "admin")?;
+    client.create_topic("orders", 1, 1, &[]).await?;
+    client.await_leaders("orders", 1).await?;
+    set_password(&source, "create", "shop", "first").await?;
+    let mut settings = source.settings(Protocol::SaslSsl, "admin")?;
+    settings.insert("mirror.acl.include".to_owned(), "NONE".to_owned());
+    settings.insert("mirror.users.include".to_owned(), "shop".to_owned());
+    acls::mirror(&here, "admin", source.bootstrap(Protocol::SaslSsl), settings, "orders").await?;
+    await_login(&here, "shop", "first").await?;
+
+    let (from, login) = (source.bootstrap(acls::SASL), source.command_config(acls::SASL, "admin")?);
+    let line = format!("mirror switchover --from {from} --from-config {} --max-pause 80s", login.display());
+    let dry_run = format!("{line} --dry-run");
+    eventually("a healthy copy", LIMIT, || async { kagami(&here, &dry_run).await.map(Some) }).await?;
+    set_password(&source, "alter", "shop", "second").await?;
+    kagami(&here, &line).await?;
+    await_login(&here, "shop", "second").await
+}

@@ -34,6 +34,7 @@ use crate::mirror::metadata_sync::offsets::horizon::{self, HorizonSync, Horizons
 use crate::mirror::metadata_sync::offsets::{OffsetSync, Report};
 use crate::mirror::metadata_sync::refresh::Refresh;
 use crate::mirror::metadata_sync::runner::Runner;
+use crate::mirror::metadata_sync::topics::mirrored;
 use crate::mirror::metadata_sync::waiting::WaitingTopics;
 use crate::mirror::metadata_sync::writer_epochs::ChainSync;
 use crate::mirror::metrics::MirrorMetrics;
@@ -602,7 +603,10 @@ impl Mirrors {
         differences.reasons.extend(acls.failure.clone());
         differences.of_acls.clone_from(&acls.differences);
         differences.of_acls.extend(refusal.or_else(|| acls.refusal.clone()));
-        if let Some(credentials) = &sync.credentials {
+        // Without a topic no round runs, so the findings would stay for ever.
+        if let Some(credentials) = &sync.credentials
+            && mirrored(&self.deps.metadata.image(), mirror).next().is_some()
+        {
             differences.of_acls.extend(credentials.report.lock().findings.iter().cloned());
         }
         Some(differences)
@@ -631,6 +635,21 @@ impl Mirrors {
                 credentials.wake.notify_one();
             }
         }
+    }
+
+    /// For a switchover. `false`: the mirror copies credentials and lacks such a round, which now begins.
+    pub fn require_credentials(&self, mirror: &str, within_ms: i64, accepts_differences: bool) -> bool {
+        let running = self.running.lock();
+        let Some(job) = running.get(mirror).and_then(|one| one.sync.as_ref()?.credentials.as_ref()) else {
+            return true;
+        };
+        let mut report = job.report.lock();
+        let has_round = report.has_round(self.deps.clock.steady_ms(), within_ms, accepts_differences);
+        if !has_round {
+            report.hurried += 1;
+            job.wake.notify_one();
+        }
+        has_round
     }
 
     /// Since when no node of the source answers, and why.

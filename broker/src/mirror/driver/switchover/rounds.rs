@@ -1,5 +1,5 @@
-//! Group offsets, ACLs and configs arrive only at intervals, and stop at the take-over. So a switchover waits for them.
-//! The driver runs beside the jobs that copy them.
+//! Group offsets, ACLs, credentials and configs arrive only at intervals, and stop at the take-over. So a switchover
+//! waits for them. The driver runs beside the jobs that copy them.
 
 use std::sync::Arc;
 
@@ -30,6 +30,9 @@ pub async fn require(
     if let AclVerdict::Wait(why) = checks::judge_acls(mirrors.acls(mirror).as_ref(), within_ms) {
         mirrors.hurry_acls(mirror);
         lacking = Some(why);
+    }
+    if !mirrors.require_credentials(mirror, within_ms, operation.options.accept_differences) {
+        lacking = Some("the mirror has not copied the newest SCRAM credentials".to_owned());
     }
     let has_offsets =
         mirrors.group_offsets(mirror).is_some_and(|told| checks::has_round_of_offsets(&told, within_ms));

@@ -33,6 +33,8 @@ use crate::mirror::source::SourceClient;
 use crate::mirror::state::SourceFailure;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The readiness check waits for the first round.
+const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub struct Report {
@@ -40,6 +42,16 @@ pub struct Report {
     pub findings: Vec<Reason>,
     /// How often a switchover has asked for a round.
     pub hurried: usize,
+    /// The beginning of the newest round that has ended.
+    tried_ms: Option<i64>,
+}
+
+impl Report {
+    /// Whether a switchover may go on. Only a round that began in the last `within_ms` counts.
+    pub fn has_round(&self, now_ms: i64, within_ms: i64, accepts_differences: bool) -> bool {
+        let has_failed = self.findings.iter().any(|finding| finding.code == ReasonCode::PasswordsNotCopied);
+        self.tried_ms.is_some_and(|tried_ms| now_ms - tried_ms < within_ms) && (accepts_differences || !has_failed)
+    }
 }
 
 pub struct CredentialSync {
@@ -78,7 +90,7 @@ impl CredentialSync {
             planner: Arc::new(planner),
             privileged_users: privileged_users.to_vec(),
             deps: deps.clone(),
-            report: Arc::new(Mutex::new(Report { findings, hurried: 0 })),
+            report: Arc::new(Mutex::new(Report { findings, hurried: 0, tried_ms: None })),
         })
     }
 
@@ -168,8 +180,13 @@ impl SyncJob for CredentialSync {
             return Ok(());
         }
         let failure = |why: String| vec![Reason::new(ReasonCode::PasswordsNotCopied, printable(&why))];
+        let began_ms = self.deps.clock.steady_ms();
         let findings = self.round(missing).await.unwrap_or_else(failure);
-        let earlier = std::mem::replace(&mut self.report.lock().findings, findings.clone());
+        let earlier = {
+            let mut report = self.report.lock();
+            report.tried_ms = Some(began_ms);
+            std::mem::replace(&mut report.findings, findings.clone())
+        };
         for finding in findings.iter().filter(|finding| !earlier.contains(finding)) {
             warn!(mirror = %self.client.mirror, %finding, "SCRAM credentials differ from the source");
         }
@@ -182,5 +199,27 @@ impl SyncJob for CredentialSync {
 
     fn source_fails(&self, _: &Missing) -> bool {
         self.client.trouble().is_some()
+    }
+
+    fn longest_pause(&self, _: &Missing) -> Duration {
+        if self.report.lock().tried_ms.is_none() { PAUSE_BEFORE_FIRST_ROUND } else { Duration::MAX }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switchover_needs_a_new_round_and_only_consent_excuses_a_failed_one() {
+        let passes = |tried_ms: Option<i64>, code: ReasonCode, accepts_differences: bool| {
+            let report = Report { findings: vec![Reason::new(code, "")], hurried: 0, tried_ms };
+            report.has_round(100, 10, accepts_differences)
+        };
+        assert!(passes(Some(91), ReasonCode::PasswordsDiffer, false));
+        assert!(!passes(Some(90), ReasonCode::PasswordsDiffer, true));
+        assert!(!passes(None, ReasonCode::NotKnown, true));
+        assert!(!passes(Some(91), ReasonCode::PasswordsNotCopied, false));
+        assert!(passes(Some(91), ReasonCode::PasswordsNotCopied, true));
     }
 }
