@@ -36,7 +36,7 @@ pub struct UserGaps {
     pub missing: Vec<MissingUser>,
     /// Needed users for which the list has no room.
     pub more: u32,
-    /// If this cluster offers no SCRAM: the mechanisms for which the source has users.
+    /// The mechanisms of those users of the source for whom this cluster offers none.
     pub unoffered: Vec<ScramHash>,
     /// Decides the remedy. It is set only if a user is missing.
     pub source_is_kagami: bool,

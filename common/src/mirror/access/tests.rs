@@ -153,6 +153,18 @@ fn a_gap_closes_without_the_source_and_only_with_the_right_mechanism() {
 }
 
 #[test]
+fn a_user_whose_only_mechanism_is_not_offered_never_passes_in_silence() {
+    let mut standby = Standby::new();
+    standby.offered = vec![Mechanism::ScramSha512];
+    let answer = users_of(&[("app", &[Sha256])]);
+    let told = |standby: &Standby| standby.told(&with_users(users::compare(&answer, standby.here())));
+    standby.add_user("app", Sha256);
+    assert_eq!(told(&standby), ["users_missing: app", "mechanism_missing: SCRAM-SHA-256"]);
+    standby.add_user("app", Sha512);
+    assert_eq!(told(&standby), ["mechanism_missing: SCRAM-SHA-256"]);
+}
+
+#[test]
 fn users_beyond_the_stored_ones_still_fail_the_check() {
     let mut standby = Standby::new();
     let names = Vec::from_iter((0..1_003).map(|number| format!("u{number:04}")));

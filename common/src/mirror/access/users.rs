@@ -57,9 +57,11 @@ pub fn compare(answer: &DescribeUserScramCredentialsResponse, here: Here<'_>) ->
             hashes: ScramHash::ALL.into_iter().filter(has).collect(),
             is_needed: true,
         };
-        if !offers_scram(here.offered) && !is_excluded(here.configs, name) {
-            unoffered.extend(user.hashes);
-        } else if !user.hashes.is_empty() && lack(here, &user).is_some() {
+        let is_offered = |hash: &ScramHash| here.offered.contains(&hash.mechanism());
+        if !user.hashes.iter().any(is_offered) && !is_excluded(here.configs, name) {
+            unoffered.extend(user.hashes.iter().copied());
+        }
+        if !user.hashes.is_empty() && lack(here, &user).is_some() {
             gaps.missing.push(user);
         }
     }

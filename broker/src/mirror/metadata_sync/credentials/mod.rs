@@ -50,7 +50,8 @@ impl Report {
     /// Whether a switchover may go on. Only a round that began in the last `within_ms` counts.
     pub fn has_round(&self, now_ms: i64, within_ms: i64, accepts_differences: bool) -> bool {
         let has_failed = self.findings.iter().any(|finding| finding.code == ReasonCode::PasswordsNotCopied);
-        self.tried_ms.is_some_and(|tried_ms| now_ms - tried_ms < within_ms) && (accepts_differences || !has_failed)
+        self.tried_ms.is_some_and(|tried_ms| now_ms - tried_ms < within_ms)
+            && (accepts_differences || !has_failed)
     }
 }
 
