@@ -628,6 +628,7 @@ fn site_role() -> super::roles::SiteRole {
         since: MetadataOffset(4),
         peer_cluster_id: "berlin".into(),
         has_failed_back: true,
+        has_handed_over: true,
         confirmed_at: MetadataOffset(5),
         rival: Some("rome".into()),
         notice: Some(Notice {

@@ -46,6 +46,8 @@ pub struct SiteRole {
     pub peer_cluster_id: Arc<str>,
     /// After a take-over: the old source has become the standby.
     pub has_failed_back: bool,
+    /// This site has once become a copy by a switchover or a failback, and not only by an undo.
+    pub has_handed_over: bool,
     /// A broker that registered before this batch need not wait after its start.
     pub confirmed_at: MetadataOffset,
     /// A site whose notice has lost, and that has not given up its claim.
@@ -73,6 +75,7 @@ fields!(SiteRole {
     since,
     peer_cluster_id,
     has_failed_back,
+    has_handed_over,
     confirmed_at,
     rival,
     notice

@@ -269,7 +269,8 @@ impl Batch<'_> {
             };
             // Its notice may be on its way, or may stand at the source.
             let withdraws = (old.role, old.cause) == (Role::Production, Cause::TakeOver);
-            let old = paired(old, mirror, peer);
+            let mut old = paired(old, mirror, peer);
+            old.has_handed_over |= fails_back;
             let generation =
                 if withdraws { next_generation(after, &old) } else { highest_generation(after, &old) };
             is_due.then(|| changed(&old, Role::Standby, Cause::Copy, generation, after.offset))

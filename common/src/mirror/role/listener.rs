@@ -32,7 +32,7 @@ fn is_known(image: &MetadataImage, name: &str) -> bool {
 pub fn followed<'a>(image: &'a MetadataImage, listener: &ListenerFacts) -> Option<&'a SiteRole> {
     let name = listener.mirror_name.as_str();
     let stands_in = |role: &&SiteRole| {
-        matches!(role.cause, Cause::Seal | Cause::Copy)
+        (role.cause == Cause::Seal || (role.cause == Cause::Copy && role.has_handed_over))
             && listener.all_mirrors.iter().all(|other| !role.has_name(other))
     };
     let roles = image.roles.own.values().map(|role| &**role);

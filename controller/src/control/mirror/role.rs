@@ -10,6 +10,9 @@ use super::history::{self, Asker};
 use super::synchronous::replayed;
 use crate::control::result::{ControlError, ControllerResult};
 
+#[cfg(test)]
+mod addition_tests;
+
 /// The records that belong in one batch with `records`. `image` is the image before that batch.
 pub fn follow(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     if !change::may_change(image, records) {

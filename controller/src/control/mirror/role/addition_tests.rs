@@ -1,0 +1,67 @@
+//! A site that is production for the mirror "dr" makes a topic a copy.
+
+use std::sync::Arc;
+
+use common::ids::Association;
+use common::metadata::commands::MirrorCommand;
+use common::metadata::features::METADATA_FEATURE;
+use common::metadata::roles::{Cause, Role, SiteRole};
+use common::metadata::{MetadataImage, MetadataRecord};
+use common::mirror::role::listener;
+use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
+use protocol::mirror::roles::{ListenerFacts, ListenerState};
+
+use super::follow;
+use crate::control::testing::{
+    add_mirror, add_topic, registration, replay, set_mirror_name, topic_id, with_brokers,
+};
+use crate::control::topic::topic_config;
+
+fn production() -> MetadataImage {
+    let mut image = with_brokers(&[1]);
+    image.cluster_id = Some("paris".into());
+    replay(&mut image, vec![MetadataRecord::FeatureLevel { name: METADATA_FEATURE.into(), level: 4 }]);
+    add_topic(&mut image, "t", topic_id(1), vec![registration(&[1], &[1], Some(1))]);
+    let role = SiteRole { name: "dr".into(), role: Role::Production, ..Default::default() };
+    replay(&mut image, vec![role.record()]);
+    image
+}
+
+fn listener_after(mut image: MetadataImage, mirror: &str, verb: &str) -> ListenerState {
+    let mut records = vec![topic_config(&Arc::from("t"), MIRROR_NAME_CONFIG, Some(mirror))];
+    if verb == "undo" {
+        let association = Association(image.offset.next().0);
+        records.push(MetadataRecord::MirrorUndo { topic_id: topic_id(1), association });
+    }
+    let command = MirrorCommand {
+        number: 1,
+        id: topic_id(9).0,
+        mirror: mirror.to_owned(),
+        verb: verb.to_owned(),
+        ..Default::default()
+    };
+    records.push(MetadataRecord::MirrorCommand { command: Arc::new(command) });
+    let roles = follow(&image, &records);
+    records.extend(roles);
+    replay(&mut image, records);
+    let facts = ListenerFacts { mirror_name: "dr".into(), all_mirrors: vec!["dr".into()], ..Default::default() };
+    listener::by_role(&image, &facts)
+}
+
+#[test]
+fn a_rehearsal_of_another_mirror_leaves_the_listener_open() {
+    let mut image = production();
+    add_mirror(&mut image, "other", Some("rome"));
+    set_mirror_name(&mut image, "t", "other");
+    set_mirror_name(&mut image, "t", &format!("other{REMOVED_SUFFIX}"));
+    let role = SiteRole {
+        name: "other".into(),
+        role: Role::Production,
+        cause: Cause::TakeOver,
+        peer_cluster_id: "rome".into(),
+        ..Default::default()
+    };
+    replay(&mut image, vec![role.record()]);
+    assert_eq!(listener_after(image.clone(), "other", "undo"), ListenerState::Open);
+    assert_eq!(listener_after(image, "other", "failback"), ListenerState::SendsAway);
+}
