@@ -254,7 +254,11 @@ impl Batch<'_> {
         let fails_back = hands_over || !given_up.iter().all(is_marked_undo);
         let takes_back_last = taken_over(after, mirror).next().is_none()
             && (repeats_undo || taken_over(before, mirror).next().is_some());
-        let (peer, is_production) = (source_of(after, mirror), self.source_is_production(mirror));
+        let stays =
+            after.operations.get(entry.id).is_some_and(|half| half.progress.role_change == RoleChange::Stays);
+        // The word of the other half outweighs a guess about a source that has not answered yet.
+        let is_production = self.source_is_production(mirror) && (!stays || heard_by(after, mirror).is_some());
+        let peer = source_of(after, mirror);
         let is_told_of = |role: &SiteRole| {
             let mut topics = role.notice.iter().filter_map(|notice| notice.topics.as_deref()).flatten();
             *role.peer_cluster_id == *peer && topics.any(|id| given_up.contains(id))

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use common::ids::Association;
 use common::metadata::commands::MirrorCommand;
 use common::metadata::features::METADATA_FEATURE;
-use common::metadata::roles::{Cause, Role, SiteRole};
+use common::metadata::operations::{Kind, MirrorOperation};
+use common::metadata::roles::{Cause, Role, RoleChange, SiteRole};
 use common::metadata::{MetadataImage, MetadataRecord};
 use common::mirror::role::listener;
 use common::mirror_state::{MIRROR_NAME_CONFIG, REMOVED_SUFFIX};
@@ -64,4 +65,20 @@ fn a_rehearsal_of_another_mirror_leaves_the_listener_open() {
     replay(&mut image, vec![role.record()]);
     assert_eq!(listener_after(image.clone(), "other", "undo"), ListenerState::Open);
     assert_eq!(listener_after(image, "other", "failback"), ListenerState::SendsAway);
+}
+
+#[test]
+fn a_switchover_of_some_topics_keeps_the_role_before_the_peer_has_answered() {
+    let mut image = production();
+    add_mirror(&mut image, "dr", Some("berlin"));
+    assert_eq!(listener_after(image.clone(), "dr", "switchover"), ListenerState::SendsAway);
+    let mut half = MirrorOperation {
+        id: topic_id(9).0,
+        mirror: "dr".into(),
+        kind: Kind::SwitchoverSource,
+        ..Default::default()
+    };
+    half.progress.role_change = RoleChange::Stays;
+    replay(&mut image, vec![MetadataRecord::MirrorOperation { operation: Arc::new(half) }]);
+    assert_eq!(listener_after(image, "dr", "switchover"), ListenerState::Open);
 }
