@@ -8,9 +8,10 @@ use super::{is_witness, should_vouch};
 use crate::ids::{BrokerEpoch, TopicId};
 use crate::metadata::fence_orders::{FenceOrder, Mandate, SourceKind};
 use crate::metadata::operations::{Kind, MirrorOperation, Step};
-use crate::metadata::roles::Cause;
+use crate::metadata::roles::{Cause, PeerKind, Role};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::mirror::direction::is_copy;
+use crate::mirror::role::asking::{notifies, present_answer};
 use crate::mirror::role::{HIGHEST_GENERATION, highest_generation, role_of};
 use crate::security::acl::{Operation, Resource};
 
@@ -119,8 +120,13 @@ pub fn settle(image: &MetadataImage) -> Vec<MetadataRecord> {
                     .is_some_and(|of| source_of(image, &of.mirror) == source && is_copy(topic, &of.mirror))
             })
         };
-        let is_over =
-            |id: &TopicId| is_undone(id) || failing_back.contains(id) || image.pushes.contains_key(id);
+        // A source below level 4 answers no fence, so only its role tells of its failback.
+        let has_failed_back = notifies(image, mirror)
+            && present_answer(image, mirror)
+                .is_some_and(|answer| answer.kind == PeerKind::Older && answer.role == Role::Standby);
+        let is_over = |id: &TopicId| {
+            has_failed_back || is_undone(id) || failing_back.contains(id) || image.pushes.contains_key(id)
+        };
         if source_of(image, mirror) != source || (old.source == SourceKind::Kafka && old.topics.is_empty()) {
             records.push(MetadataRecord::FenceOrder { mirror: mirror.clone(), order: None });
         } else if old.topics.keys().any(is_over) {

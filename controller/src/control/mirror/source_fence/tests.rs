@@ -1,6 +1,6 @@
 use common::metadata::features::METADATA_FEATURE;
 use common::metadata::operations::{MirrorOperation, OperationTopic};
-use common::metadata::roles::{Role, SiteRole};
+use common::metadata::roles::{Cause, HeardRole, PeerKind, Role, RoleAnswer, SiteRole};
 use common::mirror::borrowing::{Shown, take_fence};
 use common::mirror::reason::ReasonCode;
 use common::mirror::source_fence::{is_withheld, reasons};
@@ -103,5 +103,21 @@ fn a_source_takes_a_fence_only_with_a_higher_generation_and_the_permissions() {
         let (records, answer) = receiving::judge(&image, asked, &|right, _| Some(right) != lacks, 0).unwrap();
         assert_eq!((answer.fenced, answer.denied, answer.outranked), outcome);
         assert_eq!(records.is_empty(), answer.fenced == 0);
+    }
+}
+
+#[test]
+fn the_failback_of_an_older_source_ends_the_order() {
+    let mut image = failed_over(true);
+    let own = SiteRole { name: "m".into(), role: Role::Production, cause: Cause::TakeOver, ..Default::default() };
+    let asked_since = own.since.0;
+    replay(&mut image, vec![own.record()]);
+    for (role, is_due) in [(Role::Production, true), (Role::Standby, false)] {
+        let answer = RoleAnswer { cluster_id: "kafka".into(), kind: PeerKind::Older, role, ..Default::default() };
+        let heard = Some(std::sync::Arc::new(HeardRole { answer, asked_since, ..Default::default() }));
+        replay(&mut image, vec![MetadataRecord::HeardRole { mirror: "m".into(), heard }]);
+        let settled = order::settle(&image);
+        replay(&mut image, settled);
+        assert_eq!(codes(&image, OLD_BROKER).is_empty(), !is_due);
     }
 }
