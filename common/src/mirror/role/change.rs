@@ -257,7 +257,8 @@ impl Batch<'_> {
         let stays =
             after.operations.get(entry.id).is_some_and(|half| half.progress.role_change == RoleChange::Stays);
         // The word of the other half outweighs a guess about a source that has not answered yet.
-        let is_production = self.source_is_production(mirror) && (!stays || heard_by(after, mirror).is_some());
+        let is_production =
+            self.source_is_production(mirror) && (!stays || heard_by(after, mirror).is_some());
         let peer = source_of(after, mirror);
         let is_told_of = |role: &SiteRole| {
             let mut topics = role.notice.iter().filter_map(|notice| notice.topics.as_deref()).flatten();

@@ -41,11 +41,12 @@ fn listener_after(mut image: MetadataImage, mirror: &str, verb: &str) -> Listene
         verb: verb.to_owned(),
         ..Default::default()
     };
-    records.push(MetadataRecord::MirrorCommand { command: Arc::new(command) });
+    records.push(MetadataRecord::MirrorCommand { command });
     let roles = follow(&image, &records);
     records.extend(roles);
     replay(&mut image, records);
-    let facts = ListenerFacts { mirror_name: "dr".into(), all_mirrors: vec!["dr".into()], ..Default::default() };
+    let facts =
+        ListenerFacts { mirror_name: "dr".into(), all_mirrors: vec!["dr".into()], ..Default::default() };
     listener::by_role(&image, &facts)
 }
 

@@ -109,11 +109,13 @@ fn a_source_takes_a_fence_only_with_a_higher_generation_and_the_permissions() {
 #[test]
 fn the_failback_of_an_older_source_ends_the_order() {
     let mut image = failed_over(true);
-    let own = SiteRole { name: "m".into(), role: Role::Production, cause: Cause::TakeOver, ..Default::default() };
+    let own =
+        SiteRole { name: "m".into(), role: Role::Production, cause: Cause::TakeOver, ..Default::default() };
     let asked_since = own.since.0;
     replay(&mut image, vec![own.record()]);
     for (role, is_due) in [(Role::Production, true), (Role::Standby, false)] {
-        let answer = RoleAnswer { cluster_id: "kafka".into(), kind: PeerKind::Older, role, ..Default::default() };
+        let answer =
+            RoleAnswer { cluster_id: "kafka".into(), kind: PeerKind::Older, role, ..Default::default() };
         let heard = Some(std::sync::Arc::new(HeardRole { answer, asked_since, ..Default::default() }));
         replay(&mut image, vec![MetadataRecord::HeardRole { mirror: "m".into(), heard }]);
         let settled = order::settle(&image);
