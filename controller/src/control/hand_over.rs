@@ -1,7 +1,8 @@
-//! PURE: an impaired broker hands its partitions to the in-sync replicas that can work (ADR 96).
+//! PURE: an impaired broker hands its partitions to replicas that can work (ADR 96).
 
 use common::ids::BrokerId;
 use common::metadata::image::TopicImage;
+use common::metadata::min_isr::COORDINATOR_TOPICS;
 use common::metadata::record::{PartitionChange, PartitionRegistration};
 use common::metadata::{MetadataImage, MetadataRecord};
 
@@ -13,7 +14,7 @@ pub fn hand_over(image: &MetadataImage, settings: &ControlSettings) -> Vec<Metad
     let mut records = Vec::new();
     for topic in image.topics.by_name.values().filter_map(|id| image.topic_by_id(*id)) {
         for (partition, found) in (0..).zip(&topic.partitions) {
-            if let Some(change) = change_of(image, settings, topic, &found.registration) {
+            if let Some(change) = change_of(image, settings, topic, partition, &found.registration) {
                 records.push(MetadataRecord::PartitionChange { topic_id: topic.id, partition, change });
             }
         }
@@ -21,11 +22,13 @@ pub fn hand_over(image: &MetadataImage, settings: &ControlSettings) -> Vec<Metad
     records
 }
 
-/// Nothing changes unless a member of the ISR can lead. So nothing moves among brokers that all have trouble.
+/// Nothing changes unless a replica with all committed records can lead. So nothing moves among brokers that all have
+/// trouble.
 fn change_of(
     image: &MetadataImage,
     settings: &ControlSettings,
     topic: &TopicImage,
+    partition: i32,
     registration: &PartitionRegistration,
 ) -> Option<PartitionChange> {
     let leader = registration.leader?;
@@ -34,15 +37,26 @@ fn change_of(
         is_active_replica(image, registration, member) && !image.cannot_lead(topic, registration, member)
     };
     let is_fine = !image.cannot_lead(topic, registration, leader) && registration.isr.iter().all(follows);
-    if is_fine || !registration.isr.iter().any(|member| may_lead(*member)) {
+    if is_fine {
         return None;
     }
+    // A leader that is cut off may have dropped its followers already, and they cannot return. The ELR lacks only
+    // uncommitted records. But where clients write, the leader has acknowledged such records to acks=1.
+    let needs_eligible = image.impairments.get(&leader).is_some_and(|it| it.is_cut_off())
+        && (!topic.is_writable(partition) || COORDINATOR_TOPICS.contains(&&*topic.name));
+    let isr = if registration.isr.iter().any(|member| may_lead(*member)) {
+        registration.isr.iter().copied().filter(follows).collect()
+    } else if needs_eligible && registration.elr.iter().any(|member| may_lead(*member)) {
+        Vec::new()
+    } else {
+        return None;
+    };
     let change = PartitionChangeBuilder::new(
         registration,
         settings.min_insync_replicas(image, &topic.name),
         &may_lead,
     )
-    .isr(registration.isr.iter().copied().filter(follows).collect())
+    .isr(isr)
     .build();
     // Under the last epoch no successor is elected.
     change.filter(|change| change.leader != Some(None))
@@ -54,11 +68,14 @@ mod tests {
 
     use common::ids::TopicIdPartition;
     use common::metadata::impairments::Impairment;
+    use common::metadata::record::ConfigResourceType;
+    use common::names::OFFSETS_TOPIC;
 
     use super::*;
     use crate::control::broker::Sender;
     use crate::control::election::elect_preferred;
     use crate::control::partition::{IsrProposal, alter_partitions};
+    use crate::control::settings::MIN_INSYNC_REPLICAS_CONFIG;
     use crate::control::testing::*;
 
     fn full() -> Impairment {
@@ -111,6 +128,35 @@ mod tests {
         ] {
             let found = now(&after(isr, &impaired));
             assert_eq!((found.leader, found.isr), (Some(BrokerId(leader)), ids(next_isr)), "{impaired:?}");
+        }
+    }
+
+    #[test]
+    fn an_eligible_replica_replaces_a_leader_that_is_cut_off_unless_clients_write_to_the_topic() {
+        for (name, impaired, leader, elr) in [
+            ("copy", vec![(1, unreachable())], 3, 1),
+            (OFFSETS_TOPIC, vec![(1, unreachable())], 3, 1),
+            ("local", vec![(1, unreachable())], 1, 3),
+            ("copy", vec![(1, full())], 1, 3),
+            ("copy", vec![(1, unreachable()), (3, full())], 1, 3),
+        ] {
+            let mut image = with_brokers(&[1, 2, 3]);
+            set_config(&mut image, ConfigResourceType::Broker, "", MIN_INSYNC_REPLICAS_CONFIG, Some("2"));
+            add_mirror(&mut image, "m", None);
+            let shrunk = PartitionRegistration { elr: ids(&[3]), ..registration(&[1, 2, 3], &[1], Some(1)) };
+            add_topic(&mut image, name, topic_id(1), vec![shrunk]);
+            if name == "copy" {
+                set_mirror_name(&mut image, name, "m");
+            }
+            for (broker, impairment) in &impaired {
+                impair(&mut image, *broker, Some(impairment.clone()));
+            }
+            let records = hand_over(&image, &settings());
+            replay(&mut image, records);
+            let found = now(&image);
+            let expected = (Some(BrokerId(leader)), ids(&[leader]), ids(&[elr]));
+            assert_eq!((found.leader, found.isr, found.elr), expected, "{name}: {impaired:?}");
+            assert_eq!(hand_over(&image, &settings()), vec![], "one step is enough");
         }
     }
 
