@@ -1,6 +1,7 @@
 //! DescribeConfigs.
 
 use common::config::describe_response::{Describer, respond};
+use common::mirror::withheld::withhold_configs;
 use common::service::Call;
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
@@ -12,5 +13,8 @@ pub async fn handle(
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let config = broker.config.current();
-    respond(&call.image, Describer::Broker { id: broker.node.id, file: &config.properties }, &request)
+    let describer = Describer::Broker { id: broker.node.id, file: &config.properties };
+    let mut response = respond(&call.image, describer, &request);
+    withhold_configs(&call.image, &request, &mut response);
+    response
 }

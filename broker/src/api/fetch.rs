@@ -12,6 +12,7 @@ use bytes::Bytes;
 use common::ids::*;
 use common::metadata::MetadataImage;
 use common::metadata::quotas::Quota;
+use common::mirror::withheld::is_log_start_withheld;
 use common::names::{COPY_FOLLOWER_SUFFIX, MAX_TOPIC_NAME_LENGTH};
 use common::network::{Chunk, Share};
 use common::security::acl::{Operation, Resource};
@@ -29,10 +30,11 @@ use protocol::mirror::synchronous::READS_REPLICATED_TAG;
 use super::BrokerContext;
 use super::current_leader::{CurrentLeaders, leads_elsewhere};
 use super::moving::consumers::note_fetch;
+use super::moving::is_from_mirror;
 use super::moving::refusals::amend_fetch;
 use super::topic_bytes::{TopicBytes, Traffic};
 use crate::log::LogSlice;
-use crate::replica::error::ReadFailure;
+use crate::replica::error::{PartitionError, ReadFailure};
 use crate::replica::fetch::{FetchAnswer, FetchParams, SessionMetadata};
 use crate::replica::fetch_session::{FetchPartition, FetchReader, FetchedPartition, PartitionKey};
 use crate::replica::read::{Isolation, ReadResult};
@@ -105,11 +107,29 @@ fn denied(session: SessionMetadata, partitions: Vec<FetchPartition>) -> FetchAns
     FetchAnswer { error, session_id: 0, partitions: partitions.into_iter().map(deny).collect() }
 }
 
+/// rules.md#drill-at-a-source. A mirror of any release answers this error with a new check of its source.
+fn withhold_log_starts(broker: &BrokerContext, image: &MetadataImage, answer: &mut FetchAnswer) {
+    for fetched in answer.partitions.iter_mut().filter(|it| !matches!(it.result, Err(ReadFailure::Denied))) {
+        let key = &fetched.key;
+        let topic = match &key.topic {
+            Some(name) => image.topic(name.0.as_str()),
+            None => image.topic_by_id(key.topic_id),
+        };
+        let expects_older = || broker.replicas.resolve(key).ok()?.expects_older_records();
+        if topic.is_some_and(|topic| is_log_start_withheld(topic, key.partition, expects_older)) {
+            fetched.result = Err(PartitionError::NotLeader.into());
+        }
+    }
+}
+
 fn respond(call: &Call, broker: &BrokerContext, mut answer: FetchAnswer, is_follower: bool) -> Answer {
     let (image, quotas, version) = (broker.replicas.image(), &broker.node.quotas, call.version());
     let is_sent_away = !is_follower
         && (super::old_metadata::amend_fetch(call, broker, &mut answer)
             || amend_fetch(call, broker, &image, &mut answer));
+    if !is_follower && is_from_mirror(call) {
+        withhold_log_starts(broker, &image, &mut answer);
+    }
     let mut encoder = Encoder {
         image: &image,
         listener_name: call.listener(),

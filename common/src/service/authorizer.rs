@@ -8,6 +8,7 @@ use tracing::{Level, debug, enabled, info, trace};
 
 use super::{Call, Caller};
 use crate::metadata::MetadataImage;
+use crate::mirror::withheld::name_tested_topics;
 use crate::security::acl::audit::{Kind, Line, Repeats};
 use crate::security::acl::{Asker, Operation, Policy, Resource, Rule, WILDCARD, wire};
 
@@ -120,7 +121,11 @@ impl Call {
     /// Brokers and controllers give the same answer.
     pub fn describe_acls(&self, request: &DescribeAclsRequest) -> DescribeAclsResponse {
         let source_of = |mirror: &str| self.image.mirrors.get(mirror)?.source_cluster_id.as_deref();
-        wire::describe(self.checks_rights().then_some(&self.image.acls), source_of, request)
+        let mut listing = wire::describe(self.checks_rights().then_some(&self.image.acls), source_of, request);
+        if let Some(asker) = wire::asker(request).filter(|_| self.checks_rights()) {
+            name_tested_topics(&self.image, asker, &mut listing);
+        }
+        listing
     }
 
     /// Bit n is set if the client may do the operation with code n (KIP-430).

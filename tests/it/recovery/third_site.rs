@@ -102,6 +102,10 @@ async fn a_chain_gets_nothing_of_a_drill_and_changes_its_source_over_http() -> R
 
     at_berlin.operate(OPERATIONS, json!({"kind": "drill"}), "done").await?;
     berlin.write(TOPIC, 0, batch(&["test-1", "test-2"])).await?;
+    berlin.delete_records(TOPIC, 0, 1).await?;
+    let key = "max.message.bytes";
+    let before = rome.configs(TOPIC_RESOURCE, TOPIC, Some(&[key])).await?;
+    assert_eq!(berlin.set_config(TOPIC_RESOURCE, TOPIC, key, "2000000").await?.0, ErrorCode::None);
     let smoke = GroupOffset { group: "smoke-test", topic: TOPIC };
     for group in [APP, smoke] {
         group.commit(&berlin.bootstrap(), 3, -1).await?;
@@ -112,6 +116,7 @@ async fn a_chain_gets_nothing_of_a_drill_and_changes_its_source_over_http() -> R
     let tells_why = |status: &Value| status["ready"] == false && status.to_string().contains(code.name());
     at_rome.get_until("/v1/status", tells_why).await?;
     assert_eq!((rome.end(TOPIC, 0).await?, APP.read(&rome.bootstrap()).await?.0), (1, 1));
+    assert_eq!(rome.configs(TOPIC_RESOURCE, TOPIC, Some(&[key])).await?, before);
 
     let undo = json!({"kind": "undo", "consent": {"delete_local_records": true}});
     at_berlin.operate(OPERATIONS, undo, "done").await?;

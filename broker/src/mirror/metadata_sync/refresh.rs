@@ -1,6 +1,6 @@
 //! The sync job for topics, partitions and configs. What is to be done is computed in `topics` and `copying`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use common::metadata::image::{ConfigMap, TopicImage};
 use common::metadata::record::ConfigResourceType;
 use common::mirror::borrowing::described_before;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::withheld::{are_configs_withheld, mark_for_copying};
 use common::mirror_state::SourceGone;
 use common::process::fault;
 use parking_lot::Mutex;
@@ -84,6 +85,8 @@ struct Compared {
 struct Told {
     configs: Configs,
     refusals: BTreeMap<Arc<str>, String>,
+    /// The source has these topics in a drill.
+    drilled: BTreeSet<Arc<str>>,
 }
 
 fn association(image: &MetadataImage, topic: &str) -> Option<Association> {
@@ -135,6 +138,7 @@ impl SyncJob for Refresh {
         }
         Box::pin(self.record_gained_ids(&image, remarks)).await;
         let defaults = self.defaults.distinct(&image, files).await;
+        Box::pin(self.leave_out_test(&image, &mut plan)).await;
         let has_configs = self.create_and_grow(&plan, &listing, &defaults, remarks).await;
         self.waiting.tried(&plan, |name| image.pending_mirror_topics.contains_key(name));
         // The new topics belong to this round. Otherwise their differences would show only after the interval.
@@ -297,6 +301,28 @@ impl Refresh {
         }
     }
 
+    /// rules.md#drill-at-a-source. Nothing tells whether a test has created a topic, so the patterns wait for the undo.
+    async fn leave_out_test(&self, image: &MetadataImage, plan: &mut TopicPlan) {
+        let is_pending = |name: &Arc<str>| image.pending_mirror_topics.contains_key(name);
+        let adds_nothing = plan.grows.is_empty() && plan.creates.iter().all(|(name, ..)| is_pending(name));
+        if adds_nothing
+            || plan.present.is_empty()
+            || self.client.serves(ApiKey::LastMirroredOffsets).await != Ok(true)
+        {
+            return;
+        }
+        let mut request = mark_for_copying(configs::request(&plan.present), &self.client.identity().own_cluster_id);
+        // Only the refusals matter, and all keys are dear.
+        for resource in &mut request.resources {
+            resource.configuration_keys = Some(vec!["retention.ms".into()]);
+        }
+        let Ok((Response::DescribeConfigs(answer), _)) = self.client.call(request.into()).await else { return };
+        let drilled = answer.results.iter().filter(|result| are_configs_withheld(result));
+        let drilled = BTreeSet::from_iter(drilled.map(|result| result.resource_name.as_str()));
+        plan.grows.retain(|(name, ..)| !drilled.contains(&**name));
+        plan.creates.retain(|(name, ..)| drilled.is_empty() || is_pending(name));
+    }
+
     /// `false`: the source could not be asked for the configs of some new topics.
     async fn create_and_grow(
         &self,
@@ -310,7 +336,7 @@ impl Refresh {
         for chunk in plan.creates.chunks(CHUNK) {
             let names: Vec<Arc<str>> = chunk.iter().map(|(name, ..)| name.clone()).collect();
             // Created with its configs, or later: never with the wrong ones.
-            let Some(Told { configs, .. }) = self.configs_of(&names, remarks).await else {
+            let Some(Told { configs, drilled, .. }) = self.configs_of(&names, remarks).await else {
                 has_configs = false;
                 continue;
             };
@@ -318,6 +344,10 @@ impl Refresh {
             has_configs &= disputed.is_empty();
             let (mut creates, mut created) = (Vec::new(), Vec::new());
             for (name, topic_id, partitions) in chunk {
+                if drilled.contains(name) {
+                    self.waiting.awaits_undo(name);
+                    continue;
+                }
                 let Some(configs) = configs.get(name).filter(|_| !disputed.contains(name)) else {
                     self.waiting.lacks_configs(name);
                     continue;
@@ -371,8 +401,13 @@ impl Refresh {
             // At a source that hangs, each question would wait again.
             let told = if is_answered { self.configs_of(chunk, &mut memory.remarks).await } else { None };
             is_answered = told.is_some();
-            let Told { configs, mut refusals } = told.unwrap_or_default();
+            let Told { configs, mut refusals, drilled } = told.unwrap_or_default();
             for name in chunk.iter().filter(|name| !configs.contains_key(*name)) {
+                if drilled.contains(name) {
+                    let reasons = vec![Reason::new(ReasonCode::SourceInDrill, "").of_topic(name.clone())];
+                    memory.compared.insert(name.clone(), Compared { settled_for: None, reasons });
+                    continue;
+                }
                 let why = refusals.remove(name).unwrap_or_else(|| "no answer".to_owned());
                 let reasons = vec![Reason::new(ReasonCode::ConfigsUnreadable, why).of_topic(name.clone())];
                 let settled_for = association(&image, name).filter(|_| is_answered);
@@ -474,7 +509,8 @@ impl Refresh {
                 warn!(mirror = %self.mirror, topic, %why, "topic configs of the source are not read");
             }
         };
-        match self.client.call(Request::DescribeConfigs(configs::request(topics))).await {
+        let request = mark_for_copying(configs::request(topics), &self.client.identity().own_cluster_id);
+        match self.client.call(Request::DescribeConfigs(request)).await {
             Ok((Response::DescribeConfigs(answer), _)) => {
                 let (mut told, image) = (Told::default(), self.metadata.image());
                 for result in &answer.results {
@@ -482,7 +518,9 @@ impl Refresh {
                     let Some(topic) = topics.iter().find(|asked| ***asked == *name).cloned() else {
                         continue;
                     };
-                    if let Some(why) = configs::refusal(result) {
+                    if are_configs_withheld(result) {
+                        told.drilled.insert(topic);
+                    } else if let Some(why) = configs::refusal(result) {
                         not_read(&topic, why.clone(), remarks);
                         told.refusals.insert(topic, why);
                     } else {

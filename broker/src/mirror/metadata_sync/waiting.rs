@@ -38,6 +38,10 @@ impl WaitingTopics {
         self.reasons.lock().insert(topic.into(), why.to_owned());
     }
 
+    pub fn awaits_undo(&self, topic: &str) {
+        self.reasons.lock().insert(topic.into(), "the source is in a drill".to_owned());
+    }
+
     pub fn reason(&self, topic: &str) -> Option<String> {
         self.reasons.lock().get(topic).cloned()
     }

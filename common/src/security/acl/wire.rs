@@ -158,6 +158,11 @@ pub fn listing_for_mirror(own_cluster_id: &str) -> DescribeAclsRequest {
     Filter::default().listing().with_unknown_tagged_field(ASKER_TAG, own_cluster_id.to_owned().into())
 }
 
+/// The cluster of the mirror that asks.
+pub fn asker(request: &DescribeAclsRequest) -> Option<&str> {
+    request.unknown_tagged_fields.get(&ASKER_TAG).and_then(|id| std::str::from_utf8(id).ok())
+}
+
 #[derive(Debug)]
 pub struct Listed<'a> {
     pub acl: Acl,
@@ -193,7 +198,7 @@ pub fn describe<'a>(
         Err(error) => return refusal(ErrorCode::InvalidRequest, &error.to_string()),
     };
     let with_origins = request.unknown_tagged_fields.contains_key(&ORIGIN_TAG);
-    let asker = request.unknown_tagged_fields.get(&ASKER_TAG).and_then(|id| std::str::from_utf8(id).ok());
+    let asker = asker(request);
     let came_from_asker =
         |origin: &Origin| !origin.operator && origin.mirrors.iter().all(|mirror| source_of(mirror) == asker);
     let description = |acl: &&Acl| {

@@ -14,6 +14,7 @@ use common::ids::MetadataOffset;
 use common::metadata::MetadataImage;
 use common::metadata::record::ConfigResourceType;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::withheld::are_acls_of_test;
 use common::mirror_state::MirrorState;
 use common::security::acl::{Acl, wire};
 use parking_lot::Mutex;
@@ -38,6 +39,7 @@ use crate::own_rights::OwnRights;
 const STATES_AT_ONCE: usize = 32;
 /// Until the first round, a new topic can be open to everybody.
 const PAUSE_BEFORE_FIRST_ROUND: Duration = Duration::from_millis(500);
+const PAUSE_IN_A_DRILL: Duration = Duration::from_secs(3);
 
 /// What `mirror describe` shows.
 #[derive(Debug, Default)]
@@ -57,6 +59,8 @@ pub struct Report {
     pub differences: Vec<Reason>,
     /// The topics of the newest round that has ended.
     pub tried: Checked,
+    /// The newest round has left out a listing, because the source is in a drill.
+    awaits_undo: bool,
 }
 
 impl Report {
@@ -121,7 +125,11 @@ impl SyncJob for AclSync {
             .as_ref()
             .is_ok_and(|told| told.error_code == ErrorCode::ClusterAuthorizationFailed.code());
         let refusal = is_refused.then(|| sight::hidden_cluster(&self.client.settings()));
+        let awaits_undo = listing
+            .as_ref()
+            .is_ok_and(|told| are_acls_of_test(&self.deps.metadata.image(), &self.client.mirror, told));
         let round = match listing {
+            Ok(_) if awaits_undo => Err(ReasonCode::SourceInDrill.text().to_owned()),
             Ok(listing) => self.round(listing, missing).await,
             Err(why) => Err(why),
         };
@@ -135,7 +143,7 @@ impl SyncJob for AclSync {
         };
         let mut report = self.report.lock();
         report.failure = failure.map(|why| Reason::new(ReasonCode::AclsNotCopied, why));
-        report.refusal = refusal;
+        (report.refusal, report.awaits_undo) = (refusal, awaits_undo);
         (report.tried_ms, report.tried) = (Some(began_ms), tried);
         match round {
             Ok(round) => {
@@ -167,7 +175,10 @@ impl SyncJob for AclSync {
     }
 
     fn longest_pause(&self, _: &Missing) -> Duration {
-        if self.has_unchecked_topic() { PAUSE_BEFORE_FIRST_ROUND } else { Duration::MAX }
+        if self.has_unchecked_topic() {
+            return PAUSE_BEFORE_FIRST_ROUND;
+        }
+        if self.report.lock().awaits_undo { PAUSE_IN_A_DRILL } else { Duration::MAX }
     }
 }
 

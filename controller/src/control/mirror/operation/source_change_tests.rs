@@ -152,3 +152,39 @@ fn a_failover_in_the_middle_of_a_change_of_source_cuts_and_records_nothing() {
     let stored = image.topic("copy").unwrap().partitions[0].mirror.release.as_ref().unwrap();
     assert_eq!((stored.source_cluster_id.as_str(), stored.offset), ("new", None));
 }
+
+#[test]
+fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
+    use common::metadata::mirror_mode::{Drill, MirrorMode};
+    use common::mirror::withheld::*;
+    use protocol::messages::describe_configs_request::DescribeConfigsResource;
+    use protocol::messages::{DescribeAclsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
+
+    let rome = with_copy(4);
+    let withholds = |berlin: &MetadataImage, asker: &str| {
+        let resource = DescribeConfigsResource::default().with_resource_name("copy".into());
+        let request = mark_for_copying(DescribeConfigsRequest::default().with_resources(vec![resource]), asker);
+        let mut configs = DescribeConfigsResponse::default().with_results(vec![Default::default()]);
+        withhold_configs(berlin, &request, &mut configs);
+        let mut acls = DescribeAclsResponse::default();
+        name_tested_topics(berlin, asker, &mut acls);
+        assert!(!are_acls_of_test(&rome, "a mirror of other topics", &acls));
+        [are_configs_withheld(&configs.results[0]), are_acls_of_test(&rome, "m", &acls)]
+    };
+    let log_starts = |berlin: &MetadataImage| {
+        [None, Some(true), Some(false)].map(|older| is_log_start_withheld(berlin.topic("copy").unwrap(), 0, || older))
+    };
+    let mut berlin = with_copy(4);
+    assert_eq!((withholds(&berlin, "rome"), log_starts(&berlin)), ([false; 2], [false; 3]));
+
+    let mut drilling = berlin.clone();
+    let drill = Drill { id: Uuid::nil(), since_ms: 0, until_ms: 0, topics: vec![topic_id(1)] };
+    let mode = MirrorMode { drill: Some(drill), ..MirrorMode::default() };
+    let records = crate::control::mirror::mode::changed(known(&berlin, "m").unwrap(), mode);
+    replay(&mut drilling, Vec::from_iter(records));
+    assert_eq!([withholds(&drilling, "rome"), withholds(&drilling, "source")], [[true; 2], [false; 2]]);
+
+    let association = first_partition(&berlin, "copy").2;
+    replay(&mut berlin, vec![MetadataRecord::MirrorUndo { topic_id: topic_id(1), association }]);
+    assert_eq!((withholds(&berlin, "rome"), log_starts(&berlin)), ([false; 2], [true, true, false]));
+}
