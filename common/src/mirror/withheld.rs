@@ -66,7 +66,9 @@ pub fn withhold_configs(
     for (asked, result) in request.resources.iter().zip(&mut response.results) {
         let asker = asked.unknown_tagged_fields.get(&ASKER_TAG).and_then(|id| std::str::from_utf8(id).ok());
         if let Some(asker) = asker
-            && image.topic(asked.resource_name.as_str()).is_some_and(|topic| is_tested_for(image, topic, asker))
+            && image
+                .topic(asked.resource_name.as_str())
+                .is_some_and(|topic| is_tested_for(image, topic, asker))
         {
             result.error_code = ErrorCode::OffsetNotAvailable.code();
             result.configs.clear();
@@ -106,9 +108,10 @@ pub fn is_log_start_withheld(
     let undone = usize::try_from(partition).ok().and_then(|index| topic.partitions.get(index));
     let undone = undone.filter(|_| topic.mirror.as_ref().is_some_and(|of| of.undo && !of.removed));
     undone.is_some_and(|it| {
-        it.mirror.preparing_cut.as_ref().is_some_and(|cut| {
-            expects_older().unwrap_or(cut.leader_epoch == it.registration.leader_epoch)
-        })
+        it.mirror
+            .preparing_cut
+            .as_ref()
+            .is_some_and(|cut| expects_older().unwrap_or(cut.leader_epoch == it.registration.leader_epoch))
     })
 }
 

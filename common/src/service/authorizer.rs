@@ -121,7 +121,8 @@ impl Call {
     /// Brokers and controllers give the same answer.
     pub fn describe_acls(&self, request: &DescribeAclsRequest) -> DescribeAclsResponse {
         let source_of = |mirror: &str| self.image.mirrors.get(mirror)?.source_cluster_id.as_deref();
-        let mut listing = wire::describe(self.checks_rights().then_some(&self.image.acls), source_of, request);
+        let mut listing =
+            wire::describe(self.checks_rights().then_some(&self.image.acls), source_of, request);
         if let Some(asker) = wire::asker(request).filter(|_| self.checks_rights()) {
             name_tested_topics(&self.image, asker, &mut listing);
         }

@@ -311,12 +311,15 @@ impl Refresh {
         {
             return;
         }
-        let mut request = mark_for_copying(configs::request(&plan.present), &self.client.identity().own_cluster_id);
+        let mut request =
+            mark_for_copying(configs::request(&plan.present), &self.client.identity().own_cluster_id);
         // Only the refusals matter, and all keys are dear.
         for resource in &mut request.resources {
             resource.configuration_keys = Some(vec!["retention.ms".into()]);
         }
-        let Ok((Response::DescribeConfigs(answer), _)) = self.client.call(request.into()).await else { return };
+        let Ok((Response::DescribeConfigs(answer), _)) = self.client.call(request.into()).await else {
+            return;
+        };
         let drilled = answer.results.iter().filter(|result| are_configs_withheld(result));
         let drilled = BTreeSet::from_iter(drilled.map(|result| result.resource_name.as_str()));
         plan.grows.retain(|(name, ..)| !drilled.contains(&**name));

@@ -6,11 +6,11 @@ use protocol::mirror::operations::StepProposal;
 use protocol::mirror::patterns::{Coverage, TopicFilter};
 use protocol::mirror::preview::PreviewReason;
 
-use super::{Observed, Question, Stop};
+use super::{Next, Observed, Question, Stop};
 use crate::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns, expressions};
 use crate::ids::TopicId;
 use crate::metadata::MetadataImage;
-use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic};
+use crate::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
 use crate::mirror::fitting::{COVERAGE_LEVEL, Fit, Fitting, fitting_at_source};
 use crate::mirror::preview::warning;
 use crate::mirror::reason::ReasonCode;
@@ -71,6 +71,35 @@ pub(super) fn take_arriving(
         proposal.progress.coverage = Some(Coverage { patterns, late, ..Default::default() });
     }
     Ok(())
+}
+
+/// The source can delete an arriving topic before this cluster has created it, and the failback then goes on without
+/// it. If the listing was only out of date, the patterns still bring the topic. `None`: no topic leaves.
+pub(super) fn drop_vanished(
+    operation: &MirrorOperation,
+    image: &MetadataImage,
+    seen: &Observed,
+) -> Option<Next> {
+    let is_due = (operation.kind, operation.progress.step) == (Kind::Failback, Step::Preparing);
+    let late = &operation.progress.coverage.as_ref().filter(|_| is_due)?.late;
+    let names = late.iter().map(|topic| topic.name.as_str());
+    let mut vanished =
+        BTreeSet::from_iter(names.filter(|name| image.pending_mirror_topics.contains_key(*name)));
+    if vanished.is_empty() {
+        return None;
+    }
+    let Some(listed) = &seen.source_topics else { return Some(Next::Ask(Question::SourceTopics)) };
+    for topic in listed.as_ref().ok()? {
+        vanished.remove(topic.name.as_str());
+    }
+    if vanished.is_empty() {
+        return None;
+    }
+    let stays = |topic: &OperationTopic| !vanished.contains(topic.name.as_str());
+    let (mut proposal, mut topics) = (operation.proposal(), operation.topics.clone());
+    topics.retain(stays);
+    proposal.progress.coverage.as_mut()?.late.retain(stays);
+    Some(Next::Propose(Box::new(StepProposal { topics: Some(topics), ..proposal })))
 }
 
 /// The topics of which one of the clusters gets no copy.

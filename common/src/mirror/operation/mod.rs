@@ -163,6 +163,9 @@ pub fn refusals(operation: &MirrorOperation, plan: &[&PlannedTopic]) -> Vec<Refu
 
 /// A switchover has its own steps.
 pub fn next(operation: &MirrorOperation, image: &MetadataImage, seen: &Observed) -> Next {
+    if let Some(next) = failback::drop_vanished(operation, image, seen) {
+        return next;
+    }
     let mut proposal = operation.proposal();
     let is_checking = operation.progress.step == Step::Checking;
     let Some(checked) = check(operation, image, seen, &mut proposal) else { return Next::Wait };

@@ -257,6 +257,7 @@ pub fn take_step(
     }
     records.extend(at_kafka);
     records.extend(late_topics::free_unsealed(image, current, &operation));
+    records.extend(late_topics::forget_vanished(image, current, &operation));
     if proposal.apply {
         late_topics::name_staying(image, deciding.settings, &mut operation);
         records.extend(inheritance::vet(deciding, &mut operation));

@@ -165,6 +165,23 @@ pub(super) fn free_unsealed(
     lifted(staying.map(|topic| TopicId(topic.topic_id)).filter(|id| image.fences.contains_key(id)))
 }
 
+/// The mirror stops waiting for the arriving topics that a failback has given up.
+pub(super) fn forget_vanished(
+    image: &MetadataImage,
+    before: &MirrorOperation,
+    failback: &MirrorOperation,
+) -> Vec<MetadataRecord> {
+    let is_due = (before.kind, before.progress.step) == (Kind::Failback, Step::Preparing);
+    let Some(coverage) = before.progress.coverage.as_ref().filter(|_| is_due) else { return Vec::new() };
+    let kept = ids(&failback.topics);
+    let vanished = coverage.late.iter().filter(|topic| !kept.contains(&topic.topic_id));
+    vanished
+        .map(|topic| topic.name.as_str())
+        .filter(|name| image.pending_mirror_topics.get(*name) == Some(&before.mirror))
+        .map(|name| MetadataRecord::PendingMirrorTopic { topic: name.into(), mirror: None })
+        .collect()
+}
+
 fn lifted(topics: impl Iterator<Item = TopicId>) -> Vec<MetadataRecord> {
     topics.map(|topic_id| MetadataRecord::Fence { topic_id, fence: None }).collect()
 }

@@ -163,7 +163,8 @@ fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
     let rome = with_copy(4);
     let withholds = |berlin: &MetadataImage, asker: &str| {
         let resource = DescribeConfigsResource::default().with_resource_name("copy".into());
-        let request = mark_for_copying(DescribeConfigsRequest::default().with_resources(vec![resource]), asker);
+        let request =
+            mark_for_copying(DescribeConfigsRequest::default().with_resources(vec![resource]), asker);
         let mut configs = DescribeConfigsResponse::default().with_results(vec![Default::default()]);
         withhold_configs(berlin, &request, &mut configs);
         let mut acls = DescribeAclsResponse::default();
@@ -172,7 +173,8 @@ fn a_third_cluster_gets_no_config_acl_or_log_start_of_a_drill() {
         [are_configs_withheld(&configs.results[0]), are_acls_of_test(&rome, "m", &acls)]
     };
     let log_starts = |berlin: &MetadataImage| {
-        [None, Some(true), Some(false)].map(|older| is_log_start_withheld(berlin.topic("copy").unwrap(), 0, || older))
+        [None, Some(true), Some(false)]
+            .map(|older| is_log_start_withheld(berlin.topic("copy").unwrap(), 0, || older))
     };
     let mut berlin = with_copy(4);
     assert_eq!((withholds(&berlin, "rome"), log_starts(&berlin)), ([false; 2], [false; 3]));

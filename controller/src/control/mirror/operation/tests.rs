@@ -259,3 +259,30 @@ fn a_reverse_mirror_inherits_only_what_the_caller_could_have_set() {
         assert_eq!(failback.progress.inheritance.unwrap().warnings.len(), warned);
     }
 }
+
+#[test]
+fn a_failback_gives_up_a_new_topic_that_its_source_has_deleted() {
+    let mut image = mirrored(4);
+    let failback = started(&mut image, 1, Kind::Failback).unwrap();
+    let listed =
+        |id: u128, name: &'static str| OperationTopic { name: name.into(), topic_id: topic_id(id).0 };
+    let (own, new) = (listed(2, "own"), listed(3, "new"));
+    let mut proposal = failback.proposal();
+    (proposal.apply, proposal.progress.step) = (true, Step::Preparing);
+    proposal.topics = Some(vec![own.clone(), new.clone()]);
+    proposal.progress.coverage =
+        Some(protocol::mirror::patterns::Coverage { late: vec![new.clone()], ..Default::default() });
+    let records = decide(&image, |deciding| take_step(deciding, "m", proposal)).unwrap();
+    replay(&mut image, records);
+    assert!(image.pending_mirror_topics.contains_key("new"));
+
+    let failback = find(&image, failback.id).unwrap();
+    let after =
+        |topics| next(&failback, &image, &Observed { source_topics: Some(Ok(topics)), ..Default::default() });
+    assert!(matches!(after(vec![own.clone(), new]), Next::Ask(_)), "it asks the leaders");
+    let Next::Propose(proposal) = after(vec![own.clone()]) else { panic!("it still waits") };
+    let records = decide(&image, |deciding| take_step(deciding, "m", *proposal)).unwrap();
+    replay(&mut image, records);
+    assert!(image.pending_mirror_topics.is_empty());
+    assert_eq!(find(&image, failback.id).unwrap().topics, [own]);
+}
