@@ -197,7 +197,7 @@ impl Site {
 }
 
 fn due_from_leader(topic: &TopicImage) -> Option<MetadataRecord> {
-    let (of, partition) = (topic.mirror.as_ref()?, topic.partitions.first()?);
+    let (of, partition) = (topic.mirror.as_ref()?, topic.partitions.front()?);
     if of.removed {
         return (!topic.is_writable(0)).then(|| MetadataRecord::Release {
             topic_id: topic.id,
