@@ -155,7 +155,7 @@ struct Node {
     child: Option<Child>,
 }
 
-pub(crate) fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::json_schema;
 
-use super::restore::{copy_snapshot, lose_controller};
+use super::restore::{await_production, copy_snapshot, lose_controller};
 use super::{DR, Stage};
 use crate::support::{Wanted, batch, values_of};
 
@@ -64,5 +64,5 @@ async fn a_recovery_with_the_brokers_snapshots_keeps_a_failover_that_the_survivo
     berlin.write("orders", 0, batch(&["after the recovery"])).await?;
     let all = ["copied", "after the failover", "after the recovery"];
     assert_eq!(values_of(&berlin.consume("orders", 0).await?)?, all);
-    Ok(())
+    await_production(sites).await
 }

@@ -11,6 +11,7 @@ mod monitoring;
 mod moving_clients;
 mod operations;
 mod restore;
+mod roles;
 mod runbooks;
 mod setup;
 pub mod status;

@@ -61,8 +61,11 @@ async fn stage() -> Result<Stage> {
         extend(&side.cluster, "listeners", &format!("APPS://{},BOOT://{}", apps(side), boot(side)))?;
         extend(&side.cluster, "advertised.listeners", &format!("APPS://{}", apps(side)))?;
         extend(&side.cluster, "listener.security.protocol.map", "APPS:PLAINTEXT,BOOT:PLAINTEXT")?;
-        let keys =
-            [("mirror.bootstrap.listeners", "BOOT:APPS:dr"), ("mirror.bootstrap.first.cluster.id", &*first)];
+        let keys = [
+            ("mirror.bootstrap.listeners", "BOOT:APPS:dr"),
+            ("mirror.bootstrap.first.cluster.id", &*first),
+            ("mirror.bootstrap.wait.ms", "500"),
+        ];
         side.cluster.set_properties(1, &keys)?;
         restart(side).await?;
     }
@@ -368,6 +371,7 @@ async fn a_bootstrap_listener_asks_for_tls_and_a_login() -> Result<()> {
     let keys = [
         ("mirror.bootstrap.listeners", "BOOT:SASL_SSL:dr"),
         ("mirror.bootstrap.first.cluster.id", cluster.cluster_id()),
+        ("mirror.bootstrap.wait.ms", "0"),
         ("listener.name.boot.sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.boot.plain.sasl.jaas.config", users),
     ];

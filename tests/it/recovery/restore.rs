@@ -7,6 +7,8 @@ use anyhow::{Result, ensure};
 use common::metadata::snapshot;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
+use kagami_tests::sites::{BERLIN, Sites};
+use kagami_tests::status::{await_status, roles};
 use kagami_tests::{http, json_schema};
 
 use super::{DR, Stage};
@@ -28,6 +30,13 @@ pub async fn copy_snapshot(stage: &Stage, broker: i32) -> Result<()> {
         Ok((snapshot::read(&bytes)?.describe_position() == known).then_some(bytes))
     });
     Ok(fs::write(stage.sites.directory().join(format!("broker-{broker}.snapshot")), bytes.await?)?)
+}
+
+/// Berlin has the role and the generation of its first failover.
+pub async fn await_production(sites: &Sites) -> Result<()> {
+    let (_, status) = await_status(sites, BERLIN, |status| !roles(status).is_empty()).await?;
+    ensure!(roles(&status) == ["production"] && status["roles"][0]["generation"] == 1, "{status}");
+    Ok(())
 }
 
 #[tokio::test]
@@ -90,6 +99,7 @@ async fn case_40_a_restore_keeps_what_happened_after_the_backup() -> Result<()> 
     .await?;
     berlin.restart(1)?;
     sites.kagami("status --cluster berlin --wait").await?;
+    await_production(sites).await?;
     berlin.write("orders", 0, batch(&["after the restore"])).await?;
     let all = ["copied", "after the failover", "after the restore"];
     assert_eq!(values_of(&berlin.equal_replicas("orders", 0).await?)?, all);

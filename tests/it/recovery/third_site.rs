@@ -92,6 +92,22 @@ async fn a_third_site_follows_the_site_that_took_over_and_saves_what_only_it_has
 }
 
 #[tokio::test]
+async fn a_third_site_fails_its_check_while_its_source_is_superseded() -> Result<()> {
+    let (paris, berlin, rome) = three_sites(|| spec(1)).await?;
+    let (at_berlin, at_rome) = (Api::of(&berlin.cluster, 101), Api::of(&rome.cluster, 101));
+    at_berlin.mirror(&paris).await?;
+    at_rome.mirror(&paris).await?;
+    at_berlin.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
+    let names_berlin = |dr: &Value| {
+        let reasons = dr["reasons"].to_string();
+        reasons.contains(ReasonCode::SourceSuperseded.name()) && reasons.contains(berlin.cluster.cluster_id())
+    };
+    at_rome.get_until("/v1/mirrors/dr", |dr| dr["ready"] == false && names_berlin(dr)).await?;
+    at_berlin.operate(OPERATIONS, json!({"kind": "undo"}), "done").await?;
+    at_rome.get_until("/v1/status", |status| status["ready"] == true).await.map(drop)
+}
+
+#[tokio::test]
 async fn a_chain_gets_nothing_of_a_drill_and_changes_its_source_over_http() -> Result<()> {
     let (mut paris, mut berlin, mut rome) = three_sites(|| spec(1)).await?;
     let (at_berlin, at_rome) = (Api::of(&berlin.cluster, 101), Api::of(&rome.cluster, 101));

@@ -41,6 +41,8 @@ enum Event<'a> {
     TakeOver(&'a MirrorCommand),
     /// Topics become copies, or were found so.
     Addition(&'a MirrorCommand),
+    /// A topic that was deleted here is created again.
+    Recreation(TopicId),
     Seal(&'a MirrorOperation),
     Lift(&'a Fence),
     /// A mirror has learned or changed its source.
@@ -61,6 +63,9 @@ fn event<'a>(before: &'a MetadataImage, record: &'a MetadataRecord) -> Option<Ev
                 "add" | "undo" | "failback" | "switchover" => Some(Event::Addition(command)),
                 _ => None,
             }
+        }
+        MetadataRecord::Topic { topic_id, .. } if before.deleted_topics.contains(*topic_id) => {
+            Some(Event::Recreation(*topic_id))
         }
         MetadataRecord::MirrorOperation { operation } if operation.progress.step == Step::Sealed => {
             let was_sealed =
@@ -102,6 +107,7 @@ pub fn follow(
         let roles = match event {
             Event::TakeOver(entry) => batch.take_over(entry),
             Event::Addition(entry) => batch.addition(entry),
+            Event::Recreation(id) => Vec::from_iter(batch.recreation(id)),
             Event::Seal(operation) => batch.seal(operation),
             Event::Lift(fence) if lifted.insert(fence.mirror.clone()) => batch.lift(fence),
             Event::Lift(_) => Vec::new(),
@@ -158,6 +164,11 @@ fn paired(mut role: SiteRole, mirror: &str, peer: &str) -> SiteRole {
         role.peer_cluster_id = peer.into();
     }
     role
+}
+
+fn has_taken_topics(image: &MetadataImage, role: &SiteRole) -> bool {
+    let mut names = [Some(&*role.name), role.reverse.as_deref()].into_iter().flatten();
+    names.any(|name| taken_over(image, name).next().is_some())
 }
 
 struct Batch<'a> {
@@ -264,7 +275,16 @@ impl Batch<'_> {
             let mut topics = role.notice.iter().filter_map(|notice| notice.topics.as_deref()).flatten();
             *role.peer_cluster_id == *peer && topics.any(|id| given_up.contains(id))
         };
-        let roles = self.roles(name_at_source(after, mirror), mirror, is_told_of).into_iter();
+        // The last topics of a failover go into a mirror with another name.
+        let is_emptied = |role: &SiteRole| {
+            let mut former = given_up.iter().filter_map(|id| before.topic_by_id(*id)?.mirror.as_ref());
+            role.cause == Cause::TakeOver
+                && *role.peer_cluster_id == *peer
+                && former.any(|of| role.has_name(&of.mirror))
+                && !has_taken_topics(after, role)
+        };
+        let is_also = |role: &SiteRole| is_told_of(role) || is_emptied(role);
+        let roles = self.roles(name_at_source(after, mirror), mirror, is_also).into_iter();
         let standby = |old: SiteRole| {
             let has_taken_over = old.cause == Cause::TakeOver || !self.is_stored(&old);
             let is_due = match (old.role, old.cause) {
@@ -281,6 +301,18 @@ impl Batch<'_> {
             is_due.then(|| changed(&old, Role::Standby, Cause::Copy, generation, after.offset))
         };
         roles.filter_map(standby).collect()
+    }
+
+    /// To delete what a failover has taken, and to copy it anew, is an undo.
+    fn recreation(&self, id: TopicId) -> Option<SiteRole> {
+        let after = self.after;
+        let mirror = &*after.topic_by_id(id)?.mirror.as_ref()?.mirror;
+        let old = self.before.roles.named(mirror)?;
+        let undoes = old.cause == Cause::TakeOver
+            && !old.has_failed_back
+            && *old.peer_cluster_id == *source_of(after, mirror)
+            && !has_taken_topics(after, old);
+        undoes.then(|| changed(old, Role::Standby, Cause::Copy, next_generation(after, old), after.offset))
     }
 
     /// The generation stays, so a switchover that is given up cannot outrank a later failover (rules.md#generations).

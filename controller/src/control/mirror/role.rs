@@ -53,3 +53,7 @@ pub fn noted(image: &MetadataImage, report: ControlMirrorRequest) -> Vec<Metadat
         (None, facts) => Vec::from_iter(facts.and_then(|facts| listener::records(image, &facts))),
     }
 }
+
+#[cfg(test)]
+#[path = "role_tests.rs"]
+mod tests;
