@@ -76,6 +76,7 @@ impl Operator {
             }
             ["paris", "is", "there", "again"] => {
                 paris.restart(1)?;
+                paris.await_start().await?;
                 sites.set_link(Link::Open);
             }
             ["paris", "loses", "its", "newest", "records"] => {
