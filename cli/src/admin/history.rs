@@ -114,18 +114,14 @@ impl Command {
             Ended::TimedOut => CommandResult::TimedOut,
         };
         let request = ControlMirrorRequest {
-            consent: None,
-            proposal: None,
-            borrow: Vec::new(),
-            deleted_offsets: Vec::new(),
             mirror_name: text(mirror),
             action: action::REPORT_END,
-            validate_only: false,
             command: self.note(),
             duration_ms: took.into().map_or(-1, milliseconds),
             result: text(result.word()),
             missing: text(missing),
             report: text(&self.report),
+            ..Default::default()
         };
         let _ = tell(session, request).await;
     }
