@@ -629,6 +629,7 @@ fn site_role() -> super::roles::SiteRole {
         peer_cluster_id: "berlin".into(),
         has_failed_back: true,
         has_handed_over: true,
+        took_over_earlier: true,
         confirmed_at: MetadataOffset(5),
         rival: Some("rome".into()),
         notice: Some(Notice {

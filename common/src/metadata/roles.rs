@@ -54,6 +54,8 @@ pub struct SiteRole {
     pub rival: Option<Arc<str>>,
     /// Of the role `Superseded`.
     pub notice: Option<Notice>,
+    /// Before its present cause this site took over, and it has not become a copy since.
+    pub took_over_earlier: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -78,7 +80,8 @@ fields!(SiteRole {
     has_handed_over,
     confirmed_at,
     rival,
-    notice
+    notice,
+    took_over_earlier
 });
 fields!(Notice { address, keeps_listener, topics });
 fields!(HeardRole { answer, asked_since, highest_generation, successor });
@@ -105,6 +108,11 @@ codes!(RoleChange { 0 Untold, 1 Stays, 2 Moves });
 impl SiteRole {
     pub fn has_name(&self, mirror: &str) -> bool {
         *self.name == *mirror || self.reverse.as_deref() == Some(mirror)
+    }
+
+    /// Also if a fence or a notice has come in between.
+    pub fn has_taken_over(&self) -> bool {
+        self.cause == Cause::TakeOver || self.took_over_earlier
     }
 
     pub fn record(self) -> MetadataRecord {

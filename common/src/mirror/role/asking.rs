@@ -40,7 +40,8 @@ fn paired_role<'a>(image: &'a MetadataImage, mirror: &str) -> Option<&'a SiteRol
 
 /// A failover or a switchover has made this site production in place of the mirror's source.
 pub fn notifies(image: &MetadataImage, mirror: &str) -> bool {
-    paired_role(image, mirror).is_some_and(|role| role.cause == Cause::TakeOver && role.has_name(mirror))
+    paired_role(image, mirror)
+        .is_some_and(|role| role.role == Role::Production && role.has_taken_over() && role.has_name(mirror))
 }
 
 pub fn request(image: &MetadataImage, mirror: &str, asker: Asker<'_>) -> AlterSiteRoleRequest {

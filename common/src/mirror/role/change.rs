@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use super::{
-    copies, heard_by, highest_generation, keeps_roles, name_at_source, next_generation, source_of,
-    taken_over, unstored,
+    copies, heard_by, highest_generation, keeps_roles, mirrors_of, name_at_source, next_generation,
+    source_of, taken_over, unstored,
 };
 use crate::ids::{MetadataOffset, TopicId};
 use crate::metadata::commands::{Effect, MirrorCommand, is_release};
@@ -151,6 +151,7 @@ pub(super) fn changed(
         has_failed_back: false,
         rival: None,
         notice: None,
+        took_over_earlier: old.has_taken_over() && !matches!(cause, Cause::TakeOver | Cause::Copy),
         ..old.clone()
     }
 }
@@ -200,6 +201,35 @@ impl Batch<'_> {
     fn source_is_production(&self, mirror: &str) -> bool {
         heard_by(self.after, mirror)
             .is_none_or(|heard| heard.answer.kind != PeerKind::Kafka && heard.answer.role == Role::Production)
+    }
+
+    /// The record of a take-over from `peer` whose mirror was deleted, if `topics` came with it. No name leads to that
+    /// record any more, but a listener may follow it. The topics do not tell which of two such records is theirs.
+    fn orphan(&self, peer: &str, mut topics: impl Iterator<Item = TopicId>) -> Option<&SiteRole> {
+        let before = self.before;
+        let mut emptied = before.roles.own.values().filter(|role| {
+            role.has_taken_over()
+                && *role.peer_cluster_id == *peer
+                && mirrors_of(before, role).all(|mirror| taken_over(before, mirror).next().is_none())
+        });
+        let (Some(role), None) = (emptied.next(), emptied.next()) else { return None };
+        let has_outlived_its_mirror = |id: TopicId| {
+            before.topic_by_id(id).is_some_and(|topic| {
+                let release = topic.partitions.front().and_then(|first| first.mirror.release.as_ref());
+                topic.mirror.as_ref().is_none_or(|of| !before.mirrors.contains_key(&of.mirror))
+                    && release.is_some_and(|release| *release.source_cluster_id == *peer)
+            })
+        };
+        (mirrors_of(before, role).next().is_none() && topics.any(has_outlived_its_mirror)).then_some(&**role)
+    }
+
+    /// A first source without listeners has no record, and would count as a copy once some topics have failed back.
+    fn remaining_source(&self, old: &SiteRole, mirror: &str) -> Option<SiteRole> {
+        let after = self.after;
+        name_at_source(after, mirror).filter(|_| !self.is_stored(old) && old.role == Role::Production)?;
+        heard_by(after, mirror).filter(|heard| heard.answer.role == Role::Standby)?;
+        let old = paired(old.clone(), mirror, source_of(after, mirror));
+        Some(changed(&old, Role::Production, Cause::First, highest_generation(after, &old), after.offset))
     }
 
     fn take_over(&self, entry: &MirrorCommand) -> Vec<SiteRole> {
@@ -283,22 +313,31 @@ impl Batch<'_> {
                 && former.any(|of| role.has_name(&of.mirror))
                 && !has_taken_topics(after, role)
         };
-        let is_also = |role: &SiteRole| is_told_of(role) || is_emptied(role);
+        let orphan = self.orphan(peer, given_up.iter().copied());
+        let is_also = |role: &SiteRole| {
+            is_told_of(role) || is_emptied(role) || orphan.is_some_and(|orphan| orphan.name == role.name)
+        };
         let roles = self.roles(name_at_source(after, mirror), mirror, is_also).into_iter();
         let standby = |old: SiteRole| {
-            let has_taken_over = old.cause == Cause::TakeOver || !self.is_stored(&old);
+            let has_taken_over = old.has_taken_over() || !self.is_stored(&old);
             let is_due = match (old.role, old.cause) {
                 (Role::Standby, cause) => cause == Cause::Seal,
-                (Role::Superseded, _) => fails_back && (is_production || *old.peer_cluster_id == *peer),
+                (Role::Superseded, _) if *old.peer_cluster_id == *peer => {
+                    fails_back || (has_taken_over && takes_back_last)
+                }
+                (Role::Superseded, _) => fails_back && is_production,
                 (Role::Production, _) => (has_taken_over && takes_back_last) || (fails_back && is_production),
             };
+            if !is_due {
+                return self.remaining_source(&old, mirror).filter(|_| fails_back && !given_up.is_empty());
+            }
             // Its notice may be on its way, or may stand at the source.
-            let withdraws = (old.role, old.cause) == (Role::Production, Cause::TakeOver);
+            let withdraws = old.role == Role::Production && old.has_taken_over();
             let mut old = paired(old, mirror, peer);
             old.has_handed_over |= fails_back;
             let generation =
                 if withdraws { next_generation(after, &old) } else { highest_generation(after, &old) };
-            is_due.then(|| changed(&old, Role::Standby, Cause::Copy, generation, after.offset))
+            Some(changed(&old, Role::Standby, Cause::Copy, generation, after.offset))
         };
         roles.filter_map(standby).collect()
     }
@@ -322,7 +361,9 @@ impl Batch<'_> {
         let Some(fence) = fences.find(|fence| fence.stage == FenceStage::Permanent) else {
             return Vec::new();
         };
-        let roles = self.roles(Some(&*fence.mirror), &operation.mirror, |_| false).into_iter();
+        let topics = operation.topics.iter().map(|topic| TopicId(topic.topic_id));
+        let orphan = self.orphan(&fence.peer_cluster_id, topics).cloned();
+        let roles = self.roles(Some(&*fence.mirror), &operation.mirror, |_| false).into_iter().chain(orphan);
         let sealed = |old: SiteRole| {
             let old = paired(paired(old, &fence.mirror, ""), &operation.mirror, &fence.peer_cluster_id);
             changed(&old, Role::Standby, Cause::Seal, highest_generation(self.after, &old), self.after.offset)

@@ -15,6 +15,7 @@ use protocol::mirror::roles::{ListenerFacts, ListenerState};
 use uuid::Uuid;
 
 use super::*;
+use crate::control::mirror::delete::delete_mirror;
 use crate::control::mirror::mode::{after_addition, after_removal};
 use crate::control::mirror::topics::{AddPermissions, TopicState, add_topics, remove_topics};
 use crate::control::testing::*;
@@ -163,15 +164,19 @@ impl Site {
     }
 
     fn seal(&mut self) {
-        let mut operation = half(Kind::SwitchoverSource);
+        self.seal_for("berlin", DR, DR);
+    }
+
+    fn seal_for(&mut self, peer: &str, mirror_there: &str, mirror_here: &str) {
+        let mut operation = MirrorOperation { mirror: mirror_here.into(), ..half(Kind::SwitchoverSource) };
         (operation.progress.step, operation.progress.role_change) = (Step::Sealed, RoleChange::Moves);
         let fence = Fence {
             stage: FenceStage::Permanent,
             version: MetadataOffset(1),
             ticket: Some(1),
-            mirror: DR.into(),
-            peer_cluster_id: "berlin".into(),
-            peer_name: "berlin".into(),
+            mirror: mirror_there.into(),
+            peer_cluster_id: peer.into(),
+            peer_name: peer.into(),
             since_ms: 0,
             until_ms: None,
         };
@@ -260,6 +265,74 @@ fn a_late_notice_loses_and_only_its_sender_withdraws_it() {
     assert_eq!(asking::unwithdrawn(&berlin.image, DR), None);
     paris.answer(&notice, true);
     assert_eq!((paris.role(), paris.is_open()), ((Role::Production, 2), true));
+}
+
+#[test]
+fn a_site_that_took_over_sends_notices_whenever_it_is_production_again() {
+    for way in ["lifted", "withdrawn", "overruled"] {
+        let (mut paris, mut berlin) = sites();
+        berlin.fail_over(&BOTH);
+        let from_paris = |action, generation| AlterSiteRoleRequest {
+            action,
+            generation,
+            mirror_name: DR.into(),
+            cluster_id: "berlin".into(),
+            peer_cluster_id: "paris".into(),
+            ..Default::default()
+        };
+        if way == "lifted" {
+            berlin.seal_for("paris", DR, DR);
+        } else {
+            berlin.answer(&from_paris(RoleAction::Notice, 2), true);
+        }
+        assert_eq!(berlin.question().action, RoleAction::Look, "{way}");
+        if way == "lifted" {
+            berlin.commit(fences(None));
+        } else {
+            let action = if way == "withdrawn" { RoleAction::Confirm } else { RoleAction::Overrule };
+            berlin.answer(&from_paris(action, 3), true);
+        }
+        // Paris is back from a backup that knows of no failover.
+        berlin.ask(&mut paris);
+        assert_eq!(
+            (paris.role().0, paris.is_open(), berlin.is_open()),
+            (Role::Superseded, false, true),
+            "{way}"
+        );
+        berlin.add("undo", DR, &BOTH);
+        berlin.ask(&mut paris);
+        assert_eq!((paris.role().0, berlin.role().0), (Role::Production, Role::Standby), "{way}");
+    }
+}
+
+#[test]
+fn a_source_without_a_record_stays_production_after_the_failback_of_one_topic() {
+    let ((_, mut berlin), mut paris) = (sites(), Site::new("paris"));
+    berlin.fail_over(&["a"]);
+    add_mirror(&mut paris.image, DR, Some("berlin"));
+    paris.ask(&mut berlin);
+    paris.add("failback", DR, &["a"]);
+    assert_eq!((paris.role().0, berlin.role().0), (Role::Production, Role::Standby));
+    berlin.fail_over(&["b"]);
+    berlin.ask(&mut paris);
+    assert_eq!(paris.role(), (Role::Superseded, 1));
+}
+
+#[test]
+fn the_role_of_a_deleted_mirror_follows_its_topics_under_other_names() {
+    for is_switchover in [true, false] {
+        let (_, mut berlin) = sites();
+        berlin.fail_over(&BOTH);
+        berlin.commit(delete_mirror(&berlin.image, DR).unwrap().records);
+        add_mirror(&mut berlin.image, "from-paris", Some("paris"));
+        assert!(berlin.is_open());
+        if is_switchover {
+            berlin.seal_for("paris", "from-berlin", "from-paris");
+        } else {
+            berlin.add("failback", "from-paris", &BOTH);
+        }
+        assert_eq!((berlin.role().0, berlin.is_open()), (Role::Standby, false));
+    }
 }
 
 #[test]

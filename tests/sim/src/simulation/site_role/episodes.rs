@@ -355,8 +355,12 @@ impl World {
         let topics = self.sites[new].failed_over();
         let (first, rest) = topics.split_at(self.random.below(2));
         if !first.is_empty() {
+            // A site that had taken over and has overruled the notice sends its own.
+            let is_superseded = self.sites[new].role().is_some_and(|role| role.role == Role::Superseded);
             self.act(new, "undoes the failover of one topic", self.sites[new].addition("undo", first))?;
-            self.require_open(new)?;
+            if !is_superseded {
+                self.require_open(new)?;
+            }
         }
         self.act(new, "undoes the failover", self.sites[new].addition("undo", rest))?;
         let has_ended = |world: &World| {
