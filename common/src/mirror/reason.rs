@@ -95,7 +95,7 @@ reason_codes! {
     TooLateToCancel "too_late_to_cancel" Fails "the operation has made its change",
     NeedsRecopy "needs_recopy" Fails "the log here must be copied anew",
     CopiedFromHere "copied_from_here" Fails "the topic cannot be a copy on both sides",
-    WaitsForPeer "waits_for_peer" Fails "the other cluster has not taken its step",
+    WaitsForPeer "waits_for_peer" Fails "waiting for the other cluster",
     Draining "draining" Fails "the last writes have not arrived",
     PauseOver "pause_over" Fails "the longest pause of the writes is over",
     PeerGaveUp "peer_gave_up" Fails "the other cluster has given the switchover up",

@@ -1,6 +1,7 @@
 //! Topics that match the mirror's pattern, and are created while production changes sides.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use kagami_tests::client::Client;
 use kagami_tests::eventually::eventually;
@@ -129,6 +130,44 @@ async fn a_switchover_takes_the_topics_that_are_created_meanwhile_and_names_one_
     })
     .await?;
     assert_eq!(told, [names([TOPIC, "orders-early", "orders-fenced"]), names(["orders-late"])]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_strict_switchover_takes_topics_that_are_created_all_the_time() -> Result<()> {
+    let created = Vec::from_iter((0..16).map(|number| format!("orders-{number}")));
+    let told = same(async |Sites { via, paris, berlin }: &mut Sites| {
+        let via = *via;
+        let keys = [("mirror.topics.include", "orders.*"), ("mirror.sync.mode", "strict")];
+        berlin.create(via, paris, &keys).await?;
+        berlin.shows(via, "in_sync", &[]).await?;
+        paris.prepare_reverse(via, berlin).await?;
+        let (faults, place) = (paris.side.faults(1), "switchover.before@Close");
+        // So no topic comes too late, however slow the machine is.
+        faults.hold(place)?;
+        let client = paris.side.client.another();
+        let applications = async {
+            let mut pace = tokio::time::interval(Duration::from_millis(200));
+            for topic in &created {
+                pace.tick().await;
+                client.another().create_topic(topic, 1, 1, &[]).await?;
+            }
+            faults.reached(place).await?;
+            faults.release(place)?;
+            anyhow::Ok(())
+        };
+        let (told, ()) =
+            tokio::try_join!(Box::pin(berlin.take_over_slowly(via, paris)), Box::pin(applications))?;
+
+        paris.shows(via, "in_sync", &[]).await?;
+        for topic in &created {
+            berlin.side.write(topic, 0, batch(&["moved"])).await?;
+            paris.side.await_end(topic, 0, 1).await?;
+        }
+        Ok(told)
+    })
+    .await?;
+    assert_eq!(told, [created.into_iter().chain([TOPIC.to_owned()]).collect(), names([])]);
     Ok(())
 }
 

@@ -80,6 +80,7 @@ pub async fn validate(
     }
     let mut operation = Operation::new(Kind::Failover, mirror, command.note());
     operation.request.consent.fewer_replicas = seen.fewer_replicas;
+    operation.is_all = seen.is_all;
     operation.of_topics(left.iter().map(|(name, id)| (name, *id))).validate(session).await
 }
 

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use common::config::mirror::topics::{EXCLUDE, INCLUDE, StandingPatterns};
+use common::mirror::fitting::COVERAGE_LEVEL;
 use protocol::mirror::alter_fence::TopicStanding;
+use protocol::mirror::cut_detail::NO_CUTS;
 
 use super::{PEER_PATIENCE, Pair, topic_names};
-use crate::admin::gather::{DescribedPartition, copied_by, describe_with_reports};
+use crate::admin::configs::configs_of;
+use crate::admin::gather::{DescribedPartition, copied_by, describe_with_reports, look_at};
 use crate::admin::metadata::topic_names_at;
+use crate::admin::operation::has_level;
 use crate::failure::Failure;
 use crate::mirror::results::tell;
 use crate::words;
@@ -90,11 +95,32 @@ fn warnings_of_staying(
     warnings
 }
 
+/// The patterns whose topics the clusters add to this switchover by themselves.
+async fn covered_patterns(pair: &mut Pair) -> Result<Option<StandingPatterns>, Failure> {
+    let covers = !pair.arguments.writers_stopped
+        && has_level(&mut pair.copy, COVERAGE_LEVEL).await?
+        && has_level(&mut pair.source, COVERAGE_LEVEL).await?
+        && Box::pin(look_at(&mut pair.copy, &pair.mirror, NO_CUTS)).await?.head.patterns_active;
+    if !covers {
+        return Ok(None);
+    }
+    let configs = configs_of(&mut pair.copy, &pair.mirror).await?.unwrap_or_default();
+    let value = |key: &str| configs.get(key).and_then(Option::as_deref).unwrap_or_default().trim();
+    Ok(StandingPatterns::parse(value(INCLUDE), value(EXCLUDE)))
+}
+
 pub async fn warn_of_what_stays(pair: &mut Pair, moved: &BTreeSet<String>) -> Result<(), Failure> {
     let (source, copy) = pair.names();
     let mut staying = topic_names_at(&mut pair.source).await?;
-    staying.retain(|name| !moved.contains(name));
+    staying.retain(|name| !moved.contains(name) && !pair.copied_back.contains(name));
+    // Before the partitions, so that a copy that arrives between the two questions is not taken for another topic.
+    let at_copy = BTreeSet::from_iter(topic_names_at(&mut pair.copy).await?);
     let (partitions, reports) = describe_with_reports(&mut pair.copy, Some(&pair.mirror)).await?;
+    if let Some(patterns) = Box::pin(covered_patterns(pair)).await? {
+        // Only the end of the switchover knows whether a new topic has moved, and names it if it has not.
+        let copies = BTreeSet::from_iter(partitions.iter().filter(|one| !one.writable).map(|one| &one.topic));
+        staying.retain(|name| !patterns.fits(name) || (at_copy.contains(name) && !copies.contains(name)));
+    }
     for warning in warnings_of_staying(&staying, &partitions, &source, &copy) {
         eprintln!("warning: {warning}");
     }

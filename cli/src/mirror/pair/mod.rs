@@ -50,6 +50,8 @@ pub struct Pair {
     pub source_history_seen: i64,
     /// Step 1 has warned that these topics stay at the source.
     pub known_to_stay: BTreeSet<String>,
+    /// The source copies these topics from the copy already, so they neither move nor stay.
+    pub copied_back: BTreeSet<String>,
     /// The last warning about ACLs, so that step 3 does not repeat step 1.
     pub acl_warning: Option<String>,
     /// What a person has read before a typed answer.
@@ -119,6 +121,7 @@ impl Pair {
             command,
             source_history_seen: -1,
             known_to_stay,
+            copied_back: BTreeSet::new(),
             acl_warning: None,
             agreed_loss: None,
         })

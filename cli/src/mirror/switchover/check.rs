@@ -6,6 +6,7 @@ use protocol::mirror::operations::Kind;
 use protocol::mirror::{AddTopicsToMirrorRequest, CommandNote};
 
 use crate::admin::configs::wire_configs;
+use crate::admin::gather::copied_by;
 use crate::admin::text;
 use crate::failure::Failure;
 use crate::mirror::check::check_source;
@@ -44,6 +45,7 @@ pub async fn check(
     }
     if way_back.exists {
         require_normal_mode(&mut pair.source, &way_back.mirror).await?;
+        pair.copied_back = Box::pin(copied_by(&mut pair.source, &way_back.mirror)).await?;
     }
     let checks = Box::pin(check_source(&mut pair.source, &way_back.mirror, configs.as_ref(), &[])).await?;
     let no_way_back = |failure| and(failure, &format!("So {source} could not copy back"));

@@ -12,6 +12,8 @@ use common::mirror::reason::{Reason, ReasonCode, Refusal};
 
 use super::every_partition_writable;
 use super::mode::{require_no_drill, require_no_pause};
+use super::operation::late_topics::joining;
+use super::patterns::May;
 use super::synchronous::refusals::{
     require_held_only_for, require_held_only_for_source, require_no_wait_in_drill, require_together,
 };
@@ -83,12 +85,17 @@ fn follows_drill(image: &MetadataImage, mirror: &MirrorImage) -> bool {
 }
 
 /// Gives the refusals of synchronous topics their code, and comes before any step at another cluster.
-pub fn require_fitting_sync(image: &MetadataImage, new: &MirrorOperation) -> Result<(), Refusal> {
+pub fn require_fitting_sync(
+    image: &MetadataImage,
+    new: &MirrorOperation,
+    may: May<'_>,
+) -> Result<(), Refusal> {
     let names = || new.topics.iter().map(|topic| topic.name.as_str());
     let mut topics = names().filter_map(|name| image.topic(name)).map(Arc::as_ref);
     let checked = match new.kind {
         Kind::Drill => require_no_wait_in_drill(image, topics),
-        Kind::Failover | Kind::SwitchoverCopy => require_together(image, &new.mirror, names()),
+        Kind::Failover => require_together(image, &new.mirror, names()),
+        Kind::SwitchoverCopy => require_together(image, &new.mirror, names().chain(joining(image, new, may))),
         Kind::SwitchoverToKafka => topics.try_for_each(|topic| require_held_only_for(image, topic, None)),
         // For "all", the copy still has to name the topics.
         Kind::SwitchoverSource if !new.is_all || new.progress.step == Step::Ready => {

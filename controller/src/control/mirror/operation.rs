@@ -188,7 +188,7 @@ fn begin(
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let image = deciding.image;
     require_fitting_mode(image, known(image, &operation.mirror)?, operation)?;
-    require_fitting_sync(image, operation)?;
+    require_fitting_sync(image, operation, may)?;
     replaced_by(image, operation)?;
     if is_switchover(operation.kind) {
         return switchover::begin(deciding, operation, may);
@@ -244,7 +244,7 @@ pub fn take_step(
     }
     if (operation.kind, operation.progress.step) == (Kind::SwitchoverSource, Step::Ready)
         && operation.is_running()
-        && let Err(refusal) = require_fitting_sync(image, &operation)
+        && let Err(refusal) = require_fitting_sync(image, &operation, &|_, _| true)
     {
         let progress = &mut operation.progress;
         progress.state = State::Failed;

@@ -73,7 +73,7 @@ impl Half<'_> {
                 return Ok(self.go_to(Step::Releasing, Some(request)));
             }
             if fence.version <= progress.fence_version {
-                return Err(wait(ReasonCode::WaitsForPeer, "the source has not sealed the ticket"));
+                return Err(wait(ReasonCode::WaitsForPeer, "the source has yet to make its fence permanent"));
             }
         }
         // Offsets can move while a fence is open, so an older ticket admits rounds that are late for this fence.

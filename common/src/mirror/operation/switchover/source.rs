@@ -91,7 +91,10 @@ impl Half<'_> {
             Ok(()) if ends.has_transactions && copy.topics.iter().all(|topic| ticket_of(topic).is_none()) => {
                 change(FenceAction::Reopen)
             }
-            Ok(()) => Err(wait(ReasonCode::WaitsForPeer, "the copy has not confirmed a ticket")),
+            Ok(()) => Err(wait(
+                ReasonCode::WaitsForPeer,
+                "the copy is checking that it has all records and group offsets",
+            )),
         }
     }
 

@@ -25,7 +25,7 @@ use uuid::Uuid;
 use super::switchover::may_take;
 use super::{require_rights, store};
 use crate::control::mirror::mode::copied;
-use crate::control::mirror::patterns::rights_of;
+use crate::control::mirror::patterns::{May, rights_of};
 use crate::control::mirror::synchronous::refusals::require_held_only_for_source;
 use crate::control::settings::ControlSettings;
 
@@ -55,6 +55,10 @@ fn is_permitted(
     operation: &MirrorOperation,
     topic: OperationTopic,
 ) -> bool {
+    may_move(image, operation, topic, &rights_of(image, settings, &operation.principal, &operation.address))
+}
+
+fn may_move(image: &MetadataImage, operation: &MirrorOperation, topic: OperationTopic, may: May<'_>) -> bool {
     let mut alone = MirrorOperation {
         mirror: operation.mirror.clone(),
         kind: operation.kind,
@@ -63,8 +67,24 @@ fn is_permitted(
     };
     (alone.consent.recopy, alone.consent.no_salvage) =
         (operation.consent.recopy, operation.consent.no_salvage);
-    require_rights(image, &alone, &rights_of(image, settings, &operation.principal, &operation.address))
-        .is_ok()
+    require_rights(image, &alone, may).is_ok()
+}
+
+/// At the copy, for a switchover that begins: the copies that its patterns take, whether its list has them or not. The
+/// command made that list before its checks, and the mirror has gone on adding topics.
+pub(in crate::control::mirror) fn joining<'a>(
+    image: &'a MetadataImage,
+    operation: &MirrorOperation,
+    may: May<'_>,
+) -> Vec<&'a str> {
+    let filter = patterns_of_switchover(image, &operation.mirror).filter(|_| means_whole_mirror(operation));
+    let Some(patterns) = filter.as_ref().and_then(StandingPatterns::of) else { return Vec::new() };
+    let topics = image.topics.by_id.values().filter(|topic| {
+        topic.is_copy_in(&operation.mirror)
+            && patterns.fits(&topic.name)
+            && may_move(image, operation, listed(topic), may)
+    });
+    topics.map(|topic| &*topic.name).collect()
 }
 
 /// At the copy, for an operation that begins.

@@ -66,8 +66,9 @@ pub fn require_together<'a>(
         return Ok(());
     }
     invalid(format!(
-        "the synchronous topics of mirror '{mirror}' change sides together, and this takes only {} of {}. Use \
-         --all, or first take these topics out of {TOPICS}",
+        "the synchronous topics of mirror '{mirror}' change sides together, and this takes only {} of {}. Give a \
+         failover --all. Repeat a switchover, as a user with permissions on all of them. Or first take these topics \
+         out of {TOPICS}",
         taken.len(),
         taken.len() + left.len()
     ))
