@@ -87,6 +87,12 @@ impl Force {
     }
 }
 
+/// The source has answered, but tells no chain, because another topic has the name there.
+fn has_other_id(topic: &PlannedTopic) -> bool {
+    let other_id = ErrorCode::InconsistentTopicId.code();
+    topic.error_code == other_id || topic.partitions.iter().any(|one| one.error_code == other_id)
+}
+
 /// Why the topic may not be failed back. Only `SourceSilent` can pass by itself.
 pub fn refusal(topic: &PlannedTopic, force: Force) -> Option<Reason> {
     let forced = |code, why: &str| {
@@ -104,6 +110,7 @@ pub fn refusal(topic: &PlannedTopic, force: Force) -> Option<Reason> {
             ReasonCode::UnknownDirection,
             "a cluster took over below metadata level 3, or before it had a copy",
         ),
+        (Direction::NotTold, _) if has_other_id(topic) => Reason::new(ReasonCode::TopicIdMismatch, ""),
         (Direction::NotTold, _) => {
             Reason::new(ReasonCode::SourceSilent, "it has not told which cluster took over last")
         }
@@ -114,8 +121,11 @@ pub fn refusal(topic: &PlannedTopic, force: Force) -> Option<Reason> {
 /// Makes the refusal the error of the topic, unless the topic has an error already.
 pub fn mark_refused(topic: &mut PlannedTopic, force: Force) {
     let Some(reason) = refusal(topic, force).filter(|_| topic.error_code == 0) else { return };
-    let may_pass = reason.code == ReasonCode::SourceSilent;
-    let code = if may_pass { ErrorCode::NetworkException } else { ErrorCode::PolicyViolation };
+    let code = match reason.code {
+        ReasonCode::SourceSilent => ErrorCode::NetworkException,
+        ReasonCode::TopicIdMismatch => ErrorCode::InconsistentTopicId,
+        _ => ErrorCode::PolicyViolation,
+    };
     (topic.error_code, topic.error_message) = (code.code(), Some(reason.to_string().into()));
 }
 

@@ -57,7 +57,7 @@ impl Preview {
         let staying = before.into_iter().filter(|one| {
             matches!(
                 ReasonCode::from_name(&one.reason.code),
-                Some(ReasonCode::TopicStays | ReasonCode::OnlyAtOldSource)
+                Some(ReasonCode::TopicStays | ReasonCode::OnlyAtOldSource | ReasonCode::OtherAtOldSource)
             )
         });
         self.summary.reasons.extend(staying);

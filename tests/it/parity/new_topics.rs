@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kagami_tests::client::Client;
+use kagami_tests::client::{Client, topic_name};
 use kagami_tests::eventually::eventually;
 use protocol::ErrorCode;
+use protocol::messages::DeleteTopicsRequest;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -180,6 +181,9 @@ async fn a_failback_takes_the_new_topics_of_production_and_names_those_that_stay
         for (site, topic) in [(&*berlin, "orders-berlin"), (&*berlin, "other"), (&*paris, "orders-paris")] {
             ensure!(create_and_write(&site.side.client, topic).await? == ErrorCode::None);
         }
+        for site in [&*berlin, &*paris] {
+            ensure!(create_and_write(&site.side.client, "orders-twice").await? == ErrorCode::None);
+        }
 
         paris.prepare_reverse(via, berlin).await?;
         let told = match via {
@@ -189,6 +193,23 @@ async fn a_failback_takes_the_new_topics_of_production_and_names_those_that_stay
             Via::Http => paris.api.operate(&operations(MIRROR), cutting("failback"), "done").await?,
         };
         paris.side.await_end("orders-berlin", 0, 1).await?;
+
+        // Each site has its own topic of one name. The advice is to delete that of the old site.
+        assert_eq!(named_in(&told["plan"], "other_at_old_source"), names(["orders-twice"]));
+        let tells_clash = |mirror: &Value| {
+            let mut reasons = items(&mirror["reasons"]).iter();
+            reasons.any(|one| one["code"] == "name_clash" && one["topic"] == "orders-twice")
+        };
+        berlin.api.get_until(&format!("/v1/mirrors/{MIRROR}"), tells_clash).await?;
+        // The copy can take the name at once, so nothing waits until the name is gone.
+        let deletion = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name("orders-twice")])
+            .with_timeout_ms(10_000);
+        paris.side.client.another().call_any(deletion.into(), 5).await?;
+        paris.side.await_partitions(MIRROR, "orders-twice", 1, Wanted::State("MIRRORING")).await?;
+        berlin.side.write("orders-twice", 0, batch(&["production"])).await?;
+        paris.side.await_end("orders-twice", 0, 2).await?;
+
         paris.shows(via, "off", &[LEFT_BEHIND]).await?;
         berlin.tells_of_left_topic(Some("orders-paris")).await?;
 

@@ -55,6 +55,13 @@ async fn a_third_site_follows_the_site_that_took_over_and_saves_what_only_it_has
     let (code, told) = change_source(&rome, &berlin, "--yes").await?;
     ensure!(code == 1 && told.to_string().contains("does not accept writes"), "{told}");
 
+    // Only rome copies this topic, and berlin has its own with that name.
+    for side in [&mut paris, &mut berlin] {
+        side.client.create_topic("twice", 1, 1, &[]).await?;
+    }
+    rome.add(DR, "twice").await?;
+    rome.await_partitions(DR, "twice", 1, Wanted::State("MIRRORING")).await?;
+
     // rome still copies from paris, and gets ahead of berlin.
     berlin.kagami(&["mirror", "pause", "--bootstrap-server", &berlin.bootstrap()]).await?;
     paris.write(TOPIC, 0, batch(&["lost-1", "lost-2"])).await?;
@@ -64,6 +71,11 @@ async fn a_third_site_follows_the_site_that_took_over_and_saves_what_only_it_has
     berlin.remove(DR, TOPIC).await?;
     berlin.await_partitions(DR, TOPIC, 1, Wanted::Writable).await?;
     berlin.write(TOPIC, 0, batch(&["new-1", "new-2"])).await?;
+
+    let (code, told) = change_source(&rome, &berlin, "--dry-run").await?;
+    let told = told.to_string();
+    ensure!(code == 1 && told.contains("with the same name") && !told.contains("network link"), "{told}");
+    rome.delete_topic("twice").await?;
 
     let (code, told) = change_source(&rome, &berlin, "--dry-run").await?;
     ensure!(code == 0 && told["plan"]["topics"][0]["cut_records"] == 2, "{told}");

@@ -54,18 +54,26 @@ impl Plan {
         }
     }
 
-    /// The leaders would take a missing topic for a source that does not answer. They tell all other failures.
+    /// The leaders would take a missing topic for a source that does not answer, and may not ask about an empty log.
+    /// They tell all other failures.
     pub(super) async fn lacking_at_new_source(&self) -> HashMap<Arc<str>, Refusal> {
         if !self.changes_source() {
             return HashMap::new();
         }
         let topics: Vec<Arc<str>> = self.topics().map(|topic| topic.name.clone()).collect();
         let Ok(told) = self.client.metadata(Some(&topics)).await else { return HashMap::new() };
-        let lacking =
-            told.topics.into_values().filter(|one| one.error == Some(ErrorCode::UnknownTopicOrPartition));
-        let refusal =
-            || Refusal::from(Reason::new(ReasonCode::TopicNotFound, "the new source has no copy of it"));
-        lacking.map(|topic| (topic.name, refusal())).collect()
+        let refusals = self.topics().filter_map(|here| {
+            let there = told.topics.get(&here.name)?;
+            let refusal = if there.error == Some(ErrorCode::UnknownTopicOrPartition) {
+                Refusal::from(Reason::new(ReasonCode::TopicNotFound, "the new source has no copy of it"))
+            } else if there.error.is_none() && there.check_id(here.id).is_err() {
+                Refusal::new(ErrorCode::InconsistentTopicId, "the new source has created its own topic")
+            } else {
+                return None;
+            };
+            Some((here.name.clone(), refusal))
+        });
+        refusals.collect()
     }
 
     /// Asks the source now what the undo of a drill will ask. A mirror takes whole topics, so one partition tells.

@@ -145,20 +145,25 @@ impl LeftBehind {
     fn of_old_source(&self, image: &MetadataImage, mirror: &str, topic: &Listed, now_ms: i64) -> Reason {
         let (name, stage) = (&topic.name, self.seen.stage);
         let is_growing = self.records.get(&topic.id).is_some_and(|records| records.is_growing(now_ms));
-        let reason = match () {
-            () if stage.has_failed_back || stage.is_complete => {
-                Reason::new(ReasonCode::LeftBehind, "only the old source has it")
-            }
-            () if is_growing => {
-                Reason::new(ReasonCode::SourceTakesWrites, "this cluster lacks the whole topic")
-            }
-            () => Reason::new(ReasonCode::OnlyAtOldSource, ""),
-        };
-        let reason = reason.of_topic(name.clone());
-        match image.topic(name) {
-            Some(_) => reason,
-            None => reason
-                .mended_by(format!("kagami mirror add {CLUSTER_FLAGS} --mirror {mirror} --topic {name}")),
+        let is_due = stage.has_failed_back || stage.is_complete;
+        // It has another id, or the old source would not keep its topic. No add can bring that topic here.
+        if image.topic(name).is_some() {
+            let (code, detail) = match () {
+                () if is_due => (ReasonCode::NameClash, ""),
+                () if is_growing => {
+                    (ReasonCode::SourceTakesWrites, "this cluster has a different topic with the same name")
+                }
+                () => (ReasonCode::OtherAtOldSource, ""),
+            };
+            return Reason::new(code, detail).of_topic(name.clone());
         }
+        let (code, detail) = match () {
+            () if is_due => (ReasonCode::LeftBehind, "only the old source has it"),
+            () if is_growing => (ReasonCode::SourceTakesWrites, "this cluster lacks the whole topic"),
+            () => (ReasonCode::OnlyAtOldSource, ""),
+        };
+        Reason::new(code, detail)
+            .of_topic(name.clone())
+            .mended_by(format!("kagami mirror add {CLUSTER_FLAGS} --mirror {mirror} --topic {name}"))
     }
 }

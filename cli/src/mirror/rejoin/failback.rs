@@ -262,7 +262,9 @@ fn check_ids(
         names if names.is_empty() => Ok(()),
         names => Err(Failure::refused(format!(
             "these topics have other topic ids in this cluster than at {other}: {names}. They only share their names, \
-             so Kagami never merges them. Nothing was changed. Choose the other topics with --topic"
+             so Kagami never merges them. Nothing was changed. Choose the other topics with --topic. If \
+             production runs at {other}, keep its topics. To copy them, first read the records that you still need \
+             in this cluster, and then delete the topics in this cluster"
         ))),
     }
 }

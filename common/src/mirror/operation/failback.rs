@@ -120,10 +120,14 @@ pub(super) fn warnings(
     }
     if let Some(patterns) = filter(operation, image).and_then(|filter| StandingPatterns::of(&filter)) {
         let ids = BTreeMap::from_iter(listed.iter().map(|topic| (topic.name.as_str(), topic.topic_id)));
-        let only_here = fitting_at_source(image, &patterns)
-            .into_iter()
-            .filter(|topic| ids.get(&*topic.name).is_none_or(|id| !id.is_nil() && *id != topic.id.0));
-        warnings.extend(only_here.map(|topic| warning(ReasonCode::OnlyAtOldSource, &topic.name)));
+        for topic in fitting_at_source(image, &patterns) {
+            let code = match ids.get(&*topic.name) {
+                None => ReasonCode::OnlyAtOldSource,
+                Some(id) if !id.is_nil() && *id != topic.id.0 => ReasonCode::OtherAtOldSource,
+                Some(_) => continue,
+            };
+            warnings.push(warning(code, &topic.name));
+        }
     }
     warnings
 }

@@ -12,6 +12,8 @@ use crate::mirror::status::command::{Access, Command};
 use crate::mirror::status::finding::{Detail, Finding};
 use crate::words::{rfc3339, topic_flag};
 
+const SAME_NAME: &str = "the source has a different topic with the same name (it has another id)";
+
 /// Each cause once, and the obstacles first.
 pub fn findings<'a>(
     kind: Kind,
@@ -72,7 +74,13 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
         Some(OnlyAtOldSource) => says("some topics match the mirror's patterns, but exist only in this cluster")
             .so("The failback leaves them writable and without a copy, so the readiness check fails afterwards.")
             .fix("at the other cluster, add them to the mirror that copied this one, and move them with a switchover. \
-                  If you do not need them there, delete them, or name them in mirror.topics.exclude."),
+                  If production does not need them, delete them in this cluster, or name them in mirror.topics.exclude."),
+        Some(OtherAtOldSource) => says("this cluster and the cluster that took over have different topics with the same name")
+            .so("Kagami never merges two topics. The failback leaves both writable and without a copy, so the \
+                 readiness check fails afterwards.")
+            .fix("keep the topics at the cluster that took over, because they have the records of production. In this \
+                  cluster, read the records that you still need, and then delete the topics. The mirror then copies \
+                  those of production. To keep both without a copy, name them in mirror.topics.exclude."),
         Some(NeedsConsent) => plain
             .so(format!("The {} does not begin, and no record is deleted.", kind.noun()))
             .fix("check the numbers. If you accept the loss, repeat the request with that consent."),
@@ -86,7 +94,21 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
         Some(ReadOnlySource) if changes_source => says("the new source does not accept writes to some topics")
             .so("It has not taken over, so it may still truncate its log.")
             .fix("fail over at the new source first, or name the cluster where production runs."),
-        Some(TopicNotFound | TopicIdMismatch) if changes_source => plain
+        Some(TopicIdMismatch) if changes_source => says(SAME_NAME)
+            .so("This cluster has copied the topic of the old source, and the new source has created its own. Kagami \
+                 never merges two topics.")
+            .fix("keep the topics at the new source, because they have the records of production. In this cluster, \
+                  fail them over to keep the old records. Or delete them in this cluster, so that the mirror can copy \
+                  those of production. Then repeat the change of source.")
+            .run(of_mirror("failover", mirror).with(&topic_flag(&topics)).with("--dry-run")),
+        Some(TopicIdMismatch) if matches!(kind, Kind::Add | Kind::Failback | Kind::Undo) => {
+            Finding { problem: SAME_NAME.to_owned(), ..plain }
+                .so("Neither topic is a copy of the other, and Kagami never merges two topics.")
+                .fix("leave these topics out, or keep only those that production uses. `kagami status` shows which \
+                      cluster is production. At the cluster that is not production, read the records that you still \
+                      need, and then delete the topics there.")
+        }
+        Some(TopicNotFound) if changes_source => plain
             .so("A mirror has one source for all its topics, and the new source has no copy of these topics.")
             .fix("to keep their records, fail these topics over in this cluster. Otherwise delete them here. Then \
                   repeat the change of source.")

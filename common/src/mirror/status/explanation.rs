@@ -355,7 +355,16 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             code.text(),
             "Production does not have its records, and they are lost if the old site is lost.",
             "at the production site, add the topic to the mirror that copied the old site, and then move it with a \
-             switchover. If you do not need it there, delete it, or name it in mirror.topics.exclude.",
+             switchover. If production does not need it, delete it at the old site, or name it in \
+             mirror.topics.exclude.",
+        ],
+        OtherAtOldSource | NameClash => [
+            code.text(),
+            "Each cluster has created its own topic, and Kagami never merges two topics. Neither has the records of \
+             the other, and neither gets a copy.",
+            "keep the topic in this cluster, because it has the records of production. At the old site, read the \
+             records that you still need, and then delete the topic there. After the failback, the old site copies \
+             the topic of production. To keep both topics without a copy, name them in mirror.topics.exclude.",
         ],
 
         ListingFails => [
@@ -371,7 +380,10 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         TopicSkipped => [
             code.text(),
             "A failover would lack this topic.",
-            "remove the cause named above. If you want no copy, add the name to mirror.topics.exclude.",
+            "if another topic has its name here and production uses the source's topic, keep that one. In this \
+             cluster, read the records that you still need, and then delete the topic. The mirror then copies the \
+             source's topic. Remove any other cause as named above. If you want no copy, add the name to \
+             mirror.topics.exclude.",
         ],
         TopicNotFound => [
             code.text(),

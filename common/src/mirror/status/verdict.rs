@@ -88,7 +88,13 @@ impl Verdict {
             None => !matches!(
                 code(reason),
                 Some(
-                    PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped | LeftBehind
+                    PatternsStopped
+                        | ListingFails
+                        | TopicNotFound
+                        | TopicLeftOut
+                        | TopicSkipped
+                        | LeftBehind
+                        | NameClash
                 )
             ),
         })

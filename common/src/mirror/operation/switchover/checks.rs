@@ -29,7 +29,10 @@ pub fn stops_switchover(reason: &DescribedReason, moves: impl Fn(&str) -> bool) 
         (Some(topic), _) if !moves(topic) => false,
         (
             None,
-            Some(PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped | LeftBehind),
+            Some(
+                PatternsStopped | ListingFails | TopicNotFound | TopicLeftOut | TopicSkipped | LeftBehind
+                | NameClash,
+            ),
         ) => false,
         // The way back counts these records, and asks for their own consent.
         (_, Some(StartsAboveSource)) => false,
