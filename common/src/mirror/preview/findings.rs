@@ -74,8 +74,9 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
         Some(OnlyAtOldSource) => says("some topics match the mirror's patterns, but exist only in this cluster")
             .so("The failback leaves them writable and without a copy, so the readiness check fails afterwards.")
             .fix("at the other cluster, add them to the mirror that copied this one, and move them with a switchover. \
-                  If production does not need them, delete them in this cluster, or name them in mirror.topics.exclude."),
-        Some(OtherAtOldSource) => says("this cluster and the cluster that took over have different topics with the same name")
+                  If production does not need them, delete them in this cluster, or name them in \
+                  mirror.topics.exclude."),
+        Some(OtherAtOldSource) => says("the cluster that took over has a different topic with the same name")
             .so("Kagami never merges two topics. The failback leaves both writable and without a copy, so the \
                  readiness check fails afterwards.")
             .fix("keep the topics at the cluster that took over, because they have the records of production. In this \
