@@ -6,6 +6,7 @@ mod apply;
 mod change;
 mod check;
 pub mod choice;
+mod clients;
 mod create;
 pub mod cuts;
 mod describe;

@@ -273,7 +273,8 @@ async fn clients_follow_a_switchover_there_and_back() -> Result<()> {
     await_sent_away(&paris).await?;
     assert_eq!(stage.paris.cluster.log(1).matches("the bootstrap listener is open").count(), 1);
     stage.sites.run_until(&format!("{TO_PARIS} --dry-run"), |told| told.code == 0).await?;
-    stage.sites.kagami(TO_PARIS).await?;
+    let page = stage.sites.kagami(TO_PARIS).await?;
+    ensure!(page.contains("of paris is open") && !page.contains("bootstrap.servers="), "{page}");
     await_listener(&paris_boot, true).await?;
     await_sent_away(&berlin).await?;
     assert!(!is_open(&berlin_boot).await?);
@@ -300,7 +301,8 @@ async fn only_a_real_failover_of_all_topics_opens_the_listener() -> Result<()> {
     stage.berlin.write("other", 0, batch(&["alone"])).await?;
     assert!(!stage.berlin.cluster.log(1).contains("the bootstrap listener is open"));
 
-    stage.sites.kagami(&format!("{FAILOVER} --all")).await?;
+    let page = stage.sites.kagami(&format!("{FAILOVER} --all")).await?;
+    ensure!(page.contains("of berlin is open") && !page.contains("bootstrap.servers="), "{page}");
     await_listener(&berlin_boot, true).await?;
     stage.sites.kagami(&format!("{FAILOVER} --all --undo")).await?;
     await_listener(&berlin_boot, false).await?;

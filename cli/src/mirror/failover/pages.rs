@@ -14,6 +14,7 @@ use super::screen::{self, Rows, Tense, labelled};
 use super::{Heard, Preview};
 use crate::admin::gather::DescribedPartition;
 use crate::admin::printable;
+use crate::mirror::clients;
 use crate::mirror::cuts::lines;
 use crate::words::{self, count, some_of};
 
@@ -30,6 +31,8 @@ pub struct Places {
     pub broker_flags: String,
     /// `None`: the command knows only the controllers.
     pub bootstrap: Option<String>,
+    /// The bootstrap listener of the mirror, if it is open after the failover.
+    pub open_listener: Option<String>,
     /// The command that takes this failover back.
     pub undo: String,
 }
@@ -275,8 +278,8 @@ fn repair_steps(Places { source, undo, .. }: &Places) -> [String; 2] {
 
 fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
     let Places { source, here, broker_flags, undo, .. } = places;
-    let servers =
-        places.bootstrap.as_ref().map_or(".".to_owned(), |servers| format!(": bootstrap.servers={servers}"));
+    let bootstrap = places.bootstrap.as_ref().filter(|_| places.open_listener.is_none());
+    let servers = bootstrap.map_or(".".to_owned(), |servers| format!(": bootstrap.servers={servers}"));
     if before.repairs_gap() {
         let kept = format!(
             "The copy then gets all that {source} has, whatever this report calls missing or not known."
@@ -296,13 +299,20 @@ fn next_steps(before: &Preview, places: &Places) -> Vec<String> {
             ),
         ];
     }
-    vec![
-        format!("1. Point the clients to {here}{servers}"),
+    let mut steps = match &places.open_listener {
+        Some(listener) => {
+            let [moving, others] = clients::advice(listener, here, source);
+            vec![format!("1. {moving}"), format!("   {others}")]
+        }
+        None => vec![format!("1. Point the clients to {here}{servers}")],
+    };
+    steps.extend([
         format!("2. Check that the consumers have reconnected: kagami group list {broker_flags}"),
         format!(
             "3. If {source} comes back, keep the clients away from it, and fail back: kagami runbook failback"
         ),
-    ]
+    ]);
+    steps
 }
 
 pub fn preview(preview: &Preview, places: &Places) -> String {

@@ -40,6 +40,7 @@ fn places() -> Places {
         here: "berlin".to_owned(),
         broker_flags: "--cluster berlin".to_owned(),
         bootstrap: Some("berlin:9092".to_owned()),
+        open_listener: None,
         undo: UNDO.to_owned(),
     }
 }

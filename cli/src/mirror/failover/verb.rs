@@ -13,6 +13,7 @@ use crate::admin::history::{self, Command, Entry};
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
 use crate::mirror::choice::MirrorChoice;
+use crate::mirror::clients;
 use crate::mirror::older::OlderConsent;
 use crate::mirror::rejoin;
 use crate::mirror::selection::Selection;
@@ -157,7 +158,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         Box::pin(tell_end_of_drill(&mut session, &mirror, seen, &mut before)).await;
     }
     note(&before, before.writable);
-    let places = places(&session, &before, &topic);
+    let mut places = places(&session, &before, &topic);
     if !consent.will_ask() {
         println!("{}", pages::beginning(&before, &places));
     }
@@ -165,6 +166,9 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let mut on_progress = |standing: &Standing| progress.show(&standing.line("writable"));
     let over = finish(&mut session, &mirror, before, &command, began, &mut on_progress).await?;
     drop(progress);
+    if over.standing.left.is_empty() {
+        places.open_listener = Box::pin(clients::open_listener(&mut session, &mirror)).await;
+    }
     Box::pin(tell_end(&mut session, &mirror, &over, &command, &places)).await;
     let missing = shown::sentence(&over.report());
     command.ended(&mut session, &mirror, over.standing.ended(), over.took, &missing).await;
@@ -206,6 +210,7 @@ fn places(session: &Session, preview: &Preview, patterns: &[String]) -> Places {
         undo: format!("kagami mirror failover {} {mirror} {chosen} --undo", site.broker_flags()),
         broker_flags: site.broker_flags(),
         bootstrap: (!session.are_controllers()).then(|| site.bootstrap()),
+        open_listener: None,
     }
 }
 

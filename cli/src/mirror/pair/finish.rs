@@ -14,6 +14,7 @@ use crate::admin::gather::describe_all;
 use crate::admin::history::milliseconds;
 use crate::admin::wait::Standing;
 use crate::failure::Failure;
+use crate::mirror::clients;
 use crate::mirror::cuts::Cuts;
 use crate::mirror::results::tell;
 use crate::mirror::synchronous::await_in_sync;
@@ -76,7 +77,10 @@ pub async fn tell_end(
         Err(failure) => return Err(and(failure, &Box::pin(outlook(pair, topics)).await)),
     };
     step_done(5, &format!("{source} copies from {copy}: {count} of {count} MIRRORING")).await;
-    println!("Clients: bootstrap.servers={}", pair.copy.site().bootstrap());
+    match Box::pin(clients::open_listener(&mut pair.copy, &pair.mirror)).await {
+        Some(listener) => println!("{}", clients::advice(&listener, &copy, &source).join("\n")),
+        None => println!("Clients: bootstrap.servers={}", pair.copy.site().bootstrap()),
+    }
     Box::pin(left_behind::warn(pair, topics, Some(&way_back.mirror))).await;
     Box::pin(await_in_sync(&mut pair.source, &way_back.mirror)).await
 }
