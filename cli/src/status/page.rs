@@ -15,7 +15,7 @@ pub fn text(status: &Status) -> String {
     let of_cluster = [headline::summary(status).join(" · ")].into_iter().chain(headline::roles(status));
     let mut blocks = vec![(status.access.name.clone(), Vec::from_iter(of_cluster))];
     blocks.extend(
-        status.mirrors.iter().map(|mirror| (format!("mirror {}", mirror.name), mirror_lines(mirror))),
+        status.mirrors.iter().map(|mirror| (format!("mirror {}", mirror.name), mirror_lines(status, mirror))),
     );
     let width = blocks.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
     let mut page = Vec::new();
@@ -35,16 +35,19 @@ pub fn text(status: &Status) -> String {
     page.join("\n")
 }
 
-fn mirror_lines(mirror: &MirrorStatus) -> Vec<String> {
+fn mirror_lines(status: &Status, mirror: &MirrorStatus) -> Vec<String> {
     let figure = headline::figure(mirror).map(|figure| format!(", {figure}")).unwrap_or_default();
     let mut lines = vec![format!("{}{figure}.", headline::headline(mirror))];
     lines.extend(headline::sentences(mirror));
-    // The mirror stays like this after a failback, so it cannot tell whether one has run.
+    // The mirror stays like this after a failback. Only a stored role tells that one has run.
     if mirror.condition() == Condition::FailedOver && !mirror.is_taken_back() {
-        lines.push(format!(
-            "These topics have no standby, unless {} copies them already. See `kagami runbook failback`.",
-            mirror.source_name()
-        ));
+        let source = mirror.source_name();
+        lines.push(match status.report.as_ref().is_some_and(|report| report.has_failed_back(&mirror.name)) {
+            true => format!("The standby is now {source}. Its status shows how complete its copy is."),
+            false => format!(
+                "These topics have no standby, unless {source} copies them already. See `kagami runbook failback`."
+            ),
+        });
     }
     if !mirror.groups.is_empty() {
         lines.push(format!("Partitions: {}", headline::counts(mirror)));

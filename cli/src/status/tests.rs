@@ -19,6 +19,7 @@ use protocol::mirror::describe_mirrors::{
     DescribedMirror, GroupOffsets, PartitionDetail, SkippedTopic, TopicPartitions,
 };
 use protocol::mirror::push_state::{DescribedPush, PUSHING};
+use protocol::mirror::roles::{DescribedRole, DescribedSite};
 
 use super::page;
 use crate::Cli;
@@ -301,6 +302,18 @@ fn a_cluster_whose_old_source_has_taken_over_again_sends_its_clients_away() {
     status.mirrors[0].source = None;
     assert!(page::text(&status).contains("--from paris-1:9092 --dry-run"));
     assert!(page::text(&failed_over("berlin", "paris")).contains("no standby"));
+}
+
+#[test]
+fn production_names_its_standby_once_the_old_source_has_failed_back() {
+    for has_failed_back in [false, true] {
+        let page = page::text(&status(vec![PartitionDetail { writable: true, ..copying() }], |report| {
+            let role = DescribedRole { mirror_name: "dr".into(), has_failed_back, ..Default::default() };
+            report.nodes[0].site = Some(DescribedSite { roles: vec![role], ..Default::default() });
+        }));
+        assert_eq!(page.contains("The standby is now paris"), has_failed_back, "{page}");
+        assert_eq!(page.contains("no standby"), !has_failed_back, "{page}");
+    }
 }
 
 #[test]

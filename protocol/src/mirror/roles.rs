@@ -173,6 +173,8 @@ structure! {
         peer_address: StrBytes,
         /// Another site that claims production. Empty: none.
         rival_cluster_id: StrBytes,
+        /// This site has taken over, and the old source has become its standby.
+        has_failed_back: bool,
     }
 
     pub struct DescribedListener {

@@ -9,6 +9,7 @@ use common::metadata::MetadataImage;
 use common::metadata::image::TopicImage;
 use common::mirror::borrowing;
 use common::mirror::reason::{Reason, ReasonCode};
+use common::mirror::role::role_of;
 use common::mirror::source_fence::is_ordered;
 use common::names::is_valid_topic_name;
 use protocol::mirror::describe_mirrors::DescribedMirror;
@@ -49,6 +50,8 @@ pub struct Findings {
     pub(super) taken_back: HashSet<TopicId>,
     /// By partition and the offset of its release: up to here the old source has only markers behind that offset.
     pub(super) markers_until: HashMap<(TopicIdPartition, Offset), Offset>,
+    /// The role had recorded the failback when the last answered question began.
+    pub(super) is_after_failback: bool,
     silence: Option<DrillSilence>,
     pub(super) left_behind: LeftBehind,
 }
@@ -63,8 +66,10 @@ struct DrillSilence {
 /// The records that the old source has behind the offsets at which this cluster took over.
 #[derive(Clone, Default)]
 pub(super) struct BeyondRelease {
-    /// Of each partition whose leader has answered since the release.
+    /// The most that each partition has shown, if its leader has answered since the release.
     records: BTreeMap<i32, i64>,
+    /// By the last answer. A source that was restored has fewer than before.
+    present: BTreeMap<i32, i64>,
     /// `None`: no log has grown since its first answer. What that answer shows may be the lag at the failover.
     grew_ms: Option<i64>,
     /// A switchover has promised that no record stays behind.
@@ -78,6 +83,7 @@ impl BeyondRelease {
             self.grew_ms = Some(now_ms);
         }
         self.breaks_promise |= is_promised && records > earlier.unwrap_or(0);
+        self.present.insert(partition, records);
         self.records.insert(partition, records.max(earlier.unwrap_or(0)));
     }
 
@@ -95,14 +101,20 @@ impl BeyondRelease {
             let detail = format!("records since the switchover: {records}");
             return Some(Reason::new(ReasonCode::SourceTakesWrites, detail));
         }
-        let code =
-            if self.is_growing(now_ms) { ReasonCode::SourceTakesWrites } else { ReasonCode::LeftAtSource };
-        Some(Reason::new(code, format!("records that this cluster lacks: {records}")))
+        let (code, records) = match self.is_growing(now_ms) {
+            true => (ReasonCode::SourceTakesWrites, records),
+            false => (ReasonCode::LeftAtSource, self.present.values().copied().fold(0, i64::saturating_add)),
+        };
+        (records > 0).then(|| Reason::new(code, format!("records that this cluster lacks: {records}")))
     }
 }
 
 pub fn drill_of(image: &MetadataImage, mirror: &str) -> Option<Uuid> {
     Some(image.mirrors.get(mirror)?.mode.drill.as_ref()?.id)
+}
+
+pub fn has_failed_back(image: &MetadataImage, mirror: &str) -> bool {
+    role_of(image, mirror).is_some_and(|role| role.has_failed_back)
 }
 
 /// In a drill the source is meant to take writes.
@@ -143,16 +155,20 @@ impl Findings {
             let topic = current(of).filter(|topic| !topic.is_failover_accepted())?;
             Some(reason.clone().of_topic(topic.name.clone()))
         });
+        // One topic with new records shows that production runs there, for all topics that it has taken over.
+        let is_production_there =
+            self.beyond_release.iter().any(|(of, beyond)| self.taken_back.contains(&of.0) && beyond.total() > 0);
+        // The failback has truncated what an earlier answer showed. The next answer tells if it has left a topic out.
+        let is_outdated = !self.is_after_failback && has_failed_back(image, mirror);
         let writes = self.beyond_release.iter();
         let writes = writes.filter_map(|(of, beyond)| {
             let topic = current(of).filter(|topic| !is_pushed(image, topic))?;
-            let of_records = beyond.reason(now_ms)?;
-            let reasons = match self.taken_back.contains(&topic.id) {
+            let reasons = match is_production_there && self.taken_back.contains(&topic.id) {
                 true => vec![
                     Reason::new(ReasonCode::SourceTakesWrites, TAKEN_BACK),
                     Reason::new(ReasonCode::TakenBack, ""),
                 ],
-                false => vec![of_records],
+                false => vec![beyond.reason(now_ms).filter(|it| !(is_outdated && it.code == ReasonCode::LeftAtSource))?],
             };
             Some(Vec::from_iter(reasons.into_iter().map(|reason| reason.of_topic(topic.name.clone()))))
         });
@@ -177,6 +193,11 @@ impl Findings {
         let silence = self.silence.as_ref().filter(|silence| Some(silence.drill) == drill)?;
         (now_ms - silence.since_ms >= DRILL_PATIENCE_MS)
             .then(|| Reason::new(ReasonCode::SourceSilent, silence.why.as_str()))
+    }
+
+    /// The old source no longer has these topics, and so none of their records.
+    pub fn forget(&mut self, gone: &HashSet<TopicId>) {
+        self.beyond_release.retain(|of, _| !gone.contains(&of.0));
     }
 
     pub fn has_records_beyond(&self, topic: &TopicImage) -> bool {
@@ -322,6 +343,21 @@ mod tests {
             beyond.note(partition, records, false, now_ms);
             assert_eq!(beyond.reason(now_ms).map(|reason| reason.code), code, "at {now_ms}");
         }
+    }
+
+    #[test]
+    fn the_warning_ends_when_the_old_source_no_longer_has_the_records() {
+        let (id, mut beyond) = (TopicId(Uuid::from_u128(1)), BeyondRelease::default());
+        beyond.note(0, 3, false, 0);
+        assert_eq!(beyond.reason(0).unwrap().code, ReasonCode::LeftAtSource);
+
+        let mut found = Findings::default();
+        found.beyond_release.insert((id, None), beyond.clone());
+        found.forget(&HashSet::from([id]));
+        assert!(found.beyond_release.is_empty());
+
+        beyond.note(0, 0, false, 1);
+        assert_eq!(beyond.reason(1), None);
     }
 
     #[test]

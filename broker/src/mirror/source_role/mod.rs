@@ -19,7 +19,7 @@ use futures::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::describe_mirrors::DescribedMirror;
-use protocol::{ApiKey, Request, Response};
+use protocol::{ApiKey, ErrorCode, Request, Response};
 
 pub use self::findings::Findings;
 use self::left_behind::{Seen, Stage};
@@ -124,7 +124,11 @@ impl RoleWatch {
             return Ok(());
         }
         fault::point("mirror.role.ask", &client.mirror).await;
-        let Roles { copies, untold } = roles_at_source(client, &topics).await?;
+        let gone = Box::pin(gone_at_source(client, &topics)).await?;
+        self.findings.lock().forget(&gone);
+        // A source that was formatted anew refuses each question about its earlier topics, which would end this look.
+        let asked = Vec::from_iter(topics.iter().filter(|topic| !gone.contains(&topic.id)).cloned());
+        let Roles { copies, untold } = roles_at_source(client, &asked).await?;
         topics.retain(|topic| topic.is_failover_accepted() || !untold.contains(&topic.id));
         let checked = Checked::of(&topics);
         let (mut released, mut chained): (Vec<_>, Vec<_>) =
@@ -168,9 +172,29 @@ impl RoleWatch {
         found.note_ends(&released, &ends, &switched, self.clock.steady_ms());
         found.markers_until = markers_until;
         found.taken_back = taken_back;
+        found.is_after_failback = findings::has_failed_back(image, &client.mirror);
         found.checked = checked;
         Ok(())
     }
+}
+
+/// The topics that this cluster has taken over, and that the old source no longer has.
+async fn gone_at_source(
+    client: &SourceClient,
+    topics: &[Arc<TopicImage>],
+) -> Result<HashSet<TopicId>, SourceFailure> {
+    let released = Vec::from_iter(topics.iter().filter(|topic| topic.is_failover_accepted()));
+    if released.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let names = Vec::from_iter(released.iter().map(|topic| topic.name.clone()));
+    let metadata = client.metadata(Some(&names)).await?;
+    let gone = released.into_iter().filter(|topic| {
+        metadata.topics.get(&topic.name).is_some_and(|there| {
+            there.error == Some(ErrorCode::UnknownTopicOrPartition) || there.check_id(topic.id).is_err()
+        })
+    });
+    Ok(gone.map(|topic| topic.id).collect())
 }
 
 #[derive(Default)]

@@ -33,6 +33,14 @@ impl ClusterReport {
         newest.into_values().collect()
     }
 
+    /// Whether the old source of this mirror is known to be the standby now.
+    pub fn has_failed_back(&self, mirror: &str) -> bool {
+        self.roles().into_iter().any(|role| {
+            role.has_failed_back
+                && (role.mirror_name.as_str() == mirror || role.reverse_name.as_deref() == Some(mirror))
+        })
+    }
+
     /// Each with its broker.
     pub fn listeners(&self) -> Vec<(i32, &DescribedListener)> {
         self.sites().flat_map(|(id, site)| site.listeners.iter().map(move |one| (id, one))).collect()
