@@ -1,32 +1,52 @@
 //! What a change of sides tells about the clients, if a bootstrap listener moves them.
 
+use std::time::Duration;
+
 use protocol::mirror::DescribeMirrorsRequest;
-use protocol::mirror::roles::{DescribedSite, ListenerState};
+use protocol::mirror::roles::{DescribedRole, DescribedSite, ListenerState, Role};
+use tokio::time::{Instant, sleep};
 
 use crate::admin::printable;
 use crate::session::Session;
 
+/// A broker opens its listener a moment after it shows the partitions as writable.
+const OPENS_WITHIN: Duration = Duration::from_secs(2);
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
 /// The name of a bootstrap listener of the mirror that is open. `None`: the cluster has reported none.
 pub async fn open_listener(session: &mut Session, mirror: &str) -> Option<String> {
-    let ask_brokers = session.are_controllers();
-    let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
-    let told = Box::pin(session.call(request)).await.ok()?;
-    let of_brokers =
-        told.cluster.into_iter().flat_map(|cluster| cluster.brokers).filter_map(|broker| broker.site);
-    told.site.into_iter().chain(of_brokers).find_map(|site| open_at(&site, mirror))
+    let began = Instant::now();
+    loop {
+        let mut is_due = false;
+        for site in Box::pin(sites(session)).await? {
+            // A listener may have the name of the mirror in the other direction.
+            let role = site.roles.iter().find(|role| has_name(role, mirror));
+            let follows = |name: &str| name == mirror || role.is_some_and(|role| has_name(role, name));
+            for listener in site.listeners.iter().filter(|one| follows(one.mirror_name.as_str())) {
+                if listener.state == ListenerState::Open {
+                    return Some(printable(listener.name.as_str()));
+                }
+                is_due |= role.is_some_and(|role| role.role == Role::Production);
+            }
+        }
+        if !is_due || began.elapsed() >= OPENS_WITHIN {
+            return None;
+        }
+        sleep(LOOK_AGAIN).await;
+    }
 }
 
-/// A listener may have the name of the mirror in the other direction.
-fn open_at(site: &DescribedSite, mirror: &str) -> Option<String> {
-    let follows = |name: &str| {
-        name == mirror
-            || site.roles.iter().any(|role| {
-                let names = [Some(role.mirror_name.as_str()), role.reverse_name.as_deref()];
-                names.contains(&Some(name)) && names.contains(&Some(mirror))
-            })
-    };
-    let mut open = site.listeners.iter().filter(|one| one.state == ListenerState::Open);
-    open.find(|one| follows(one.mirror_name.as_str())).map(|one| printable(one.name.as_str()))
+async fn sites(session: &mut Session) -> Option<Vec<DescribedSite>> {
+    let ask_brokers = session.are_controllers();
+    let request = DescribeMirrorsRequest { summary_only: true, ask_brokers, ..Default::default() };
+    let told = session.call(request).await.ok()?;
+    let of_brokers =
+        told.cluster.into_iter().flat_map(|cluster| cluster.brokers).filter_map(|broker| broker.site);
+    Some(told.site.into_iter().chain(of_brokers).collect())
+}
+
+fn has_name(role: &DescribedRole, mirror: &str) -> bool {
+    role.mirror_name.as_str() == mirror || role.reverse_name.as_deref() == Some(mirror)
 }
 
 /// Names no address: the command knows only the one that it uses itself, which may not be meant for applications.

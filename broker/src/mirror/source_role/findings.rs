@@ -156,8 +156,10 @@ impl Findings {
             Some(reason.clone().of_topic(topic.name.clone()))
         });
         // One topic with new records shows that production runs there, for all topics that it has taken over.
-        let is_production_there =
-            self.beyond_release.iter().any(|(of, beyond)| self.taken_back.contains(&of.0) && beyond.total() > 0);
+        let is_production_there = self
+            .beyond_release
+            .iter()
+            .any(|(of, beyond)| self.taken_back.contains(&of.0) && beyond.total() > 0);
         // The failback has truncated what an earlier answer showed. The next answer tells if it has left a topic out.
         let is_outdated = !self.is_after_failback && has_failed_back(image, mirror);
         let writes = self.beyond_release.iter();
@@ -168,7 +170,11 @@ impl Findings {
                     Reason::new(ReasonCode::SourceTakesWrites, TAKEN_BACK),
                     Reason::new(ReasonCode::TakenBack, ""),
                 ],
-                false => vec![beyond.reason(now_ms).filter(|it| !(is_outdated && it.code == ReasonCode::LeftAtSource))?],
+                false => vec![
+                    beyond
+                        .reason(now_ms)
+                        .filter(|it| !(is_outdated && it.code == ReasonCode::LeftAtSource))?,
+                ],
             };
             Some(Vec::from_iter(reasons.into_iter().map(|reason| reason.of_topic(topic.name.clone()))))
         });
