@@ -205,7 +205,14 @@ async fn an_acl_that_the_source_has_from_here_and_that_is_lost_here_fails() -> R
     let found = await_secured(&east, AclsNotCopied).await?;
     ensure!(found["fails"] == true && found.to_string().contains("User:alice"), "{found}");
     acls::set(&east, &original).await?;
-    acls::kagami(&east, "status --wait").await.map(drop)
+    // The status goes on to fail, because the other site has taken over.
+    eventually("the ACL counts as copied", LIMIT, || async {
+        let told = east.kagami("admin", &["status", "-o", "json"]).await?;
+        let status: Value = serde_json::from_str(&told.output)?;
+        ensure!(status["mirrors"][0]["readiness"]["ready"] == true, "{told:?}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 #[tokio::test]
