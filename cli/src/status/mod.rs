@@ -24,6 +24,7 @@ use crate::target::AnyTarget;
 use crate::terminal::Progress;
 use crate::{interrupt, output, words};
 use observe::Observer;
+pub use observe::names_of_clusters;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);

@@ -89,16 +89,22 @@ impl Observer {
         };
         self.remember(entry, &report.nodes);
         if report.other_production_sites().iter().any(|id| !self.known_clusters.contains_key(*id)) {
-            let sites = Vec::from_iter(Site::all_known());
-            let identified = Box::pin(join_all(sites.into_iter().map(identify))).await;
-            self.known_clusters.extend(identified.into_iter().flatten().rev());
+            self.known_clusters.extend(Box::pin(names_of_clusters()).await);
         }
         report.known_clusters.clone_from(&self.known_clusters);
         let broker = report.nodes.iter().find(|node| node.role == Role::Broker && node.trouble.is_none());
         if let Some(broker) = broker.filter(|_| are_controllers) {
             access.bootstrap.clone_from(&broker.address);
         }
-        Status::of(report, access, now_ms(), &|mirror| source_of(mirror).map(|site| site.access()))
+        let mut status =
+            Status::of(report, access, now_ms(), &|mirror| source_of(mirror).map(|site| site.access()));
+        for mirror in &mut status.mirrors {
+            if !mirror.verdict.name_successor(&mirror.name, &self.known_clusters) {
+                self.known_clusters.extend(Box::pin(names_of_clusters()).await);
+                mirror.verdict.name_successor(&mirror.name, &self.known_clusters);
+            }
+        }
+        status
     }
 
     /// Also gives the node that has answered for the whole cluster.
@@ -316,6 +322,13 @@ async fn identify(site: Site) -> Option<(String, String)> {
     let id =
         tokio::time::timeout(OTHER_SITE_PATIENCE, Box::pin(cluster_id(&mut session))).await.ok()?.ok()?;
     Some((id.to_string(), site.name().to_owned()))
+}
+
+/// The names of the cluster files whose clusters answer, by cluster id.
+pub async fn names_of_clusters() -> BTreeMap<String, String> {
+    let sites = Vec::from_iter(Site::all_known());
+    let identified = Box::pin(join_all(sites.into_iter().map(identify))).await;
+    identified.into_iter().flatten().rev().collect()
 }
 
 fn completed(

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use common::mirror::reason::ReasonCode;
 use common::network::http::text_of;
 use protocol::ErrorCode;
 use protocol::outcome::first_error;
@@ -85,7 +86,7 @@ fn status_of(code: ErrorCode) -> StatusCode {
 pub fn check(response: &protocol::Response) -> Result<(), ApiError> {
     let Some((code, message)) = first_error(response) else { return Ok(()) };
     let code = ErrorCode::from_peer(code);
-    let mut error = ApiError::new(code, message.as_deref().unwrap_or(code.message()));
+    let mut error = ApiError::new(code, advice::with_fields(message.as_deref().unwrap_or(code.message())));
     let reason = match response {
         protocol::Response::StartMirrorOperation(response) => {
             error.topic = response.refused_topic.as_deref().map(str::to_owned);
@@ -93,6 +94,9 @@ pub fn check(response: &protocol::Response) -> Result<(), ApiError> {
         }
         protocol::Response::CancelMirrorOperation(response) => response.reason_code.as_deref(),
         protocol::Response::ControlMirror(response) => response.reason_code.as_deref(),
+        protocol::Response::AlterSiteRole(_) if code == ErrorCode::PolicyViolation => {
+            Some(ReasonCode::TwoProductionSites.name())
+        }
         _ => None,
     };
     Err(match reason {

@@ -7,7 +7,11 @@ use super::*;
 const TOPIC_FENCED: &str = "fenced_by_failover";
 
 async fn await_fence(paris: &Api, source: &Side) -> Result<()> {
-    paris.get_until("/v1/status", |status| status.to_string().contains(TOPIC_FENCED)).await?;
+    let is_told_once = |status: &Value| {
+        let findings = status["findings"].to_string();
+        findings.contains(TOPIC_FENCED) && !findings.contains("can still write")
+    };
+    paris.get_until("/v1/status", is_told_once).await?;
     eventually("the old source refuses writes", LIMIT, || async {
         let produced = source.client.another().produce(TOPIC, 0, batch(&["late"])).await?;
         Ok((produced.error_code != ErrorCode::None.code()).then_some(()))

@@ -173,7 +173,9 @@ async fn a_rehearsal_stops_no_producer_and_an_undo_or_an_operator_ends_the_notic
         berlin.operate(OPERATIONS, json!({"kind": "failover"}), "done").await?;
         paris.get_until("/v1/status", fails_as("superseded")).await?;
         if over_http {
-            paris.expect(409, OVERRULE_OVER_HTTP, json!({"force": true})).await?;
+            let refused = paris.expect(409, OVERRULE_OVER_HTTP, json!({"force": true})).await?;
+            let names_field = refused["message"].to_string().contains("`despite_failover`");
+            ensure!(names_field && refused["reason"] == "two_production_sites", "{refused}");
             paris.expect(200, OVERRULE_OVER_HTTP, json!({"force": true, "despite_failover": true})).await?;
         } else {
             let refused = stage.sites.run(OVERRULE).await?;

@@ -249,6 +249,10 @@ impl Preview {
             texts.push(format!(
                 "As soon as {source} answers, it REFUSES writes to these topics until a failback or an undo."
             ));
+            texts.push(format!(
+                "NOT CHECKED: that needs ALTER_CONFIGS on the topics for the mirror's user at {source}, and at Kagami \
+                 ALTER on the mirror. Without them {source} stays writable, and `kagami status` fails."
+            ));
         } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
             texts.push(format!(
                 "The failover cannot stop clients that still reach {source}. Stop them if you can."

@@ -210,6 +210,13 @@ fn require_no_risk(
 ) -> Result<(), Failure> {
     let name = fence.peer_name.as_str();
     let Some(risk) = peer.risk(name, fence.stage, force) else { return Ok(()) };
+    let risk = match peer {
+        Peer::NotKnown(why) if fence.ticket == FAILOVER_TICKET => format!(
+            "{name} has taken over with a failover, and may still be production. {why}. Without the fence, both \
+             clusters could take writes"
+        ),
+        _ => risk,
+    };
     let mirror = words::quoted(&fence.mirror_name);
     let forced = format!("kagami mirror unfence {} --mirror {mirror} --force", here.flags());
     let again = |site: &Site| {
@@ -269,6 +276,12 @@ fn show(ListedFence { fence, topics }: &ListedFence, peer: &Peer) {
         // The command has refused before.
         Peer::TakenOver => {}
         Peer::Lacks(_, topics) => println!("  {}", lack(name, topics)),
+        Peer::NotKnown(why) if fence.ticket == FAILOVER_TICKET => {
+            println!(
+                "  not known    whether {name} is still production, and what clients wrote there. {why}"
+            );
+            println!("  not stopped  clients that still reach {name}");
+        }
         Peer::NotKnown(why) => {
             println!("  not known    whether {name} has taken over, and what clients wrote there. {why}");
             println!(
@@ -328,6 +341,22 @@ fn undo_command(ListedFence { fence, topics }: &ListedFence, peer: &Peer) -> Opt
     Some(format!("kagami mirror failover {flags} --mirror {mirror} --undo {topics} --dry-run"))
 }
 
+/// The fence of a failover has only the address of a listener, which the user's cluster file may not list.
+async fn name_peers(fences: &mut [ListedFence]) {
+    let is_unnamed = |listed: &ListedFence| {
+        listed.fence.ticket == FAILOVER_TICKET && Site::known_at(&listed.fence.peer_name).is_none()
+    };
+    if !fences.iter().any(is_unnamed) {
+        return;
+    }
+    let known = Box::pin(crate::status::names_of_clusters()).await;
+    for listed in fences.iter_mut().filter(|listed| is_unnamed(listed)) {
+        if let Some(name) = known.get(listed.fence.peer_cluster_id.as_str()) {
+            listed.fence.peer_name = text(name);
+        }
+    }
+}
+
 pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
     let UnfenceArguments { target, argument, mirror, force, despite_failover, consent } = arguments;
     let mirror = argument.name.or(mirror);
@@ -336,7 +365,8 @@ pub async fn unfence(arguments: UnfenceArguments) -> Result<(), Failure> {
         .map_err(|_| Failure::usage("unfence can leave two writable clusters. Confirm with --yes"))?;
     let mut session = target.session()?;
     let here = session.site().name().to_owned();
-    let fences = chosen(listing(&mut session, &here).await?.fences, mirror.as_deref(), &here)?;
+    let mut fences = chosen(listing(&mut session, &here).await?.fences, mirror.as_deref(), &here)?;
+    Box::pin(name_peers(&mut fences)).await;
     let names: Vec<String> =
         fences.iter().flat_map(|it| &it.topics).map(|topic| topic.name.to_string()).collect();
     output::fields(json!({ "topics": names }));

@@ -43,9 +43,19 @@ pub fn described(image: &MetadataImage) -> Vec<DescribedRole> {
 }
 
 /// Another cluster has told the address, so it must pass neither for a flag nor for shell code.
-fn change_of_source(mirror: &str, address: &str) -> String {
+pub fn source_superseded(mirror: &str, successor: &str, address: &str) -> Reason {
     let from = flag("--from", if address.is_empty() { "NAME" } else { address });
-    format!("kagami mirror change-source {CLUSTER_FLAGS} {} {from} --dry-run", flag("--mirror", mirror))
+    let mirror = flag("--mirror", mirror);
+    Reason::new(ReasonCode::SourceSuperseded, successor)
+        .mended_by(format!("kagami mirror change-source {CLUSTER_FLAGS} {mirror} {from} --dry-run"))
+}
+
+/// The status puts the flags of the source in place of the last two words, if it knows them.
+pub const ACL_AT_SOURCE: &str = "kagami acl add --cluster SOURCE";
+
+/// Only the source knows the principal of the mirror's credentials. The command refuses the placeholder.
+pub fn grant(operation: &str, resource: &str, name: &str) -> String {
+    format!("{ACL_AT_SOURCE} --principal MIRROR_USER --operation {operation} {}", flag(resource, name))
 }
 
 /// `listeners` are the bootstrap listeners of this broker.
@@ -78,33 +88,32 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
         reasons.extend(heard_by(image, mirror).and_then(|heard| heard.successor.as_ref()).map(|successor| {
             let detail =
                 format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
-            Reason::new(ReasonCode::SourceSuperseded, detail)
-                .mended_by(change_of_source(mirror, &successor.address))
+            source_superseded(mirror, &detail, &successor.address)
         }));
     }
     if is_copy && role.is_none_or(|role| role.role == Role::Standby) {
-        let obstacle = obstacle_to_notice(image, mirror, has_listener);
-        reasons.extend(obstacle.map(|why| Reason::new(ReasonCode::SourceStaysOpen, why)));
+        reasons.extend(obstacle_to_notice(image, mirror, has_listener));
     }
     let is_untold = present_answer(image, mirror).is_some_and(|answer| {
         answer.kind == PeerKind::KeepsRoles && answer.role == Role::Production && !answer.may_alter
     });
     if is_untold && notifies(image, mirror) {
-        reasons.push(Reason::new(ReasonCode::OldSourceNotTold, lacking_permission(mirror)));
+        reasons.push(lacking_permission(ReasonCode::OldSourceNotTold, mirror));
     }
     reasons.extend(role.into_iter().flat_map(|role| of_other_topics(image, mirror, role)));
     reasons
 }
 
-fn lacking_permission(mirror: &str) -> String {
-    format!("the mirror's user lacks ALTER on the mirror '{mirror}' at the source")
+pub fn lacking_permission(code: ReasonCode, mirror: &str) -> Reason {
+    Reason::new(code, format!("the mirror's user lacks ALTER on the mirror '{mirror}' at the source"))
+        .mended_by(grant("alter", "--mirror", mirror))
 }
 
 /// Why the notice of a failover would not close the bootstrap listener of the source.
-fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -> Option<String> {
+fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -> Option<Reason> {
     let answer = &heard_by(image, mirror).filter(|heard| heard.answer.role == Role::Production)?.answer;
     let name = answer.mirror_name.as_str();
-    Some(match (answer.listener, answer.kind) {
+    let why = match (answer.listener, answer.kind) {
         (PeerListener::Absent, _) | (_, PeerKind::Kafka) => return None,
         // An older program does not tell its listeners. Sites usually have the same.
         (PeerListener::NotTold | PeerListener::OtherName, _) if !has_listener => return None,
@@ -112,10 +121,11 @@ fn obstacle_to_notice(image: &MetadataImage, mirror: &str, has_listener: bool) -
         (PeerListener::OtherName, _) => {
             format!("no bootstrap listener of the source names the mirror '{name}'")
         }
-        _ if !answer.may_alter => lacking_permission(name),
+        _ if !answer.may_alter => return Some(lacking_permission(ReasonCode::SourceStaysOpen, name)),
         _ if !has_listener => "this cluster has no bootstrap listener for the mirror".to_owned(),
         _ => return None,
-    })
+    };
+    Some(Reason::new(ReasonCode::SourceStaysOpen, why))
 }
 
 /// Such as a later wave of a migration, or a topic that was failed over alone.

@@ -15,6 +15,7 @@ use protocol::mirror::source_fence::{SourceFenceAnswer, SourceFenceRequest, Topi
 
 use super::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use super::role::asking::{self, Asker};
+use super::role::findings::{grant, lacking_permission};
 use super::role::{copies, heard_by, role_of, taken_over};
 use crate::ids::{BrokerEpoch, TopicId};
 use crate::metadata::MetadataImage;
@@ -109,13 +110,38 @@ pub fn request(
     }
 }
 
+const DENIED: &str =
+    "the mirror's user needs ALTER on the mirror and ALTER_CONFIGS on the topics at the source";
+
+/// The source only counts the topics that it has denied. Its answer about the role tells which permission is missing.
+fn of_trouble(
+    image: &MetadataImage,
+    mirror: &str,
+    trouble: &str,
+    due: &[(&TopicImage, Mandate)],
+) -> Vec<Reason> {
+    let code = ReasonCode::SourceNotFenced;
+    match (trouble.strip_prefix(DENIED), heard_by(image, mirror)) {
+        (Some(how_many), Some(heard)) if heard.answer.may_alter => {
+            let detail = format!("the mirror's user lacks ALTER_CONFIGS at the source{how_many}");
+            let of_topic = |(topic, _): &(&TopicImage, Mandate)| {
+                Reason::new(code, detail.as_str()).of_topic(topic.name.clone()).mended_by(grant(
+                    "alter-configs",
+                    "--topic",
+                    &topic.name,
+                ))
+            };
+            due.iter().map(of_topic).collect()
+        }
+        (Some(_), Some(heard)) => vec![lacking_permission(code, heard.answer.mirror_name.as_str())],
+        _ => vec![Reason::new(code, trouble)],
+    }
+}
+
 /// Empty: each topic is fenced, or needs no fence.
 pub fn trouble_in(answer: &SourceFenceAnswer) -> String {
     let causes = [
-        (
-            answer.denied,
-            "the mirror's user needs ALTER on the mirror and ALTER_CONFIGS on the topics at the source",
-        ),
+        (answer.denied, DENIED),
         (answer.outranked, "the source has taken the writes back, or another cluster has taken over"),
         (answer.held_by_switchover, "a switchover has not ended at the source"),
     ];
@@ -172,7 +198,7 @@ pub fn reasons(image: &MetadataImage, mirror: &str, epoch: BrokerEpoch) -> Vec<R
         reasons.extend(lapsed.iter().map(|(topic, _)| of_topic(awaits_order.clone(), topic)));
     }
     if !due.is_empty() && !order.trouble.is_empty() {
-        reasons.push(Reason::new(ReasonCode::SourceNotFenced, order.trouble.as_str()));
+        reasons.extend(of_trouble(image, mirror, order.trouble.as_str(), &due));
     } else if !due.is_empty() && !order.is_delivered {
         reasons.push(Reason::new(ReasonCode::FenceDue, count(due.len(), "topic")));
     }

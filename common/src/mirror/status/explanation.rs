@@ -310,8 +310,8 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         SourceSuperseded => [
             code.text(),
             "This copy gets nothing that production writes, so a failover to it would lose all those records.",
-            "change the source of this mirror to that cluster, or fail back at the source. First make sure that the \
-             address is yours. If that cluster needs credentials, give --from its name instead.",
+            "change the source of this mirror to that cluster, or fail back at the source. If the command shows an \
+             address, first make sure that it is yours. A cluster that needs credentials needs its name there.",
         ],
         ListenerFollowsNothing => [
             code.text(),

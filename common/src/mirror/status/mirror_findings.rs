@@ -92,6 +92,11 @@ impl MirrorStatus {
         let is_pushed = self.count(Kind::Pushing) + self.count(Kind::PushFailed) > 0;
         let step = match ReasonCode::from_name(&found.code) {
             Some(ReasonCode::TakenBack) => return self.of_taken_back(found, here),
+            Some(
+                ReasonCode::SourceStaysOpen | ReasonCode::OldSourceNotTold | ReasonCode::SourceNotFenced,
+            ) => {
+                return self.with_grants(found);
+            }
             Some(ReasonCode::LeftAtSource) if !is_pushed => self.source.as_ref().map(|source| {
                 let failback = Command::kagami_at("mirror failback", source).option("--from", &here.name);
                 failback.with("--dry-run").to("shows what a failback would do with these records")
@@ -106,6 +111,28 @@ impl MirrorStatus {
             _ => None,
         };
         step.into_iter().fold(found, Finding::run)
+    }
+
+    /// Only the command knows how its user reaches the source.
+    fn with_grants(&self, mut found: Finding) -> Finding {
+        let unaddressed = Command::parse(crate::mirror::role::findings::ACL_AT_SOURCE);
+        let mut has_grant = false;
+        for command in &mut found.remedy {
+            let Some(rest) = command.arguments.strip_prefix(unaddressed.arguments.as_slice()) else {
+                continue;
+            };
+            let at_source = self.source.as_ref().map(|source| Command::kagami_at("acl add", source));
+            let mut addressed = at_source.unwrap_or_else(|| unaddressed.clone());
+            addressed.arguments.extend_from_slice(rest);
+            (*command, has_grant) = (addressed, true);
+        }
+        if has_grant {
+            found = found.fix(
+                "grant the permission at the source. Replace MIRROR_USER with the mirror's principal, such as \
+                 User:mirror.",
+            );
+        }
+        found
     }
 
     /// The finding has the released code of an old source that takes writes.

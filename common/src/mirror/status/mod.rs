@@ -19,6 +19,7 @@ use self::command::{Access, Command};
 use self::finding::{Finding, Severity};
 use self::mirror::MirrorStatus;
 use self::report::ClusterReport;
+use super::reason::ReasonCode;
 
 #[derive(Clone, Debug)]
 pub struct Status {
@@ -39,13 +40,13 @@ impl Status {
         at_ms: i64,
         source_of: &dyn Fn(&DescribedMirror) -> Option<Access>,
     ) -> Status {
+        let of_cluster = cluster::findings(&report, &access, at_ms);
         let mirrors = std::mem::take(&mut report.mirrors).into_iter().map(|(name, told)| {
             let source = told.first().and_then(|first| source_of(&first.mirror));
             let missing = report.missing_parts(|node| told.iter().any(|part| part.broker == node.id));
             MirrorStatus::of(name, &told, missing, source, at_ms)
         });
         let mirrors = mirrors.collect();
-        let of_cluster = cluster::findings(&report, &access, at_ms);
         Status { access, at_ms, report: Some(report), of_cluster, mirrors }
     }
 
@@ -60,9 +61,23 @@ impl Status {
 
     /// Of the cluster and of all its mirrors, the gravest first.
     pub fn findings(&self) -> Vec<Finding> {
-        let of_mirrors = self.mirrors.iter().flat_map(|mirror| mirror.findings(&self.access));
+        let of_mirrors = self.mirrors.iter().flat_map(|mirror| self.findings_of(mirror));
         let mut all = Vec::from_iter(self.of_cluster.iter().cloned().chain(of_mirrors));
         all.sort_by_key(|found| std::cmp::Reverse(found.severity));
+        all
+    }
+
+    /// If the source claims production, a finding of the cluster says so, and what to do.
+    fn findings_of(&self, mirror: &MirrorStatus) -> Vec<Finding> {
+        let mut all = mirror.findings(&self.access);
+        let known = self.report.as_ref().zip(mirror.described.source_cluster_id.as_deref());
+        if known.is_some_and(|(report, source)| report.is_claimed_by(&mirror.name, source)) {
+            all.retain(|found| !found.is(ReasonCode::SourceTakesWrites));
+            for found in all.iter_mut().filter(|found| found.is(ReasonCode::LeftAtSource)) {
+                found.advice.clear();
+                found.remedy.clear();
+            }
+        }
         all
     }
 

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use protocol::mirror::alter_fence::ListedFence;
 use protocol::mirror::roles::{DescribedListener, DescribedRole, DescribedSite, ListenerState, Role};
 use serde_json::{Value, json};
 
 use super::command::{Access, Command};
+use super::fences;
 use super::finding::Finding;
 use super::report::ClusterReport;
 use crate::mirror::reason::{Reason, ReasonCode};
@@ -14,6 +16,10 @@ use crate::words::some_of;
 
 fn not_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
+}
+
+fn has_name(role: &DescribedRole, mirror: &str) -> bool {
+    role.mirror_name.as_str() == mirror || role.reverse_name.as_deref() == Some(mirror)
 }
 
 impl ClusterReport {
@@ -52,7 +58,27 @@ impl ClusterReport {
             let sender = (role.role == Role::Superseded).then_some(role.peer_cluster_id.as_str());
             sender.into_iter().chain(not_empty(&role.rival_cluster_id))
         });
-        ids.collect()
+        let fences = self.fences.iter().filter(|listed| fences::is_of_failover(listed));
+        ids.chain(fences.map(|listed| listed.fence.peer_cluster_id.as_str())).collect()
+    }
+
+    /// The other site of `role` has fenced this cluster. The finding of that fence then tells of the failover.
+    pub(super) fn is_told_by_fence(&self, role: &DescribedRole) -> bool {
+        let is_of_role = |listed: &ListedFence| {
+            let mirror = listed.fence.mirror_name.as_str();
+            fences::is_of_failover(listed)
+                && listed.fence.peer_cluster_id == role.peer_cluster_id
+                && has_name(role, mirror)
+        };
+        self.fences.iter().any(is_of_role)
+    }
+
+    /// A finding of the cluster tells that `source`, the source of `mirror`, claims production.
+    pub(super) fn is_claimed_by(&self, mirror: &str, source: &str) -> bool {
+        self.roles().into_iter().filter(|role| has_name(role, mirror)).any(|role| {
+            (role.role == Role::Superseded && role.peer_cluster_id.as_str() == source)
+                || not_empty(&role.rival_cluster_id) == Some(source)
+        })
     }
 
     fn name_of(&self, cluster_id: &str) -> String {
@@ -106,12 +132,18 @@ impl ClusterReport {
         Some(self.listeners().into_iter().map(value).collect())
     }
 
-    /// Each reason with its finding.
-    pub(super) fn role_findings(&self, here: &Access) -> Vec<(Reason, Finding)> {
+    /// Each reason with its finding, unless another finding tells of it.
+    pub(super) fn role_findings(&self, here: &Access) -> Vec<(Reason, Option<Finding>)> {
         let mut all = Vec::new();
         for role in self.roles() {
-            all.extend((role.role == Role::Superseded).then(|| self.superseded(role, here)));
-            all.extend(not_empty(&role.rival_cluster_id).map(|rival| self.two_sites(role, rival, here)));
+            if role.role == Role::Superseded {
+                let (reason, finding) = self.superseded(role, here);
+                all.push((reason, (!self.is_told_by_fence(role)).then_some(finding)));
+            }
+            if let Some(rival) = not_empty(&role.rival_cluster_id) {
+                let (reason, finding) = self.two_sites(role, rival, here);
+                all.push((reason, Some(finding)));
+            }
         }
         let listeners = self.listeners();
         let unopened = listeners
@@ -121,7 +153,7 @@ impl ClusterReport {
             let detail = format!("{} of mirror {}", one.name.as_str(), one.mirror_name.as_str());
             let reason = Reason::new(ReasonCode::SourceListenerClosed, detail);
             let finding = Finding::from(&reason).of_nodes([*broker]);
-            (reason, finding)
+            (reason, Some(finding))
         }));
         all
     }
@@ -161,8 +193,43 @@ impl ClusterReport {
         };
         let detail = format!("{first} and {}, for mirror {mirror}", self.name_of(rival));
         let reason = Reason::new(ReasonCode::TwoProductionSites, detail);
-        let finding = Finding::from(&reason);
+        let mut finding = Finding::from(&reason);
+        // The finding of a superseded site has its own commands.
+        if role.role != Role::Superseded {
+            finding.remedy = self.choices(role, rival, here);
+        }
         (reason, finding)
+    }
+
+    /// Only the operator knows where production shall run, so both ways are shown.
+    fn choices(&self, role: &DescribedRole, rival: &str, here: &Access) -> Vec<Command> {
+        let (mirror, other) = (role.mirror_name.as_str(), self.name_of(rival));
+        let known = self.known_clusters.get(rival);
+        let at_rival =
+            |verb: &str| Some(Command::parse(&format!("kagami {verb}")).option("--cluster", known?));
+        let undo = |failover: Command| failover.option("--mirror", mirror).with("--all --undo --dry-run");
+        let failback = |failback: Command, from: &str| failback.option("--from", from).with("--dry-run");
+        let copies_rival = self
+            .mirrors
+            .get(mirror)
+            .into_iter()
+            .flatten()
+            .any(|told| told.mirror.source_cluster_id.as_deref() == Some(rival));
+        let (name, is_peer) = (here.name.as_str(), role.peer_cluster_id.as_str() == rival);
+        let keep_here = match is_peer && !copies_rival {
+            true => at_rival("mirror failover").map(undo),
+            false => at_rival("mirror failback").map(|command| failback(command, name)),
+        };
+        let keep_rival = match copies_rival {
+            true => undo(Command::kagami("mirror failover")),
+            false => failback(Command::kagami("mirror failback"), known.map_or("HOST:PORT", String::as_str)),
+        };
+        let unfence = Command::kagami("mirror unfence").option("--mirror", mirror).with("--force --dry-run");
+        let mut all =
+            Vec::from_iter(keep_here.map(|command| command.to(format!("if production shall run at {name}"))));
+        all.push(keep_rival.to(format!("if production shall run at {other}")));
+        all.push(unfence.to(format!("only if {other} is lost")));
+        all
     }
 }
 

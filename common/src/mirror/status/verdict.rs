@@ -11,6 +11,7 @@ use super::finding::{Finding, Severity};
 use crate::config::mirror::GROUPS_WAIT_EXCLUDE;
 use crate::mirror::readiness::shortened;
 use crate::mirror::reason::{Reason, ReasonCode};
+use crate::mirror::role::findings::source_superseded;
 use crate::mirror_summary::NAMED;
 use crate::words::{number, quoted};
 
@@ -52,6 +53,27 @@ impl Verdict {
         for command in self.reasons.iter_mut().filter_map(|reason| reason.command.as_mut()) {
             *command = access.fill(command).replace(char::is_control, " ").into();
         }
+    }
+
+    /// Calls the cluster that has taken over from the source by the user's name for it. `known` has the names by
+    /// cluster id. False: such a cluster is still without a name.
+    pub fn name_successor(
+        &mut self,
+        mirror: &str,
+        known: &std::collections::BTreeMap<String, String>,
+    ) -> bool {
+        let mut are_named = true;
+        for reason in
+            self.reasons.iter_mut().filter(|reason| code(reason) == Some(ReasonCode::SourceSuperseded))
+        {
+            match known.iter().find(|(id, _)| reason.text.contains(&format!("cluster {id}"))) {
+                Some((id, name)) => {
+                    *reason = source_superseded(mirror, &format!("{name} (cluster {id})"), name).described()
+                }
+                None => are_named = false,
+            }
+        }
+        are_named
     }
 
     pub fn with_code(&self, wanted: ReasonCode) -> impl Iterator<Item = &DescribedReason> {
