@@ -1,0 +1,95 @@
+{{/* Parts of the pods of controllers and brokers. Each template takes (list $ ROLE). */}}
+
+{{/* Kubernetes replaces $(NODE_ID), so no shell is needed. */}}
+{{- define "kagami.nodeArguments" -}}
+{{- $ := index . 0 -}}
+{{- $role := index . 1 -}}
+{{- $host := include "kagami.host" (list $ $role "$(NODE_ID)") -}}
+{{- if eq $role "controller" -}}
+- --config=/etc/kagami/config/founding.properties
+{{ end -}}
+- --config=/etc/kagami/config/{{ $role }}.properties
+{{- if (get $.Values $role).configSecret }}
+- --config=/etc/kagami/secret-config/secret.properties
+{{- end }}
+- --override=node.id=$(NODE_ID)
+{{- if eq $role "broker" }}
+{{- $advertised := printf "INTERNAL://%s:9091,CLIENT://%s:9092" $host $host }}
+{{- if $.Values.external.enabled }}
+{{- $advertised = printf "%s,EXTERNAL://%s" $advertised (replace "{id}" "$(NODE_ID)" $.Values.external.address) }}
+{{- end }}
+- --override=advertised.listeners={{ $advertised }}
+{{- if $.Values.broker.rackLabel }}
+- --override=broker.rack=$(RACK)
+{{- end }}
+{{- end }}
+{{- if $.Values.tls.enabled }}
+{{- range list "ssl" "quorum.ssl" }}
+{{- if $.Values.tls.secretPerNode }}
+- --override={{ . }}.keystore.location=/etc/kagami/tls/$(NODE_ID)/tls.crt
+- --override={{ . }}.keystore.key.location=/etc/kagami/tls/$(NODE_ID)/tls.key
+- --override={{ . }}.truststore.location=/etc/kagami/tls/$(NODE_ID)/ca.crt
+{{- else }}
+- --override={{ . }}.keystore.location=/etc/kagami/tls/{{ $role }}-$(NODE_ID).pem
+- --override={{ . }}.truststore.location=/etc/kagami/tls/ca.pem
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "kagami.nodeVariables" -}}
+{{- $ := index . 0 -}}
+- name: NODE_ID
+  valueFrom:
+    fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+{{- with (get $.Values (index . 1)).rackLabel }}
+- name: RACK
+  valueFrom:
+    fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}
+{{- end }}
+{{- end }}
+
+{{- define "kagami.nodeMounts" -}}
+{{- $ := index . 0 -}}
+- {name: data, mountPath: /var/lib/kagami}
+- {name: config, mountPath: /etc/kagami/config, readOnly: true}
+{{- if (get $.Values (index . 1)).configSecret }}
+- {name: secret-config, mountPath: /etc/kagami/secret-config, readOnly: true}
+{{- end }}
+{{- if $.Values.tls.enabled }}
+- {name: tls, mountPath: /etc/kagami/tls, readOnly: true}
+{{- end }}
+{{- if $.Values.masterKeys.secret }}
+- {name: master-keys, mountPath: /etc/kagami/master-keys, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "kagami.nodeVolumes" -}}
+{{- $ := index . 0 -}}
+{{- $role := index . 1 -}}
+- name: config
+  configMap: {name: {{ $.Release.Name }}-{{ $role }}}
+{{- with (get $.Values $role).configSecret }}
+{{ include "kagami.secretVolume" (list "secret-config" .) }}
+{{- end }}
+{{- $tlsSecret := include "kagami.tlsSecret" . }}
+{{- if and $.Values.tls.enabled $.Values.tls.secretPerNode }}
+- name: tls
+  projected:
+    defaultMode: 288
+    sources:
+      {{- range $id := include "kagami.ids" . | splitList "," }}
+      - secret:
+          name: {{ $tlsSecret }}-{{ $id }}
+          items:
+            {{- range list "tls.crt" "tls.key" "ca.crt" }}
+            - {key: {{ . }}, path: {{ $id }}/{{ . }}}
+            {{- end }}
+      {{- end }}
+{{- else if $.Values.tls.enabled }}
+{{ include "kagami.secretVolume" (list "tls" $tlsSecret) }}
+{{- end }}
+{{- with $.Values.masterKeys.secret }}
+{{ include "kagami.secretVolume" (list "master-keys" .) }}
+{{- end }}
+{{- end }}

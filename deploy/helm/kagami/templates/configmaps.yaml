@@ -1,0 +1,26 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "kagami.metadata" (list . "controller" "controller") | nindent 2 }}
+data:
+  controller.properties: |
+    {{- include "kagami.controller.properties" . | nindent 4 }}
+  # Only empty controllers use this key. It is outside the pods' checksum, so that a new broker restarts no controller.
+  founding.properties: |
+    controller.quorum.founding.brokers={{ include "kagami.ids" (list . "broker") }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "kagami.metadata" (list . "broker" "broker") | nindent 2 }}
+data:
+  broker.properties: |
+    {{- include "kagami.broker.properties" . | nindent 4 }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "kagami.metadata" (list . "command" "cluster") | nindent 2 }}
+data:
+  {{ .Release.Name }}.properties: |
+    {{- include "kagami.clusterFile" . | nindent 4 }}

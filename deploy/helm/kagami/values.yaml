@@ -1,0 +1,141 @@
+# docs/run/kubernetes.md explains these values. Secrets are only named here: create them before you install.
+
+# Required. Make it once with `kagami storage random-uuid`, and never change it.
+clusterId: ""
+
+image:
+  # Required. There is no public image: scripts/image.sh builds one.
+  repository: ""
+  # Empty means the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+controller:
+  # An odd number. The node ids begin at 101.
+  replicas: 3
+  # Kubernetes does not let an upgrade change these. An empty className means the default storage class.
+  storage: {size: 5Gi, className: ""}
+  # Further keys of the properties file. They win over the chart's defaults.
+  config: {}
+  # A Secret whose key secret.properties has keys with passwords. They win over `config`.
+  configSecret: ""
+  # How long a pod goes on serving after SIGTERM, until its stop is safe. The grace period is 30 s longer.
+  stopWaitSeconds: 600
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+  # Without an entry, the pods are spread over machines.
+  topologySpreadConstraints: []
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+
+broker:
+  # At most 100. The node ids begin at 1.
+  replicas: 3
+  storage: {size: 100Gi, className: ""}
+  config: {}
+  configSecret: ""
+  stopWaitSeconds: 600
+  # A label of the pod that gives broker.rack, such as topology.kubernetes.io/zone. The chart does not set the label.
+  rackLabel: ""
+  # Ports that are open only while this cluster is production (docs/run/moving-clients.md).
+  bootstrapListener:
+    # The mirror that decides. Empty means no such ports.
+    mirror: ""
+    # The id of the cluster that is production at first.
+    firstClusterId: ""
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+  topologySpreadConstraints: []
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+  podLabels: {}
+
+# One Service for each broker, for the other site and for clients outside Kubernetes.
+external:
+  enabled: false
+  # HOST:PORT, where {id} stands for the node id. PORT is the Service's port, and with NodePort also the node port.
+  address: ""
+  # LoadBalancer, NodePort or ClusterIP.
+  type: LoadBalancer
+  # The port of the bootstrap listener at the same host. It may contain {id}.
+  bootstrapPort: "9095"
+  # For each Service. The values may contain {id}.
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+tls:
+  enabled: false
+  # Secrets with ca.pem, and with the files of `kagami certificate`: controller-ID.pem, broker-ID.pem and admin.pem.
+  # An empty name means RELEASE-controller-tls, RELEASE-broker-tls or RELEASE-admin-tls.
+  controllerSecret: ""
+  brokerSecret: ""
+  adminSecret: ""
+  # Use Secrets with tls.crt, tls.key and ca.crt instead, as cert-manager writes them.
+  # Each node then has its own Secret, whose name is that of its role followed by -ID.
+  secretPerNode: false
+
+# Both need tls.enabled.
+auth:
+  # Turns SCRAM-SHA-512 on for clients. The key `users` has the first users, as for --add-scram-file.
+  usersSecret: ""
+  # Refuses whatever no ACL allows. Without SCRAM, clients then need certificates.
+  acls: false
+  # Beside User:CN=admin and the brokers.
+  superUsers: []
+
+masterKeys:
+  # A Secret whose key master.keys is the file of `kagami master-key new`.
+  secret: ""
+
+mirrors:
+  # The TOML text for `kagami mirror apply`. A Job applies it after each install and upgrade.
+  file: ""
+  # A Secret with NAME.properties for each source. The Job and the console see its files in /etc/kagami/clusters.
+  sourcesSecret: ""
+  # Apply the file even if a check of a source fails.
+  force: false
+
+# The Jobs for mirrors, backups and the check before an upgrade.
+jobs:
+  # Refuse an upgrade that would remove a broker with replicas, or a controller that votes.
+  shrinkCheck: true
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+  nodeSelector: {}
+  tolerations: []
+
+console:
+  enabled: false
+  readOnly: true
+  # Further clusters to show, from mirrors.sourcesSecret.
+  clusters: []
+  # Without these three, only `kubectl port-forward` reaches the console. With them, it gets a Service.
+  # The first Secret has tls.crt and tls.key, and the second has the key `password`.
+  tlsSecret: ""
+  passwordSecret: ""
+  hosts: []
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+  nodeSelector: {}
+  tolerations: []
+
+backup:
+  enabled: false
+  schedule: "0 * * * *"
+  # An existing PersistentVolumeClaim. It gets the file RELEASE.snapshot.
+  claim: ""
+
+# The first two need the Prometheus Operator. Use `labels` to match its selectors.
+monitoring:
+  podMonitor: {enabled: false, labels: {}}
+  alerts: {enabled: false, labels: {}}
+  # A ConfigMap with the label by which Grafana's sidecar finds dashboards.
+  dashboard: {enabled: false, labels: {grafana_dashboard: "1"}}
