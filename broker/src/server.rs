@@ -62,6 +62,7 @@ use crate::metadata::lifecycle::{ControlledShutdown, Lifecycle, Registration, is
 use crate::metadata::loader::{AHEAD_PATIENCE, MetadataLoader};
 use crate::metadata::master_keys::MasterKeyCheck;
 use crate::metadata::pulses;
+use crate::metadata::roll_call::RollCall;
 use crate::metadata::store::MetadataStore;
 use crate::metadata::{
     ChannelError, ControllerChannel, DynamicBrokerConfig, MetadataCache, MetadataPublisher, QuorumVoter,
@@ -246,13 +247,23 @@ impl BrokerServer {
             cache: applied.clone(),
             heartbeat_interval: milliseconds(config.broker_heartbeat_interval_ms),
             session_timeout: milliseconds(config.broker_session_timeout_ms),
-            registration_timeout: milliseconds(config.initial_broker_registration_timeout_ms),
+            registration_timeout: u64::try_from(config.initial_broker_registration_timeout_ms)
+                .map_or(Duration::MAX, Duration::from_millis),
             registration: registration(&config, &logs.manager, &bound, logs.previous_broker_epoch),
             registered,
             caught_up: caught_up.clone(),
             controlled_shutdown: controlled_shutdown.clone(),
             offline_directories,
         };
+        let roll_call = RollCall {
+            channel: channel.clone(),
+            snapshot: loader.store.path().to_owned(),
+            has_logs: !logs.manager.logs().is_empty(),
+        };
+        let token = control.shutdown_token();
+        control.spawn("roll-call", async move {
+            token.run_until_cancelled(roll_call.run()).await;
+        });
         spawn_control(&control, loader, lifecycle);
         if let Some(own) = own_rights.clone() {
             let (telling, shutdown) =

@@ -35,6 +35,7 @@ use crate::api::ApiContext;
 use crate::api::clients::{ClientThreads, Forwarded};
 use crate::api::connection::incoming;
 use crate::api::door::Door;
+use crate::api::founding::FoundingWatch;
 use crate::api::mirror_reports::MirrorReports;
 use crate::api::peers::Peers;
 use crate::api::pulses::PulseWatch;
@@ -152,7 +153,9 @@ impl ControllerServer {
 
         let client_threads = ClientThreads::new().map_err(StartError::Threads)?;
         let listener = MetadataListener::new();
-        let raft_config = raft_config(&config, &meta, &transport);
+        let founding = FoundingWatch::new(&config.founding_brokers);
+        let mut raft_config = raft_config(&config, &meta, &transport);
+        raft_config.founding_obstacle = Some(founding.obstacle());
         migrate_first_release(raft_config.clone()).await?;
         let raft = RaftLog::open(raft_config, listener.clone()).await?;
         let tasks = TaskGroup::new();
@@ -184,6 +187,7 @@ impl ControllerServer {
             peers: Peers::new(meta.cluster_id, config.node_id.0, transport.clone()),
             transport: transport.clone(),
             pulses: PulseWatch::new(settings.session_timeout_ms),
+            founding,
             settings,
             controller,
             listener: listener.clone(),
@@ -194,7 +198,12 @@ impl ControllerServer {
             rivals: Rivals::default(),
             forwarded: Forwarded::new(&client_threads),
             acls_known_at: Default::default(),
-            endpoints: kafka.iter().map(|(endpoint, _, address)| reached_at(endpoint, *address)).collect(),
+            endpoints: config
+                .advertised_listeners
+                .iter()
+                .zip(&kafka)
+                .map(|(told, (_, _, bound))| reached_at(told, *bound))
+                .collect(),
             entrances: entrances.clone(),
             shutdown: shutdown.clone(),
             config: Arc::new(config),
@@ -327,6 +336,11 @@ struct StatusPages {
 
 impl Status for StatusPages {
     fn readiness(&self) -> Result<(), String> {
+        if let Some(reason) = self.context.founding.lost_quorum()
+            && self.context.raft.status().log_end_index == 0
+        {
+            return Err(reason);
+        }
         ready(&self.context.controller.status().borrow(), self.context.raft.has_contact())?;
         self.context.node.logins.readiness()
     }
@@ -384,6 +398,7 @@ fn raft_config(
     raft.transport = transport.clone();
     raft.voters = configured_voters(config);
     raft.address = announced_address(config);
+    raft.auto_join = config.auto_join_enable;
     raft.heartbeat_ms = config.quorum_heartbeat_interval_ms;
     raft.election_timeout_ms = config.quorum_election_timeout_ms;
     raft.max_payload_bytes = MAX_PAYLOAD_BYTES;
@@ -409,13 +424,11 @@ pub(crate) fn announced_address(config: &ControllerConfig) -> Option<String> {
     Some(own.to_string())
 }
 
-/// How a listener's endpoint is told to others: the host as configured, the port as bound.
-fn reached_at(endpoint: &common::config::ListenerEndpoint, bound: SocketAddr) -> Endpoint {
-    let mut reached = endpoint.to_endpoint();
-    reached.port = bound.port();
-    if reached.host.is_empty() || reached.host == "0.0.0.0" || reached.host == "::" {
-        reached.host =
-            if bound.ip().is_unspecified() { "localhost".to_owned() } else { bound.ip().to_string() };
+/// How an advertised listener is told to others.
+fn reached_at(advertised: &common::config::ListenerEndpoint, bound: SocketAddr) -> Endpoint {
+    let mut reached = advertised.to_endpoint();
+    if reached.port == 0 {
+        reached.port = bound.port();
     }
     reached
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use common::network::grpc::Transport;
 use openraft::SnapshotPolicy;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::error::OpenError;
@@ -38,6 +39,10 @@ pub struct RaftLogConfig {
     /// Where the other controllers reach this one, `host:port`. `None`: not known, so this controller does not announce
     /// itself.
     pub address: Option<String>,
+    /// While this holds a reason, empty voters found no quorum.
+    pub founding_obstacle: Option<watch::Receiver<Option<String>>>,
+    /// Whether this controller, while it leads, gives the place of a voter that has lost its directory to its successor.
+    pub auto_join: bool,
     /// How this controller dials the others: in plaintext, or with its certificate.
     pub transport: Transport,
     /// The controller's formatted directory; the log lives in `quorum` below it.
@@ -59,6 +64,8 @@ impl RaftLogConfig {
             cluster_id: cluster_id.into(),
             voters: Vec::new(),
             address: None,
+            founding_obstacle: None,
+            auto_join: false,
             transport: Transport::default(),
             data_dir: data_dir.into(),
             heartbeat_ms: 50,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use openraft::errors::{InitializeError, RaftError};
 use openraft::impls::BasicNode;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::config::VoterId;
@@ -23,6 +24,7 @@ const ATTEMPTS_PER_WARNING: u32 = 20;
 pub(crate) struct Founding {
     pub me: VoterId,
     pub voters: Vec<(u64, String)>,
+    pub obstacle: Option<watch::Receiver<Option<String>>>,
     pub raft: Raft,
     pub store: Store,
     pub peers: Arc<Peers>,
@@ -49,7 +51,12 @@ impl Founding {
                 return;
             }
             let answers = self.ask().await;
-            let reason = match decide(self.me, &self.store.founding(), &self.voters, &answers) {
+            let obstacle = self.obstacle.as_ref().and_then(|obstacle| obstacle.borrow().clone());
+            let step = match (decide(self.me, &self.store.founding(), &self.voters, &answers), obstacle) {
+                (Step::Persist(_) | Step::Initialise(_), Some(reason)) => Step::Wait(reason),
+                (step, _) => step,
+            };
+            let reason = match step {
                 Step::Observe => {
                     tracing::info!(
                         "this controller founds no quorum: there is one already, or it is not listed in \

@@ -25,6 +25,7 @@ const MAX_OBSERVERS: usize = 16;
 /// As Kafka forgets an observer.
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);
 const TEND_INTERVAL: Duration = Duration::from_millis(200);
+const REPLACEMENT_PATIENCE: Duration = Duration::from_secs(30);
 
 type Changes = ChangeMembers<VoterId, BasicNode>;
 type Instant<C> = alias::InstantOf<C>;
@@ -112,6 +113,26 @@ impl View {
             return Ok(());
         }
         Err(RaftLogError::Behind(next.node_id))
+    }
+
+    /// A silent voter, and the observer that has its node id and its address. That node has lost its directory.
+    fn replacement(&self, me: VoterId, silence: Duration) -> Option<(VoterId, VoterId)> {
+        // The change needs a majority of the present voters too, and half a change would block all others.
+        if self.joint || self.check_majority(&self.voters, me, silence).is_err() {
+            return None;
+        }
+        let mut silent = self.voters.iter().filter(|voter| !self.answers(**voter, me, silence));
+        silent.find_map(|lost| {
+            let address = self.nodes.get(lost)?;
+            let (successor, _) = self.nodes.iter().find(|(id, at)| {
+                id.node_id == lost.node_id
+                    && *at == address
+                    && !self.voters.contains(*id)
+                    && self.answers(**id, me, silence)
+                    && self.has_caught_up(**id)
+            })?;
+            Some((*lost, *successor))
+        })
     }
 
     /// Whether an observer is gone: silent for long, or silent while its node answers with another directory.
@@ -400,6 +421,32 @@ impl<C: Types> Changer<C> {
         }
     }
 
+    /// `controller.quorum.auto.join.enable`. The node ids of the voters never change here. Ends when the consensus ends.
+    pub async fn replace_lost_voters(self) {
+        loop {
+            C::sleep(TEND_INTERVAL).await;
+            match self.view() {
+                Ok(view) if view.replacement(self.me, self.silence).is_some() => {}
+                Err(MembershipError::Shutdown) => return,
+                _ => continue,
+            }
+            // Only a view within the turn counts: an operator may have removed that voter a moment ago.
+            let Ok(turn) = self.take_turn() else { continue };
+            let Ok(view) = self.view() else { continue };
+            let Some((lost, successor)) = view.replacement(self.me, self.silence) else { continue };
+            let mut voters = view.voters;
+            voters.remove(&lost);
+            voters.insert(successor);
+            let deadline = C::now() + REPLACEMENT_PATIENCE;
+            match self.change((turn, None), ChangeMembers::ReplaceAllVoters(voters), deadline).await {
+                Ok(()) => {
+                    tracing::info!(%lost, %successor, "a controller with a new directory replaces its former voter");
+                }
+                Err(error) => tracing::debug!(%error, "membership not changed"),
+            }
+        }
+    }
+
     /// Finishes a change that an earlier leader has begun, and removes observers that are gone. Ends when the
     /// consensus ends.
     pub async fn tend(self) {
@@ -465,6 +512,32 @@ mod tests {
         assert_eq!(check(&[1, 2, 3, 4]), Err(MembershipError::NoMajority { answering: 2, voters: 4 }));
         assert!(view.has_caught_up(voter(2)));
         assert!(!view.has_caught_up(voter(3)) && !view.has_caught_up(voter(4)));
+    }
+
+    #[test]
+    fn only_a_caught_up_observer_with_the_id_and_address_of_a_silent_voter_replaces_it() {
+        let (heard, new) = (Some(Duration::ZERO), VoterId { node_id: 3, directory_id: Uuid::from_u128(7) });
+        let replacement = |change: &dyn Fn(&mut View)| {
+            let members = [voter(1), voter(2), voter(3), new];
+            let mut view = View {
+                voters: (1..=3).map(voter).collect(),
+                joint: false,
+                nodes: members.map(|id| (id, format!("c{}:1", id.node_id))).into(),
+                silent_for: BTreeMap::from([(voter(2), heard), (voter(3), None), (new, heard)]),
+                lag: BTreeMap::from([(new, 0)]),
+                end_index: 1_000,
+            };
+            change(&mut view);
+            view.replacement(voter(1), Duration::from_secs(1))
+        };
+        assert_eq!(replacement(&|_| {}), Some((voter(3), new)));
+        assert_eq!(replacement(&|view| view.joint = true), None);
+        assert_eq!(replacement(&|view| view.voters.retain(|id| id.node_id != 3)), None, "removed");
+        assert_eq!(replacement(&|view| view.silent_for.extend([(voter(3), heard)])), None, "it answers");
+        assert_eq!(replacement(&|view| view.silent_for.extend([(voter(2), None)])), None, "no majority");
+        assert_eq!(replacement(&|view| view.silent_for.extend([(new, None)])), None, "silent too");
+        assert_eq!(replacement(&|view| view.lag.extend([(new, CAUGHT_UP_ENTRIES + 1)])), None, "behind");
+        assert_eq!(replacement(&|view| view.nodes.extend([(new, "other:1".to_owned())])), None, "elsewhere");
     }
 
     #[test]

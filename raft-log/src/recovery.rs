@@ -9,6 +9,7 @@
 //! If the caller has a newer state than the survivor, that state replaces the log, as in a restore.
 
 mod plan;
+mod prepared;
 mod replay;
 mod restore;
 mod separation;
@@ -29,8 +30,10 @@ use openraft::{EntryPayload, LogIdOptionExt as _, Membership};
 use uuid::Uuid;
 
 pub use plan::{Plan, Position, RecoveryError, StoppedVoter, TERMS_SKIPPED, check};
+pub(crate) use prepared::adopt_prepared;
+pub use prepared::prepare;
 pub use replay::replay;
-pub use restore::{Beginning, check_all_lost, restore};
+pub use restore::{Beginning, check_all_lost, check_no_log, restore};
 pub use separation::{check_address, separate};
 
 use crate::config::{Identity, VoterId, quorum_directory};

@@ -105,6 +105,10 @@ impl ControllerChannel {
         }
     }
 
+    pub(super) fn redial(&self, address: &str) {
+        self.controllers.redial(address);
+    }
+
     /// The quorum's members, as the active controller has them.
     pub fn learn(&self, members: &[QuorumMember]) {
         self.controllers.learn(members);

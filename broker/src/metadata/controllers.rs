@@ -144,6 +144,22 @@ impl Controllers {
         }
     }
 
+    /// Another process has answered there. The name may have a new address by now, and only a new connection finds it.
+    pub fn redial(&self, address: &str) {
+        let mut known = self.known.write();
+        let mut all = known.to_vec();
+        for controller in all.iter_mut().filter(|controller| controller.address == address) {
+            let announced = controller.announced.as_ref().map(|announced| Announced {
+                incarnation: announced.incarnation,
+                proved: AtomicBool::new(false),
+            });
+            if let Ok(new) = Controller::new(&self.transport, controller.node_id, address, announced) {
+                *controller = new;
+            }
+        }
+        *known = Arc::new(all);
+    }
+
     /// Somebody answers there for another cluster.
     pub fn note_stranger(&self, address: &str, answer: &str) {
         if self.strangers.lock().insert(address.to_owned()) {

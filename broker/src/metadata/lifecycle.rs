@@ -65,7 +65,7 @@ pub struct Lifecycle {
     pub cache: Arc<MetadataCache>,
     pub heartbeat_interval: Duration,
     pub session_timeout: Duration,
-    /// How long a quorum that is not there is waited for.
+    /// How long a quorum that is not there is waited for. `Duration::MAX`: without a limit.
     pub registration_timeout: Duration,
     pub registration: Registration,
     /// Tells the loader, which publishes nothing before its image holds the registration.
@@ -153,6 +153,11 @@ impl Lifecycle {
                 Err(error @ ChannelError::NoActiveController { .. }) => {
                     warn!(%error, "not registered yet");
                     // The last attempts are short, and must not fill the log.
+                    sleep(REGISTER_PAUSE).await;
+                    continue;
+                }
+                // A name may still resolve to an address that another cluster has got meanwhile.
+                Err(ChannelError::OtherCluster { .. }) if self.registration_timeout == Duration::MAX => {
                     sleep(REGISTER_PAUSE).await;
                     continue;
                 }

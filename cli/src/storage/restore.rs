@@ -31,6 +31,10 @@ pub struct Restore {
     /// With --restore: brokers whose disks are gone too.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "cluster_id")]
     lost_broker: Vec<i32>,
+    /// With --restore: the controller is formatted but has no metadata, and may be running. Its next start completes
+    /// the restore.
+    #[arg(long, conflicts_with = "cluster_id")]
+    at_next_start: bool,
 }
 
 pub fn id_and_file(text: &str) -> Result<(BrokerId, PathBuf), &'static str> {
@@ -60,7 +64,7 @@ impl Restore {
             lost_brokers: self.lost_broker.into_iter().map(BrokerId).collect(),
         };
         let newest = remains.newest().map_err(|error| Failure::refused(error.to_string()))?;
-        let restored = restore(config, &newest, self.keep, dry_run).await;
+        let restored = restore(config, &newest, self.keep, self.at_next_start, dry_run).await;
         let directory = restored.map_err(|error| Failure::refused(error.to_string()))?;
 
         let (offset, backup_offset) = (newest.image.offset.0, remains.backup.offset.0);
@@ -85,8 +89,9 @@ impl Restore {
             true => format!("Nothing was written. {} would be {what}.", directory.display()),
             false => {
                 let next = output::next("kagami runbook quorum-lost".to_owned());
+                let (is, start) = if self.at_next_start { ("will be", "Restart") } else { ("is", "Start") };
                 format!(
-                    "{} is {what}.\nStart this controller, then add the others: {next}",
+                    "{} {is} {what}.\n{start} this controller, then add the others: {next}",
                     directory.display()
                 )
             }

@@ -118,9 +118,9 @@ const KEYS: &[ConfigDef] = &[
     ),
     ConfigDef::new(
         "initial.broker.registration.timeout.ms",
-        types::POSITIVE_INT,
+        types::int_from(-1),
         Some("60000"),
-        "How long the first registration may take before the broker gives up.",
+        "How long the first registration may take before the broker gives up. With -1 it never gives up.",
     ),
     ConfigDef::new(
         "inter.broker.listener.name",

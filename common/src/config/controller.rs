@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::ids::ControllerId;
+use crate::ids::{BrokerId, ControllerId};
 use crate::security::http_headers::is_loopback;
 use crate::security::tls::ClientAuth;
 
@@ -29,9 +29,14 @@ pub struct ControllerConfig {
     pub node_id: ControllerId,
     /// Where admin clients speak the Kafka protocol.
     pub listeners: Vec<ListenerEndpoint>,
+    /// What clients are told, one for each of `listeners`. Port 0 stands for the port that is bound.
+    pub advertised_listeners: Vec<ListenerEndpoint>,
     /// Where other controllers and the brokers connect.
     pub quorum_listener: HostPort,
     pub controller_quorum_voters: Vec<QuorumVoter>,
+    /// The brokers that must report that they have no metadata before a quorum is founded.
+    pub founding_brokers: Vec<BrokerId>,
+    pub auto_join_enable: bool,
     /// A controller has one data directory.
     pub log_dir: PathBuf,
     pub metrics_listener: Option<HostPort>,
@@ -100,7 +105,12 @@ impl ControllerConfig {
         let listeners = listeners(&reader)?;
         let node = NodeFile { properties, listeners: &listeners, inter_broker_listener: None };
         let security = SecurityConfig::read(&node, &mut warnings)?;
+        let own_entry = voters.iter().find(|voter| voter.node_id == node_id);
+        let own_address = own_entry.map_or(&quorum_listener, |voter| &voter.address);
         let config = ControllerConfig {
+            advertised_listeners: advertised_listeners(&reader, &listeners, &own_address.host)?,
+            founding_brokers: founding_brokers(&reader, &voters)?,
+            auto_join_enable: reader.boolean("controller.quorum.auto.join.enable")?,
             admin_listener: admin_listener(&reader, &listeners, &security)?,
             security,
             node_id: ControllerId(node_id),
@@ -192,6 +202,46 @@ pub(super) fn listeners(reader: &Reader<'_>) -> Result<Vec<ListenerEndpoint>, Co
     Ok(listeners)
 }
 
+/// `own_host` is the host at which the other controllers reach this one.
+fn advertised_listeners(
+    reader: &Reader<'_>,
+    listeners: &[ListenerEndpoint],
+    own_host: &str,
+) -> Result<Vec<ListenerEndpoint>, ConfigError> {
+    const KEY: &str = "advertised.listeners";
+    let is_wildcard = |host: &str| matches!(host, "" | "0.0.0.0" | "::");
+    // A file that brokers use too names their listeners as well.
+    let mut items = reader.list(KEY)?;
+    items.retain(|item| {
+        let name = item.split("://").next().unwrap_or_default();
+        listeners.iter().any(|listener| listener.name.eq_ignore_ascii_case(name))
+    });
+    let protocols = ProtocolMap::parse(reader.text("listener.security.protocol.map")?)?;
+    let given = parse_listeners(KEY, &items.join(","), &protocols)?;
+    let advertised = listeners.iter().map(|listener| {
+        let mut told = given.iter().find(|given| given.name == listener.name).unwrap_or(listener).clone();
+        if is_wildcard(&told.address.host) {
+            let hosts = [listener.address.host.as_str(), own_host];
+            let host = hosts.into_iter().find(|host| !is_wildcard(host)).unwrap_or("localhost");
+            told.address = HostPort::new(host, told.address.port);
+        }
+        told
+    });
+    Ok(advertised.collect())
+}
+
+fn founding_brokers(reader: &Reader<'_>, voters: &[QuorumVoter]) -> Result<Vec<BrokerId>, ConfigError> {
+    const KEY: &str = "controller.quorum.founding.brokers";
+    let broker = |item: &str| match item.parse::<i32>() {
+        Ok(id) if voters.iter().any(|voter| voter.node_id == id) => {
+            Err(ConfigError::inconsistent(KEY, id, "that is the node id of a controller"))
+        }
+        Ok(id) if id >= 0 => Ok(BrokerId(id)),
+        _ => Err(ConfigError::invalid(KEY, item, "allowed is a list of node ids, such as 1,2,3")),
+    };
+    reader.list(KEY)?.into_iter().map(broker).collect()
+}
+
 fn admin_listener(
     reader: &Reader<'_>,
     listeners: &[ListenerEndpoint],
@@ -261,8 +311,26 @@ mod tests {
     }
 
     #[test]
+    fn a_wildcard_listener_is_advertised_with_the_host_of_the_own_voter_entry() {
+        for (listener, advertised, expected) in [
+            ("CONTROLLER://0.0.0.0:9093", "", "CONTROLLER://c1:9093"),
+            ("CONTROLLER://[::]:9093", "OF_A_BROKER://b1:9092", "CONTROLLER://c1:9093"),
+            ("CONTROLLER://:9093", "controller://outside:1", "CONTROLLER://outside:1"),
+            ("CONTROLLER://inside:9093", "", "CONTROLLER://inside:9093"),
+        ] {
+            let voters = ("controller.quorum.voters", "10@c1:9094");
+            let (config, _) =
+                with(&[("listeners", listener), ("advertised.listeners", advertised), voters]).unwrap();
+            assert_eq!(config.advertised_listeners[0].to_string(), expected);
+        }
+    }
+
+    #[test]
     fn what_does_not_fit_is_refused() {
         let cases: &[(&[(&str, &str)], &str)] = &[
+            (&[("advertised.listeners", "CONTROLLER://c1")], "NAME://host:port"),
+            (&[("controller.quorum.founding.brokers", "1-3")], "a list of node ids"),
+            (&[("controller.quorum.founding.brokers", "1,10")], "node id of a controller"),
             (&[("node.id", "11")], "does not list it"),
             (&[("admin.listener", "0.0.0.0:9095")], "must be a loopback address"),
             (&[("log.dirs", "/a,/b")], "one directory"),

@@ -8,6 +8,12 @@ const TABLES: &[&[ConfigDef]] = &[KEYS, super::security::KEYS];
 
 /// In the order of their names, Kafka's first.
 const KEYS: &[ConfigDef] = &[
+    ConfigDef::new(
+        "advertised.listeners",
+        ValueType::List,
+        None,
+        "The addresses that clients are told. Without it, a wildcard listener has the host of its voter entry.",
+    ),
     shared_keys::ALTER_CONFIG_POLICY_CLASS_NAME,
     shared_keys::AUTO_CREATE_TOPICS_ENABLE,
     ConfigDef::new(
@@ -90,6 +96,12 @@ const KEYS: &[ConfigDef] = &[
         ValueType::String,
         None,
         "Where the HTTP API is served, as host:port, with the security of the first of listeners. Off if absent.",
+    ),
+    ConfigDef::new(
+        "controller.quorum.founding.brokers",
+        ValueType::List,
+        Some(""),
+        "Node ids of brokers. Empty controllers found a quorum only after each has reported that it has no metadata.",
     ),
     shared_keys::METRICS_LISTENER,
     ConfigDef::new(

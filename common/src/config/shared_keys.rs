@@ -50,9 +50,8 @@ pub(super) const CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: ConfigDef = ConfigDef::new(
     "controller.quorum.auto.join.enable",
     ValueType::Boolean,
     Some("false"),
-    "Whether a controller adds itself to the quorum.",
-)
-.only("false");
+    "Whether a controller with a new directory replaces the silent voter with its node id and address.",
+);
 pub(super) const CONTROLLER_QUORUM_VOTERS: ConfigDef = ConfigDef::new(
     "controller.quorum.voters",
     ValueType::List,

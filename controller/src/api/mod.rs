@@ -9,6 +9,7 @@ mod cluster_report;
 pub mod connection;
 pub mod door;
 pub mod failover_reports;
+pub mod founding;
 mod health;
 pub mod lifecycle;
 mod log_ends;
@@ -67,6 +68,7 @@ pub struct ApiContext {
     pub reports: MirrorReports,
     pub questions: Questions,
     pub pulses: PulseWatch,
+    pub founding: founding::FoundingWatch,
     pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,

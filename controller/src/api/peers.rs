@@ -18,6 +18,8 @@ use tonic::transport::Channel;
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// With the TLS handshake. The relay uses these channels too, and must get through to a distant or busy leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Notices that the machine or the pod at an address is gone, which TCP alone would not for minutes.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// What another controller says of itself.
@@ -61,6 +63,7 @@ impl Peers {
         .await;
         let mut known = self.known.lock();
         for (id, answer) in answers {
+            let is_answered = answer.is_ok();
             // At an address that has changed hands another controller may answer.
             if let Ok(Ok(answer)) = answer
                 && answer.get_ref().node_id == id
@@ -71,6 +74,11 @@ impl Peers {
                 let master_keys = answer.master_key_ids.into_iter().map(KeyId).collect();
                 let certificate_ends_ms = Some(answer.certificate_ends_ms).filter(|at_ms| *at_ms > 0);
                 known.insert(id, (now, Peer { endpoints, features, master_keys, certificate_ends_ms }));
+            } else if is_answered {
+                // The name may have a new address by now, and only a new connection finds it.
+                self.channels
+                    .lock()
+                    .retain(|to, _| !members.iter().any(|(other, at)| *other == id && at == to));
             }
         }
         known.iter().map(|(id, (_, peer))| (*id, peer.clone())).collect()
@@ -103,7 +111,13 @@ impl Peers {
         if let Some(channel) = channels.get(address) {
             return Some(channel.clone());
         }
-        let channel = self.transport.channel(&grpc::endpoint(address).ok()?.connect_timeout(CONNECT_TIMEOUT));
+        let endpoint = grpc::endpoint(address)
+            .ok()?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_while_idle(true);
+        let channel = self.transport.channel(&endpoint);
         channels.insert(address.to_owned(), channel.clone());
         Some(channel)
     }

@@ -216,6 +216,10 @@ impl Peers for Services {
         request: Request<wire::IdentifyRequest>,
     ) -> Result<Response<wire::IdentifyResponse>, Status> {
         self.context.check_cluster(&request.get_ref().cluster_id)?;
+        if let Some((broker, has_metadata)) = super::founding::report_in(request.metadata()) {
+            self.check_broker(connection_of(&request)?, broker.0)?;
+            self.context.founding.note(broker, has_metadata);
+        }
         Ok(Response::new(wire::IdentifyResponse {
             node_id: self.context.node.id,
             cluster_id: self.context.node.cluster_id.to_string(),

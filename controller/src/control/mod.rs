@@ -11,6 +11,7 @@ pub mod election;
 pub mod fast_detection;
 pub mod feature;
 pub mod fewer_replicas;
+pub mod founding;
 pub mod hand_over;
 pub mod health;
 pub mod heartbeat;

@@ -28,7 +28,7 @@ pub enum RestoreError {
     Quorum(#[from] RecoveryError),
     #[error(
         "{} is formatted already. If a restore has made that directory, start the controller. If the directory has \
-         survived, use `kagami quorum recover`. Otherwise move the directory away",
+         survived, use `kagami quorum recover`. If it is new and has no metadata, add --at-next-start",
         .0.display()
     )]
     Formatted(PathBuf),
@@ -47,11 +47,12 @@ pub enum RestoreError {
 }
 
 /// Gives the controller's directory. A dry run makes the same checks and writes nothing. `keep` is the node id of
-/// the controller that the operator wants to restore.
+/// the controller that the operator wants to restore. With `at_next_start`, its directory may be formatted and in use.
 pub async fn restore(
     file: &Path,
     newest: &Newest<'_>,
     keep: Option<i32>,
+    at_next_start: bool,
     dry_run: bool,
 ) -> Result<PathBuf, RestoreError> {
     let (config, _) = ControllerConfig::from_properties(&properties_file::load(file)?)?;
@@ -64,25 +65,40 @@ pub async fn restore(
         _ => {}
     }
     let directory = config.log_dir.clone();
-    match storage::load(&directory) {
-        Err(StorageError::NotFormatted(_)) => {}
+    let formatted = match storage::load(&directory) {
+        Err(StorageError::NotFormatted(_)) => None,
         Err(error) => return Err(error.into()),
+        Ok(meta) if at_next_start => Some(meta),
         Ok(_) => return Err(RestoreError::Formatted(directory)),
-    }
+    };
     let address = announced_address(&config).ok_or(RestoreError::NoAddress)?;
     let transport = Transport::open(&config.security.quorum, newest.cluster_id, None)?;
-    recovery::check_all_lost(&transport, &directory, newest.cluster_id, &configured_voters(&config)).await?;
+    let mut voters = configured_voters(&config);
+    if let Some(meta) = formatted {
+        meta.check(&directory, newest.cluster_id, own)?;
+        voters.push((voter_id(&meta).node_id, address.clone()));
+        recovery::check_no_log(&transport, newest.cluster_id, &voters).await?;
+        if !dry_run {
+            recovery::prepare(&directory, beginning(newest, &meta, address)).await?;
+        }
+        return Ok(directory);
+    }
+    recovery::check_all_lost(&transport, &directory, newest.cluster_id, &voters).await?;
     if dry_run {
         return Ok(directory);
     }
     storage::create_dir_durably(&directory)?;
     let _lock = DirectoryLock::acquire(&directory)?;
     let (cluster_id, directory_id) = (newest.cluster_id.to_owned(), storage::random_uuid());
-    let meta = MetaProperties { cluster_id: cluster_id.clone(), node_id: config.node_id.0, directory_id };
-    let image = newest.restored(directory_id.0.as_u64_pair().1);
-    let (voter, state, term) = (voter_id(&meta), snapshot::write(&image), image.term.0);
-    recovery::restore(&directory, Beginning { cluster_id, voter, address, state, term }).await?;
+    let meta = MetaProperties { cluster_id, node_id: own, directory_id };
+    recovery::restore(&directory, beginning(newest, &meta, address)).await?;
     // Last: a formatted directory without a store would found an empty cluster.
     storage::write(&directory, &meta)?;
     Ok(directory)
+}
+
+fn beginning(newest: &Newest<'_>, meta: &MetaProperties, address: String) -> Beginning {
+    let image = newest.restored(storage::random_uuid().0.as_u64_pair().1);
+    let (voter, state, term) = (voter_id(meta), snapshot::write(&image), image.term.0);
+    Beginning { cluster_id: meta.cluster_id.clone(), voter, address, state, term }
 }

@@ -97,6 +97,10 @@ impl Peer {
 
     fn refused(&self, status: &tonic::Status) -> Failure {
         self.peers.heed(self.target, status);
+        if status.code() == tonic::Code::PermissionDenied {
+            let address = self.called.lock().clone();
+            self.peers.redial(&address);
+        }
         self.failed(format_args!("{:?}: {}", status.code(), status.message()))
     }
 

@@ -26,8 +26,10 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The default of 64 KiB would make a batch wait for several round trips.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+/// A connection that leads to another process than the wanted one is made anew so often.
+const REDIAL_AFTER: Duration = Duration::from_secs(2);
 
-/// Connections to the other voters: made when first used, then kept for ever.
+/// Connections to the other voters: made when first used, then kept while the right process answers.
 pub(crate) struct Peers {
     transport: Transport,
     cluster_id: String,
@@ -43,7 +45,7 @@ pub(crate) struct Peers {
     /// When a log line has told of another process with this identity.
     duplicate_told: Mutex<Option<Instant>>,
     message_limit_bytes: usize,
-    channels: Mutex<HashMap<(String, Use), Channel>>,
+    channels: Mutex<HashMap<(String, Use), (Channel, Instant)>>,
     pub(super) silence: Silence,
 }
 
@@ -96,7 +98,7 @@ impl Peers {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), purpose);
         let channel = match channels.get(&key) {
-            Some(channel) => channel.clone(),
+            Some((channel, _)) => channel.clone(),
             None => {
                 let endpoint = endpoint(address)?
                     .connect_timeout(CONNECT_TIMEOUT)
@@ -105,12 +107,17 @@ impl Peers {
                     .keep_alive_while_idle(true)
                     .initial_stream_window_size(STREAM_WINDOW_BYTES)
                     .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-                channels.entry(key).or_insert(self.transport.channel(&endpoint)).clone()
+                channels.entry(key).or_insert((self.transport.channel(&endpoint), Instant::now())).0.clone()
             }
         };
         Ok(RaftClient::new(channel)
             .max_decoding_message_size(self.message_limit_bytes)
             .max_encoding_message_size(self.message_limit_bytes))
+    }
+
+    /// Another process has answered there. The name may have a new address by now, and only a new connection finds it.
+    pub(super) fn redial(&self, address: &str) {
+        self.channels.lock().retain(|(to, _), (_, made)| to != address || made.elapsed() < REDIAL_AFTER);
     }
 
     /// Asks who listens at the address. An error is for people.

@@ -28,6 +28,7 @@ use crate::network::admission::{Admission, Process};
 use crate::network::client::PeerFactory;
 use crate::network::peers::Peers;
 use crate::network::server;
+use crate::recovery;
 use crate::snapshot::Snapshots;
 use crate::state_machine::StateMachine;
 use crate::store::Store;
@@ -40,6 +41,7 @@ use crate::unknown_data;
 pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result<RaftLog, OpenError> {
     let raft_config = Arc::new(config.consensus()?);
     let identity = Identity { cluster_id: config.cluster_id.clone(), voter: config.voter };
+    recovery::adopt_prepared(&config).await?;
     let (store, snapshots) = {
         let (data_dir, identity) = (config.data_dir.clone(), identity.clone());
         let opened = tokio::task::spawn_blocking(move || open_files(&data_dir, &identity));
@@ -90,6 +92,7 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
         let founding = Founding {
             me: config.voter,
             voters: config.voters.clone(),
+            obstacle: config.founding_obstacle.clone(),
             raft: raft.clone(),
             store: store.clone(),
             peers: peers.clone(),
@@ -108,6 +111,9 @@ pub async fn start(config: RaftLogConfig, listener: Arc<dyn Listener>) -> Result
     let changer = Changer::new(raft.clone(), config.voter, silence);
     let admission = Admission::new(peers.clone());
     tasks.push(start("quorum-membership", Box::pin(changer.clone().tend())));
+    if config.auto_join {
+        tasks.push(start("quorum-auto-join", Box::pin(changer.clone().replace_lost_voters())));
+    }
     if let Some(address) = config.address.clone() {
         let announcer = Announcer {
             me: config.voter,

@@ -44,6 +44,17 @@ pub fn check_all_lost<'a>(
         if quorum_directory(data_dir).exists() {
             return Err(RecoveryError::HasStore(quorum_directory(data_dir)));
         }
+        check_no_log(transport, cluster_id, configured).await
+    })
+}
+
+/// An error: one of these controllers has a log.
+pub fn check_no_log<'a>(
+    transport: &'a Transport,
+    cluster_id: &'a str,
+    configured: &'a [(u64, String)],
+) -> BoxFuture<'a, Result<(), RecoveryError>> {
+    Box::pin(async move {
         let asked = configured.iter().map(|(_, address)| async move {
             (address.clone(), probe(transport, address, cluster_id, PROBE_PATIENCE).await)
         });

@@ -15,6 +15,10 @@ pub use crate::security::node_name::NodeName;
 
 /// In the metadata of a refusal: the calling broker was unregistered, and its key is barred.
 pub const BARRED_KEY: &str = "kagami-barred";
+/// In the metadata of Identify, with the caller's node id: the caller is a broker that has no metadata (ADR 98).
+pub const EMPTY_BROKER_KEY: &str = "kagami-empty-broker";
+/// The same for a broker that has metadata.
+pub const BROKER_WITH_METADATA_KEY: &str = "kagami-broker-with-metadata";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{address}' is not an address of the form host:port: {reason}")]
