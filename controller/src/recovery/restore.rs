@@ -28,7 +28,8 @@ pub enum RestoreError {
     Quorum(#[from] RecoveryError),
     #[error(
         "{} is formatted already. If a restore has made that directory, start the controller. If the directory has \
-         survived, use `kagami quorum recover`. If it is new and has no metadata, add --at-next-start",
+         survived, use `kagami quorum recover`. If it is new and has no metadata, add --at-next-start. Otherwise move \
+         the directory away",
         .0.display()
     )]
     Formatted(PathBuf),
