@@ -1,11 +1,13 @@
 //! The broker daemon.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use broker::server::{BrokerServer, StartError};
 use common::config::{BrokerConfig, ConfigDef, ConfigError, Properties, Review, Warning};
 use common::network::grpc::Transport;
 use common::process::daemon::Daemon;
+use common::process::safe_stop::StopAnswer;
 use common::process::storage;
 use common::security::node_name::NodeName;
 
@@ -62,6 +64,14 @@ impl Daemon for Broker {
 
     async fn failed(&self) -> String {
         self.0.failed().await
+    }
+
+    fn stop_wait(config: &BrokerConfig) -> Duration {
+        Duration::from_millis(config.controlled_shutdown_wait_ms)
+    }
+
+    async fn ask_to_stop(&self) -> StopAnswer {
+        self.0.ask_to_stop().await
     }
 
     async fn shutdown(self) {

@@ -11,6 +11,7 @@ mod directory_watch;
 mod endpoints;
 mod health;
 mod hold_metrics;
+mod in_sync;
 mod metrics;
 mod mirror_metrics;
 mod mirroring;
@@ -31,9 +32,10 @@ use common::ids::{BrokerEpoch, BrokerId, IncarnationId};
 use common::network::Entrances;
 use common::network::grpc::{Transport, TransportError};
 use common::process::clock::SystemClock;
+use common::process::safe_stop::StopAnswer;
 use common::process::storage::{DirectoryLock, StorageError};
 use common::process::task::TaskGroup;
-use common::process::telemetry::{Metrics, Status};
+use common::process::telemetry::{Metrics, Status, StatusSlot};
 use common::security::node_name::NodeName;
 use common::security::sealing;
 use common::service::{Authorizer, Logins, Node, Quotas, Role};
@@ -87,6 +89,8 @@ const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(4);
 const TASK_TIMEOUT: Duration = Duration::from_millis(2_500);
 const TASKS_TIMEOUT: Duration = Duration::from_millis(5_500);
 const LEAST_TASK_TIMEOUT: Duration = Duration::from_millis(200);
+/// Leaves time for a second controller if the first one hangs.
+const ASK_TO_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Kafka's `min.incremental.fetch.session.eviction.ms`.
 const FETCH_SESSION_EVICTION_MS: u64 = 120_000;
 
@@ -161,6 +165,9 @@ impl BrokerServer {
         let entrances = Entrances::load(&config.listeners, &config.security)?;
         entrances.register(transport.tls(), &metrics);
         let bound = Bound::bind(&config).await?;
+        let (http, status_slot) = (TaskGroup::new(), StatusSlot::default());
+        let metrics_address = serve_metrics(&config, status_slot.clone(), &http).await?;
+        let until_started = http.shutdown_token().drop_guard();
         let logs = open_logs(&config, &storage).await?;
 
         let channel = Arc::new(channel(transport.clone(), &config, &storage.cluster_id)?);
@@ -335,7 +342,6 @@ impl BrokerServer {
         listeners.spawn("health", health.run(listeners.shutdown_token()));
         let addresses = bound.addresses();
         serve_listeners(&config, bound, context, &metrics, &listeners);
-        let http = TaskGroup::new();
         let status = StatusPages {
             cache: applied,
             channel: channel.clone(),
@@ -344,7 +350,8 @@ impl BrokerServer {
             master_keys,
             logins,
         };
-        let metrics_address = serve_metrics(&config, metrics, status.clone(), &http).await?;
+        status_slot.fill(metrics, status.clone());
+        until_started.disarm();
 
         for (name, address) in &addresses {
             info!(broker = config.node_id.0, listener = %name, %address, "listening");
@@ -403,6 +410,17 @@ impl BrokerServer {
     /// Resolves with the reason when the broker cannot go on.
     pub fn failed(&self) -> BoxFuture<'_, String> {
         Box::pin(self.control.failed())
+    }
+
+    /// Asks the active controller whether this broker can stop without harm.
+    pub fn ask_to_stop(&self) -> BoxFuture<'_, StopAnswer> {
+        Box::pin(async move {
+            if self.channel.broker_epoch() == BrokerEpoch(-1) {
+                return StopAnswer::Permitted;
+            }
+            let answer = self.channel.ask_to_stop(ASK_TO_STOP_TIMEOUT).await;
+            answer.map_or(StopAnswer::Unanswered, StopAnswer::from)
+        })
     }
 
     /// Moves leaderships away, then stops everything in the reverse order of its start.

@@ -1,10 +1,12 @@
 //! The controller daemon.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use common::config::{ConfigDef, ConfigError, ControllerConfig, Properties, Review, Warning};
 use common::network::grpc::Transport;
 use common::process::daemon::Daemon;
+use common::process::safe_stop::StopAnswer;
 use common::process::storage;
 use common::security::node_name::NodeName;
 use controller::server::{ControllerServer, StartError};
@@ -63,6 +65,14 @@ impl Daemon for Controller {
 
     async fn failed(&self) -> String {
         self.0.failed().await
+    }
+
+    fn stop_wait(config: &ControllerConfig) -> Duration {
+        Duration::from_millis(config.controlled_shutdown_wait_ms)
+    }
+
+    async fn ask_to_stop(&self) -> StopAnswer {
+        self.0.ask_to_stop().await
     }
 
     async fn shutdown(self) {

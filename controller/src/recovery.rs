@@ -5,11 +5,10 @@ mod restore;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use common::config::{ConfigError, ControllerConfig};
+use common::config::{ConfigError, ControllerConfig, Properties};
 use common::ids::BrokerId;
 use common::metadata::{MetadataImage, snapshot};
 use common::network::grpc::{Transport, TransportError};
-use common::process::properties_file::{self, PropertiesFileError};
 use common::process::storage::{self, DirectoryLock, MetaProperties, StorageError};
 pub use raft_log::VoterId;
 use raft_log::recovery::{self, NewerState};
@@ -24,8 +23,6 @@ use crate::server::{announced_address, configured_voters, voter_id};
 
 #[derive(Debug, Error)]
 pub enum StoppedError {
-    #[error(transparent)]
-    Properties(#[from] PropertiesFileError),
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
@@ -69,9 +66,8 @@ pub struct StoppedController {
 
 impl StoppedController {
     /// By its properties file.
-    pub fn configured(file: &Path) -> Result<StoppedController, StoppedError> {
-        let properties = properties_file::load(file)?;
-        let (config, _) = ControllerConfig::from_properties(&properties)?;
+    pub fn configured(properties: &Properties) -> Result<StoppedController, StoppedError> {
+        let (config, _) = ControllerConfig::from_properties(properties)?;
         let meta = storage::load(&config.log_dir)?;
         if meta.node_id != config.node_id.0 {
             return Err(StoppedError::NodeId { formatted: meta.node_id, configured: config.node_id.0 });
@@ -185,15 +181,13 @@ mod tests {
         let directory = root.path().join("data");
         storage::format(std::slice::from_ref(&directory), "MkU3OEVBNTcwNTJENDM2Qg", 101, false)
             .expect("formatted");
-        let file = root.path().join("controller.properties");
         let configured = |voters: &str| {
             let text = format!(
                 "node.id=101\nlisteners=CONTROLLER://127.0.0.1:0\nquorum.listener=127.0.0.1:0\nlog.dirs={}\n\
                  controller.quorum.voters={voters}\n",
                 directory.display()
             );
-            std::fs::write(&file, text).expect("written");
-            StoppedController::configured(&file).expect("stopped")
+            StoppedController::configured(&Properties::parse(&text).expect("properties")).expect("stopped")
         };
         let refused =
             configured("101@127.0.0.1:1,102@127.0.0.1:2").separate_address().await.map(str::to_owned);

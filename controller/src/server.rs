@@ -14,9 +14,10 @@ use common::metadata::{first_release, snapshot};
 use common::network::grpc::{Transport, TransportError};
 use common::network::{self, InFlightBytes, Limits};
 use common::process::clock::SystemClock;
+use common::process::safe_stop::StopAnswer;
 use common::process::storage::{self, DirectoryLock, StorageError, first_users};
 use common::process::task::TaskGroup;
-use common::process::telemetry::{Metrics, NetworkMetrics, Status};
+use common::process::telemetry::{Metrics, NetworkMetrics, Status, StatusSlot};
 use common::security::node_name::NodeName;
 use common::security::sealing;
 use common::service::{Authorizer, Dispatcher, Logins, Node, Quotas, Role};
@@ -151,6 +152,16 @@ impl ControllerServer {
             None => None,
         };
 
+        let tasks = TaskGroup::new();
+        let shutdown = tasks.shutdown_token();
+        let (metrics_address, status_slot) =
+            (http.as_ref().map(|(_, address)| *address), StatusSlot::default());
+        if let Some((bound, _)) = http {
+            let serving = network::http::serve_status(bound, status_slot.clone(), shutdown.clone());
+            tasks.spawn("metrics listener", serving);
+        }
+        let until_opened = shutdown.clone().drop_guard();
+
         let client_threads = ClientThreads::new().map_err(StartError::Threads)?;
         let listener = MetadataListener::new();
         let founding = FoundingWatch::new(&config.founding_brokers);
@@ -158,8 +169,7 @@ impl ControllerServer {
         raft_config.founding_obstacle = Some(founding.obstacle());
         migrate_first_release(raft_config.clone()).await?;
         let raft = RaftLog::open(raft_config, listener.clone()).await?;
-        let tasks = TaskGroup::new();
-        let shutdown = tasks.shutdown_token();
+        until_opened.disarm();
         let settings =
             ControlSettings { first_users, ..ControlSettings::new(meta.cluster_id.clone(), &config) };
         let rebalance_interval = config.auto_leader_rebalance_enable.then(|| {
@@ -196,6 +206,7 @@ impl ControllerServer {
             questions: Default::default(),
             claims: Default::default(),
             rivals: Rivals::default(),
+            stops: Default::default(),
             forwarded: Forwarded::new(&client_threads),
             acls_known_at: Default::default(),
             endpoints: config
@@ -222,7 +233,7 @@ impl ControllerServer {
         let addresses = Addresses {
             quorum: quorum_address,
             listeners: kafka.iter().map(|(_, _, address)| *address).collect(),
-            metrics: http.as_ref().map(|(_, address)| *address),
+            metrics: metrics_address,
             admin: admin.as_ref().map(|(_, (_, address))| *address),
         };
         let in_flight = InFlightBytes::new(in_flight_bytes(&context.config));
@@ -248,11 +259,7 @@ impl ControllerServer {
                 shutdown.run_until_cancelled(serving).await;
             });
         }
-        if let Some((bound, _)) = http {
-            let status = StatusPages { context: context.clone() };
-            tasks
-                .spawn("metrics listener", network::http::serve_status(bound, all_metrics, status, shutdown));
-        }
+        status_slot.fill(all_metrics, StatusPages { context: context.clone() });
         tracing::info!(
             node = context.node.id,
             cluster = %context.node.cluster_id,
@@ -288,9 +295,15 @@ impl ControllerServer {
         Box::pin(self.tasks.failed())
     }
 
+    /// Asks the active controller whether this one can stop without harm.
+    pub fn ask_to_stop(&self) -> BoxFuture<'_, StopAnswer> {
+        Box::pin(crate::api::safe_stop::ask(&self.context))
+    }
+
     /// Hands leadership over, answers what is waiting, stops.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.context.stops.begin_leaving();
             self.hand_over().await;
             self.tasks.shutdown(TASKS_DEADLINE).await;
             self.context.raft.shutdown().await;
@@ -343,6 +356,17 @@ impl Status for StatusPages {
         }
         ready(&self.context.controller.status().borrow(), self.context.raft.has_contact())?;
         self.context.node.logins.readiness()
+    }
+
+    fn caught_up(&self) -> Result<(), String> {
+        let has_all = self.context.controller.is_active() || self.context.raft.has_caught_up();
+        if has_all { Ok(()) } else { Err("catching up with the metadata log".to_owned()) }
+    }
+
+    fn membership(&self) -> Result<(), String> {
+        let raft = &self.context.raft;
+        let votes = raft.status().voters.iter().any(|replica| replica.voter == raft.voter());
+        if votes { Ok(()) } else { Err("this controller is not a voter of the quorum".to_owned()) }
     }
 
     fn metadata(&self) -> String {

@@ -399,6 +399,11 @@ impl Cluster {
         }
     }
 
+    /// Sends a signal such as `TERM`, and waits for nothing.
+    pub fn signal(&self, id: i32, name: &str) -> Result<()> {
+        signal(self.pid(id)?, name)
+    }
+
     /// SIGSTOP: the process keeps its sockets and does nothing.
     pub fn pause(&self, id: i32) -> Result<()> {
         let pid = self.pid(id)?;

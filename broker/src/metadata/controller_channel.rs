@@ -279,6 +279,22 @@ impl ControllerChannel {
         .await
     }
 
+    pub async fn ask_to_stop(&self, timeout: Duration) -> Result<AskToStopResponse, ChannelError> {
+        let request = AskToStopRequest {
+            cluster_id: self.cluster_id().to_owned(),
+            node_id: self.broker_id.0,
+            is_controller: false,
+        };
+        self.call(
+            "AskToStop",
+            timeout,
+            (ATTEMPT_TIMEOUT, timeout),
+            request,
+            |mut client, request| async move { client.ask_to_stop(request).await },
+        )
+        .await
+    }
+
     /// Tries the controller that answered last, the one a refusal names, and the others in turn.
     async fn call<Request, Response, Call, Answer>(
         &self,

@@ -1,11 +1,10 @@
 //! The directories of a broker that is stopped, for `kagami storage separate`: a copy becomes a broker of another
 //! cluster. Its records stay as they are.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use common::config::{BrokerConfig, ConfigError};
+use common::config::{BrokerConfig, ConfigError, Properties};
 use common::ids::BrokerId;
-use common::process::properties_file::{self, PropertiesFileError};
 use common::process::storage::{self, DirectoryLock, StorageError};
 use thiserror::Error;
 
@@ -13,8 +12,6 @@ use super::store::{MetadataStore, StoreError};
 
 #[derive(Debug, Error)]
 pub enum SeparateError {
-    #[error(transparent)]
-    Properties(#[from] PropertiesFileError),
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
@@ -33,9 +30,8 @@ pub struct StoppedBroker {
 }
 
 impl StoppedBroker {
-    /// By its properties file.
-    pub fn configured(file: &Path) -> Result<StoppedBroker, SeparateError> {
-        let (config, _) = BrokerConfig::from_properties(&properties_file::load(file)?)?;
+    pub fn configured(properties: &Properties) -> Result<StoppedBroker, SeparateError> {
+        let (config, _) = BrokerConfig::from_properties(properties)?;
         let (mut directories, mut locks) = (Vec::new(), Vec::new());
         for directory in &config.log_dirs {
             let meta = storage::load(directory)?;
@@ -74,12 +70,11 @@ mod tests {
         storage::format(&dirs, OLD, 1, false).expect("formatted");
         let before = storage::load_all(&dirs, 1).expect("formatted");
         MetadataStore::new(&dirs[0]).save(&MetadataImage::default()).expect("saved");
-        let file = root.path().join("broker.properties");
         let named = dirs.each_ref().map(|dir| dir.display().to_string()).join(",");
         let text = format!(
             "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:0\ncontroller.quorum.voters=9@127.0.0.1:1\nlog.dirs={named}\n"
         );
-        std::fs::write(&file, text).expect("written");
+        let file = Properties::parse(&text).expect("properties");
 
         let broker = StoppedBroker::configured(&file).expect("stopped");
         let second = StoppedBroker::configured(&file).expect_err("the first one holds the locks");

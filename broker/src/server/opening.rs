@@ -9,6 +9,7 @@ use common::config::BrokerConfig;
 use common::ids::{BrokerEpoch, DirectoryId};
 use common::network;
 use common::process::clock::{Clock, SystemClock};
+use common::process::fault;
 use common::process::storage::{Directories, DirectoryLock, MetaProperties, StorageError, load_usable};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -132,7 +133,9 @@ pub(super) async fn open_logs(config: &Arc<BrokerConfig>, storage: &Storage) -> 
             let _ = failures.send(FailedDirectory { id: directory.id(), reason });
         }),
     };
+    let broker_id = config.node_id;
     spawn_blocking(move || {
+        fault::point_blocking("log.recover", broker_id);
         let manager = LogManager::open(manager_config, SystemClock::new().now_ms())?;
         if !manager.directories().iter().any(|directory| directory.is_online()) {
             let reason = failed_directories.try_recv().map(|failed| failed.reason).unwrap_or_default();

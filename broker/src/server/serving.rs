@@ -7,13 +7,13 @@ use common::config::BrokerConfig;
 use common::ids::{BrokerEpoch, BrokerId};
 use common::network::{self, InFlightBytes, Limits};
 use common::process::task::TaskGroup;
-use common::process::telemetry::{Metrics, Status};
+use common::process::telemetry::{Metrics, Status, StatusSlot};
 use common::service::Dispatcher;
 use common::service::Logins;
 
-use super::StartError;
 use super::bootstrap::BootstrapDoor;
 use super::opening::Bound;
+use super::{StartError, in_sync};
 use crate::api::mirror::controller_questions;
 use crate::api::{BrokerContext, old_metadata};
 use crate::metadata::lifecycle::is_unfenced;
@@ -80,18 +80,14 @@ pub(super) fn serve_listeners(
 
 pub(super) async fn serve_metrics(
     config: &BrokerConfig,
-    metrics: Metrics,
-    status: StatusPages,
+    slot: StatusSlot,
     group: &TaskGroup,
 ) -> Result<Option<SocketAddr>, StartError> {
     let Some(address) = &config.metrics_listener else { return Ok(None) };
     let failed = |source| StartError::Listen { address: address.to_string(), source };
     let listener = network::bind(&address.host, address.port).await.map_err(failed)?;
     let local = listener.local_addr().map_err(failed)?;
-    group.spawn(
-        "metrics-http",
-        network::http::serve_status(listener, metrics, status, group.shutdown_token()),
-    );
+    group.spawn("metrics-http", network::http::serve_status(listener, slot, group.shutdown_token()));
     Ok(Some(local))
 }
 
@@ -122,6 +118,10 @@ impl Status for StatusPages {
         } else {
             Err("fenced by the controller".to_owned())
         }
+    }
+
+    fn caught_up(&self) -> Result<(), String> {
+        in_sync::check(&self.cache.image(), self.broker_id)
     }
 
     fn metadata(&self) -> String {

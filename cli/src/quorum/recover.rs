@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use common::ids::{BrokerId, DirectoryId};
+use common::process::node_files::NodeFiles;
 use controller::recovery::{Newest, Plan, Position, Remains, StoppedController, StoppedVoter, VoterId};
 use serde_json::json;
 
@@ -24,9 +25,8 @@ Warning: no snapshot of a broker was given, so the recovery keeps only what this
     "kagami quorum recover --config controller.properties --keep 101 --lost 102,103 --confirm",
 ))]
 pub struct RecoverArgs {
-    /// The properties file of the controller whose log directory it works on.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    files: NodeFiles,
     /// The voter that is kept: this controller.
     #[arg(long, value_name = "ID")]
     keep: Option<u64>,
@@ -53,7 +53,8 @@ pub struct RecoverArgs {
 }
 
 pub async fn run(arguments: RecoverArgs) -> Result<(), Failure> {
-    let controller = StoppedController::configured(&arguments.config).map_err(refused)?;
+    let properties = crate::storage::load(&arguments.files)?;
+    let controller = StoppedController::configured(&properties).map_err(refused)?;
     let found = controller.inspect().await.map_err(refused)?;
     let Some(keep) = arguments.keep else {
         return show(&arguments, controller.cluster_id(), &found, "nothing was written");

@@ -1,12 +1,12 @@
 //! `kagami storage format --add-scram`: the users who can log in before any request has added a user.
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
+use common::config::Properties;
 use common::config::broker::node_id_and_log_dirs;
 use common::metadata::scram::ScramUsers;
-use common::process::properties_file;
 use common::process::storage::{self, StorageError, first_users};
 use common::security::sealing;
 
@@ -25,25 +25,29 @@ pub struct FirstUsers {
 
 impl FirstUsers {
     /// Returns a line for the operator, if there are any users.
-    pub fn store(&self, config: &Path, cluster_id: &str, dry_run: bool) -> Result<Option<String>, Failure> {
+    pub fn store(
+        &self,
+        properties: &Properties,
+        cluster_id: &str,
+        dry_run: bool,
+    ) -> Result<Option<String>, Failure> {
         let entries = self.entries()?;
         if entries.is_empty() {
             return Ok(None);
         }
         storage::check_cluster_id(cluster_id).map_err(refused)?;
-        let properties = properties_file::load(config).map_err(refused)?;
         if properties.get("quorum.listener").is_none() {
             return Ok(Some(
                 "No SCRAM user was stored: a broker learns its users from the controllers.".to_owned(),
             ));
         }
-        let keys = sealing::load(&properties).map_err(refused)?;
+        let keys = sealing::load(properties).map_err(refused)?;
         let mut users = ScramUsers::default();
         for (place, entry) in &entries {
             first_users::add(&mut users, entry, cluster_id, &keys)
                 .map_err(|error| Failure::usage(format!("{place}: {error}")))?;
         }
-        for dir in node_id_and_log_dirs(&properties).map_err(refused)?.1 {
+        for dir in node_id_and_log_dirs(properties).map_err(refused)?.1 {
             if !matches!(storage::load(&dir), Err(StorageError::NotFormatted(_))) {
                 return Ok(Some("No SCRAM user was stored: only a new directory takes users.".to_owned()));
             }

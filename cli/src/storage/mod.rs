@@ -7,11 +7,10 @@ pub mod restore;
 #[cfg(feature = "embedded")]
 mod separate;
 
-use std::path::{Path, PathBuf};
-
 use clap::Subcommand;
+use common::config::Properties;
 use common::config::broker::node_id_and_log_dirs;
-use common::process::properties_file;
+use common::process::node_files::NodeFiles;
 use common::process::storage::{self, FormatError, Formatted};
 use serde_json::json;
 use uuid::Uuid;
@@ -31,9 +30,8 @@ pub enum StorageCommand {
     ))]
     #[command(group = clap::ArgGroup::new("identity").required(true))]
     Format {
-        /// The node's properties file.
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        files: NodeFiles,
         /// The cluster id, the same for all nodes; make one with `kagami storage random-uuid`.
         #[arg(long, value_name = "ID", allow_hyphen_values = true, group = "identity")]
         cluster_id: Option<String>,
@@ -56,9 +54,8 @@ pub enum StorageCommand {
         "kagami storage separate --config copy.properties --cluster-id q1Sh-9_ISia_zwGINzRvyQ --confirm",
     ))]
     Separate {
-        /// The properties file of the copy, with log directories and addresses of its own.
-        #[arg(long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        files: NodeFiles,
         /// The cluster id of the copy, the same for all its nodes; make one with `kagami storage random-uuid`.
         #[arg(long, value_name = "ID", allow_hyphen_values = true)]
         cluster_id: String,
@@ -78,11 +75,12 @@ pub async fn run(command: StorageCommand) -> Result<(), Failure> {
             output::done(&id, json!({ "cluster_id": id }))
         }
         #[cfg(feature = "embedded")]
-        StorageCommand::Format { config, cluster_id: None, restore, dry_run, .. } => {
-            restore.run(&config, dry_run).await
+        StorageCommand::Format { files, cluster_id: None, restore, dry_run, .. } => {
+            restore.run(&load(&files)?, dry_run).await
         }
-        StorageCommand::Format { config, cluster_id, ignore_formatted, users, dry_run, .. } => {
+        StorageCommand::Format { files, cluster_id, ignore_formatted, users, dry_run, .. } => {
             let cluster_id = cluster_id.ok_or_else(|| Failure::usage("give --cluster-id"))?;
+            let config = load(&files)?;
             let stored = users.store(&config, &cluster_id, dry_run)?;
             let format = if dry_run { would_format } else { storage::format_node };
             let mut lines = format(&config, &cluster_id, ignore_formatted)
@@ -92,15 +90,23 @@ pub async fn run(command: StorageCommand) -> Result<(), Failure> {
             tell(&lines.join("\n"), json!({ "cluster_id": cluster_id, "steps": lines }))
         }
         #[cfg(feature = "embedded")]
-        StorageCommand::Separate { config, cluster_id, confirm, dry_run } => {
+        StorageCommand::Separate { files, cluster_id, confirm, dry_run } => {
             output::fields(json!({ "cluster_id": cluster_id }));
-            separate::run(&config, &cluster_id, confirm && !dry_run).await
+            separate::run(&load(&files)?, &cluster_id, confirm && !dry_run).await
         }
     }
 }
 
-fn would_format(config: &Path, cluster_id: &str, ignore_formatted: bool) -> Result<Vec<String>, FormatError> {
-    let (node_id, directories) = node_id_and_log_dirs(&properties_file::load(config)?)?;
+pub fn load(files: &NodeFiles) -> Result<Properties, Failure> {
+    files.load().map_err(|error| Failure::refused(error.to_string()))
+}
+
+fn would_format(
+    config: &Properties,
+    cluster_id: &str,
+    ignore_formatted: bool,
+) -> Result<Vec<String>, FormatError> {
+    let (node_id, directories) = node_id_and_log_dirs(config)?;
     let line = |planned| match planned {
         Formatted::New(directory, _) => {
             format!("{} would be formatted for node {node_id}.", directory.display())

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use common::config::Properties;
 use common::ids::BrokerId;
 use common::metadata::{MetadataImage, snapshot};
 use controller::recovery::{Remains, restore};
@@ -56,7 +57,7 @@ pub fn read_brokers(files: &[(BrokerId, PathBuf)]) -> Result<Vec<(BrokerId, Meta
 }
 
 impl Restore {
-    pub async fn run(self, config: &Path, dry_run: bool) -> Result<(), Failure> {
+    pub async fn run(self, config: &Properties, dry_run: bool) -> Result<(), Failure> {
         let backup = self.restore.ok_or_else(|| Failure::usage("give --cluster-id or --restore"))?;
         let remains = Remains {
             backup: read(&backup)?,

@@ -1,19 +1,16 @@
 //! `kagami storage separate`: a copy of a cluster becomes a cluster of its own, one stopped node at a time.
 
-use std::path::Path;
-
 use broker::metadata::separation::StoppedBroker;
-use common::process::properties_file;
+use common::config::Properties;
 use controller::recovery::StoppedController;
 
 use crate::failure::Failure;
 
 const NOT_DONE: &str = "Nothing was written; repeat the command with --confirm.";
 
-pub async fn run(config: &Path, cluster_id: &str, confirm: bool) -> Result<(), Failure> {
+pub async fn run(config: &Properties, cluster_id: &str, confirm: bool) -> Result<(), Failure> {
     common::process::storage::check_cluster_id(cluster_id).map_err(refused)?;
-    let properties = properties_file::load(config).map_err(refused)?;
-    match properties.get("quorum.listener") {
+    match config.get("quorum.listener") {
         Some(_) => separate_controller(config, cluster_id, confirm).await,
         None => separate_broker(config, cluster_id, confirm),
     }
@@ -23,7 +20,7 @@ fn refused(error: impl std::fmt::Display) -> Failure {
     Failure::refused(error.to_string())
 }
 
-async fn separate_controller(config: &Path, cluster_id: &str, confirm: bool) -> Result<(), Failure> {
+async fn separate_controller(config: &Properties, cluster_id: &str, confirm: bool) -> Result<(), Failure> {
     let controller = StoppedController::configured(config).map_err(refused)?;
     let (old, directory) = (controller.cluster_id(), controller.directory().display());
     if old == cluster_id {
@@ -48,7 +45,7 @@ async fn separate_controller(config: &Path, cluster_id: &str, confirm: bool) -> 
     Ok(())
 }
 
-fn separate_broker(config: &Path, cluster_id: &str, confirm: bool) -> Result<(), Failure> {
+fn separate_broker(config: &Properties, cluster_id: &str, confirm: bool) -> Result<(), Failure> {
     let broker = StoppedBroker::configured(config).map_err(refused)?;
     for (directory, old) in &broker.directories {
         match old == cluster_id {

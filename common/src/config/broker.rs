@@ -51,6 +51,7 @@ pub struct BrokerConfig {
     pub controller_quorum_voters: Vec<QuorumVoter>,
     pub log_dirs: Vec<PathBuf>,
     pub metrics_listener: Option<HostPort>,
+    pub controlled_shutdown_wait_ms: u64,
     pub metrics_topic_bytes: bool,
     pub security: SecurityConfig,
 
@@ -152,6 +153,7 @@ impl BrokerConfig {
             controller_quorum_voters: parse_voters(reader.text("controller.quorum.voters")?)?,
             log_dirs: log_dirs(&reader)?,
             metrics_listener: metrics_listener(&reader)?,
+            controlled_shutdown_wait_ms: reader.number("controlled.shutdown.wait.ms")?,
             metrics_topic_bytes: reader.boolean("metrics.topic.bytes.enable")?,
             auto_create_topics_enable: reader.boolean("auto.create.topics.enable")?,
             delete_topic_enable: reader.boolean("delete.topic.enable")?,

@@ -73,6 +73,7 @@ const KEYS: &[ConfigDef] = &[
         Some("true"),
         "Whether leaders move elsewhere before this broker stops.",
     ),
+    shared_keys::CONTROLLED_SHUTDOWN_WAIT_MS,
     shared_keys::CONTROLLER_LISTENER_NAMES,
     shared_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE,
     shared_keys::CONTROLLER_QUORUM_VOTERS,

@@ -40,6 +40,7 @@ pub struct ControllerConfig {
     /// A controller has one data directory.
     pub log_dir: PathBuf,
     pub metrics_listener: Option<HostPort>,
+    pub controlled_shutdown_wait_ms: u64,
     pub admin_listener: Option<AdminListener>,
     pub security: SecurityConfig,
 
@@ -119,6 +120,7 @@ impl ControllerConfig {
             controller_quorum_voters: voters,
             log_dir: log_dir(&reader)?,
             metrics_listener: metrics_listener(&reader)?,
+            controlled_shutdown_wait_ms: reader.number("controlled.shutdown.wait.ms")?,
             quorum_heartbeat_interval_ms: reader.number("quorum.heartbeat.interval.ms")?,
             quorum_election_timeout_ms: reader.number("quorum.election.timeout.ms")?,
             broker_session_timeout_ms: reader.number("broker.session.timeout.ms")?,

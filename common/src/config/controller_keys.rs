@@ -27,6 +27,7 @@ const KEYS: &[ConfigDef] = &[
     shared_keys::CLIENT_QUOTA_CALLBACK_CLASS,
     shared_keys::CONFIG_PROVIDERS,
     shared_keys::CONNECTIONS_MAX_IDLE_MS,
+    shared_keys::CONTROLLED_SHUTDOWN_WAIT_MS,
     shared_keys::CONTROLLER_LISTENER_NAMES,
     shared_keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE,
     shared_keys::CONTROLLER_QUORUM_VOTERS,

@@ -51,7 +51,9 @@ pub fn names_a_secret(word: &str) -> bool {
 /// If a separator is missing, the secret is the end of the key. `line` is from `Properties::doubtful_line`.
 pub(super) fn without_secret(key: &str, line: Option<usize>) -> String {
     let is_honest = KNOWN_UNUSED.binary_search(&key).is_ok() || key.starts_with("config.providers.");
-    match (line, behind(key, SECRET_ENDINGS).map(str::len).max().filter(|_| !is_honest)) {
+    // `ssl.keystore.key.location` names a file.
+    let rests = behind(key, SECRET_ENDINGS).filter(|rest| *rest != ".location");
+    match (line, rests.map(str::len).max().filter(|_| !is_honest)) {
         (Some(line), _) => format!("[hidden: line {line} may be part of a secret]"),
         (None, None | Some(0)) => key.to_owned(),
         (None, Some(rest)) => format!("{}[hidden]", &key[..key.len() - rest]),

@@ -133,6 +133,12 @@ impl Properties {
         Ok(properties)
     }
 
+    /// The values of `later` win. A key that may be a password stays hidden, whichever file had it.
+    pub fn overlay(&mut self, later: Properties) {
+        self.values.extend(later.values);
+        self.doubtful_lines.extend(later.doubtful_lines);
+    }
+
     /// Takes a `KEY=VALUE` of the command line.
     pub fn set_override(&mut self, key_value: &str) -> Result<(), PropertiesError> {
         let (key, value) = split_argument(key_value)?;

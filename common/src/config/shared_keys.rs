@@ -89,11 +89,18 @@ pub(super) const LOG_DIRS: ConfigDef = ConfigDef::new(
     None,
     "Data directories, each formatted before the first start.",
 );
+pub(super) const CONTROLLED_SHUTDOWN_WAIT_MS: ConfigDef = ConfigDef::new(
+    "controlled.shutdown.wait.ms",
+    types::int_from(0),
+    Some("0"),
+    "After SIGTERM, the node serves for up to this time, until its stop keeps min.insync.replicas and the majority of \
+     the controllers. 0: it stops at once.",
+);
 pub(super) const METRICS_LISTENER: ConfigDef = ConfigDef::new(
     "metrics.listener",
     ValueType::String,
     None,
-    "Where /metrics, /livez and /readyz are served over HTTP, as host:port. Absent means not at all.",
+    "Where /metrics, /livez, /readyz and /insyncz are served over HTTP, as host:port. Absent means not at all.",
 );
 pub(super) const MIN_INSYNC_REPLICAS: ConfigDef = ConfigDef::new(
     "min.insync.replicas",

@@ -22,7 +22,7 @@ use super::limits::ConnectionCounts;
 use super::lobby::Lobby;
 use super::{Entrance, LoginLimits};
 use crate::process::descriptors::{self, Caller};
-use crate::process::telemetry::{LineLimit, Metrics, Status, status_pages};
+use crate::process::telemetry::{LineLimit, StatusSlot, status_pages};
 use crate::security::tls::HandshakeError;
 
 /// For the TLS handshake, and again for the request line with its headers.
@@ -62,13 +62,13 @@ pub fn text_of(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
 /// Serves a daemon's `metrics.listener` until `shutdown`.
 pub fn serve_status(
     listener: TcpListener,
-    metrics: Metrics,
-    status: impl Status,
+    slot: StatusSlot,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + Send + 'static {
-    let serving =
-        serve(listener, Entrance::plaintext("metrics"), status_pages(metrics, Arc::new(status)), METRICS);
-    async move { shutdown.run_until_cancelled(serving).await.unwrap_or_default() }
+    let serving = serve(listener, Entrance::plaintext("metrics"), status_pages(&slot), METRICS);
+    async move {
+        shutdown.run_until_cancelled(futures::future::join(serving, slot.await_in_sync())).await;
+    }
 }
 
 /// Serves until the caller drops the future, which ends all connections too.
@@ -166,12 +166,17 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
+    use crate::process::telemetry::{Metrics, Status};
 
     struct Ready(Arc<AtomicBool>);
 
     impl Status for Ready {
         fn readiness(&self) -> Result<(), String> {
             if self.0.load(Ordering::SeqCst) { Ok(()) } else { Err("fenced".to_owned()) }
+        }
+
+        fn caught_up(&self) -> Result<(), String> {
+            Ok(())
         }
 
         fn metadata(&self) -> String {
@@ -183,7 +188,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let shutdown = CancellationToken::new();
-        let server = tokio::spawn(serve_status(listener, Metrics::new(), Ready(ready), shutdown.clone()));
+        let slot = StatusSlot::default();
+        slot.fill(Metrics::new(), Ready(ready));
+        let server = tokio::spawn(serve_status(listener, slot, shutdown.clone()));
         (address, shutdown, server)
     }
 

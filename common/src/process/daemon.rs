@@ -1,12 +1,12 @@
 //! What the two daemons' `main` have in common: command line, signals, messages to systemd, exit code.
 //!
-//! The exit code is 0 after SIGTERM or SIGINT, within ten seconds. The code is 2 if a restart cannot help, because the
-//! configuration is wrong or a directory is not formatted. Any other failure gives 1. The last line says why.
+//! The exit code is 0 after SIGTERM or SIGINT, within ten seconds of the end of the wait for a safe stop. The code is 2
+//! if a restart cannot help, because the configuration is wrong or a directory is not formatted. Any other failure
+//! gives 1. The last line says why.
 
 use std::future::Future;
 use std::io::Write as _;
 use std::net::UdpSocket;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -16,16 +16,17 @@ use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
 
-use crate::config::{
-    ConfigDef, ConfigError, HostPort, Properties, PropertiesError, Review, Warning, in_force,
-};
+use crate::config::{ConfigDef, ConfigError, HostPort, Properties, Review, Warning, in_force};
 use crate::process::arguments::without_secrets;
-use crate::process::properties_file::PropertiesFileError;
+use crate::process::descriptors;
+use crate::process::node_files::{NodeFiles, NodeFilesError};
+use crate::process::safe_stop::{self, StopAnswer};
 use crate::process::telemetry::{LogFormat, init_logging, reason};
-use crate::process::{descriptors, properties_file};
 
 pub const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(10);
 const READINESS_INTERVAL: Duration = Duration::from_millis(20);
+/// Lasts until the next answer of the controller, and through the shutdown that may follow it.
+const STOP_EXTENSION_USEC: u32 = 30_000_000;
 const NEEDS_OPERATOR: u8 = 2;
 
 /// A server that runs until it is told to stop, or fails.
@@ -49,18 +50,18 @@ pub trait Daemon: Sized + Send + Sync {
     fn readiness(&self) -> Result<(), String>;
     /// Ends when the daemon cannot go on; says why.
     fn failed(&self) -> impl Future<Output = String> + Send;
+    /// `controlled.shutdown.wait.ms`.
+    fn stop_wait(config: &Self::Config) -> Duration;
+    /// Asks the active controller once.
+    fn ask_to_stop(&self) -> impl Future<Output = StopAnswer> + Send;
     fn shutdown(self) -> impl Future<Output = ()> + Send;
 }
 
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// Properties file.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    /// Takes the place of a key of the file; may be given more than once.
-    #[arg(long = "override", value_name = "KEY=VALUE")]
-    overrides: Vec<String>,
+    #[command(flatten)]
+    files: NodeFiles,
     #[arg(long, value_parser = ["text", "json"], default_value = "text")]
     log_format: String,
     /// Print the values in force without secrets, check the directories and keys, and start nothing.
@@ -103,8 +104,7 @@ pub fn main<D: Daemon>() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             error!(event = "daemon.stopped", clean = false, "{} stops: {}", D::NAME, reason(error.as_ref()));
-            let needs_operator = error.is::<PropertiesFileError>()
-                || error.is::<PropertiesError>()
+            let needs_operator = error.is::<NodeFilesError>()
                 || error.is::<Problems>()
                 || error.downcast_ref().is_some_and(D::needs_operator);
             if needs_operator { ExitCode::from(NEEDS_OPERATOR) } else { ExitCode::FAILURE }
@@ -113,10 +113,7 @@ pub fn main<D: Daemon>() -> ExitCode {
 }
 
 fn run<D: Daemon>(arguments: &Arguments) -> anyhow::Result<()> {
-    let mut properties = properties_file::load(&arguments.config)?;
-    for key_value in &arguments.overrides {
-        properties.set_override(key_value)?;
-    }
+    let properties = arguments.files.load()?;
     let mut review = D::review(&properties);
     let (config, warnings) = D::configure(&properties).map_err(|problem| {
         review.add(problem);
@@ -129,7 +126,7 @@ fn run<D: Daemon>(arguments: &Arguments) -> anyhow::Result<()> {
         // A reader such as `head` may go away.
         let _ = writeln!(std::io::stdout(), "{}", in_force(D::keys(), &properties));
         check::<D>(&config, &review)?;
-        info!("{} is usable", arguments.config.display());
+        info!("{} is usable", arguments.files.names());
         return Ok(());
     }
     // A node that has worked with such a file must still start after an upgrade.
@@ -169,13 +166,24 @@ async fn serve<D: Daemon>(config: D::Config) -> anyhow::Result<()> {
     // Before anything else: a signal during the start is a wish to stop, too.
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
+    let stop_wait = D::stop_wait(&config);
     let server = tokio::select! {
         server = D::start(config) => server?,
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
+    // A further SIGTERM changes nothing, because supervisors repeat it. SIGINT ends the wait.
+    let terminated = async {
+        terminate.recv().await;
+        info!("SIGTERM: shutting down");
+        let keep_alive = |reason: &str| {
+            let more = NotifyState::ExtendTimeoutUsec(STOP_EXTENSION_USEC);
+            notify(&[NotifyState::Stopping, NotifyState::Status(reason), more]);
+        };
+        safe_stop::wait(stop_wait, || server.ask_to_stop(), keep_alive).await;
+    };
     let failure = tokio::select! {
-        _ = terminate.recv() => { info!("SIGTERM: shutting down"); None }
+        () = terminated => None,
         _ = interrupt.recv() => { info!("SIGINT: shutting down"); None }
         failure = server.failed() => Some(failure),
         never = announce(&server) => match never {},
@@ -218,6 +226,7 @@ fn notify(states: &[NotifyState<'_>]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::properties_file;
 
     #[test]
     fn a_file_that_cannot_be_read_is_named_once() {

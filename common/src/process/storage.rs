@@ -140,12 +140,11 @@ pub fn change_cluster(dir: &Path, cluster_id: &str) -> Result<(), StorageError> 
 /// Formats the directories that a node's properties file names, a broker's or a controller's. Returns a
 /// line for each.
 pub fn format_node(
-    file: &Path,
+    properties: &Properties,
     cluster_id: &str,
     ignore_formatted: bool,
 ) -> Result<Vec<String>, FormatError> {
-    let properties = properties_file::load(file)?;
-    let (node_id, dirs) = crate::config::broker::node_id_and_log_dirs(&properties)?;
+    let (node_id, dirs) = crate::config::broker::node_id_and_log_dirs(properties)?;
     let outcome = format(&dirs, cluster_id, node_id, ignore_formatted)?;
     Ok(outcome
         .into_iter()
@@ -161,8 +160,6 @@ pub fn format_node(
 /// Why a node's directories were not formatted.
 #[derive(Debug, Error)]
 pub enum FormatError {
-    #[error(transparent)]
-    Properties(#[from] PropertiesFileError),
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
@@ -425,16 +422,15 @@ mod tests {
     fn a_nodes_file_says_what_to_format() {
         let root = tempfile::tempdir().unwrap();
         let data = root.path().join("data");
-        let file = root.path().join("node.properties");
-        fs::write(&file, format!("node.id=7\nquorum.listener=x:1\nlog.dirs={}\n", data.display())).unwrap();
+        let text = format!("node.id=7\nquorum.listener=x:1\nlog.dirs={}\n", data.display());
+        let file = Properties::parse(&text).unwrap();
         let lines = format_node(&file, CLUSTER, false).unwrap();
         assert_eq!(lines.len(), 1);
         assert_eq!(load(&data).unwrap().node_id, 7);
         assert!(format_node(&file, CLUSTER, false).unwrap_err().to_string().contains("already formatted"));
         assert!(format_node(&file, CLUSTER, true).unwrap()[0].ends_with("is already formatted."));
-        fs::write(&file, "log.dirs=/x\n").unwrap();
+        let file = Properties::parse("log.dirs=/x\n").unwrap();
         assert!(format_node(&file, CLUSTER, false).unwrap_err().to_string().contains("node.id"));
-        assert!(format_node(&root.path().join("none"), CLUSTER, false).is_err());
     }
 
     #[test]

@@ -22,6 +22,7 @@ pub mod pulses;
 pub mod questions;
 pub mod relay;
 pub mod rivals;
+pub mod safe_stop;
 pub mod service;
 pub mod subscribe;
 
@@ -72,6 +73,7 @@ pub struct ApiContext {
     pub transport: Transport,
     pub peers: Peers,
     pub rivals: Rivals,
+    pub stops: safe_stop::StopWatch,
     pub claims: admin::alter_site_role::Claims,
     pub forwarded: Forwarded,
     /// The offset of the first image that was current since the start. No older image may decide on rights.

@@ -9,8 +9,8 @@ use common::metadata::record::Endpoint;
 use common::network::grpc::{self, Transport};
 use common::security::sealing::KeyId;
 use parking_lot::Mutex;
-use protocol::proto::controller::IdentifyRequest;
 use protocol::proto::controller::peers_client::PeersClient;
+use protocol::proto::controller::{IdentifyRequest, IdentifyResponse};
 use raft_log::QuorumReplica;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
@@ -95,10 +95,15 @@ impl Peers {
 
     async fn hears_brokers(&self, replica: &QuorumReplica) -> Option<u64> {
         let id = i32::try_from(replica.voter.node_id).ok().filter(|id| *id != self.own)?;
-        let mut client = PeersClient::new(self.channel(&replica.address)?);
+        self.identify(id, &replica.address).await?.hears_brokers.then_some(replica.voter.node_id)
+    }
+
+    /// What that controller says now.
+    pub(super) async fn identify(&self, id: i32, address: &str) -> Option<IdentifyResponse> {
+        let mut client = PeersClient::new(self.channel(address)?);
         let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
         let answer = timeout(ASK_TIMEOUT, client.identify(request)).await.ok()?.ok()?.into_inner();
-        (answer.node_id == id && answer.hears_brokers).then_some(replica.voter.node_id)
+        (answer.node_id == id).then_some(answer)
     }
 
     /// As that controller last said.

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use super::connection::Connection;
 use super::{
     ApiContext, admin, alter_partition, assign_directories, lifecycle, log_ends, mirror_reports,
-    producer_ids, propose_mirror, pulses, relay, subscribe,
+    producer_ids, propose_mirror, pulses, relay, safe_stop, subscribe,
 };
 
 /// Serves all of them.
@@ -81,6 +81,18 @@ impl Controller for Services {
             "Heartbeat",
             lifecycle::heartbeat(&self.context, connection, request.into_inner()).await
         )
+    }
+
+    async fn ask_to_stop(
+        &self,
+        request: Request<wire::AskToStopRequest>,
+    ) -> Result<Response<wire::AskToStopResponse>, Status> {
+        let asked = request.get_ref();
+        self.context.check_cluster(&asked.cluster_id)?;
+        let id = asked.node_id;
+        let node = if asked.is_controller { NodeName::Controller(id) } else { NodeName::Broker(id) };
+        connection_of(&request)?.peer.check_is(node)?;
+        safe_stop::answer(&self.context, node).await.map(Response::new)
     }
 
     async fn alter_partition(
@@ -227,6 +239,7 @@ impl Peers for Services {
             features: features::to_wire(features::known_levels()),
             master_key_ids: self.context.settings.master_keys.ids().map(|id| id.0).collect(),
             certificate_ends_ms: self.context.entrances.certificate_ends_ms().unwrap_or(0),
+            is_leaving: self.context.stops.is_leaving(),
             hears_brokers: self.context.pulses.hears_brokers(),
             endpoints: self
                 .context

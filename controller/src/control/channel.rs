@@ -38,7 +38,9 @@ fn rule(path: &str) -> Option<Rule> {
             | "ProposeMirror"
             | "ReportMirror",
         ) => Rule::RegisteredBrokers,
-        ("metadata.Metadata", "Subscribe") => Rule::ControllersAndRegisteredBrokers,
+        ("metadata.Metadata", "Subscribe") | ("controller.Controller", "AskToStop") => {
+            Rule::ControllersAndRegisteredBrokers
+        }
         // A broker asks this before it registers with a controller that its file does not name.
         ("controller.Peers", "Identify") => Rule::AllNodes,
         _ => return None,
@@ -154,7 +156,9 @@ mod tests {
             ["/kagami.controller.Controller/RegisterBroker", "/kagami.controller.Peers/Identify"]
         );
         let mut others = all_calls();
-        others.retain(|path| !path.starts_with("/kagami.controller.Controller/"));
+        others.retain(|path| {
+            !path.starts_with("/kagami.controller.Controller/") || path.ends_with("/AskToStop")
+        });
         assert_eq!(allowed(&certified(NodeName::Controller(101))), others);
     }
 }

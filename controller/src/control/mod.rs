@@ -29,6 +29,7 @@ pub mod quota;
 pub mod reassignment;
 pub mod restore;
 pub mod result;
+pub mod safe_stop;
 pub mod scram;
 pub mod scram_import;
 pub mod secrets;

@@ -1,12 +1,11 @@
 //! `kagami storage format --restore`: an unformatted controller becomes the only voter of a cluster that has lost all
 //! its controllers.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use common::config::{ConfigError, ControllerConfig};
+use common::config::{ConfigError, ControllerConfig, Properties};
 use common::metadata::snapshot;
 use common::network::grpc::{Transport, TransportError};
-use common::process::properties_file::{self, PropertiesFileError};
 use common::process::storage::{self, DirectoryLock, MetaProperties, StorageError};
 use raft_log::recovery::{self, Beginning, RecoveryError};
 use thiserror::Error;
@@ -16,8 +15,6 @@ use crate::server::{announced_address, configured_voters, voter_id};
 
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    #[error(transparent)]
-    Properties(#[from] PropertiesFileError),
     #[error("--restore needs the properties file of a controller: {0}")]
     Config(#[from] ConfigError),
     #[error(transparent)]
@@ -50,13 +47,13 @@ pub enum RestoreError {
 /// Gives the controller's directory. A dry run makes the same checks and writes nothing. `keep` is the node id of
 /// the controller that the operator wants to restore. With `at_next_start`, its directory may be formatted and in use.
 pub async fn restore(
-    file: &Path,
+    properties: &Properties,
     newest: &Newest<'_>,
     keep: Option<i32>,
     at_next_start: bool,
     dry_run: bool,
 ) -> Result<PathBuf, RestoreError> {
-    let (config, _) = ControllerConfig::from_properties(&properties_file::load(file)?)?;
+    let (config, _) = ControllerConfig::from_properties(properties)?;
     // Two restored controllers found two quorums, and the brokers of the quorum that loses stop. No controller runs
     // yet that could be asked. So the same command line must work on one host only.
     let own = config.node_id.0;

@@ -1,5 +1,7 @@
 //! What an operator sees: refusals to start, health, metrics.
 
+mod node_files;
+mod safe_stop;
 mod t01_refusals;
 mod t02_http;
 mod t03_command;

@@ -96,6 +96,10 @@ impl Controller for FakeController {
         Err(Status::unimplemented("not in these tests"))
     }
 
+    async fn ask_to_stop(&self, _: Request<AskToStopRequest>) -> Result<Response<AskToStopResponse>, Status> {
+        Err(Status::unimplemented("not in these tests"))
+    }
+
     async fn heartbeat(
         &self,
         request: Request<HeartbeatRequest>,

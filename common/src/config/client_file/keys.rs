@@ -12,8 +12,13 @@ use crate::config::{ConfigError, Properties};
 /// The first words of security keys.
 const FAMILIES: [&str; 4] = ["ssl", "tls", "sasl", "security"];
 /// The command reads these keys, and a mirror gets their content.
-const OF_STORES: [&str; 4] =
-    ["ssl.keystore.location", "ssl.keystore.password", "ssl.truststore.location", "ssl.truststore.password"];
+const OF_STORES: [&str; 5] = [
+    "ssl.keystore.location",
+    "ssl.keystore.key.location",
+    "ssl.keystore.password",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+];
 /// Beginnings of keys of a client's library or of a container image. They decide neither who is trusted nor who logs in.
 const HARMLESS: &[&str] = &[
     "sasl.kerberos.kinit.cmd",

@@ -8,7 +8,7 @@ use crate::config::definition::{ConfigDef, ValueType};
 use crate::config::listener::parse_voters;
 use crate::config::{ConfigError, HostPort, Properties, SecurityProtocol, Warning};
 use crate::security::Settings;
-use crate::security::tls::{ClientAuth, TlsSettings};
+use crate::security::tls::{ClientAuth, KEY_FILE, TlsSettings};
 
 const MODE: &str = "quorum.ssl.mode";
 const KEYSTORE: &str = "ssl.keystore.location";
@@ -41,7 +41,7 @@ pub struct QuorumSecurity {
     pub tls: Option<TlsSettings>,
     /// Whether the mapping rules name a node. Else the URI in its certificate names a node.
     pub names_by_rules: bool,
-    /// This file must not lie in `log_dirs`.
+    /// The file with the private key. It must not lie in `log_dirs`.
     pub keystore: Option<PathBuf>,
     pub log_dirs: Vec<PathBuf>,
 }
@@ -82,7 +82,7 @@ impl QuorumSecurity {
             names_by_rules: settings
                 .text("ssl.principal.mapping.rules")
                 .is_some_and(|rules| rules != "DEFAULT"),
-            keystore: settings.text(KEYSTORE).map(PathBuf::from),
+            keystore: settings.text(KEY_FILE).or(settings.text(KEYSTORE)).map(PathBuf::from),
             log_dirs: log_dirs.into_iter().chain(file.list("metadata.log.dir")).map(PathBuf::from).collect(),
         })
     }

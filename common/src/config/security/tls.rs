@@ -48,6 +48,13 @@ pub(super) const KEYS: &[ConfigDef] = &[
     ConfigDef::new("ssl.keystore.certificate.chain", Password, None, "The own certificates as PEM.")
         .per_broker(),
     ConfigDef::new("ssl.keystore.key", Password, None, "The private key as PEM.").per_broker(),
+    ConfigDef::new(
+        "ssl.keystore.key.location",
+        Text,
+        None,
+        "A PEM file with the private key. ssl.keystore.location then holds only the certificates.",
+    )
+    .per_broker(),
     ConfigDef::new("ssl.keystore.location", Text, None, "The file with key and certificates.").per_broker(),
     ConfigDef::new("ssl.keystore.password", Password, None, "Opens the keystore.").per_broker(),
     ConfigDef::new("ssl.keystore.type", Text, Some("JKS"), TYPE).per_broker(),

@@ -9,7 +9,7 @@ mod own_process;
 mod page;
 mod reason;
 
-pub use http::{Status, status_pages};
+pub use http::{Status, StatusSlot, status_pages};
 pub use line_limit::LineLimit;
 pub use logging::{LogFormat, init_logging};
 pub use metrics::{Metrics, NetworkMetrics, RequestMetrics};

@@ -1,4 +1,4 @@
-//! Where master keys come from: a file that only its owner can read, or a variable of the environment.
+//! Where master keys come from: a private file, or a variable of the environment.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -8,6 +8,7 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::rand::{SecureRandom as _, SystemRandom};
+use rustix::process::{getegid, getgroups};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
@@ -25,7 +26,10 @@ pub enum KeyFileError {
     Io(#[from] io::Error),
     #[error("a key file is a regular file of at most {MAX_FILE_BYTES} bytes")]
     NoKeyFile,
-    #[error("other users have access to the file (mode {0:o}). Run chmod 600 on the file")]
+    #[error(
+        "other users have access to the file (mode {0:o}). Run chmod 600 on the file. A group may read it only if \
+         root owns the file, and this process is in that group"
+    )]
     NotPrivate(u32),
     #[error("{0}. `kagami master-key new` makes a key file")]
     Keys(#[from] KeysError),
@@ -88,10 +92,18 @@ fn read_text(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
         return Err(KeyFileError::NoKeyFile);
     }
     let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
+    let own_groups = getgroups().unwrap_or_default().into_iter().chain([getegid()]);
+    let is_own_group = own_groups.map(|group| group.as_raw()).any(|group| group == metadata.gid());
+    if !is_private(mode, metadata.uid(), is_own_group) {
         return Err(KeyFileError::NotPrivate(mode));
     }
     Ok(Zeroizing::new(fs::read_to_string(path)?))
+}
+
+/// Kubernetes mounts a Secret as a file of root that the pod's group can read.
+pub(super) fn is_private(mode: u32, owner: u32, is_own_group: bool) -> bool {
+    let forbidden = if owner == 0 && is_own_group { 0o037 } else { 0o077 };
+    mode & forbidden == 0
 }
 
 /// Makes a key and writes it as the last line of the file. Creates a missing file. Gives all keys of the file.
@@ -122,7 +134,7 @@ pub fn remove_key(path: &Path, id: KeyId) -> Result<MasterKeys, KeyFileError> {
     replace(path, &rest)
 }
 
-/// After a crash the file holds the old text or the new text. The file keeps its owner, so the node can still read it.
+/// After a crash the file holds the old text or the new text. The node can still read it, as owner or by its group.
 fn replace(path: &Path, text: &str) -> Result<MasterKeys, KeyFileError> {
     let keys = MasterKeys::parse(text)?;
     let path = fs::canonicalize(path)?;
@@ -131,7 +143,9 @@ fn replace(path: &Path, text: &str) -> Result<MasterKeys, KeyFileError> {
     next.push(format!(".{}", uuid::Uuid::new_v4()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(old.mode() & 0o700).open(&next)?;
     let mut write = || {
-        fchown(&file, Some(old.uid()), None)?;
+        let reading_group = (old.mode() & 0o040 != 0).then_some(old.gid());
+        fchown(&file, Some(old.uid()), reading_group)?;
+        file.set_permissions(fs::Permissions::from_mode(old.mode() & 0o740))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&next, &path)

@@ -113,7 +113,7 @@ fn bad_sources_of_keys_are_refused_and_no_key_is_shown() {
     for (file, variable, expected) in [
         (path("absent"), None, "No such file"),
         ("/dev/zero".to_owned(), None, "regular file"),
-        (file("open", &key, 0o640), None, "chmod 600"),
+        (file("open", &key, 0o660), None, "chmod 600"),
         (file("empty", "# nothing\n", 0o600), None, "kagami master-key new"),
         (file("short", &format!("{key}\n{}", &key[4..]), 0o600), None, "line 2"),
         (file("data/keys", &key, 0o600), None, "lies in log.dirs"),
@@ -129,4 +129,12 @@ fn bad_sources_of_keys_are_refused_and_no_key_is_shown() {
     }
     let variable = format!("{key},{}", BASE64.encode([2; 32]));
     assert_eq!(load_from(&Properties::new(), Some(&variable)), Ok(keys(&[1, 2])));
+}
+
+#[test]
+fn a_group_may_read_only_a_key_file_of_root() {
+    use super::key_file::is_private;
+    assert!(is_private(0o600, 1000, false) && is_private(0o440, 0, true) && is_private(0o640, 0, true));
+    assert!(!is_private(0o440, 1000, true) && !is_private(0o440, 0, false));
+    assert!(!is_private(0o460, 0, true) && !is_private(0o444, 0, true));
 }

@@ -4,12 +4,14 @@ use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::pki_types::CertificateDer;
+use zeroize::Zeroizing;
 
 use super::loaded::read_file;
-use super::store::{StoreError, key_and_chain, read_keystore, read_truststore};
+use super::store::{StoreError, key_and_chain, read_keystore, read_truststore, with_key};
 use crate::config::{ConfigError, Properties};
 
 pub const KEYSTORE: &str = "ssl.keystore.location";
+pub const KEY_FILE: &str = "ssl.keystore.key.location";
 pub const TRUSTSTORE: &str = "ssl.truststore.location";
 const MOST_FILES_OF_A_DIRECTORY: usize = 2_000;
 
@@ -38,12 +40,20 @@ pub fn inline_truststore(properties: &mut Properties) -> Result<(), ConfigError>
 /// The passwords of the store and of its key are used up here.
 pub fn inline_keystore(properties: &mut Properties) -> Result<(), ConfigError> {
     const INLINE: &str = "ssl.keystore.key";
-    let Some(path) = take(properties, KEYSTORE) else { return Ok(()) };
+    let key_path = take(properties, KEY_FILE);
+    let Some(path) = take(properties, KEYSTORE) else {
+        let alone = |path: String| ConfigError::invalid(KEY_FILE, &path, format!("set {KEYSTORE} too"));
+        return key_path.map(alone).map_or(Ok(()), Err);
+    };
     let [password, key_password] =
         ["ssl.keystore.password", "ssl.key.password"].map(|key| take(properties, key));
     properties.set("ssl.keystore.type", "PEM");
     require_absent(properties, INLINE, KEYSTORE)?;
+    let read_key = |path: String| read(KEY_FILE, &path, |key| Ok(Zeroizing::new(key.to_vec())));
+    let separate = key_path.map(read_key).transpose()?;
     let (key, chain) = read(KEYSTORE, &path, |store| {
+        let whole = with_key(store, separate.as_ref());
+        let store = whole.as_slice();
         // A key that no broker could use is refused now, while the operator looks.
         read_keystore(store, password.as_deref(), key_password.as_deref())?;
         key_and_chain(store, password.as_deref(), key_password.as_deref())

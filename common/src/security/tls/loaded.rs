@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 use super::crypto::kx_group;
 use super::failure::explain;
 use super::settings::{Source, Store};
+use super::store::with_key;
 use super::verifier::Verifier;
 use super::{Certificate, ClientAuth, StoreError, TlsSettings, crypto, read_keystore, read_truststore};
 use crate::config::ConfigError;
@@ -69,7 +70,10 @@ impl Loaded {
             settings.check_for_server()?;
         }
         let key_password = settings.key_password.as_ref().map(Secret::expose);
-        let key = open(&settings.keystore, |bytes, password| read_keystore(bytes, password, key_password))?;
+        let separate = open(&settings.key_file, |bytes, _| Ok(Zeroizing::new(bytes.to_vec())))?;
+        let key = open(&settings.keystore, |bytes, password| {
+            read_keystore(&with_key(bytes, separate.as_ref()), password, key_password)
+        })?;
         #[expect(
             deprecated,
             reason = "ring has no post-quantum key exchange, but builds much faster than aws-lc"

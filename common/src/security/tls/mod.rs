@@ -19,7 +19,7 @@ mod verifier;
 pub use certificate::Certificate;
 pub use context::TlsContext;
 pub use failure::{HandshakeError, refusal};
-pub use inline::{KEYSTORE, TRUSTSTORE, inline_keystore, inline_stores, inline_truststore};
+pub use inline::{KEY_FILE, KEYSTORE, TRUSTSTORE, inline_keystore, inline_stores, inline_truststore};
 pub use mapping::MappingRules;
 pub use settings::{ClientAuth, TlsSettings};
 pub use store::{StoreError, read_keystore, read_truststore};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustls::{CipherSuite, SupportedCipherSuite};
 
-use super::{MappingRules, crypto};
+use super::{KEY_FILE, KEYSTORE, MappingRules, crypto};
 use crate::config::{ConfigError, Warning};
 use crate::security::{Secret, Settings};
 
@@ -44,6 +44,8 @@ pub struct TlsSettings {
     /// What the settings name and Kagami lacks.
     pub warnings: Vec<Warning>,
     pub(super) keystore: Store,
+    /// The private key, if the keystore holds only certificates.
+    pub(super) key_file: Store,
     pub(super) key_password: Option<Secret>,
     pub(super) truststore: Store,
     /// Only suites of the enabled versions of TLS.
@@ -82,6 +84,7 @@ impl TlsSettings {
             resumes_sessions: true,
             between_nodes: false,
             keystore: Store::read(settings, "ssl.keystore", "key", inline_keystore(settings)?)?,
+            key_file: key_file(settings)?,
             key_password: password(settings, "ssl.key.password"),
             truststore: Store::read(settings, "ssl.truststore", "certificates", certificates)?,
             suites: suites(settings, &mut warnings)?,
@@ -152,6 +155,16 @@ fn password(settings: &Settings<'_>, key: &str) -> Option<Secret> {
 
 fn is_pem(settings: &Settings<'_>, key: &str) -> bool {
     settings.text(key).is_some_and(|kind| kind.eq_ignore_ascii_case("PEM"))
+}
+
+fn key_file(settings: &Settings<'_>) -> Result<Store, ConfigError> {
+    let path = settings.text(KEY_FILE);
+    if path.is_some() && settings.text(KEYSTORE).is_none() {
+        let allowed = format!("{} needs the file with its certificates", settings.full_key(KEY_FILE));
+        return Err(settings.missing(KEYSTORE, allowed));
+    }
+    let source = path.map(|path| Source::Location(path.into()));
+    Ok(Store { key: settings.full_key(KEY_FILE), source, password: None })
 }
 
 fn inline_keystore(settings: &Settings<'_>) -> Result<Option<Secret>, ConfigError> {

@@ -63,6 +63,13 @@ pub fn read_keystore(
     certified(&key, chain)
 }
 
+/// One PEM store from the content of a keystore and of its separate key file, if there is one.
+pub(super) fn with_key(store: &[u8], key: Option<&SecretBytes>) -> SecretBytes {
+    Zeroizing::new(
+        key.map_or_else(|| store.to_vec(), |key| [key.as_slice(), b"\n".as_slice(), store].concat()),
+    )
+}
+
 pub(super) fn key_and_chain(
     store: &[u8],
     password: Option<&str>,

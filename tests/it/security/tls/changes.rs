@@ -178,3 +178,27 @@ async fn a_certificate_outside_its_time_is_refused_and_an_old_certificate_gives_
     secured.issue("server.pem", &valid(now - 20 * day, now + day))?;
     await_log(&secured, "needs renewal").await
 }
+
+#[tokio::test]
+async fn a_separate_key_serves_listeners_and_the_quorum_and_is_reloaded_with_its_certificate() -> Result<()> {
+    let spec = SecuredSpec::new(1, 1).with_quorum_tls().with("ssl.reload.interval.ms", "50");
+    let (_room, mut secured) = format(spec).await?;
+    for (prefix, name) in [("", "server"), ("quorum.", "quorum-1")] {
+        let both = std::fs::read_to_string(secured.path(&format!("{name}.pem")))?;
+        let (key, certificate) = both.split_at(both.find("-----BEGIN CERTIFICATE").expect("a certificate"));
+        for (config, ending, text) in [("key.location", "key", key), ("location", "crt", certificate)] {
+            let path = secured.write(&format!("{name}.{ending}"), text)?.display().to_string();
+            let config = format!("{prefix}ssl.keystore.{config}");
+            secured.cluster.set_properties(1, &[(config.as_str(), path.as_str())])?;
+        }
+    }
+    secured.launch().await?;
+    await_served(&secured, "server.crt").await?;
+
+    let new = secured.authority.issue(&Holder::server("broker", &[secured.host()]))?;
+    secured.write("server.crt", &new.certificate)?;
+    await_log(&secured, "does not belong to the first certificate").await?;
+    assert!(serves(&secured, "server.pem").await?);
+    secured.write("server.key", &new.key)?;
+    await_served(&secured, "server.crt").await
+}
