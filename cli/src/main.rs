@@ -31,6 +31,7 @@ macro_rules! examples {
 
 mod acl;
 mod admin;
+mod brokers;
 mod certificate;
 mod command_config;
 mod console;
@@ -117,6 +118,13 @@ enum Command {
         "kagami quorum upgrade --cluster berlin --dry-run",
     ))]
     Quorum(quorum::QuorumCommand),
+    /// Show the brokers, move all replicas off one, or spread the replicas evenly.
+    #[command(subcommand)]
+    #[command(after_help = examples!(
+        "kagami broker list --cluster berlin",
+        "kagami broker balance --cluster berlin --dry-run",
+    ))]
+    Broker(brokers::BrokerCommand),
     /// Manage the keys that encrypt passwords in the metadata log.
     #[command(subcommand)]
     #[command(after_help = examples!(
@@ -237,6 +245,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Verify(command) => verify::run(command).await,
             Command::Runbook(arguments) => runbook::run(arguments),
             Command::Quorum(command) => quorum::run(command).await,
+            Command::Broker(command) => Box::pin(brokers::run(command)).await,
             Command::MasterKey(command) => master_key::run(command).await,
             Command::Certificate(command) => certificate::run(command),
             Command::Acl(command) => acl::run(command).await,

@@ -103,6 +103,8 @@ pub(super) struct Context {
     pub(super) image: ArcSwap<MetadataImage>,
     pub(super) isr_queue: IsrQueue,
     pub(super) leader_throttle: Mutex<Throttle>,
+    /// Of `reassignment.throttled.rate`.
+    pub(super) new_replica_throttle: Mutex<Throttle>,
     pub(super) follower_throttle: Mutex<Throttle>,
     /// Of moves between log directories.
     pub(super) move_throttle: Mutex<Throttle>,
@@ -291,6 +293,7 @@ impl ReplicaManager {
             image: ArcSwap::from_pointee(MetadataImage::default()),
             isr_queue: IsrQueue::default(),
             leader_throttle: Mutex::default(),
+            new_replica_throttle: Mutex::default(),
             follower_throttle: Mutex::default(),
             move_throttle: Mutex::default(),
             // From 1 ms to 33 s.

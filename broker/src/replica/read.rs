@@ -181,6 +181,9 @@ impl Partition {
             let now_ms = self.context.clock.monotonic_ms();
             self.context.leader_throttle.lock().record(result.len(), now_ms);
         }
+        if self.rate_of_new_replica(inner, request).is_some() {
+            self.context.new_replica_throttle.lock().record(result.len(), self.context.clock.monotonic_ms());
+        }
         Ok(result)
     }
 
@@ -193,7 +196,24 @@ impl Partition {
         nearest(rack, self.context.local, offset, leader.follower_views(), rack_of)
     }
 
+    fn rate_of_new_replica(&self, inner: &Inner, request: &ReadRequest<'_>) -> Option<i64> {
+        match request.reader {
+            Reader::Follower { broker_id, .. } if !inner.state.isr().contains(&broker_id) => {
+                self.context.image.load().rate_of_new_replica(self.id, broker_id)
+            }
+            _ => None,
+        }
+    }
+
     fn leader_throttle_wait_ms(&self, inner: &Inner, request: &ReadRequest<'_>) -> Option<u64> {
+        if let Some(rate) = self.rate_of_new_replica(inner, request) {
+            let now_ms = self.context.clock.monotonic_ms();
+            let mut throttle = self.context.new_replica_throttle.lock();
+            throttle.set_rate(rate, now_ms);
+            if let Some(wait_ms) = throttle.wait_ms(now_ms) {
+                return Some(wait_ms);
+            }
+        }
         match request.reader {
             Reader::Follower { broker_id, .. }
                 if inner.leader_throttled && !inner.state.isr().contains(&broker_id) =>

@@ -14,10 +14,12 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::preview::{self, Change};
+use super::shrink::Replicas;
 use super::{Controller, describe};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::target::AnyTarget;
+use crate::terminal::Consent;
 use crate::{output, words};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -148,10 +150,18 @@ pub async fn transfer(node_id: i32, target: AnyTarget, dry_run: bool) -> Result<
     change(&mut session, request, format!("controller {node_id} leads")).await
 }
 
-pub async fn unregister(node_id: i32, target: AnyTarget, dry_run: bool) -> Result<(), Failure> {
+pub async fn unregister(node_id: i32, target: AnyTarget, consent: Consent) -> Result<(), Failure> {
     let mut session = target.session()?;
-    if dry_run {
+    let replicas = Replicas::of(&mut session, node_id).await;
+    replicas.warn(&session, node_id);
+    if consent.dry_run {
         return preview::unregister(&mut session, node_id).await;
+    }
+    if replicas.may_lose_records() {
+        let look_again = async |session: &mut Session, _: Replicas| -> Result<Replicas, Failure> {
+            Ok(Replicas::of(session, node_id).await)
+        };
+        consent.ask(&mut session, ("the broker's id", &node_id.to_string()), replicas, look_again).await?;
     }
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node_id));
     change(&mut session, request, format!("broker {node_id} unregistered")).await

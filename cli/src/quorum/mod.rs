@@ -7,12 +7,14 @@ mod preview;
 #[cfg(feature = "embedded")]
 mod recover;
 mod sealed;
+mod shrink;
 mod upgrade;
 
 use clap::{Args, Subcommand};
 
 use crate::failure::Failure;
 use crate::target::AnyTarget;
+use crate::terminal::Consent;
 
 #[derive(Subcommand)]
 pub enum QuorumCommand {
@@ -87,9 +89,11 @@ pub enum QuorumCommand {
         node_id: i32,
         #[command(flatten)]
         target: AnyTarget,
-        #[arg(long, help = crate::dry_run::HELP)]
-        dry_run: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
+    /// Check that the cluster can do without all other nodes. Exit code 1 if one of them has replicas or votes.
+    CheckShrink(shrink::ShrinkArgs),
 }
 
 /// Which one of the controllers.
@@ -117,8 +121,9 @@ pub async fn run(command: QuorumCommand) -> Result<(), Failure> {
         QuorumCommand::Recover(arguments) => recover::run(arguments).await,
         QuorumCommand::Upgrade(arguments) => upgrade::run(arguments).await,
         QuorumCommand::Backup(arguments) => backup::run(arguments).await,
-        QuorumCommand::UnregisterBroker { node_id, target, dry_run } => {
-            change::unregister(node_id, target, dry_run).await
+        QuorumCommand::UnregisterBroker { node_id, target, consent } => {
+            Box::pin(change::unregister(node_id, target, consent)).await
         }
+        QuorumCommand::CheckShrink(arguments) => Box::pin(shrink::check(arguments)).await,
     }
 }

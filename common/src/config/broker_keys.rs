@@ -81,6 +81,13 @@ const KEYS: &[ConfigDef] = &[
     shared_keys::DEFAULT_REPLICATION_FACTOR,
     shared_keys::DELETE_TOPIC_ENABLE,
     ConfigDef::new(
+        "drained.brokers",
+        ValueType::List,
+        Some(""),
+        "Ids of the brokers that get no new partitions. `kagami broker drain` sets it. It has no effect in a file.",
+    )
+    .cluster_wide(),
+    ConfigDef::new(
         "fetch.max.bytes",
         types::int_from(1024),
         Some("57671680"),
@@ -519,6 +526,14 @@ const KEYS: &[ConfigDef] = &[
         "Length of a window of quota.window.num.",
     ),
     shared_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE,
+    ConfigDef::new(
+        "reassignment.throttled.rate",
+        types::long_from(1),
+        Some("9223372036854775807"),
+        "Bytes a second that each leader's broker sends to replicas that a reassignment adds. The controller deletes \
+         it when no reassignment runs. It has no effect in a file.",
+    )
+    .cluster_wide(),
     ConfigDef::new(
         "replica.alter.log.dirs.io.max.bytes.per.second",
         types::NATURAL_LONG,

@@ -29,6 +29,7 @@ pub mod local_changes;
 pub mod min_isr;
 pub mod mirror_mode;
 mod mirrors;
+pub mod moves;
 pub mod operations;
 pub mod orphans;
 mod producer_ids;

@@ -241,6 +241,7 @@ pub fn unregister(
     }
     let mut records = broker_changes(image, settings, broker_id, BrokerEvent::Gone);
     records.extend(keys.iter().map(|&key| MetadataRecord::BrokerKey { broker_id, key, barred: true }));
+    records.extend(super::moves::forget_drain(image, broker_id));
     records.push(MetadataRecord::UnregisterBroker { broker_id, broker_epoch: broker.broker_epoch });
     Ok(ControllerResult::new(records, ()))
 }

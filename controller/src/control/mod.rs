@@ -19,6 +19,7 @@ mod internal_topics;
 mod limits;
 pub mod min_isr;
 pub mod mirror;
+pub mod moves;
 pub mod partition;
 pub mod partition_change;
 pub mod partition_count;

@@ -46,6 +46,18 @@ pub fn place(
     }
     let active = striped(image, |active| active);
     let others = if spec.only_active { Vec::new() } else { striped(image, |active| !active) };
+    let drained = image.drained_brokers();
+    let drained = Vec::from_iter(drained.iter().filter(|id| image.brokers.contains_key(&BrokerId(**id))));
+    if !drained.is_empty() && (active.is_empty() || active.len() + others.len() < replication_factor) {
+        return refuse(
+            ErrorCode::InvalidReplicationFactor,
+            format!(
+                "Too few brokers are available for a replication factor of {replication_factor}. Drained brokers ({}) \
+                 get no new partitions. Add a broker, or run `kagami broker drain --undo`.",
+                common::words::some_of(drained)
+            ),
+        );
+    }
     if active.is_empty() {
         return refuse(ErrorCode::InvalidReplicationFactor, "All brokers are currently fenced.");
     }
@@ -73,11 +85,12 @@ pub fn place(
 
 type Racked<'a> = (BrokerId, Option<&'a str>);
 
-/// Brokers of the wanted kind, neighbours in different racks.
+/// Brokers of the wanted kind that are not drained, neighbours in different racks.
 fn striped(image: &MetadataImage, wanted: impl Fn(bool) -> bool) -> Vec<Racked<'_>> {
     let mut racks: BTreeMap<Option<&str>, Vec<BrokerId>> = BTreeMap::new();
+    let drained = image.drained_brokers();
     for (id, broker) in &image.brokers {
-        if wanted(broker.is_active()) {
+        if wanted(broker.is_active()) && !drained.contains(&id.0) {
             racks.entry(broker.rack.as_deref()).or_default().push(*id);
         }
     }

@@ -39,13 +39,15 @@ use crate::control::pulses::QUORUM_PATIENCE_MS;
 use crate::control::unclean::LogEnds;
 use crate::control::{
     ControlError, ControlSettings, ControllerResult, activation, broker, election, feature, fewer_replicas,
-    mirror, secrets,
+    mirror, moves, secrets,
 };
 
 /// Requests that may wait for the writer.
 const QUEUE: usize = 4096;
 /// Entries that may be in flight; further requests wait and share an entry.
 const MAX_IN_FLIGHT: usize = 16;
+/// The throttle of reassignments outlives the last one by at most this time.
+const THROTTLE_CHECK: Duration = Duration::from_secs(5);
 const MAX_OPERATIONS_PER_ENTRY: usize = 512;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 const QUORUM_PATIENCE: Duration = Duration::from_millis(QUORUM_PATIENCE_MS);
@@ -207,6 +209,8 @@ impl Writer {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let period = rebalance_interval.unwrap_or(Duration::from_secs(3600));
         let mut balance = tokio::time::interval_at(Instant::now() + period, period);
+        let mut throttle_check = tokio::time::interval(THROTTLE_CHECK);
+        throttle_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         self.follow(*leadership.borrow_and_update());
         loop {
             let room = self.in_flight.len() < MAX_IN_FLIGHT;
@@ -242,6 +246,13 @@ impl Writer {
                     self.run_operation(Operation::internal("preferred leader", |context| {
                         election::elect_preferred(context.image, context.settings)
                     }));
+                },
+                _ = throttle_check.tick() => {
+                    if self.draft.as_ref().is_some_and(|draft| draft.image().reassignment_rate().is_some()) {
+                        self.run_operation(Operation::internal("end of a throttle", |context| {
+                            moves::end_throttle(context.image)
+                        }));
+                    }
                 },
                 operation = operations.recv(), if room => {
                     let Some(operation) = operation else { break };

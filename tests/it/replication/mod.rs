@@ -5,6 +5,7 @@ mod b01_same_directory;
 mod b03_emptied_disk;
 mod b04_far_behind;
 mod b06_reused_address;
+mod drain_and_balance;
 pub mod links;
 mod p01_leader_killed;
 mod p02_leader_paused;

@@ -23,6 +23,7 @@ impl Partition {
             .follower_views()
             .filter(|view| view.log_end_offset < inner.state.log_end_offset())
             .filter(|view| self.context.is_alive(self.id, view.broker_id))
+            .filter(|view| self.context.image.load().rate_of_new_replica(self.id, view.broker_id).is_none())
             .map(|view| (view.log_end_offset, before.iter().any(|(end, _)| *end == view.log_end_offset)))
             .collect();
         inner.repair.behind = behind;

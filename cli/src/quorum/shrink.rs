@@ -1,0 +1,140 @@
+//! What would be lost with a node: `kagami quorum check-shrink`, and the look before a broker is unregistered.
+
+use clap::Args;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::describe;
+use crate::brokers::survey::{self, Survey};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::stakes::{AtStake, Stakes};
+use crate::target::ServerTarget;
+use crate::{output, words};
+
+#[derive(Args)]
+#[command(after_help = examples!(
+    "kagami quorum check-shrink --cluster berlin --keep-brokers 1,2,3 --keep-controllers 101,102,103",
+    "kagami quorum check-shrink --bootstrap-server berlin-1:9092 --keep-brokers 1 --keep-controllers 101",
+))]
+pub struct ShrinkArgs {
+    /// The node ids of the brokers that stay, separated by commas.
+    #[arg(long, value_name = "IDS", value_delimiter = ',', required = true)]
+    keep_brokers: Vec<i32>,
+    /// The node ids of the controllers that stay, separated by commas.
+    #[arg(long, value_name = "IDS", value_delimiter = ',', required = true)]
+    keep_controllers: Vec<i32>,
+    #[command(flatten)]
+    target: ServerTarget,
+}
+
+pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
+    let mut session = arguments.target.session()?;
+    let survey = Survey::take(&mut session).await?;
+    let quorum = describe::ask(&mut session).await?;
+    let flags = session.site().flags();
+    let leaving = Vec::from_iter(
+        survey.brokers.iter().map(|one| one.id).filter(|id| !arguments.keep_brokers.contains(id)),
+    );
+    if !leaving.is_empty() {
+        survey.require_all_topics()?;
+    }
+    let brokers = Vec::from_iter(leaving.into_iter().filter(|id| !survey.held_by(*id).is_empty()));
+    let voters = quorum.current_voters.iter().map(|voter| voter.replica_id.0);
+    let controllers = Vec::from_iter(voters.filter(|id| !arguments.keep_controllers.contains(id)));
+    output::fields(json!({ "brokers": brokers, "controllers": controllers }));
+    let mut reasons = Vec::new();
+    for id in brokers {
+        let held = survey.held_by(id);
+        reasons.push(format!(
+            "Broker {id} still has {} ({}). First run: {}",
+            words::count(held.len(), "replica"),
+            survey.names(held),
+            output::next(format!("kagami broker drain {flags} --node-id {id}"))
+        ));
+    }
+    for id in controllers {
+        let next = output::next(format!("kagami quorum remove {flags} --node-id {id}"));
+        reasons.push(format!("Controller {id} still votes. First run: {next}"));
+    }
+    if reasons.is_empty() {
+        return output::done("No other broker has a replica, and no other controller votes.", json!({}));
+    }
+    Err(Failure::refused(format!("the cluster cannot shrink to these nodes yet. {}", reasons.join(". "))))
+}
+
+/// The partitions that name a broker.
+pub struct Replicas {
+    all: Vec<String>,
+    /// No other replica is in sync.
+    only: Vec<String>,
+    /// Why the lists are not known.
+    unknown: Option<String>,
+}
+
+impl AtStake for Replicas {
+    fn stakes(&self) -> Stakes {
+        let mut stakes = Stakes::default();
+        for name in &self.only {
+            stakes.fact(format!("the broker has the only in-sync replica of {name}"));
+        }
+        if self.unknown.is_some() {
+            stakes.fact("the broker's replicas are not known".to_owned());
+        }
+        stakes
+    }
+}
+
+impl Replicas {
+    /// This never fails: the key of a stolen broker must be revoked even if no broker answers.
+    pub async fn of(session: &mut Session, id: i32) -> Replicas {
+        let mut replicas = Replicas { all: Vec::new(), only: Vec::new(), unknown: None };
+        let answer = if session.are_controllers() {
+            Err(Failure::refused("only brokers list them, so give --bootstrap-server to see them"))
+        } else {
+            session.go_on_until(Instant::now() + session.time_left() / 4);
+            survey::topics(session).await
+        };
+        session.renew();
+        replicas.unknown = answer.as_ref().err().map(Failure::to_string);
+        for topic in answer.iter().flat_map(|answer| &answer.topics) {
+            let Some(name) = &topic.name else { continue };
+            for one in topic.partitions.iter().filter(|one| survey::ids(&one.replica_nodes).contains(&id)) {
+                let name = format!("{}-{}", name.0.as_str(), one.partition_index);
+                if one.isr_nodes.iter().all(|member| member.0 == id) {
+                    replicas.only.push(name.clone());
+                }
+                replicas.all.push(name);
+            }
+        }
+        replicas
+    }
+
+    pub fn may_lose_records(&self) -> bool {
+        self.unknown.is_some() || !self.only.is_empty()
+    }
+
+    pub fn warn(&self, session: &Session, id: i32) {
+        if let Some(why) = &self.unknown {
+            eprintln!("warning: it is not known whether broker {id} still has replicas: {why}");
+            return;
+        }
+        output::fields(json!({ "replicas": self.all, "only_replicas": self.only }));
+        if !self.all.is_empty() {
+            eprintln!(
+                "warning: broker {id} still has {} ({}). To move them to other brokers, run: kagami broker drain {} \
+                 --node-id {id}",
+                words::count(self.all.len(), "replica"),
+                words::some_of(&self.all),
+                session.site().flags()
+            );
+        }
+        if !self.only.is_empty() {
+            eprintln!(
+                "warning: no other broker has an in-sync replica of {}. Their records can be lost with the disk of \
+                 broker {id}",
+                words::some_of(&self.only)
+            );
+        }
+    }
+}
