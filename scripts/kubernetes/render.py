@@ -1,0 +1,229 @@
+#!/usr/bin/env python3
+"""render.py [PROGRAMS]: renders the chart with each file in values/, and tries the result without Kubernetes.
+
+The first and the last pod of each StatefulSet run their init container, and their daemon with --check.
+PROGRAMS is the folder of the built programs (default: $KAGAMI_BIN, or target/debug).
+"""
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+TREE = HERE.parent.parent
+CHART = TREE / "deploy/helm/kagami"
+VALUES = HERE / "values"
+
+# Each of these settings, beside defaults.yaml, and a part of the message that refuses it.
+REFUSED = [
+    ("clusterId=", "clusterId"),
+    ("image.repository=", "repository"),
+    ("brokers.replicas=3", "brokers"),
+    ("broker.replica=3", "replica"),
+    ("controller.replicas=4", "replicas"),
+    ("broker.replicas=101", "replicas"),
+    ("auth.acls=true", "auth needs tls.enabled"),
+    ("external.enabled=true,external.address=berlin:9094", "must contain {id}"),
+    ("external.enabled=true,external.address=berlin:9094{id}", "does not exist"),
+    ("external.enabled=true,external.type=NodePort,external.address=b-{id}:31000", "its own port"),
+    ("console.tlsSecret=console", "together"),
+    ("backup.enabled=true", "backup.claim"),
+    (r"broker.config.node\.id=7", "Remove the key"),
+    (r"broker.config.ssl\.key\.password=x", "configSecret"),
+]
+
+
+def require(condition, problem):
+    if not condition:
+        sys.exit(f"render.py: {problem}")
+
+
+def attempt(*command):
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
+
+def run(*command):
+    result = attempt(*command)
+    require(result.returncode == 0, f"{' '.join(map(str, command))} failed:\n{result.stdout}{result.stderr}")
+    return result
+
+
+def render(values, *options):
+    return run("helm", "template", "berlin", CHART, "--values", values, *options).stdout
+
+
+def parse(manifests):
+    """Returns the objects by kind and name. Helm turns the YAML into JSON, because Python's library cannot."""
+    with tempfile.TemporaryDirectory() as folder:
+        chart = Path(folder)
+        (chart / "templates").mkdir()
+        (chart / "Chart.yaml").write_text("{apiVersion: v2, name: json, version: 1.0.0}")
+        (chart / "manifests").write_text("\n" + manifests)
+        (chart / "templates/all.yaml").write_text(
+            '{{ range .Files.Get "manifests" | splitList "\\n---\\n" }}\n---\n{{ fromYaml . | toJson }}{{ end }}'
+        )
+        lines = run("helm", "template", chart).stdout.splitlines()
+    objects = [json.loads(line) for line in lines if line.startswith('{"')]
+    return {(found["kind"], found["metadata"]["name"]): found for found in objects}
+
+
+class Secrets:
+    """The Secrets that the files in values/ name."""
+
+    def __init__(self, folder, cluster_id):
+        self.folder = folder
+        self.cluster_id = cluster_id
+        run("kagami", "certificate", "ca", "--dir", folder)
+        run("kagami", "master-key", "new", "--file", folder / "master.keys")
+
+    def keystore(self, node):
+        file = self.folder / f"{node}.pem"
+        if not file.exists():
+            host = f"berlin-{node}.berlin-{node.split('-')[0]}.default.svc"
+            run("kagami", "certificate", "node", node, "--dir", self.folder, "--cluster-id", self.cluster_id,
+                "--host", host)
+        return file.read_text()
+
+    def files(self, name, node):
+        authority = (self.folder / "ca.pem").read_text()
+        if name == f"berlin-{node.split('-')[0]}-tls":
+            return {"ca.pem": authority, f"{node}.pem": self.keystore(node)}
+        if match := re.fullmatch(r"berlin-(controller|broker)-tls-(\d+)", name):
+            blocks = re.findall(r"-----BEGIN .*?-----END .*?\n", self.keystore("-".join(match.groups())), re.DOTALL)
+            return {
+                "ca.crt": authority,
+                "tls.crt": "".join(block for block in blocks if "PRIVATE KEY" not in block),
+                "tls.key": "".join(block for block in blocks if "PRIVATE KEY" in block),
+            }
+        return {
+            "master-keys": {"master.keys": (self.folder / "master.keys").read_text()},
+            "users": {"users": "SCRAM-SHA-512=[name=operator,password=only-for-this-test]\n"},
+            "broker-config": {"secret.properties": "num.partitions=7\n"},
+        }[name]
+
+
+class Pod:
+    """A pod of a StatefulSet, with its mounts below the folder `root`."""
+
+    def __init__(self, root, objects, secrets, role, node_id):
+        self.root = root
+        self.objects = objects
+        self.secrets = secrets
+        self.node = f"{role}-{node_id}"
+        self.labels = {"apps.kubernetes.io/pod-index": str(node_id), "topology.kubernetes.io/zone": "zone-a"}
+        self.spec = objects["StatefulSet", f"berlin-{role}"]["spec"]["template"]["spec"]
+
+    def relocate(self, text):
+        return re.sub(r"/(etc|var/lib)/kagami", lambda path: f"{self.root}{path[0]}", text)
+
+    def files(self, volume):
+        if "configMap" in volume:
+            return self.objects["ConfigMap", volume["configMap"]["name"]]["data"]
+        if "secret" in volume:
+            secret = volume["secret"]
+            files = self.secrets.files(secret.get("secretName") or secret["name"], self.node)
+            return {item["path"]: files[item["key"]] for item in secret["items"]} if "items" in secret else files
+        return {path: text for source in volume["projected"]["sources"] for path, text in self.files(source).items()}
+
+    def run(self, container, *options):
+        shutil.rmtree(self.root / "etc", ignore_errors=True)
+        volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
+        for mount in container["volumeMounts"]:
+            folder = Path(self.relocate(mount["mountPath"]))
+            folder.mkdir(parents=True, exist_ok=True)
+            # The claim begins empty, and only `kubectl exec` uses the administrator's key.
+            if mount["name"] not in ("data", "admin"):
+                for path, text in self.files(volumes[mount["name"]]).items():
+                    (folder / path).parent.mkdir(exist_ok=True)
+                    (folder / path).write_text(self.relocate(text))
+        variables = {
+            variable["name"]: self.labels[variable["valueFrom"]["fieldRef"]["fieldPath"].split("'")[1]]
+            for variable in container["env"]
+            if "valueFrom" in variable
+        }
+        words = [re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], word) for word in container["args"]]
+        result = run(*container["command"], *map(self.relocate, words), *options)
+        return result.stdout + result.stderr
+
+    def check(self):
+        # The second run is that of a restart.
+        for _ in range(2):
+            self.run(self.spec["initContainers"][0])
+        output = self.run(self.spec["containers"][0], "--check")
+        complaints = re.findall(r".*(?:WARN|has no effect).*", output)
+        require(not complaints, f"{self.node}: " + "\n".join(complaints))
+
+
+def check_nodes(objects):
+    cluster_id = re.findall(r"--cluster-id=([\w-]+)", json.dumps(objects["StatefulSet", "berlin-broker"]))[0]
+    with tempfile.TemporaryDirectory() as folder:
+        secrets = Secrets(Path(folder), cluster_id)
+        for role in ("controller", "broker"):
+            spec = objects["StatefulSet", f"berlin-{role}"]["spec"]
+            first = spec["ordinals"]["start"]
+            for node_id in {first, first + spec["replicas"] - 1}:
+                Pod(Path(folder) / str(node_id), objects, secrets, role, node_id).check()
+
+
+def check_commands(objects):
+    """The command refuses an unknown verb or flag before it reaches --help."""
+    for (kind, _), found in objects.items():
+        if kind in ("Job", "CronJob", "Deployment"):
+            spec = found["spec"].get("jobTemplate", found)["spec"]
+            container = spec["template"]["spec"]["containers"][0]
+            run(*container["command"], *container.get("args", []), "--help")
+
+
+def check_monitoring():
+    objects = parse(render(VALUES / "everything.yaml"))
+    source = TREE / "scripts/monitoring"
+    groups = objects["PrometheusRule", "berlin-alerts"]["spec"]["groups"]
+    alerts = [rule["alert"] for group in groups for rule in group["rules"] if "alert" in rule]
+    require(alerts == re.findall(r"- alert: (\w+)", (source / "alerts.yml").read_text()), "the alert rules differ")
+    dashboard = json.loads(objects["ConfigMap", "berlin-dashboard"]["data"]["kagami.json"])
+    require(dashboard == json.loads((source / "dashboard.json").read_text()), "the dashboard differs")
+
+
+def check_growth():
+    before, after = (parse(render(VALUES / "everything.yaml", f"--set=broker.replicas={count}")) for count in (3, 100))
+    for key in (("StatefulSet", "berlin-controller"), ("StatefulSet", "berlin-broker")):
+        require(before[key]["spec"]["template"] == after[key]["spec"]["template"], f"new brokers restart {key[1]}")
+
+
+def check_refusals():
+    for setting, message in REFUSED:
+        result = attempt("helm", "template", "berlin", CHART, "--values", VALUES / "defaults.yaml", "--set", setting)
+        require(result.returncode != 0, f"the chart accepts {setting}")
+        require(message in result.stderr, f"{setting} is refused without the words {message!r}:\n{result.stderr}")
+
+
+def main():
+    programs = Path(sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KAGAMI_BIN", TREE / "target/debug"))
+    require((programs / "kagami").exists(), f"{programs}/kagami is missing; build it first")
+    tools = run(HERE / "tools.sh").stdout.strip()
+    os.environ["PATH"] = f"{programs.resolve()}:{tools}:{os.environ['PATH']}"
+    # A node refuses master keys that others can read.
+    os.umask(0o077)
+
+    version = run("kagami", "--version").stdout.split()[1]
+    require(f'appVersion: "{version}"' in (CHART / "Chart.yaml").read_text(), f"Chart.yaml lacks the version {version}")
+    for values in sorted(VALUES.glob("*.yaml")):
+        run("helm", "lint", CHART, "--values", values)
+        manifests = render(values)
+        require(manifests == render(values, "--is-upgrade"), f"two renderings of {values.name} differ")
+        objects = parse(manifests)
+        check_nodes(objects)
+        check_commands(objects)
+        print(f"{values.name}: {len(objects)} objects, and the programs accept their configs", flush=True)
+    check_monitoring()
+    check_growth()
+    check_refusals()
+    print(f"the chart refuses {len(REFUSED)} wrong settings")
+
+
+if __name__ == "__main__":
+    main()
