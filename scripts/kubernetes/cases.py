@@ -141,8 +141,8 @@ def lost_quorum(paris: Release, traffic: Traffic) -> None:
 
     # The commands of docs/run/kubernetes.md.
     first = paris.pod_name(101)
-    restore = ["kagami", "storage", "format", "--config", "/etc/kagami/config/controller.properties"]
-    restore += ["--override", "node.id=101", "--keep", "101", "--at-next-start"]
+    restore = ["kagami", "storage", "format", "--config", "/etc/kagami/config/restore.properties"]
+    restore += ["--keep", "101", "--at-next-start"]
     restore += ["--restore", f"{VOLUME}/broker-1.snapshot"]
     for broker in paris.brokers:
         file = f"broker-{broker}.snapshot"

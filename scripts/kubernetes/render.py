@@ -156,6 +156,8 @@ class Pod:
         output = self.run(self.spec["containers"][0], "--check")
         complaints = re.findall(r".*(?:WARN|has no effect).*", output)
         require(not complaints, f"{self.node}: " + "\n".join(complaints))
+        if self.node == "controller-101":
+            run("kagami-controller", "--check", "--config", self.relocate("/etc/kagami/config/restore.properties"))
 
 
 def check_nodes(objects):

@@ -23,17 +23,8 @@
 - --override=broker.rack=$(RACK)
 {{- end }}
 {{- end }}
-{{- if $.Values.tls.enabled }}
-{{- range list "ssl" "quorum.ssl" }}
-{{- if $.Values.tls.secretPerNode }}
-- --override={{ . }}.keystore.location=/etc/kagami/tls/$(NODE_ID)/tls.crt
-- --override={{ . }}.keystore.key.location=/etc/kagami/tls/$(NODE_ID)/tls.key
-- --override={{ . }}.truststore.location=/etc/kagami/tls/$(NODE_ID)/ca.crt
-{{- else }}
-- --override={{ . }}.keystore.location=/etc/kagami/tls/{{ $role }}-$(NODE_ID).pem
-- --override={{ . }}.truststore.location=/etc/kagami/tls/ca.pem
-{{- end }}
-{{- end }}
+{{- range include "kagami.tlsProperties" (list $ $role "$(NODE_ID)") | splitList "\n" | compact }}
+- --override={{ . }}
 {{- end }}
 {{- end }}
 

@@ -28,6 +28,23 @@ super.users={{ join ";" $users | include "kagami.propertyValue" }}
 {{- end }}
 {{- end }}
 
+{{/* The stores of one node: (list $ ROLE ID). */}}
+{{- define "kagami.tlsProperties" -}}
+{{- $tls := (index . 0).Values.tls -}}
+{{- $role := index . 1 -}}
+{{- $id := index . 2 -}}
+{{- range list "ssl" "quorum.ssl" }}
+{{- if and $tls.enabled $tls.secretPerNode }}
+{{ . }}.keystore.location=/etc/kagami/tls/{{ $id }}/tls.crt
+{{ . }}.keystore.key.location=/etc/kagami/tls/{{ $id }}/tls.key
+{{ . }}.truststore.location=/etc/kagami/tls/{{ $id }}/ca.crt
+{{- else if $tls.enabled }}
+{{ . }}.keystore.location=/etc/kagami/tls/{{ $role }}-{{ $id }}.pem
+{{ . }}.truststore.location=/etc/kagami/tls/ca.pem
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "kagami.replicationFactor" }}{{ min 3 .Values.broker.replicas }}{{ end }}
 {{- define "kagami.minInSync" }}{{ ge (int .Values.broker.replicas) 3 | ternary 2 1 }}{{ end }}
 

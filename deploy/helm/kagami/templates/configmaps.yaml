@@ -8,6 +8,11 @@ data:
   # Only empty controllers use this key. It is outside the pods' checksum, so that a new broker restarts no controller.
   founding.properties: |
     controller.quorum.founding.brokers={{ include "kagami.ids" (list . "broker") }}
+  # The whole configuration of controller 101, for `kagami storage format --restore`.
+  restore.properties: |
+    {{- include "kagami.controller.properties" . | nindent 4 }}
+    node.id=101
+    {{- include "kagami.tlsProperties" (list . "controller" 101) | replace "\n" "\n    " }}
 ---
 apiVersion: v1
 kind: ConfigMap
