@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -11,9 +12,9 @@ from confluent_kafka import KafkaError, Producer
 from release import CONTROLLERS, STRANGER, WAIT, Release, create_secret
 from traffic import QUIET, TOPIC, Traffic, read_all
 from volumes import claim_folder
-from waiting import attempt, expect, run, stays, until
+from waiting import Failure, attempt, expect, run, stays, until
 
-VOLUME = "/var/lib/kagami"
+MANUAL = Path(__file__).resolve().parents[2] / "docs/run/kubernetes.md"
 # Longer than a stop takes that does not wait, and longer than an election.
 OBSERVATION_S = 20
 
@@ -71,9 +72,9 @@ def upgrade_while_down(paris: Release, traffic: Traffic) -> None:
     down = [1, 101]
     paris.take_down(down)
     others = [paris.pod(node) for node in paris.nodes if node not in down]
+    highest = [paris.pod(3), paris.pod(103)]
     paris.change_all_pods()
     run(*paris.helm("upgrade"))
-    highest = [paris.pod(3), paris.pod(103)]
     until("Kubernetes asks broker 3 and controller 103 to stop", lambda: all(pod.signalled for pod in highest))
     stays("all other nodes run", lambda: all(pod.running for pod in others), OBSERVATION_S)
     traffic.await_progress()
@@ -126,6 +127,13 @@ def controller_volume(paris: Release, traffic: Traffic) -> None:
     until("controller 101 votes with its new directory", votes, 30)
 
 
+def documented_restore(release: str) -> str:
+    block = re.search(r"(?ms)^### Restore the controllers$.*?^```sh$(.*?)^```$", MANUAL.read_text())
+    if not block:
+        raise Failure(f"{MANUAL} has no commands under the heading 'Restore the controllers'")
+    return block[1].replace("berlin", release)
+
+
 def lost_quorum(paris: Release, traffic: Traffic) -> None:
     brokers = [paris.pod(broker) for broker in paris.brokers]
     paris.take_down(CONTROLLERS, lose_volumes=True, kill=True)
@@ -139,21 +147,7 @@ def lost_quorum(paris: Release, traffic: Traffic) -> None:
     traffic.await_progress()
     traffic.expect_each_record_once(paris.client(external=True))
 
-    # The commands of docs/run/kubernetes.md.
-    first = paris.pod_name(101)
-    restore = ["kagami", "storage", "format", "--config", "/etc/kagami/config/restore.properties"]
-    restore += ["--keep", "101", "--at-next-start"]
-    restore += ["--restore", f"{VOLUME}/broker-1.snapshot"]
-    for broker in paris.brokers:
-        file = f"broker-{broker}.snapshot"
-        run("kubectl", "cp", f"{paris.pod_name(broker)}:{VOLUME}/data/metadata.snapshot", paris.folder / file)
-        run("kubectl", "cp", paris.folder / file, f"{first}:{VOLUME}/{file}")
-        restore += ["--broker", f"{broker}={VOLUME}/{file}"]
-    paris.inside(101, *restore)
-    run("kubectl", "delete", "pod", first)
-    until("the restored controller is ready", lambda: empty[0].removed and paris.is_ready(101))
-    for controller in CONTROLLERS[1:]:
-        paris.inside(101, "kagami", "quorum", "add", "--node-id", str(controller))
+    run("env", f"--chdir={paris.folder}", "bash", "-euxc", documented_restore(paris.name))
     expect(sorted(paris.voters()) == CONTROLLERS, "not all controllers vote after the restore")
 
 
