@@ -17,6 +17,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use crate::words;
 
+const SHOWN_CAUSES: usize = 3;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 const USUAL_FOR_A_PARTITION: Duration = Duration::from_micros(150);
@@ -37,7 +38,7 @@ pub type OnProgress<'a> = &'a mut (dyn FnMut(&Standing) + Send);
 impl Standing {
     /// For the standing at the end of a wait.
     pub fn check(&self) -> Result<(), Failure> {
-        if self.left.is_empty() { Ok(()) } else { Err(Failure::timed_out(words::some_of(&self.left))) }
+        if self.left.is_empty() { Ok(()) } else { Err(Failure::timed_out(by_cause(&self.left))) }
     }
 
     pub fn ended(&self) -> Ended {
@@ -57,6 +58,22 @@ impl Standing {
             self.left.first().map_or("", String::as_str)
         )
     }
+}
+
+/// Each cause once, after the names of its partitions.
+fn by_cause(left: &[String]) -> String {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for one in left {
+        let (name, cause) = one.split_once(' ').unwrap_or((one.as_str(), ""));
+        names.entry(cause).or_default().push(name);
+    }
+    let mut causes = Vec::from_iter(names);
+    causes.sort_by_key(|(_, names)| names.first().copied());
+    let shown = causes.iter().take(SHOWN_CAUSES);
+    let shown = shown.map(|(cause, names)| format!("{} {cause}", words::some_of(names)));
+    let others = causes.iter().skip(SHOWN_CAUSES).map(|(_, names)| names.len()).reduce(usize::saturating_add);
+    let others = others.map(|more| format!("and {} more", words::number(more)));
+    Vec::from_iter(shown.chain(others)).join("; ")
 }
 
 /// Partitions by topic and number.
@@ -101,6 +118,20 @@ impl Wanted {
         let reason = partition.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
         let state = format!("{}{reason}", partition.state);
         match self {
+            // Such a reason tells why the copying stands still, but a failover does not need the source.
+            Wanted::Writable | Wanted::AllWritable
+                if !partition.writable
+                    && partition.state == MirrorState::Mirroring.name()
+                    && partition.lag < 0
+                    && partition.reason_codes.is_empty() =>
+            {
+                Some(partition.leader.map_or(state, |leader| {
+                    format!(
+                        "{}: its leader, broker {leader}, has not recorded the failover yet",
+                        partition.state
+                    )
+                }))
+            }
             Wanted::Writable | Wanted::AllWritable => (!partition.writable).then_some(state),
             Wanted::Mirroring => (partition.state != MirrorState::Mirroring.name()).then_some(state),
             Wanted::Paused => unconfirmed_leader(partition).map(|leader| format!("at broker {leader}")),
@@ -250,6 +281,22 @@ mod tests {
         assert_eq!(left(partition("MIRRORING", 400, 100)), [""; 0]);
         assert_eq!(missing(&[], &topics, &mut Wanted::caught_up(BTreeMap::new())), ["t (not here yet)"]);
         assert_eq!(missing(&[], &topics, &mut Wanted::Writable), [""; 0]);
+    }
+
+    #[test]
+    fn a_time_out_names_each_cause_once() {
+        let left = ["a-0 STOPPING: few", "a-1 FAILED", "b-0 STOPPING: few"].map(str::to_owned);
+        assert_eq!(by_cause(&left), "a-0, b-0 STOPPING: few; a-1 FAILED");
+    }
+
+    #[test]
+    fn a_failover_waits_for_the_leader_and_not_for_the_source() {
+        let reason = Some("could not ask the source".to_owned());
+        let copy = DescribedPartition { leader: Some(2), reason, ..partition("MIRRORING", -1, 0) };
+        assert_eq!(
+            missing(&[copy], &["t".to_owned()], &mut Wanted::Writable),
+            ["t-0 MIRRORING: its leader, broker 2, has not recorded the failover yet"]
+        );
     }
 
     #[test]

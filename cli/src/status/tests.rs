@@ -369,6 +369,25 @@ fn a_push_is_healthy_until_a_partition_fails() {
 }
 
 #[test]
+fn a_new_leader_that_has_not_heard_the_source_is_named_as_new() {
+    let reason = Some("could not ask the source: refused".into());
+    let unheard = PartitionDetail { state: "MIRRORING".into(), lag: -1, reason, ..elsewhere(1) };
+    let found = status(vec![unheard], |_| {}).findings();
+    assert!(found.iter().any(|one| one.sentence().contains("broker 1 became the leader")), "{found:?}");
+}
+
+#[test]
+fn a_production_topic_below_its_minimum_needs_attention() {
+    let mut part = told(1, vec![PartitionDetail { writable: true, ..copying() }]);
+    part.mirror.readiness =
+        Some(vec![Reason::new(ReasonCode::BelowMinIsr, "").of_topic("orders").described()]);
+    let status = judged(report(&[part]));
+    let is_named =
+        status.findings().iter().any(|one| one.is(ReasonCode::BelowMinIsr) && one.topics.contains("orders"));
+    assert!(is_named && !status.is_healthy(), "{status:?}");
+}
+
+#[test]
 fn an_accepted_failover_needs_attention_until_the_partition_is_writable() {
     let refused = PartitionDetail { reason: Some("too large".into()), since_ms: 5, ..copying() };
     for (detail, words) in [

@@ -133,6 +133,11 @@ pub fn lowered<'a>(image: &'a MetadataImage, names: impl Iterator<Item = &'a str
     all.filter(|name| image.lowered_min_isr.contains_key(*name) && image.topic(name).is_some()).collect()
 }
 
+/// After the failover, missing replicas hold up no operation, but the writes of the applications.
+fn in_production(reason: Reason) -> Option<Reason> {
+    (reason.code == ReasonCode::TooFewReplicas).then_some(Reason { code: ReasonCode::BelowMinIsr, ..reason })
+}
+
 /// For the readiness check.
 pub fn of_mirror(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
     let is_own = |topic: &&TopicImage| topic.mirror.as_ref().is_some_and(|of| *of.mirror == *mirror);
@@ -145,8 +150,17 @@ pub fn of_mirror(image: &MetadataImage, mirror: &str) -> Vec<Reason> {
         let found = of_topic(image, topic).into_iter().filter(|reason| reason.code != ReasonCode::NoLeader);
         reasons.extend(found.map(|reason| reason.of_topic(topic.name.clone())));
     }
+    // The advice to repeat the failover would make a drill final.
+    let is_production = |topic: &&TopicImage| !is_read_only(topic) && image.drilled_by(topic).is_none();
+    for topic in own().filter(is_production) {
+        let found = of_topic(image, topic).into_iter().filter_map(in_production);
+        reasons.extend(found.map(|reason| reason.of_topic(topic.name.clone())));
+    }
+    let coordinators = COORDINATOR_TOPICS.into_iter().flat_map(|name| of_coordinators(image, name));
     if own().any(|topic| is_read_only(&topic)) {
-        reasons.extend(COORDINATOR_TOPICS.into_iter().flat_map(|name| of_coordinators(image, name)));
+        reasons.extend(coordinators);
+    } else if own().any(|topic| is_production(&topic)) {
+        reasons.extend(coordinators.filter_map(in_production));
     }
     let impaired = image.impairments.iter().map(|(broker, impairment)| impairment.sentence(*broker));
     reasons.extend(impaired.map(|why| Reason::new(ReasonCode::BrokerImpaired, why)));

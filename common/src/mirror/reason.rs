@@ -240,6 +240,7 @@ reason_codes! {
     LeaderImpaired "leader_impaired" Fails "a leader cannot work, and no in-sync replica can take over",
     BrokerImpaired "broker_impaired" Warns "a broker is impaired",
     MinIsrLowered "min_isr_lowered" Warns "topics accept writes with fewer replicas than min.insync.replicas",
+    BelowMinIsr "below_min_isr" Warns "production topics refuse writes, because too few replicas are in sync",
 }
 
 /// Stands between the parts of a partition's sentence.

@@ -34,7 +34,8 @@ pub struct Consent {
     #[schema(nullable)]
     carry_deletions_and_acls: bool,
     /// `failover`: where too few replicas are in sync, the topics and those of the coordinators accept writes with the
-    /// replicas that are left, until the others return. It also frees a failover that waits already.
+    /// replicas that are left, until the others return. If a failover is already waiting, start another one with this
+    /// consent.
     #[serde(default, deserialize_with = "or_default")]
     #[schema(nullable)]
     fewer_replicas: bool,

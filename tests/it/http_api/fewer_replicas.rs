@@ -42,6 +42,8 @@ async fn a_failover_names_the_missing_brokers_and_goes_on_without_them_after_the
     api.operate(OPERATIONS, consenting(false), "done").await?;
     let names_topic = |told: &Value| told["reports"][0]["fewer_replicas"].to_string().contains(TOPIC);
     api.get_until("/v1/mirrors/dr/reports", names_topic).await?;
+    let history = api.get("/v1/mirrors/dr/history").await?.to_string();
+    ensure!(history.contains("accepts fewer replicas") && !history.contains("changed nothing"), "{history}");
 
     here.write(TOPIC, 0, batch(&["alone"])).await?;
     GroupOffset { group: "billing", topic: TOPIC }.commit(here.client.another(), 1, -1).await?;
@@ -50,5 +52,10 @@ async fn a_failover_names_the_missing_brokers_and_goes_on_without_them_after_the
     producer.end(true).await?;
 
     here.restart(2)?;
-    here.await_told(&format!("min.insync.replicas of topic {TOPIC} holds again")).await
+    here.await_told(&format!("min.insync.replicas of topic {TOPIC} holds again")).await?;
+
+    here.stop(2)?;
+    let refuses = |dr: &Value| dr["healthy"] == false && has_reason(dr, "below_min_isr");
+    api.get_until("/v1/mirrors/dr", refuses).await?;
+    Ok(())
 }

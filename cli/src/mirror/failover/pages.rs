@@ -189,6 +189,22 @@ impl Preview {
         labelled("Replicas", texts)
     }
 
+    /// What the consent has changed for topics of an earlier failover, of which no new report tells.
+    pub fn consent_line(&self) -> Option<String> {
+        if !self.fewer_replicas {
+            return None;
+        }
+        let mut refusing = self.look.verdict.topics_with(ReasonCode::BelowMinIsr);
+        refusing.retain(|topic| self.topics.contains(topic));
+        if !refusing.is_empty() {
+            let topics = some_of(&refusing);
+            return Some(format!("The cluster has lowered the minimum of in-sync replicas for {topics}."));
+        }
+        let anywhere = "The cluster has lowered the minimum of in-sync replicas wherever these topics or those of the \
+                        coordinators were below it.";
+        self.is_done().then(|| anywhere.to_owned())
+    }
+
     /// The readiness check, without what other rows tell and without the mere effects of an unreachable source.
     fn warning_rows(&self, names_untold: bool) -> Rows {
         use ReasonCode::*;
@@ -199,6 +215,7 @@ impl Preview {
                 | GroupOffsetsAhead | TooFewReplicas | LeaderImpaired,
             ) => true,
             Some(GroupHeldBack | GroupOffsetsDiffer) => has_own_offsets,
+            Some(BelowMinIsr) => self.fewer_replicas,
             Some(NotKnown) => names_untold || self.is_source_unreachable(),
             Some(SyncJoining | SyncRefused | SyncUnknown | SyncLeaving) => self.claim.nothing_lost,
             _ => false,

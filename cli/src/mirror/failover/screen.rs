@@ -73,7 +73,8 @@ pub fn report(report: &FailoverReport, source: &str) -> String {
 
 /// Of a failover that has not ended.
 pub fn so_far(report: &FailoverReport, source: &str) -> String {
-    lines(&rows(report, source, Tense::After))
+    let told = lines(&rows(report, source, Tense::After));
+    format!("The failover has not finished. This is known so far:\n{told}")
 }
 
 pub fn rows(report: &FailoverReport, source: &str, tense: Tense) -> Rows {

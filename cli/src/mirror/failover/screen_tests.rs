@@ -174,6 +174,23 @@ fn a_preview_never_shows_what_is_not_known_as_nothing() {
 }
 
 #[test]
+fn the_consent_names_the_production_topics_whose_minimum_it_lowers() {
+    let mut look = dead_source();
+    look.partitions.iter_mut().for_each(|one| one.writable = true);
+    look.verdict.add(Some(vec![Reason::new(ReasonCode::BelowMinIsr, "").of_topic("orders").described()]));
+    let seen = preview_of(look);
+    assert_eq!(seen.consent_line(), None);
+    let line = seen.with_fewer_replicas(true).consent_line().unwrap();
+    assert!(line.ends_with("in-sync replicas for orders."), "{line}");
+}
+
+#[test]
+fn the_rows_of_an_unfinished_failover_have_a_heading() {
+    let page = screen::so_far(&preview_of(dead_source()).report(), "paris");
+    assert!(page.starts_with("The failover has not finished."), "{page}");
+}
+
+#[test]
 fn a_warning_that_the_dead_source_does_not_explain_stays() {
     let mut look = dead_source();
     let damaged = Reason::new(ReasonCode::LogDamaged, "partition 0").of_topic("orders");

@@ -43,7 +43,8 @@ pub struct FailoverArguments {
     #[arg(long, conflicts_with = "undo")]
     no_settle: bool,
     /// If too few replicas are in sync, finish the failover and accept writes with those that are left, until the others
-    /// return. One more failure can then lose acknowledged records. Also frees a failover that waits already.
+    /// return. One more failure can then lose acknowledged records. If a failover is already waiting, run it again with
+    /// this flag.
     #[arg(long, conflicts_with = "undo")]
     accept_fewer_replicas: bool,
     /// Make the old source refuse writes to these topics as soon as it answers, until an undo or a failback. The
@@ -254,6 +255,9 @@ async fn tell_end(
     } else {
         output::fields(json!({ "took_ms": took.as_millis() as u64 }));
         println!("{} writable after {}.", standing.share(), words::duration(*took));
+    }
+    if let Some(line) = before.consent_line() {
+        println!("{line}");
     }
     let account = Box::pin(account::of(session, mirror, over, command)).await;
     let stored = (account.keeping == Keeping::Stored).then(|| shown::as_value(&account.report));

@@ -589,6 +589,11 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "Other in-sync replicas lead in its place where possible, so the cluster has less redundancy.",
             "make room on its disk, or restore its network link. The broker then returns by itself.",
         ],
+        BelowMinIsr => [
+            code.text(),
+            "Producers with acks=all cannot write to them. If an internal topic is named, commits fail too.",
+            "bring back the brokers named above. If you cannot, repeat the failover with --accept-fewer-replicas.",
+        ],
         MinIsrLowered => [
             code.text(),
             "An operator has accepted that in a failover. If one more broker fails, acknowledged records can be lost.",

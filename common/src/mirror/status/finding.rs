@@ -252,15 +252,18 @@ impl From<&DescribedReason> for Finding {
             }
             None => (Finding::new(&reason.code, severity, text), ""),
         };
-        let text = match (detail, reason.more) {
-            (detail, ..=0) => detail.to_owned(),
-            ("", more) => format!("and {} more of this kind", number(more)),
-            (detail, more) => format!("{detail} (and {} more of this kind)", number(more)),
+        // Without a detail, the topic joins the list of the other topics, and the number follows that list.
+        let (text, rest) = match (detail, reason.more) {
+            (detail, ..=0) => (detail.to_owned(), None),
+            ("", more) => (String::new(), Some(format!("and {} more of this kind", number(more)))),
+            (detail, more) => (format!("{detail} (and {} more of this kind)", number(more)), None),
         };
+        let rest = rest.map(|text| Detail { topics: BTreeSet::new(), text });
         let topics = BTreeSet::from_iter(reason.topic.as_deref().map(str::to_owned));
         let is_told = !topics.is_empty() || !text.is_empty();
+        let own = is_told.then(|| Detail { topics: topics.clone(), text });
         Finding {
-            details: Vec::from_iter(is_told.then(|| Detail { topics: topics.clone(), text })),
+            details: own.into_iter().chain(rest).collect(),
             remedy: Vec::from_iter(reason.command.as_deref().map(Command::parse)),
             topics,
             ..finding
@@ -360,6 +363,18 @@ mod tests {
         let found = Finding::of_reasons(&reasons);
         let told = Vec::from_iter(found.iter().map(|one| format!("{} {}", one.code, some_of(&one.topics))));
         assert_eq!(told, ["taken_back a", "source_takes_writes b"]);
+    }
+
+    #[test]
+    fn the_number_of_unnamed_topics_follows_the_list() {
+        let reasons = [("a", 0), ("b", 2)].map(|(topic, more)| DescribedReason {
+            more,
+            ..Reason::new(MinIsrLowered, "").of_topic(topic).described()
+        });
+        assert_eq!(
+            Finding::of_reasons(&reasons)[0].detail_lines(),
+            ["Topics: a, b", "and 2 more of this kind"]
+        );
     }
 
     #[test]

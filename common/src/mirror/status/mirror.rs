@@ -122,10 +122,18 @@ impl Group {
         let (kind, stopping) = (Kind::of(group, &told.mirror), [MirrorState::Stopping, MirrorState::Stopped]);
         let is_unrecorded =
             kind == Kind::Stopping && stopping.iter().all(|state| *like.state != *state.name());
+        let is_unheard = kind == Kind::Unknown
+            && *like.state == *MirrorState::Mirroring.name()
+            && like.source_answered_ms_ago < 0
+            && codes_of(like).is_empty();
         let reason = match like.leader_id.0 {
             leader if leader >= 0 && leader != told.broker => {
                 Some(format!("broker {leader} is the leader and did not answer"))
             }
+            // The error alone would hide that the partition has lost its former leader, and with it all times.
+            leader if is_unheard && leader >= 0 => like.reason.as_deref().map(|why| {
+                format!("broker {leader} became the leader, and the source has not answered it since ({why})")
+            }),
             _ => like.reason.as_deref().or(is_unrecorded.then_some(UNRECORDED)).map(str::to_owned),
         };
         let topic_of = |name: &str| match name.rsplit_once('-') {

@@ -101,6 +101,11 @@ impl MirrorStatus {
                 let failback = Command::kagami_at("mirror failback", source).option("--from", &here.name);
                 failback.with("--dry-run").to("shows what a failback would do with these records")
             }),
+            // The reason only warns, because production has moved already and the copy lacks nothing.
+            Some(ReasonCode::BelowMinIsr) => {
+                return Finding { severity: Severity::Attention, ..found }
+                    .run(Command::runbook("failover-waits"));
+            }
             Some(ReasonCode::TooFewReplicas | ReasonCode::LeaderImpaired) => {
                 Some(Command::runbook("failover-waits"))
             }

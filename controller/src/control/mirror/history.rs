@@ -137,6 +137,20 @@ pub fn confirmed(
     Some(MetadataRecord::MirrorCommand { command })
 }
 
+/// Makes the entries of a failover tell that their principal has accepted fewer replicas.
+pub fn note_fewer_replicas(records: &mut [MetadataRecord]) {
+    const CONSENT: &str = "accepts fewer replicas";
+    for record in records {
+        let MetadataRecord::MirrorCommand { command } = record else { continue };
+        // Released commands read the end of a detail, so its remarks stay last.
+        command.detail = match command.detail.split_once(", ") {
+            _ if command.effect == Effect::Confirms => CONSENT.to_owned(),
+            Some((topics, remarks)) => format!("{topics}, {CONSENT}, {remarks}"),
+            None => format!("{}, {CONSENT}", command.detail),
+        };
+    }
+}
+
 /// The entry of a fence that was set or lifted. `released` has the topics whose writes a lifting takes back from the
 /// copy.
 pub fn of_fence(

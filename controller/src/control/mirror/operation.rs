@@ -125,6 +125,7 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
         if operation.validate_only {
             operation.progress.plan = Some(fewer_replicas::preview(image, deciding.settings, &operation));
         } else {
+            history::note_fewer_replicas(&mut changes);
             changes.extend(fewer_replicas::lower(image, deciding.settings, &[&operation]));
         }
     }
