@@ -1,7 +1,8 @@
 //! The cluster that a command speaks to: errors in words for people, and a line on standard error if it takes long.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use common::client::{CallError, Changed, ClientError, Cluster, Dialer, NodeKind};
@@ -18,6 +19,10 @@ use crate::site::Site;
 const SILENCE: Duration = Duration::from_secs(3);
 /// After the first of several nodes has connected, a failover waits at least so long for the others.
 const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
+/// For a node that has just missed that time. Otherwise it would delay each further question just as long.
+const REPEATED_STRAGGLER_PATIENCE: Duration = Duration::from_millis(250);
+/// Then the node gets the whole time again, because it may only be slow.
+const STRAGGLER_IS_REMEMBERED: Duration = Duration::from_secs(3);
 
 pub struct Session {
     site: Site,
@@ -25,7 +30,7 @@ pub struct Session {
     cluster: Cluster,
     patience: Arc<Patience>,
     will_warn: bool,
-    is_hurried: bool,
+    stragglers: Stragglers,
 }
 
 impl Session {
@@ -39,7 +44,8 @@ impl Session {
         let heard = patience.clone();
         cluster.on_trouble(move |reason, left| heard.tell(reason, left));
         cluster.prefer_current();
-        Ok(Session { site: site.clone(), timeout, cluster, patience, will_warn: false, is_hurried: false })
+        let stragglers = Stragglers::default();
+        Ok(Session { site: site.clone(), timeout, cluster, patience, will_warn: false, stragglers })
     }
 
     /// The session says once on standard error that an answer may be old.
@@ -143,9 +149,9 @@ impl Session {
     }
 
     /// From now on `call_each` gives up on a node that connects much later than the first node. A node that hangs does
-    /// not even connect. A node that only has much to tell keeps all its time.
+    /// not even connect. A node that only has much to tell keeps all its time. See also `Cluster::hurry`.
     pub fn hurry(&mut self) {
-        self.is_hurried = true;
+        self.cluster.hurry();
     }
 
     async fn call_among<R: ApiRequest>(
@@ -157,14 +163,18 @@ impl Session {
     ) -> Result<(R::Response, i64), Failure> {
         let failed = |error: ClientError| Failure::refused(format!("{address}: {error}"));
         let (began, mut others) = (Instant::now(), first_connected.subscribe());
+        let least = self.stragglers.patience_with(address, began);
         let too_late = async {
             // The caller keeps the sender, so the wait cannot fail.
             let _ = others.wait_for(|has_connected| *has_connected).await;
-            sleep(STRAGGLER_PATIENCE.max(began.elapsed() * 2)).await;
+            sleep(least.max(began.elapsed() * 2)).await;
         };
         let connected = tokio::select! {
             connected = self.cluster.connect_at(address, patience) => connected,
-            () = too_late, if self.is_hurried => {
+            () = too_late, if self.cluster.is_hurried() => {
+                if least == STRAGGLER_PATIENCE {
+                    self.stragglers.note(address, Instant::now());
+                }
                 Err(ClientError::ConnectTimeout { address: address.to_owned(), timeout: began.elapsed() })
             }
         };
@@ -177,6 +187,22 @@ impl Session {
     /// Says once what the command waits for, if that does not end by itself.
     pub fn tell(&self, reason: &str) {
         self.patience.tell(reason, self.time_left());
+    }
+}
+
+/// By address: when the node last missed `STRAGGLER_PATIENCE`.
+#[derive(Default)]
+struct Stragglers(Mutex<BTreeMap<String, Instant>>);
+
+impl Stragglers {
+    fn note(&self, address: &str, now: Instant) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(address.to_owned(), now);
+    }
+
+    fn patience_with(&self, address: &str, now: Instant) -> Duration {
+        let missed = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(address).copied();
+        let is_remembered = missed.is_some_and(|at| now < at + STRAGGLER_IS_REMEMBERED);
+        if is_remembered { REPEATED_STRAGGLER_PATIENCE } else { STRAGGLER_PATIENCE }
     }
 }
 
@@ -215,5 +241,19 @@ fn other_kind(address: &str, expected: NodeKind) -> String {
             "--bootstrap-controller {address}: a broker answers there, not a controller. Give a controller's \
              address (its `listeners`), or this one as --bootstrap-server"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_straggler_gets_less_time_only_for_a_while() {
+        let (stragglers, now) = (Stragglers::default(), Instant::now());
+        stragglers.note("a:1", now);
+        assert_eq!(stragglers.patience_with("a:1", now), REPEATED_STRAGGLER_PATIENCE);
+        assert_eq!(stragglers.patience_with("b:2", now), STRAGGLER_PATIENCE);
+        assert_eq!(stragglers.patience_with("a:1", now + STRAGGLER_IS_REMEMBERED), STRAGGLER_PATIENCE);
     }
 }

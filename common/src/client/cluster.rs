@@ -12,7 +12,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::Connection;
-use super::current::find_current;
+use super::current::{find_current, overtaken};
 use super::dialer::{Dialer, Timeouts};
 use super::error::ClientError;
 use super::staggered::Staggered;
@@ -51,6 +51,7 @@ pub struct Cluster {
     deadline: Instant,
     on_trouble: Box<OnTrouble>,
     wants_current: bool,
+    is_hurried: bool,
     /// When the client last looked for a current broker, and whether it found one.
     proof: Option<(Instant, bool)>,
 }
@@ -100,6 +101,8 @@ enum Attempt {
     Failed(String),
     /// The request was sent. Nobody knows whether the node has carried it out.
     Lost(String),
+    /// As `Lost`, and the broker at this other address reaches the active controller.
+    Overtaken(String),
     Hopeless(CallError),
 }
 
@@ -128,6 +131,7 @@ impl Cluster {
             deadline,
             on_trouble,
             wants_current,
+            is_hurried: false,
             proof,
         }
     }
@@ -135,6 +139,16 @@ impl Cluster {
     /// From now on the client asks a broker whose metadata is current, if there is such a broker.
     pub fn prefer_current(&mut self) {
         self.wants_current = self.kind == NodeKind::Broker;
+    }
+
+    /// From now on a request for the controller does not wait at a broker that cannot pass it on, if another broker
+    /// can. So the request may arrive twice.
+    pub fn hurry(&mut self) {
+        self.is_hurried = true;
+    }
+
+    pub fn is_hurried(&self) -> bool {
+        self.is_hurried
     }
 
     /// The client has looked for a broker whose metadata is current, and has found none.
@@ -247,6 +261,13 @@ impl Cluster {
                     self.move_on();
                     reason
                 }
+                Err(Attempt::Overtaken(other)) => {
+                    *lost = true;
+                    let reason = format!("{} does not answer", self.address());
+                    self.move_on();
+                    self.next_address = place_of(&mut self.addresses, &other);
+                    reason
+                }
                 Err(Attempt::Hopeless(error)) => return Err(error),
             };
             self.note(&mut reasons, address, reason);
@@ -289,6 +310,8 @@ impl Cluster {
                 // An earlier node may only be slow.
                 Err(Attempt::Hopeless(error)) => refusal = refusal.or(Some(error)),
                 Err(Attempt::Failed(reason) | Attempt::Lost(reason)) => self.note(reasons, address, reason),
+                // Only a request can be overtaken.
+                Err(Attempt::Overtaken(_)) => {}
             }
         }
         refusal.map_or(Ok(None), Err)
@@ -303,9 +326,20 @@ impl Cluster {
             connection = Box::pin(self.choose_current(address, connection)).await?;
         }
         let is_quick = matches!(request, Request::Metadata(_) | Request::DescribeCluster(_));
+        let is_watched = self.is_hurried && self.kind == NodeKind::Broker && request.key().spec().forwarded;
+        let asked = connection.address().to_owned();
         let answer = connection.call_latest(request);
         let answer = match is_quick {
             true => timeout(QUICK, answer).await,
+            false if is_watched => {
+                let dialer = self.dialer_for(self.time_left());
+                let other = Box::pin(overtaken(&dialer, &asked, &self.addresses));
+                tokio::select! {
+                    biased;
+                    answer = answer => Ok(answer),
+                    other = other => return Err(Attempt::Overtaken(other)),
+                }
+            }
             false => Ok(answer.await),
         };
         self.connection = Some(connection);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::mirror::LastMirroredOffsetsRequest;
 use protocol::{ApiKey, ErrorCode};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::cluster::QUICK;
 use super::connection::Connection;
@@ -18,15 +18,52 @@ use crate::config::HostPort;
 
 /// The first broker gets this lead, and two round trips, before the client asks the other brokers too.
 const LEAD: Duration = Duration::from_millis(30);
+/// After a request has waited so long, the client checks the broker that has it.
+const CHECK_AFTER: Duration = Duration::from_millis(500);
+/// The lead of that broker. It is long, because the request is sent again if another broker wins.
+const LEAD_WITH_REQUEST: Duration = Duration::from_secs(1);
 
 /// The first broker that reaches the active controller, so a dead broker holds up nothing. `given` are further
 /// addresses of the cluster. `None`: no broker has done so within `patience`.
 ///
 /// Only a broker of Kagami can give that proof. The client takes every other node as it is.
-pub async fn find_current(
+pub fn find_current(
+    dialer: &Dialer,
+    first: Connection,
+    given: &[String],
+    patience: Duration,
+) -> impl Future<Output = Result<Option<Connection>, ClientError>> {
+    search(dialer, first, given, LEAD, patience)
+}
+
+/// Ends when another broker reaches the active controller and the broker at `address` does not. Gives the address of
+/// that other broker.
+pub(super) async fn overtaken(dialer: &Dialer, address: &str, given: &[String]) -> String {
+    loop {
+        sleep(CHECK_AFTER).await;
+        let mut tries = Staggered::new(LEAD_WITH_REQUEST, LEAD_WITH_REQUEST);
+        tries.push(dialer.connect(address));
+        for other in given {
+            if other != address {
+                tries.push(dialer.connect(other));
+            }
+        }
+        let connected = tries.first_success().await;
+        let Some(Ok(first)) = connected else { continue };
+        let found = search(dialer, first, given, LEAD_WITH_REQUEST, LEAD_WITH_REQUEST * 3).await;
+        if let Ok(Some(current)) = found
+            && current.address() != address
+        {
+            return current.address().to_owned();
+        }
+    }
+}
+
+async fn search(
     dialer: &Dialer,
     mut first: Connection,
     given: &[String],
+    lead: Duration,
     patience: Duration,
 ) -> Result<Option<Connection>, ClientError> {
     if first.version_of(ApiKey::Metadata).is_none() || first.version_of(ApiKey::LastMirroredOffsets).is_none()
@@ -40,7 +77,7 @@ pub async fn find_current(
         others.insert(HostPort::new(broker.host.to_string(), port).to_string());
     }
     others.remove(first.address());
-    let (lead, cluster_id) = (LEAD + first.round_trip().min(patience) * 2, &cluster.cluster_id);
+    let (lead, cluster_id) = (lead + first.round_trip().min(patience) * 2, &cluster.cluster_id);
     let mut tries = Staggered::new(lead, lead);
     tries.push(prove(first));
     for address in others {

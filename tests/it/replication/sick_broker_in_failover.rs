@@ -1,12 +1,14 @@
 //! A failover while a broker of the standby is frozen, or gets no answer from its controller.
 
 use anyhow::{Result, ensure};
-use common::client::Dialer;
+use common::client::{Cluster, Dialer, NodeKind};
 use kagami_tests::client::Client;
 use kagami_tests::cluster::ClusterSpec;
 use kagami_tests::eventually::eventually;
 use kagami_tests::proxy::Link;
 use protocol::ErrorCode;
+use protocol::mirror::LastMirroredOffsetsRequest;
+use tokio::time::Instant;
 
 use super::links::Linked;
 use crate::support::{LIMIT, MIRROR, Side, batch, values_of};
@@ -46,6 +48,22 @@ async fn a_failover_does_not_wait_for_the_session_of_a_frozen_broker() -> Result
     ensure!(here.told(&format!("broker {frozen} fenced (silent during a failover)")) > 0);
     here.write(TOPIC, 0, batch(&["own"])).await?;
     assert_eq!(values_of(&here.consume(TOPIC, 0).await?)?, ["copied", "own"]);
+    Ok(())
+}
+
+/// Guards rules.md#current-broker. Otherwise the request waits at the frozen broker until the deadline.
+#[tokio::test]
+async fn a_hurried_request_leaves_a_broker_that_cannot_pass_it_on() -> Result<()> {
+    let mut side = Side::launch(ClusterSpec::new(1, 2))?;
+    side.await_start().await?;
+    let addresses = vec![side.cluster.broker_address(1), side.cluster.broker_address(2)];
+    let mut cluster =
+        Cluster::new(Dialer::new("operator"), NodeKind::Broker, addresses, Instant::now() + LIMIT);
+    Box::pin(cluster.call(LastMirroredOffsetsRequest::default())).await?;
+    cluster.hurry();
+    side.pause(1)?;
+    let answer = Box::pin(cluster.call(LastMirroredOffsetsRequest::default())).await?;
+    assert_eq!(answer.error_code, ErrorCode::None.code());
     Ok(())
 }
 
