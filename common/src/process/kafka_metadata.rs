@@ -14,6 +14,8 @@ const PARTITION: &str = "__cluster_metadata-0";
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// A broker writes this file into each of its log directories.
 const SIGN_OF_USE: &str = "recovery-point-offset-checkpoint";
+/// Kafka writes these files into the metadata partition only when it runs.
+const SIGNS_OF_A_LOG: [&str; 3] = ["quorum-state", "leader-epoch-checkpoint", "partition.metadata"];
 /// Twice Kafka's own limit.
 const LONGEST_BATCH_BYTES: usize = 16 << 20;
 
@@ -41,6 +43,12 @@ pub enum ReadError {
         path.display()
     )]
     Gap { path: PathBuf, from: i64 },
+    #[error(
+        "a .log file in {} is missing, empty or too short, so the newest changes of users are not known. Copy the whole \
+         directory again, or use that of another node",
+        .0.display()
+    )]
+    LogMissing(PathBuf),
 }
 
 impl ReadError {
@@ -48,7 +56,7 @@ impl ReadError {
     pub fn may_pass(&self) -> bool {
         match self {
             ReadError::Io { error, .. } => error.kind() == io::ErrorKind::NotFound,
-            ReadError::HalfWritten { .. } | ReadError::Gap { .. } => true,
+            ReadError::HalfWritten { .. } | ReadError::Gap { .. } | ReadError::LogMissing(_) => true,
             ReadError::NoMetadata(_) | ReadError::Damaged { .. } => false,
         }
     }
@@ -58,7 +66,7 @@ impl ReadError {
 pub struct KafkaUsers {
     /// By user and mechanism.
     pub credentials: Vec<StoredCredential>,
-    /// When Kafka wrote the last batch. `None`: the node has never run, so these are the users of its formatting.
+    /// When Kafka wrote the last batch. `None`: nothing shows that the node has run. These are the users of its formatting.
     pub written_ms: Option<i64>,
 }
 
@@ -66,13 +74,14 @@ pub struct KafkaUsers {
 pub fn read(directory: &Path) -> Result<KafkaUsers, ReadError> {
     let given = fs::canonicalize(directory).map_err(unreadable(directory))?;
     let partition = Some(given.join(PARTITION)).filter(|inner| inner.is_dir()).unwrap_or(given);
-    let Listing { snapshot, segments } = list(&partition)?;
+    let Listing { snapshot, segments, last_index } = list(&partition)?;
     let (mut replay, mut written_ms, mut end) = (Replay::default(), None, 0);
     if let Some((offset @ 1.., path)) = &snapshot {
         (written_ms, end) = (read_snapshot(path, &mut replay)?, *offset);
     }
     // The snapshot holds all that the segments before this one hold.
     let first = segments.partition_point(|(base, _)| *base <= end).saturating_sub(1);
+    let mut log_end = 0;
     for (base, path) in &segments[first..] {
         if *base > end {
             return Err(ReadError::Gap { path: path.clone(), from: end });
@@ -90,9 +99,17 @@ pub fn read(directory: &Path) -> Result<KafkaUsers, ReadError> {
             }
             Ok(())
         })?;
+        log_end = next;
+    }
+    // Kafka's log always reaches its newest snapshot, if only with an empty segment that begins there.
+    if log_end < end || last_index > segments.last().map(|(base, _)| *base) {
+        return Err(ReadError::LogMissing(partition));
     }
     if replay.has_metadata() {
         return Ok(KafkaUsers { credentials: replay.into_credentials(), written_ms });
+    }
+    if !segments.is_empty() || SIGNS_OF_A_LOG.iter().any(|name| partition.join(name).exists()) {
+        return Err(ReadError::LogMissing(partition));
     }
     // Kafka reads these files only at the first start of a cluster. Later their users may be out of date.
     let log_directory = partition.parent().filter(|_| partition.ends_with(PARTITION)).unwrap_or(&partition);
@@ -117,17 +134,21 @@ struct Listing {
     snapshot: Option<(i64, PathBuf)>,
     /// By their first offsets.
     segments: Vec<(i64, PathBuf)>,
+    /// The first offset of the newest segment that has an index.
+    last_index: Option<i64>,
 }
 
 /// Kafka gives a snapshot its name when it is complete, and renames a file before it deletes the file.
 fn list(partition: &Path) -> Result<Listing, ReadError> {
     let offset = |digits: &str| digits.parse::<i64>().ok().filter(|offset| *offset >= 0);
-    let (mut snapshot, mut segments) = (None::<(i64, PathBuf)>, Vec::new());
+    let (mut snapshot, mut segments, mut last_index) = (None::<(i64, PathBuf)>, Vec::new(), None::<i64>);
     for entry in fs::read_dir(partition).map_err(unreadable(partition))? {
         let path = entry.map_err(unreadable(partition))?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if let Some(base) = name.strip_suffix(".log").and_then(offset) {
             segments.push((base, path));
+        } else if let Some(base) = name.strip_suffix(".index").and_then(offset) {
+            last_index = last_index.max(Some(base));
         } else if let Some(end) =
             name.strip_suffix(".checkpoint").and_then(|stem| offset(stem.split_once('-')?.0))
         {
@@ -135,7 +156,7 @@ fn list(partition: &Path) -> Result<Listing, ReadError> {
         }
     }
     segments.sort();
-    Ok(Listing { snapshot, segments })
+    Ok(Listing { snapshot, segments, last_index })
 }
 
 /// Returns the time of the last batch.
@@ -270,6 +291,27 @@ mod tests {
             assert_eq!(found(&[(name, &first), (LOG, &batch(0, &[NO_OP]))]).unwrap(), "");
             assert!(matches!(found(&[(name, &first), (SIGN_OF_USE, b"")]), Err(ReadError::NoMetadata(_))));
         }
+    }
+
+    #[test]
+    fn a_snapshot_whose_log_is_missing_or_too_short_is_an_error() {
+        let (users, short) = (snapshot(&[&set(b'a', 1)]), batch(0, &[NO_OP]));
+        let first = ("__cluster_metadata-0/00000000000000000000-0000000000.checkpoint", &users[..]);
+        let later = ("__cluster_metadata-0/00000000000000000002-0000000001.checkpoint", &users[..]);
+        let empty = |name: &'static str| (name, &b""[..]);
+        let behind = empty("__cluster_metadata-0/00000000000000000002.log");
+        for (case, files) in [
+            ("no log", vec![later]),
+            ("an empty log", vec![later, empty(LOG)]),
+            ("a short log", vec![later, (LOG, &short[..])]),
+            ("no last segment", vec![later, behind, empty("__cluster_metadata-0/00000000000000000007.index")]),
+            ("an empty first log", vec![first, empty(LOG)]),
+            ("no first log", vec![first, empty("__cluster_metadata-0/quorum-state")]),
+        ] {
+            assert!(matches!(found(&files), Err(ReadError::LogMissing(_))), "{case}");
+        }
+        // A node that has just fetched the snapshot from its leader.
+        assert_eq!(found(&[later, behind]).unwrap(), "a1");
     }
 
     #[test]
