@@ -8,18 +8,18 @@ use serde_json::Value;
 
 use crate::recovery::Stage;
 
-fn reason(told: &Outcome, code: ReasonCode) -> Option<Value> {
+fn reason(told: &Outcome, code: ReasonCode, end: &str) -> Option<Value> {
     let status: Value = serde_json::from_str(&told.output).ok()?;
     let reasons = status["mirrors"][0]["readiness"]["reasons"].as_array()?;
-    reasons.iter().find(|reason| reason["code"] == code.name()).cloned()
+    let ends = |found: &Value| found["text"].as_str().is_some_and(|text| text.ends_with(end));
+    reasons.iter().find(|reason| reason["code"] == code.name() && ends(reason)).cloned()
 }
 
 /// Waits until the site is healthy, and has a warning whose text ends so.
 async fn await_warning(stage: &Stage, site: &str, code: ReasonCode, end: &str) -> Result<Value> {
-    let ends = |found: Value| found["text"].as_str().is_some_and(|text| text.ends_with(end));
-    let has_it = |told: &Outcome| told.code == 0 && reason(told, code).is_some_and(ends);
+    let has_it = |told: &Outcome| told.code == 0 && reason(told, code, end).is_some();
     let told = stage.sites.run_until(&format!("status --cluster {site} -o json"), has_it).await?;
-    reason(&told, code).context("no reason")
+    reason(&told, code, end).context("no reason")
 }
 
 async fn run_remedy(stage: &Stage, reason: &Value) -> Result<()> {
@@ -86,6 +86,6 @@ async fn a_mirror_copies_quotas_changes_only_its_own_and_warns_of_the_rest() -> 
     stage.sites.kagami("mirror alter --cluster paris --config mirror.sync.mode=strict").await?;
     let throttled = "consumer_byte_rate is 50000000 for the mirror's user ANONYMOUS";
     run_remedy(&stage, &await_warning(&stage, "paris", MirrorThrottled, throttled).await?).await?;
-    let is_free = |told: &Outcome| told.code == 0 && reason(told, MirrorThrottled).is_none();
+    let is_free = |told: &Outcome| told.code == 0 && reason(told, MirrorThrottled, "").is_none();
     stage.sites.run_until("status --cluster paris -o json", is_free).await.map(drop)
 }

@@ -1,6 +1,7 @@
 //! PURE: the client quotas of the source: which of them a mirror copies, and which differ from this cluster's.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use protocol::messages::describe_client_quotas_response::EntryData;
 use protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
@@ -14,7 +15,7 @@ use crate::metadata::quotas::{Entity, Name, Quota, QuotaLimits};
 use crate::metadata::synchronous::SyncMode;
 use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::security::acl::Policy;
-use crate::words::flag;
+use crate::words::{flag, number};
 
 /// Our tagged field. In a request it names the cluster of a mirror. In the answer it marks each quota that is a copy
 /// from that cluster.
@@ -214,22 +215,36 @@ fn sentence(told: &SourceQuota, in_this_cluster: Option<f64>) -> String {
     format!("{} of {entity} is {there} at the source and {here} in this cluster", told.quota.key())
 }
 
+/// No mirror copies the quota of an address, so the operator sets it.
+fn of_address(told: &SourceQuota, address: &Name) -> Option<String> {
+    let clients = match address.given() {
+        Some(text) => format!("--ip {}", text.parse::<IpAddr>().ok()?),
+        None => "--default-ip".to_owned(),
+    };
+    Some(format!("kagami quota set {CLUSTER_FLAGS} {clients} --config {}={}", told.quota.key(), told.per_second?))
+}
+
+fn difference(told: &SourceQuota, here: Here<'_>) -> Reason {
+    let stored = here.image.quota(&told.entity, told.quota);
+    let command = match &told.entity.ip {
+        Some(address) => of_address(told, address),
+        None => (stored.is_none() && !copies_quotas(here.configs)).then(|| {
+            let (mirror, config) = (flag("--mirror", here.mirror), flag("--config", &format!("{INCLUDE}=*")));
+            format!("kagami mirror alter {CLUSTER_FLAGS} {mirror} {config}")
+        }),
+    };
+    Reason { command, ..Reason::new(ReasonCode::QuotasDiffer, sentence(told, stored)) }
+}
+
 pub(super) fn reasons(gaps: &QuotaGaps, here: Here<'_>) -> Vec<Reason> {
-    let (mut sentences, mut could_copy) = (Vec::new(), false);
-    for told in &gaps.differing {
-        let stored = here.image.quota(&told.entity, told.quota);
-        if stored != told.per_second {
-            // `listed` only counts the later ones.
-            sentences.push(if sentences.len() < NAMED { sentence(told, stored) } else { String::new() });
-            could_copy |= stored.is_none() && told.entity.ip.is_none();
-        }
+    let mut open = gaps.differing.iter().filter(|told| here.image.quota(&told.entity, told.quota) != told.per_second);
+    let mut differing = Vec::from_iter(open.by_ref().take(NAMED).map(|told| difference(told, here)));
+    let more = gaps.more.saturating_add(counted(open.count()));
+    match differing.last_mut() {
+        Some(last) if more > 0 => last.detail = format!("{} (and {} more)", last.detail, number(more)),
+        Some(_) => {}
+        None => differing.extend(listed(&[], 0, "", more).map(|detail| Reason::new(ReasonCode::QuotasDiffer, detail))),
     }
-    let differing = listed(&sentences, NAMED, "; ", gaps.more).map(|detail| {
-        let (mirror, config) = (flag("--mirror", here.mirror), flag("--config", &format!("{INCLUDE}=*")));
-        let command = (could_copy && !copies_quotas(here.configs))
-            .then(|| format!("kagami mirror alter {CLUSTER_FLAGS} {mirror} {config}"));
-        Reason { command, ..Reason::new(ReasonCode::QuotasDiffer, detail) }
-    });
     let throttled =
         gaps.mirror_bytes_per_second.filter(|_| mode_in(here.configs) != SyncMode::Off).map(|rate| {
             let detail =

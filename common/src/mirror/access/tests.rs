@@ -235,15 +235,35 @@ fn a_mirror_changes_only_its_own_quotas_and_deletes_late() {
 }
 
 #[test]
+fn the_quota_of_an_address_comes_with_the_command_that_sets_it() {
+    let standby = Standby::new();
+    let command = |address: Option<&str>| {
+        let entity = Entity { ip: Some(Name::from_wire(address)), ..Entity::default() };
+        let mut gaps = AccessGaps::default();
+        gaps.quotas.differing.push(SourceQuota { entity, quota: Quota::Connections, per_second: Some(5.0) });
+        reasons(&gaps, standby.here()).remove(0).command
+    };
+    for (address, clients) in [(Some("127.0.0.9"), "--ip 127.0.0.9"), (None, "--default-ip")] {
+        let expected = format!("kagami quota set $CLUSTER_FLAGS {clients} --config connection_creation_rate=5");
+        assert_eq!(command(address), Some(expected));
+    }
+    assert_eq!(command(Some("no; address")), None);
+}
+
+#[test]
 fn quotas_that_differ_or_throttle_a_synchronous_mirror_warn() {
     let mut standby = Standby::new();
     standby.set_quota("", 7.0, None);
     let told = |standby: &Standby, source: &[(&str, f64)]| {
         standby.told(&AccessGaps { quotas: quotas_of(source).gaps(standby.here()), ..AccessGaps::default() })
     };
-    let differs = "quotas_differ: consumer_byte_rate of user app is 5 at the source and not set in this cluster; \
-                   consumer_byte_rate of the default user is not set at the source and 7 in this cluster";
-    assert_eq!(told(&standby, &[("app", 5.0), ("mirror", 3.0)]), [differs]);
+    let differs = [
+        "quotas_differ: consumer_byte_rate of user app is 5 at the source and not set in this cluster",
+        "quotas_differ: consumer_byte_rate of the default user is not set at the source and 7 in this cluster",
+    ];
+    let many = told(&standby, &["a", "b", "c", "d", "e", "f"].map(|user| (user, 5.0)));
+    assert!(many.len() == 5 && many[4].ends_with("(and 2 more)"), "{many:?}");
+    assert_eq!(told(&standby, &[("app", 5.0), ("mirror", 3.0)]), differs);
     assert!(told(&standby, &[("", 7.0)]).is_empty());
     standby.configs.insert("mirror.sync.mode".into(), "strict".into());
     assert_eq!(

@@ -508,13 +508,14 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
         UsersDiffer => [
             code.text(),
             "This matters only if a client of this cluster needs one of them.",
-            "add them with `kagami user import` or `kagami user create`, or name them in mirror.users.exclude.",
+            "add them with `kagami user create` or `kagami user import`, or name them in mirror.users.exclude. To import \
+             a super user of this cluster, add --allow-user NAME.",
         ],
         QuotasDiffer => [
             code.text(),
             "After a failover, the quotas of this cluster apply.",
-            "let the mirror copy the missing quotas with mirror.quotas.include. It changes none that an operator has \
-             set, so correct those with `kagami quota`.",
+            "correct them with `kagami quota`, or copy the missing ones with mirror.quotas.include. A mirror never \
+             copies quotas of IP addresses, and changes none that an operator has set.",
         ],
         MirrorThrottled => [
             code.text(),
