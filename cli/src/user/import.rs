@@ -14,6 +14,7 @@ use protocol::mirror::credentials::{
 };
 use serde_json::{Value, json};
 
+use super::{Credential, credentials_of};
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::stakes::{AtStake, Stakes};
@@ -98,7 +99,7 @@ fn describe(result: &ImportResult) -> (&'static str, &str) {
         ImportOutcome::Added => ("added", "add"),
         ImportOutcome::Replaced => ("replaced", "replace"),
         ImportOutcome::Unchanged => ("unchanged", "none: this cluster has the same credential"),
-        ImportOutcome::Exists => ("exists", "skip: this cluster has another credential"),
+        ImportOutcome::Exists => ("exists", "skip: this cluster has another credential, so the password may have changed"),
         ImportOutcome::Privileged => ("privileged", "skip: a super user or a node's user in this cluster"),
         ImportOutcome::NamedByAcl | ImportOutcome::Refused => {
             ("refused", result.message.as_deref().unwrap_or("refused"))
@@ -110,22 +111,29 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
     let site = import.target.site()?;
     let KafkaUsers { mut credentials, written_ms } = read(&import.kafka_metadata).await?;
     let users = BTreeSet::from_iter(credentials.iter().map(|it| it.user.as_str()));
-    if let Some(unknown) =
-        import.allow_user.iter().chain(&import.exclude_user).find(|it| !users.contains(it.as_str()))
-    {
-        return Err(Failure::usage(format!("Kafka's metadata has no user {unknown}. Nothing was changed")));
+    for (flag, named) in [("--allow-user", &import.allow_user), ("--exclude-user", &import.exclude_user)] {
+        if let Some(unknown) = named.iter().find(|it| !users.contains(it.as_str())) {
+            let why = format!("{flag}: Kafka's metadata has no user {unknown}. Nothing was changed");
+            return Err(Failure::usage(why));
+        }
     }
     let age = match written_ms {
         Some(ms) => format!("Kafka wrote the last record at {}", words::rfc3339(ms)),
-        None => "The node has never run, so these are the users of `kafka-storage.sh format`".to_owned(),
+        None => "The directory has no log, so these are the users of `kafka-storage.sh format`. If the node has ever \
+                 run, they may be out of date: copy the whole directory again"
+            .to_owned(),
     };
     println!("Kafka's metadata has {}. {age}.", words::count(users.len(), "SCRAM user"));
+    let at_kafka = BTreeSet::from_iter(
+        credentials.iter().filter_map(|it| Some((it.user.to_string(), ScramHash::from_wire_code(it.mechanism)?))),
+    );
     credentials.retain(|it| !import.exclude_user.iter().any(|user| user == it.user.as_str()));
 
     let mut session = import.target.session()?;
     let preview = send(&mut session, import, &credentials, true).await?;
     preview.print();
     output::fields(json!({ "written": written_ms.map(words::rfc3339), "credentials": preview.as_value() }));
+    tell_of_others(&mut session, &at_kafka).await;
     let changes = [ImportOutcome::Added, ImportOutcome::Replaced];
     let mut outcomes = preview;
     if !import.consent.dry_run && !outcomes.with(&changes).is_empty() {
@@ -138,7 +146,14 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
         output::fields(json!({ "credentials": outcomes.as_value() }));
     }
 
-    let skipped = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Exists, ImportOutcome::Privileged]));
+    let differing = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Exists]));
+    if !differing.is_empty() {
+        println!(
+            "Skipped, and the password may differ from Kafka's: {}. To take Kafka's password, add --allow-user NAME.",
+            words::some_of(&differing)
+        );
+    }
+    let skipped = BTreeSet::from_iter(outcomes.with(&[ImportOutcome::Privileged]));
     if !skipped.is_empty() {
         println!("Skipped: {}. To import such a user, add --allow-user NAME.", words::some_of(&skipped));
     }
@@ -154,6 +169,24 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
             words::some_of(refused)
         ))),
     }
+}
+
+/// Kafka may have deleted these credentials since an earlier import. All are named, because each one gives access.
+async fn tell_of_others(session: &mut Session, at_kafka: &BTreeSet<(String, ScramHash)>) {
+    match credentials_of(session, None).await {
+        Ok(mut others) => {
+            others.retain(|it| !at_kafka.contains(&(it.user.clone(), it.hash)));
+            output::fields(json!({ "only_in_this_cluster": super::as_value(&others) }));
+            if !others.is_empty() {
+                let name =
+                    |it: &Credential| format!("{} ({})", it.user.replace(char::is_control, "?"), it.hash.mechanism());
+                println!("Only in this cluster: {}.", Vec::from_iter(others.iter().map(name)).join(", "));
+                println!("They keep their access. If Kafka has deleted one, delete it with `kagami user delete`.");
+            }
+        }
+        Err(why) => eprintln!("warning: whether this cluster has users that Kafka has deleted is not known: {why}"),
+    }
+    session.renew();
 }
 
 async fn read(directory: &Path) -> Result<KafkaUsers, Failure> {

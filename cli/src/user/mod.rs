@@ -229,7 +229,8 @@ async fn set_password(new: &NewPassword, is_creation: bool) -> Result<(), Failur
         let iterations = new.iterations.or(kept).unwrap_or(DEFAULT_ITERATIONS);
         Credential { user: user.to_owned(), hash, iterations, mirror: None }
     }));
-    for it in &old {
+    let only_adds = !is_creation && old.iter().all(|it| !hashes.contains(&it.hash));
+    for it in old.iter().filter(|_| !only_adds) {
         if !hashes.contains(&it.hash) {
             eprintln!("warning: the old password of {user} still works with {}", it.hash.mechanism());
         } else if let Some(mirror) = &it.mirror {
@@ -242,7 +243,11 @@ async fn set_password(new: &NewPassword, is_creation: bool) -> Result<(), Failur
     dry_run::require_alter(&mut session, false).await?;
     let (named, fields) = (mechanisms(&wanted), json!({ "user": user, "credentials": as_value(&wanted) }));
     if new.dry_run {
-        let change = if is_creation { "be created" } else { "get a new password" };
+        let change = match (is_creation, only_adds) {
+            (true, _) => "be created",
+            (false, true) => "get another mechanism",
+            (false, false) => "get a new password",
+        };
         return dry_run::done(&format!("User {user} would {change} ({named})."), fields);
     }
     let password = match given {
@@ -263,6 +268,10 @@ async fn set_password(new: &NewPassword, is_creation: bool) -> Result<(), Failur
             .with_salt(stretch.salt.into());
         let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
         change(&mut session, it, request).await?;
+    }
+    if only_adds {
+        let kept = mechanisms(&old);
+        return output::done(&format!("Added {named} to user {user}. Its password for {kept} is unchanged."), fields);
     }
     let done = if is_creation { "Created user" } else { "Changed the password of user" };
     output::done(&format!("{done} {user} ({named})."), fields)
