@@ -87,7 +87,19 @@ pub async fn run(command: MasterKeyCommand) -> Result<(), Failure> {
 
 fn new(file: &Path, dry_run: bool) -> Result<(), Failure> {
     if !dry_run {
-        show(&ids(file, sealing::add_key(file))?);
+        let keys = ids(file, sealing::add_key(file))?;
+        show(&keys);
+        // Scripts read the table, so the next step goes to standard error.
+        match &keys[..] {
+            [_, .., added] => eprintln!(
+                "{SPREAD} To encrypt with the new key, then run: kagami master-key promote {added} {}",
+                common::words::flag("--file", &file.display().to_string())
+            ),
+            _ => eprintln!(
+                "This key encrypts the cluster's secrets. Copy the file to all nodes, set secret.keys.file to its path, \
+                 and restart them."
+            ),
+        }
         return Ok(());
     }
     show(&if matches!(file.try_exists(), Ok(false)) { Vec::new() } else { read(file)? });

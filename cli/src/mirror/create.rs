@@ -220,17 +220,19 @@ fn after_creation(failure: Failure) -> Failure {
 }
 
 async fn checked(session: &mut Session, wish: &Wish, arguments: &CreateArguments) -> Result<Checks, Failure> {
-    let checks = match check_source(session, &wish.mirror, Some(&wish.configs), &wish.patterns).await {
+    let mut checks = match check_source(session, &wish.mirror, Some(&wish.configs), &wish.patterns).await {
         Err(Failure::TimedOut(why)) if arguments.force => {
             session.renew();
             Checks::not_made(why)
         }
         checks => checks?,
     };
+    let lacks_key = Box::pin(checks.lacks_master_key(session, &wish.configs)).await;
     checks.print();
     output::fields(json!({ "checks": checks.as_value() }));
     checks.require_other_cluster(&wish.mirror)?;
     match checks.verdict() {
+        Err(failed) if lacks_key => Err(failed),
         Err(failed) if !arguments.force => {
             Err(Failure::refused(format!("{failed}. To go on anyway: --force")))
         }

@@ -99,7 +99,9 @@ fn describe(result: &ImportResult) -> (&'static str, &str) {
         ImportOutcome::Added => ("added", "add"),
         ImportOutcome::Replaced => ("replaced", "replace"),
         ImportOutcome::Unchanged => ("unchanged", "none: this cluster has the same credential"),
-        ImportOutcome::Exists => ("exists", "skip: this cluster has another credential, so the password may have changed"),
+        ImportOutcome::Exists => {
+            ("exists", "skip: this cluster has another credential, so the password may have changed")
+        }
         ImportOutcome::Privileged => ("privileged", "skip: a super user or a node's user in this cluster"),
         ImportOutcome::NamedByAcl | ImportOutcome::Refused => {
             ("refused", result.message.as_deref().unwrap_or("refused"))
@@ -125,7 +127,9 @@ pub async fn run(import: &Import) -> Result<(), Failure> {
     };
     println!("Kafka's metadata has {}. {age}.", words::count(users.len(), "SCRAM user"));
     let at_kafka = BTreeSet::from_iter(
-        credentials.iter().filter_map(|it| Some((it.user.to_string(), ScramHash::from_wire_code(it.mechanism)?))),
+        credentials
+            .iter()
+            .filter_map(|it| Some((it.user.to_string(), ScramHash::from_wire_code(it.mechanism)?))),
     );
     credentials.retain(|it| !import.exclude_user.iter().any(|user| user == it.user.as_str()));
 
@@ -178,13 +182,18 @@ async fn tell_of_others(session: &mut Session, at_kafka: &BTreeSet<(String, Scra
             others.retain(|it| !at_kafka.contains(&(it.user.clone(), it.hash)));
             output::fields(json!({ "only_in_this_cluster": super::as_value(&others) }));
             if !others.is_empty() {
-                let name =
-                    |it: &Credential| format!("{} ({})", it.user.replace(char::is_control, "?"), it.hash.mechanism());
+                let name = |it: &Credential| {
+                    format!("{} ({})", it.user.replace(char::is_control, "?"), it.hash.mechanism())
+                };
                 println!("Only in this cluster: {}.", Vec::from_iter(others.iter().map(name)).join(", "));
-                println!("They keep their access. If Kafka has deleted one, delete it with `kagami user delete`.");
+                println!(
+                    "They keep their access. If Kafka has deleted one, delete it with `kagami user delete`."
+                );
             }
         }
-        Err(why) => eprintln!("warning: whether this cluster has users that Kafka has deleted is not known: {why}"),
+        Err(why) => {
+            eprintln!("warning: whether this cluster has users that Kafka has deleted is not known: {why}")
+        }
     }
     session.renew();
 }

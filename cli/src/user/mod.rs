@@ -271,7 +271,10 @@ async fn set_password(new: &NewPassword, is_creation: bool) -> Result<(), Failur
     }
     if only_adds {
         let kept = mechanisms(&old);
-        return output::done(&format!("Added {named} to user {user}. Its password for {kept} is unchanged."), fields);
+        return output::done(
+            &format!("Added {named} to user {user}. Its password for {kept} is unchanged."),
+            fields,
+        );
     }
     let done = if is_creation { "Created user" } else { "Changed the password of user" };
     output::done(&format!("{done} {user} ({named})."), fields)

@@ -304,7 +304,10 @@ mod tests {
             ("no log", vec![later]),
             ("an empty log", vec![later, empty(LOG)]),
             ("a short log", vec![later, (LOG, &short[..])]),
-            ("no last segment", vec![later, behind, empty("__cluster_metadata-0/00000000000000000007.index")]),
+            (
+                "no last segment",
+                vec![later, behind, empty("__cluster_metadata-0/00000000000000000007.index")],
+            ),
             ("an empty first log", vec![first, empty(LOG)]),
             ("no first log", vec![first, empty("__cluster_metadata-0/quorum-state")]),
         ] {

@@ -216,6 +216,35 @@ async fn a_secret_needs_a_master_key_and_is_never_an_argument() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_checks_of_a_new_mirror_name_a_missing_master_key() -> Result<()> {
+    let (spec, keyless) = (SecuredSpec::new(1, 1), ClusterSpec::new(1, 1));
+    let _room = slots::take(&[&spec.cluster, &keyless]).await?;
+    let (source, mut here) = (Secured::start(spec).await?, Side::launch(keyless)?);
+    here.await_start().await?;
+    let login = source.command_config(Protocol::SaslPlaintext, "alice")?;
+    let line = format!(
+        "mirror create --mirror dr --dry-run --force --bootstrap-server {} --source {} --mirror-config {}",
+        here.bootstrap(),
+        source.bootstrap(Protocol::SaslPlaintext),
+        login.display()
+    );
+    let words: Vec<&str> = line.split(' ').collect();
+    eventually("the failed check", LIMIT, || async {
+        let (code, table, errors) = here.run_kagami(&words).await?;
+        ensure!(code == 1 && table.contains("kagami master-key new"), "{code} {table} {errors}");
+        Ok(Some(()))
+    })
+    .await?;
+
+    let file = source.path("new.keys").display().to_string();
+    for step in ["set secret.keys.file", "kagami master-key promote"] {
+        let (code, _, errors) = here.run_kagami(&["master-key", "new", "--file", &file]).await?;
+        ensure!(code == 0 && errors.contains(step), "{code} {errors}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_separated_copy_waits_for_its_master_key() -> Result<()> {
     let spec = SecuredSpec::new(1, 1).with_scram_user(SCRAM, "bob");
     let _room = slots::take(&[&spec.cluster]).await?;

@@ -73,7 +73,10 @@ async fn the_command_manages_users_and_quotas_and_imported_users_keep_their_pass
     let file = here.write("added.txt", "third\n")?.display().to_string();
     let add = ["user", "alter", "--user", "late", "--mechanism", "SCRAM-SHA-256", "--password-file", &file];
     let told = here.kagami("admin", &add).await?;
-    ensure!(told.output.contains("Added SCRAM-SHA-256 to user late") && !told.errors.contains("old password"), "{told:?}");
+    ensure!(
+        told.output.contains("Added SCRAM-SHA-256 to user late") && !told.errors.contains("old password"),
+        "{told:?}"
+    );
     let late = |mechanism: &str| json!({ "user": "late", "mechanism": mechanism, "iterations": 4096, "mirror": null });
     let late = json!([late("SCRAM-SHA-256"), late(SHA_512)]);
     await_listed(&here, "user describe --user late", late.clone()).await?;
@@ -89,7 +92,10 @@ async fn the_command_manages_users_and_quotas_and_imported_users_keep_their_pass
     let (code, told) = run(&here, "alice", &import).await?;
     ensure!(code == 1 && told.to_string().contains("CLUSTER_AUTHORIZATION_FAILED"), "{told}");
     let (code, told) = run(&here, "admin", &format!("{import} --exclude-user shpo")).await?;
-    ensure!(code == 2 && told.to_string().contains("--exclude-user: Kafka's metadata has no user shpo"), "{told}");
+    ensure!(
+        code == 2 && told.to_string().contains("--exclude-user: Kafka's metadata has no user shpo"),
+        "{told}"
+    );
     for (flags, wanted) in [
         ("--dry-run --exclude-user shop", ["privileged", "added", ""]),
         ("--dry-run", ["privileged", "added", "exists"]),
@@ -97,7 +103,8 @@ async fn the_command_manages_users_and_quotas_and_imported_users_keep_their_pass
         ("--allow-user shop", ["privileged", "unchanged", "replaced"]),
     ] {
         let (code, told) = run(&here, "admin", &format!("{import} {flags}")).await?;
-        let outcomes = [0, 1, 2].map(|place: usize| told["credentials"][place]["outcome"].as_str().unwrap_or_default());
+        let outcomes =
+            [0, 1, 2].map(|place: usize| told["credentials"][place]["outcome"].as_str().unwrap_or_default());
         assert_eq!((code, outcomes), (0, wanted), "{flags}");
         assert_eq!(told["only_in_this_cluster"], late, "{flags}");
     }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use common::config::mirror::topics::{EXCLUDE, INCLUDE};
 use common::mirror::source_check::{self as judge, Facts, Grade, Row};
+use common::security::is_secret_key;
+use common::security::sealing::SealError;
 use common::topic_patterns::PatternError;
 use futures::future::join_all;
 use protocol::ErrorCode;
@@ -23,6 +25,7 @@ use crate::admin::configs::{Stored, visible_configs, wire_configs};
 use crate::admin::metadata::brokers;
 use crate::admin::text;
 use crate::failure::Failure;
+use crate::quorum::describe;
 use crate::session::Session;
 use crate::{output, words};
 
@@ -80,6 +83,25 @@ impl Checks {
             "the source of mirror {mirror} is this cluster, and a cluster cannot copy from itself. Nothing was \
              changed. Name another cluster as the source"
         )))
+    }
+
+    /// Adds a failed row if the controller would refuse the secrets among `configs`, and says so.
+    pub async fn lacks_master_key(
+        &mut self,
+        session: &mut Session,
+        configs: &BTreeMap<String, String>,
+    ) -> bool {
+        // A release that cannot try a source does not report its keys either.
+        if self.has_same_login.is_none() || !configs.keys().any(|key| is_secret_key(key)) {
+            return false;
+        }
+        let told = describe::ask(session).await.and_then(|quorum| describe::secrets(&quorum));
+        session.renew();
+        // The user may lack DESCRIBE on the cluster. The controller then decides alone.
+        let lacks =
+            told.is_ok_and(|told| told.is_none_or(|secrets| secrets.keys.iter().all(|key| !key.seals)));
+        self.rows.extend(lacks.then(|| Row::new("master key", Grade::Failed, SealError::NoKey.to_string())));
+        lacks
     }
 
     /// The chosen topics that this cluster lacks. A topic that is here may be in production after a failover.

@@ -221,7 +221,11 @@ fn of_address(told: &SourceQuota, address: &Name) -> Option<String> {
         Some(text) => format!("--ip {}", text.parse::<IpAddr>().ok()?),
         None => "--default-ip".to_owned(),
     };
-    Some(format!("kagami quota set {CLUSTER_FLAGS} {clients} --config {}={}", told.quota.key(), told.per_second?))
+    Some(format!(
+        "kagami quota set {CLUSTER_FLAGS} {clients} --config {}={}",
+        told.quota.key(),
+        told.per_second?
+    ))
 }
 
 fn difference(told: &SourceQuota, here: Here<'_>) -> Reason {
@@ -237,13 +241,15 @@ fn difference(told: &SourceQuota, here: Here<'_>) -> Reason {
 }
 
 pub(super) fn reasons(gaps: &QuotaGaps, here: Here<'_>) -> Vec<Reason> {
-    let mut open = gaps.differing.iter().filter(|told| here.image.quota(&told.entity, told.quota) != told.per_second);
+    let mut open =
+        gaps.differing.iter().filter(|told| here.image.quota(&told.entity, told.quota) != told.per_second);
     let mut differing = Vec::from_iter(open.by_ref().take(NAMED).map(|told| difference(told, here)));
     let more = gaps.more.saturating_add(counted(open.count()));
     match differing.last_mut() {
         Some(last) if more > 0 => last.detail = format!("{} (and {} more)", last.detail, number(more)),
         Some(_) => {}
-        None => differing.extend(listed(&[], 0, "", more).map(|detail| Reason::new(ReasonCode::QuotasDiffer, detail))),
+        None => differing
+            .extend(listed(&[], 0, "", more).map(|detail| Reason::new(ReasonCode::QuotasDiffer, detail))),
     }
     let throttled =
         gaps.mirror_bytes_per_second.filter(|_| mode_in(here.configs) != SyncMode::Off).map(|rate| {

@@ -244,7 +244,8 @@ fn the_quota_of_an_address_comes_with_the_command_that_sets_it() {
         reasons(&gaps, standby.here()).remove(0).command
     };
     for (address, clients) in [(Some("127.0.0.9"), "--ip 127.0.0.9"), (None, "--default-ip")] {
-        let expected = format!("kagami quota set $CLUSTER_FLAGS {clients} --config connection_creation_rate=5");
+        let expected =
+            format!("kagami quota set $CLUSTER_FLAGS {clients} --config connection_creation_rate=5");
         assert_eq!(command(address), Some(expected));
     }
     assert_eq!(command(Some("no; address")), None);
