@@ -8,6 +8,7 @@ use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
 use common::metadata::roles::{Role, RoleChange};
 use common::metadata::synchronous::SyncRequest;
+use common::mirror::reason::ReasonCode;
 use common::mirror_state::MIRROR_NAME_CONFIG;
 use common::security::acl::Operation;
 use protocol::mirror::CommandNote;
@@ -333,6 +334,30 @@ fn the_role_of_a_deleted_mirror_follows_its_topics_under_other_names() {
         }
         assert_eq!((berlin.role().0, berlin.is_open()), (Role::Standby, false));
     }
+}
+
+#[test]
+fn a_listener_that_two_deleted_mirrors_leave_open_fails_the_check() {
+    let fails = |site: &Site| {
+        let listeners = std::slice::from_ref(&site.listener);
+        let reasons = common::mirror::role::findings::reasons(&site.image, "from-paris", listeners);
+        reasons.iter().any(|reason| reason.code == ReasonCode::ListenerLeftOpen)
+    };
+    let (_, mut berlin) = sites();
+    berlin.fail_over(&BOTH);
+    berlin.commit(delete_mirror(&berlin.image, DR).unwrap().records);
+    let mut second = berlin.image.roles.named(DR).unwrap().clone();
+    second.name = "second".into();
+    berlin.commit(vec![second.record()]);
+    add_mirror(&mut berlin.image, "from-paris", Some("paris"));
+    add_topic(&mut berlin.image, "unrelated", topic_id(3), vec![registration(&[1], &[1], Some(1))]);
+    set_mirror_name(&mut berlin.image, "unrelated", "from-paris");
+    assert!(berlin.is_open() && !fails(&berlin));
+
+    berlin.add("failback", "from-paris", &BOTH);
+    assert!(berlin.is_open() && fails(&berlin));
+    berlin.listener.mirror_name = "from-paris".into();
+    assert!(!fails(&berlin));
 }
 
 #[test]
