@@ -669,6 +669,7 @@ fn heard_role() -> super::roles::HeardRole {
             peer_cluster_id: "berlin".into(),
             rival_cluster_id: "rome".into(),
             may_alter: true,
+            lacks_alter_configs: true,
             wants_topics: true,
             listener: PeerListener::OtherName,
         },

@@ -96,7 +96,8 @@ fields!(RoleAnswer {
     rival_cluster_id,
     may_alter,
     wants_topics,
-    listener
+    listener,
+    lacks_alter_configs
 });
 fields!(Successor { cluster_id, address, topics });
 codes!(Role { 0 Standby, 1 Production, 2 Superseded });

@@ -176,6 +176,8 @@ reason_codes! {
     LeftBehind "left_behind" Fails "a topic has stayed at the old site, and has no copy",
     OtherAtOldSource "other_at_old_source" Warns "the old source has a different topic with the same name",
     NameClash "name_clash" Fails "production and the old site have different topics with the same name",
+    /// Only in the preview of a failover.
+    CannotFence "cannot_fence" Warns "the source may stay writable, because it cannot be fenced",
     FenceDue "fence_due" Warns "the old source is not fenced yet",
     SourceNotFenced "source_not_fenced" Fails "the old source could not be fenced",
     FenceAwaitsOrder "fence_awaits_order" Fails "the order to fence the old source must be repeated",

@@ -128,6 +128,8 @@ structure! {
         may_alter: bool,
         wants_topics: bool,
         listener: PeerListener = PeerListener::NotTold,
+        /// The asker lacks ALTER_CONFIGS on one of its `sample_topics`, so it could not fence that topic (ADR 90).
+        lacks_alter_configs: bool,
     }
 
     pub struct Successor {

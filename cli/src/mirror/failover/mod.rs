@@ -57,6 +57,8 @@ pub struct Preview {
     /// The operator has accepted that.
     fewer_replicas: bool,
     fence_source: bool,
+    /// Why the source could not be fenced. Only a dry run asks for that.
+    fence_warnings: Vec<String>,
     /// Of the whole mirror, because a FAILED partition asks the source nothing.
     source: Heard,
     /// Holds only the chosen topics.
@@ -219,6 +221,7 @@ impl Preview {
             no_settle: false,
             fewer_replicas: false,
             fence_source: false,
+            fence_warnings: Vec::new(),
             source,
             look,
         };

@@ -262,13 +262,19 @@ impl Preview {
             ));
         }
         let proven = BTreeSet::from_iter(self.claim.topics.iter().filter(|_| self.claim.nothing_lost));
-        if self.fence_source {
+        if !self.fence_warnings.is_empty() {
+            texts.extend(self.fence_warnings.iter().map(|text| format!("WARNING: {}.", printable(text))));
+            texts.push(format!(
+                "That does not block the failover. Keep the clients away from {source} until it is fenced."
+            ));
+        } else if self.fence_source {
             texts.push(format!(
                 "As soon as {source} answers, it REFUSES writes to these topics until a failback or an undo."
             ));
             texts.push(format!(
-                "NOT CHECKED: that needs ALTER_CONFIGS on the topics for the mirror's user at {source}, and at Kagami \
-                 ALTER on the mirror. Without them {source} stays writable, and `kagami status` fails."
+                "That needs ALTER_CONFIGS on the topics for the mirror's user at {source}, and at Kagami ALTER on the \
+                 mirror. Without them {source} stays writable, and `kagami status` fails. Only --dry-run checks that, \
+                 and only for a Kagami source."
             ));
         } else if self.topics.iter().any(|topic| !proven.contains(topic)) {
             texts.push(format!(

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::metadata::fence_orders::FENCE_ORDERS_LEVEL;
 use common::metadata::min_isr::FEWER_REPLICAS_LEVEL;
+use common::mirror::reason::ReasonCode;
 use protocol::mirror::cut_detail::NO_CUTS;
 use protocol::mirror::operations::Kind;
 use tokio::time::{Instant, sleep};
@@ -13,7 +14,7 @@ use uuid::Uuid;
 use super::Preview;
 use crate::admin::gather::{MirrorLook, look_at};
 use crate::admin::history::Command;
-use crate::admin::operation::{Operation, has_level};
+use crate::admin::operation::{Operation, Watched, has_level};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -65,6 +66,19 @@ pub async fn can_fence_source(session: &mut Session) -> Result<bool, Failure> {
         );
     }
     Ok(can)
+}
+
+/// The controller has them in its first answer. If it refuses the question, nothing is known.
+pub async fn fence_warnings(session: &mut Session, mirror: &str, seen: &Preview, command: &Command) -> Vec<String> {
+    let topics = all_topics(&seen.look);
+    let operation = Operation::new(Kind::Failover, mirror, command.note());
+    let mut request = operation.of_topics(topics.iter().map(|(name, id)| (name, *id))).request;
+    request.topics.take_if(|_| seen.is_all);
+    (request.id, request.validate_only, request.options.fence_source) = (Uuid::new_v4(), true, true);
+    let plan = Watched::start(session, request).await.ok().and_then(|watched| watched.told.progress.plan);
+    let reasons = plan.into_iter().flat_map(|plan| plan.reasons).map(|one| one.reason);
+    let of_fence = reasons.filter(|reason| reason.code.as_str() == ReasonCode::CannotFence.name());
+    of_fence.map(|reason| reason.text.to_string()).collect()
 }
 
 /// Gives the refusal that the failover of these topics would get.

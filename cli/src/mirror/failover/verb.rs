@@ -104,7 +104,7 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
     let command = Command::new("failover");
     let (mut confirmed, mut drill_seen) = (None, None);
     if consent.dry_run || consent.will_ask() {
-        let seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
+        let mut seen = preview_for(&mut session, &mirror, &selection, (!consent.dry_run).then_some(&command))
             .await?
             .with_no_settle(no_settle)
             .with_fewer_replicas(accept_fewer_replicas)
@@ -112,6 +112,10 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         // The cluster refuses to take only some of the synchronous topics, and checks who may accept fewer replicas.
         if consent.dry_run && (accept_fewer_replicas || (seen.knows_sync() && !seen.is_all)) {
             Box::pin(request::validate(&mut session, &mirror, &seen, &command)).await?;
+        }
+        // A real failover must not wait for one more request.
+        if consent.dry_run && fence_source {
+            seen.fence_warnings = Box::pin(request::fence_warnings(&mut session, &mirror, &seen, &command)).await;
         }
         println!("{}", pages::preview(&seen, &places(&session, &seen, &topic)));
         note(&seen, seen.writable);

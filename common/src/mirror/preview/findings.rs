@@ -82,6 +82,9 @@ fn explained(kind: Kind, mirror: &str, found: Finding) -> Finding {
             .fix("keep the topics at the cluster that took over, because they have the records of production. In this \
                   cluster, read the records that you still need, and then delete the topics. The mirror then copies \
                   those of production. To keep both without a copy, name them in mirror.topics.exclude."),
+        Some(CannotFence) => plain
+            .so("The failover goes on, but producers can still write to the source, and the readiness check fails.")
+            .fix("grant the missing permission, or upgrade the source. Until then, keep the clients away from it."),
         Some(NeedsConsent) => plain
             .so(format!("The {} does not begin, and no record is deleted.", kind.noun()))
             .fix("check the numbers. If you accept the loss, repeat the request with that consent."),

@@ -137,6 +137,10 @@ pub fn judge(
         wants_topics: may_alter
             && is_sender
             && shown.notice.as_ref().is_some_and(|notice| notice.topics.is_none()),
+        lacks_alter_configs: request
+            .sample_topics
+            .iter()
+            .any(|name| !may(Operation::AlterConfigs, Resource::Topic(name.as_str()))),
         ..RoleAnswer::default()
     };
     let response =

@@ -2,17 +2,19 @@
 
 use std::collections::HashSet;
 
+use protocol::mirror::preview::PreviewReason;
 use protocol::mirror::source_fence::SourceFenceReport;
 
 use super::{is_witness, should_vouch};
 use crate::ids::{BrokerEpoch, TopicId};
 use crate::metadata::fence_orders::{FenceOrder, Mandate, SourceKind};
 use crate::metadata::operations::{Kind, MirrorOperation, Step};
-use crate::metadata::roles::{Cause, PeerKind, Role};
+use crate::metadata::roles::{Cause, PeerKind, ROLES_LEVEL, Role};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::mirror::direction::is_copy;
+use crate::mirror::reason::{Reason, ReasonCode};
 use crate::mirror::role::asking::{notifies, present_answer};
-use crate::mirror::role::{HIGHEST_GENERATION, highest_generation, role_of};
+use crate::mirror::role::{HIGHEST_GENERATION, heard_by, highest_generation, role_of};
 use crate::security::acl::{Operation, Resource};
 
 const LONGEST_TROUBLE: usize = 300;
@@ -73,6 +75,39 @@ pub fn given(
         ..order
     };
     Some(order.record(mirror))
+}
+
+/// For the preview of a failover: what would keep the fence from being set. The last answer of a Kagami source is in
+/// the metadata, so this needs no source. Apache Kafka has told nothing.
+pub fn warnings(
+    image: &MetadataImage,
+    failover: &MirrorOperation,
+    may: &dyn Fn(Operation, Resource<'_>) -> bool,
+) -> Vec<PreviewReason> {
+    let mut causes = Vec::new();
+    if failover.topics.iter().any(|topic| !may(Operation::AlterConfigs, Resource::Topic(topic.name.as_str()))) {
+        causes.push("you lack ALTER_CONFIGS on some of these topics in this cluster".to_owned());
+    }
+    match heard_by(image, &failover.mirror).map(|heard| &heard.answer) {
+        Some(answer) if answer.kind == PeerKind::Older => {
+            causes.push(format!("it was below metadata level {ROLES_LEVEL} at its last answer"));
+        }
+        Some(answer) if answer.kind == PeerKind::KeepsRoles => {
+            let lacked = |what: &str| format!("at its last answer, the mirror's user lacked {what} there");
+            if !answer.may_alter {
+                causes.push(lacked(&format!("ALTER on the mirror '{}'", answer.mirror_name.as_str())));
+            }
+            if answer.lacks_alter_configs {
+                causes.push(lacked("ALTER_CONFIGS on some topics of the mirror"));
+            }
+        }
+        _ => {}
+    }
+    let warning = |cause: String| PreviewReason {
+        reason: Reason::new(ReasonCode::CannotFence, cause).described(),
+        may_pass: false,
+    };
+    causes.into_iter().map(warning).collect()
 }
 
 /// What a broker has found. A report on an older version changes nothing.

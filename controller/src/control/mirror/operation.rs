@@ -129,6 +129,11 @@ pub fn start(deciding: &mut Deciding<'_>, mut operation: MirrorOperation, may: M
             changes.extend(fewer_replicas::lower(image, deciding.settings, &[&operation]));
         }
     }
+    if operation.options.fence_source && operation.validate_only {
+        for warning in source_fence::order::warnings(image, &operation, may) {
+            operation.progress.plan.get_or_insert_default().reasons.push(warning);
+        }
+    }
     // A failover without room is carried out, and only the history keeps it.
     let room = require_level(image).and_then(|()| room::require(image, &operation));
     if !is_failover {

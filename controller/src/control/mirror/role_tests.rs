@@ -361,6 +361,24 @@ fn a_listener_that_two_deleted_mirrors_leave_open_fails_the_check() {
 }
 
 #[test]
+fn the_preview_of_a_fence_names_the_permission_that_the_source_has_last_denied() {
+    let (paris, mut berlin) = sites();
+    for (lacks, words) in [
+        (Some(Operation::AlterConfigs), Some("lacked ALTER_CONFIGS on some topics")),
+        (Some(Operation::Alter), Some("lacked ALTER on the mirror 'dr'")),
+        (None, None),
+    ] {
+        let circumstances = Circumstances { may: &|right, _| Some(right) != lacks, is_claimed: false };
+        let decided = alter_role(&paris.image, &berlin.question(), &circumstances, &Asker::default(), 0).unwrap();
+        let heard = asking::heard(&berlin.image, DR, decided.response);
+        berlin.commit(asking::store(&berlin.image, DR, heard));
+        let told = common::mirror::source_fence::order::warnings(&berlin.image, &half(Kind::Failover), &|_, _| true);
+        assert_eq!(told.len(), usize::from(words.is_some()));
+        assert!(told.iter().zip(words).all(|(one, words)| !one.reason.fails && one.reason.text.contains(words)));
+    }
+}
+
+#[test]
 fn a_superseded_site_closes_its_listener_when_the_other_is_open() {
     let (mut paris, mut berlin) = sites();
     berlin.take(&asker("failover"), &BOTH);
