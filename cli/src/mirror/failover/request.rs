@@ -69,7 +69,12 @@ pub async fn can_fence_source(session: &mut Session) -> Result<bool, Failure> {
 }
 
 /// The controller has them in its first answer. If it refuses the question, nothing is known.
-pub async fn fence_warnings(session: &mut Session, mirror: &str, seen: &Preview, command: &Command) -> Vec<String> {
+pub async fn fence_warnings(
+    session: &mut Session,
+    mirror: &str,
+    seen: &Preview,
+    command: &Command,
+) -> Vec<String> {
     let topics = all_topics(&seen.look);
     let operation = Operation::new(Kind::Failover, mirror, command.note());
     let mut request = operation.of_topics(topics.iter().map(|(name, id)| (name, *id))).request;

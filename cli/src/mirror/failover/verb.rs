@@ -115,7 +115,8 @@ pub async fn run(arguments: FailoverArguments) -> Result<(), Failure> {
         }
         // A real failover must not wait for one more request.
         if consent.dry_run && fence_source {
-            seen.fence_warnings = Box::pin(request::fence_warnings(&mut session, &mirror, &seen, &command)).await;
+            seen.fence_warnings =
+                Box::pin(request::fence_warnings(&mut session, &mirror, &seen, &command)).await;
         }
         println!("{}", pages::preview(&seen, &places(&session, &seen, &topic)));
         note(&seen, seen.writable);

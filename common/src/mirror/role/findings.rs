@@ -4,8 +4,8 @@ use protocol::mirror::roles::{DescribedRole, ListenerFacts, ListenerState};
 
 use super::asking::{notifies, present_answer, rival};
 use super::{
-    copies, has_outlived_its_mirror, heard_by, keeps_roles, listener, living, mirrors_of, role_of, source_of, taken_over, text,
-    unstored,
+    copies, has_outlived_its_mirror, heard_by, keeps_roles, listener, living, mirrors_of, role_of, source_of,
+    taken_over, text, unstored,
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::roles::{Cause, PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};

@@ -85,7 +85,8 @@ pub fn warnings(
     may: &dyn Fn(Operation, Resource<'_>) -> bool,
 ) -> Vec<PreviewReason> {
     let mut causes = Vec::new();
-    if failover.topics.iter().any(|topic| !may(Operation::AlterConfigs, Resource::Topic(topic.name.as_str()))) {
+    if failover.topics.iter().any(|topic| !may(Operation::AlterConfigs, Resource::Topic(topic.name.as_str())))
+    {
         causes.push("you lack ALTER_CONFIGS on some of these topics in this cluster".to_owned());
     }
     match heard_by(image, &failover.mirror).map(|heard| &heard.answer) {

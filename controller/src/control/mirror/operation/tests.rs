@@ -60,8 +60,12 @@ fn a_failover_needs_no_level() {
 fn only_a_dry_run_warns_of_a_source_that_cannot_be_fenced() {
     use common::metadata::roles::{HeardRole, RoleAnswer};
     let mut image = mirrored(4);
-    let answer =
-        RoleAnswer { cluster_id: "source".into(), may_alter: true, lacks_alter_configs: true, ..Default::default() };
+    let answer = RoleAnswer {
+        cluster_id: "source".into(),
+        may_alter: true,
+        lacks_alter_configs: true,
+        ..Default::default()
+    };
     let heard = Some(Arc::new(HeardRole { answer, ..Default::default() }));
     replay(&mut image, vec![MetadataRecord::HeardRole { mirror: "m".into(), heard }]);
     for (validate_only, fence_source) in [(true, true), (true, false), (false, true)] {
@@ -74,7 +78,8 @@ fn only_a_dry_run_warns_of_a_source_that_cannot_be_fenced() {
         };
         request.options.fence_source = fence_source;
         let asked = requested(request, Asker::default()).unwrap();
-        let progress = decide(&image, |deciding| start(deciding, asked, &|_, _| true)).unwrap().response.progress;
+        let progress =
+            decide(&image, |deciding| start(deciding, asked, &|_, _| true)).unwrap().response.progress;
         let mut reasons = progress.plan.iter().flat_map(|plan| &plan.reasons);
         let warns = reasons.any(|one| one.reason.code.as_str() == ReasonCode::CannotFence.name());
         assert_eq!(warns, validate_only && fence_source);
