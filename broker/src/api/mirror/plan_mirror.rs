@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use common::metadata::operations::OperationTopic;
 use common::mirror::operation::source_change::is_other_source;
 use common::process::task::spawn_on;
 use common::service::Call;
@@ -15,7 +16,8 @@ use super::check_mirror_source::{PATIENCE, given_settings, take_turn};
 use super::{source_code, text};
 use crate::api::BrokerContext;
 use crate::mirror::Mirroring;
-use crate::mirror::plan::{PEER_TIMEOUT, Plan, given_up, new_source_of};
+use crate::mirror::driver::plain::listed_topics;
+use crate::mirror::plan::{PEER_TIMEOUT, Plan, given_up, new_source_of, source_of};
 use crate::mirror::source::{SourceClient, SourceIdentity};
 
 type Refusal = (ErrorCode, String);
@@ -65,6 +67,25 @@ pub(super) async fn answer(
         timeout(PEER_TIMEOUT, plan.run()).await.map_err(|_| too_late())
     };
     spawn_on(&mirroring.runtime, "mirror-plan", planning).await.map_err(|_| given_up())?
+}
+
+/// The topics of the source that a plan with these configs asks. The caller must be allowed to create the mirror.
+pub(super) async fn source_topics(
+    call: &Call,
+    mirroring: &Mirroring,
+    mirror: &str,
+    configs: Vec<MirrorConfig>,
+) -> Result<Vec<OperationTopic>, Refusal> {
+    let _turn = take_turn().await?;
+    let client = match source_of(mirroring, mirror) {
+        Ok(client) => client,
+        Err(_) => trial_client(call, mirroring, mirror, configs).await?,
+    };
+    let listing = async move {
+        let told = timeout(PATIENCE, client.metadata(None)).await.map_err(|_| too_late())?;
+        told.map(|told| listed_topics(&told)).map_err(|why| (source_code(&why), why.to_string()))
+    };
+    spawn_on(&mirroring.runtime, "mirror-plan", listing).await.map_err(|_| given_up())?
 }
 
 fn too_late() -> Refusal {

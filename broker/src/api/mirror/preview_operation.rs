@@ -45,8 +45,15 @@ async fn answer(
     if !request.new_mirror.is_empty() {
         let may_create = call.require(Verb::Create, rights::Kind::Mirror, &operation.mirror);
         may_create.map_err(|denied| (denied.code(), denied.to_string()))?;
-        // Only the plan gets a connection to the source of such a mirror.
-        seen.source_topics = Some(Ok(operation.topics.clone()));
+        // Only the patterns of a failback reach beyond the named topics. Of those, the plan asks the source itself.
+        let has_patterns = operation.kind == Kind::Failback && !request.configs.is_empty();
+        let listed = if has_patterns && !request.only_led_here {
+            let configs = request.new_mirror.clone();
+            Box::pin(plan_mirror::source_topics(call, &broker.mirroring, &operation.mirror, configs)).await?
+        } else {
+            operation.topics.clone()
+        };
+        seen.source_topics = Some(Ok(listed));
     } else if !image.mirrors.contains_key(&operation.mirror) {
         return Err((ErrorCode::UnknownMirror, format!("there is no mirror '{}'", operation.mirror)));
     }

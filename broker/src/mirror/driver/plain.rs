@@ -96,7 +96,7 @@ async fn source_topics(mirroring: &Mirroring, mirror: &str) -> Result<Vec<Operat
     Ok(listed_topics(&listing))
 }
 
-pub(super) fn listed_topics(listing: &SourceMetadata) -> Vec<OperationTopic> {
+pub fn listed_topics(listing: &SourceMetadata) -> Vec<OperationTopic> {
     let topics = listing.topics.values().filter(|topic| !topic.internal).map(|topic| OperationTopic {
         name: topic.name.to_string().into(),
         topic_id: listing.id_of(topic).map(|id| id.0).unwrap_or_default(),
