@@ -83,10 +83,13 @@ async fn a_drain_outlives_its_command_and_a_balance_fills_the_broker_again() -> 
     operator.run("broker balance", "--throttle 50MB", 0).await?;
     operator.await_replicas([3, 3]).await?;
     for partition in 0..4 {
-        ensure!(
-            side.consume("orders", partition).await?.len() > 50_000,
-            "orders-{partition} has lost its record"
-        );
+        // A new client knows no old leader, and the new leader may learn of its partition a moment later.
+        let client = &side.client;
+        eventually(&format!("the record of orders-{partition}"), LIMIT, || async move {
+            let answers = client.another().fetch_all("orders", partition, 0, None, true).await?;
+            Ok(answers.iter().any(|one| one.records.len() > 50_000).then_some(()))
+        })
+        .await?;
     }
 
     side.stop(2)?;
