@@ -20,7 +20,18 @@ VALUES = HERE / "values"
 
 # Each of these settings, beside defaults.yaml, and a part of the message that refuses it.
 REFUSED = [
-    ("clusterId=", "clusterId"),
+    ("clusterId=", "kagami storage random-uuid"),
+    ("clusterId=berlin", "kagami storage random-uuid"),
+    ("image.repository=r/k:0.4.0", "image.tag"),
+    ("image.repository=r/k@sha256:00", "image.tag"),
+    ("broker.storage.size=500GB", "500Gi"),
+    ("controller.storage.size=5", "500Gi"),
+    ("mirrors.file=garbage", "must be TOML"),
+    ("mirrors.file=[dr]", "must be TOML"),
+    ("mirrors.file=# nothing", "must be TOML"),
+    (r"broker.config.min\.insync\.replicas=4", "more than the replicas"),
+    (r"broker.replicas=5,controller.config.min\.insync\.replicas=4", "more than the replicas"),
+    ("external.enabled=true,external.address=b-{id}:9094", "external.allowPlaintext"),
     ("image.repository=", "repository"),
     ("brokers.replicas=3", "brokers"),
     ("broker.replica=3", "replica"),
@@ -28,8 +39,8 @@ REFUSED = [
     ("broker.replicas=101", "replicas"),
     ("auth.acls=true", "auth needs tls.enabled"),
     ("external.enabled=true,external.address=berlin:9094", "must contain {id}"),
-    ("external.enabled=true,external.address=berlin:9094{id}", "does not exist"),
-    ("external.enabled=true,external.type=NodePort,external.address=b-{id}:31000", "its own port"),
+    ("tls.enabled=true,external.enabled=true,external.address=berlin:9094{id}", "does not exist"),
+    ("tls.enabled=true,external.enabled=true,external.type=NodePort,external.address=b-{id}:31000", "its own port"),
     ("console.tlsSecret=console", "together"),
     ("backup.enabled=true", "backup.claim"),
     (r"broker.config.node\.id=7", "Remove the key"),
@@ -196,6 +207,14 @@ def check_growth():
         require(before[key]["spec"]["template"] == after[key]["spec"]["template"], f"new brokers restart {key[1]}")
 
 
+def check_placement():
+    objects = parse(render(VALUES / "everything.yaml"))
+    spec = objects["StatefulSet", "berlin-controller"]["spec"]
+    rules = spec["template"]["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    require(len(rules) == 2, "onePerMachine does not add to the rules in `affinity`")
+    require(rules[1]["labelSelector"] == spec["selector"], "onePerMachine selects other pods")
+
+
 def check_refusals():
     for setting, message in REFUSED:
         result = attempt("helm", "template", "berlin", CHART, "--values", VALUES / "defaults.yaml", "--set", setting)
@@ -223,6 +242,7 @@ def main():
         print(f"{values.name}: {len(objects)} objects, and the programs accept their configs", flush=True)
     check_monitoring()
     check_growth()
+    check_placement()
     check_refusals()
     print(f"the chart refuses {len(REFUSED)} wrong settings")
 

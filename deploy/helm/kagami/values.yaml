@@ -4,7 +4,7 @@
 clusterId: ""
 
 image:
-  # Required. There is no public image: scripts/image.sh builds one.
+  # Required, and without a tag. There is no public image: scripts/image.sh builds one.
   repository: ""
   # Empty means the chart's appVersion.
   tag: ""
@@ -24,7 +24,9 @@ controller:
   stopWaitSeconds: 600
   resources:
     requests: {cpu: 250m, memory: 256Mi}
-  # Without an entry, the pods are spread over machines.
+  # Keep a pod pending rather than put it on a machine that has another pod of its role.
+  onePerMachine: false
+  # Without an entry, the pods are spread evenly over machines. They share machines if there are too few.
   topologySpreadConstraints: []
   affinity: {}
   nodeSelector: {}
@@ -41,6 +43,7 @@ broker:
   configSecret: ""
   stopWaitSeconds: 600
   # A label of the pod that gives broker.rack, such as topology.kubernetes.io/zone. The chart does not set the label.
+  # A broker whose pod lacks it starts without a rack, so check `kagami broker list`.
   rackLabel: ""
   # Ports that are open only while this cluster is production (docs/run/moving-clients.md).
   bootstrapListener:
@@ -50,6 +53,7 @@ broker:
     firstClusterId: ""
   resources:
     requests: {cpu: "1", memory: 2Gi}
+  onePerMachine: false
   topologySpreadConstraints: []
   affinity: {}
   nodeSelector: {}
@@ -61,6 +65,8 @@ broker:
 # One Service for each broker, for the other site and for clients outside Kubernetes.
 external:
   enabled: false
+  # Permit these Services without tls.enabled. Whoever reaches them can then read and change everything.
+  allowPlaintext: false
   # HOST:PORT, where {id} stands for the node id. PORT is the Service's port, and with NodePort also the node port.
   address: ""
   # LoadBalancer, NodePort or ClusterIP.

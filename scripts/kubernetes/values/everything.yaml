@@ -6,6 +6,11 @@ controller:
   nodeSelector: {pool: kagami}
   tolerations: [{key: pool, operator: Exists}]
   priorityClassName: high
+  onePerMachine: true
+  affinity:
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: database}}}
 broker:
   replicas: 4
   storage: {size: 1Ti, className: fast}

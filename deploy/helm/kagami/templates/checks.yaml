@@ -4,6 +4,21 @@
 {{- fail "The release name becomes part of host names. Begin it with a letter, and use at most 40 characters, without dots." }}
 {{- end }}
 
+{{- if not (regexMatch "^[A-Za-z0-9_-]{22}$" .Values.clusterId) }}
+{{- fail (printf "clusterId is %q, which is not a cluster id. For a new cluster, make one with `kagami storage random-uuid`. An existing cluster must keep its id." .Values.clusterId) }}
+{{- end }}
+
+{{- if regexMatch "@|:[^/]*$" .Values.image.repository }}
+{{- fail "image.repository must have no tag or digest, as in registry.example.org/kagami. Put the tag into image.tag." }}
+{{- end }}
+
+{{- range $role := list "controller" "broker" }}
+{{- $size := (get $.Values $role).storage.size | toString }}
+{{- if not (regexMatch "^[0-9]+(\\.[0-9]+)?[EPTGM]i?$" $size) }}
+{{- fail (printf "%s.storage.size is %q. Give a number with a unit of Kubernetes, such as 500Gi or 2Ti." $role $size) }}
+{{- end }}
+{{- end }}
+
 {{- if and (or .Values.auth.usersSecret .Values.auth.acls) (not .Values.tls.enabled) }}
 {{- fail "auth needs tls.enabled, because the nodes and the Jobs authenticate with certificates." }}
 {{- end }}
@@ -11,6 +26,9 @@
 {{- with .Values.external }}
 {{- if and .enabled (not (contains "{id}" .address)) }}
 {{- fail "external.address must contain {id}, because each broker needs its own address. Example: berlin-{id}.example.org:9094" }}
+{{- end }}
+{{- if and .enabled (not $.Values.tls.enabled) (not .allowPlaintext) }}
+{{- fail "external.enabled without tls.enabled lets whoever reaches the external addresses read and change everything. Set tls.enabled and auth, or on a trusted network external.allowPlaintext." }}
 {{- end }}
 {{- if and .enabled (eq .type "NodePort") }}
 {{- if not (splitList ":" .address | last | contains "{id}") }}
@@ -36,6 +54,27 @@
 
 {{- if and .Values.backup.enabled (not .Values.backup.claim) }}
 {{- fail "backup.claim is missing. Create a PersistentVolumeClaim for the backups, and give its name." }}
+{{- end }}
+
+{{- if .Values.mirrors.file }}
+{{- $mirrors := fromToml .Values.mirrors.file }}
+{{- /* Helm reports a syntax error as the text under the key Error, so that is refused as no table. */}}
+{{- range $name, $mirror := $mirrors | default (dict "" "") }}
+{{- if not (and (kindIs "map" $mirror) (hasKey $mirror "source")) }}
+{{- $cause := kindIs "string" $mirrors.Error | ternary (printf " (%v)" $mirrors.Error) "" }}
+{{- fail (printf "mirrors.file must be TOML text with a table for each mirror, such as [dr] with source = \"paris\"%s. To read it from a file, use --set-file mirrors.file=mirrors.toml" $cause) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- range $role := list "controller" "broker" }}
+{{- $config := (get $.Values $role).config | default dict }}
+{{- $minimum := get $config "min.insync.replicas" | int }}
+{{- $factor := get $config "default.replication.factor" | default (include "kagami.replicationFactor" $) | int }}
+{{- $replicas := min $factor $.Values.broker.replicas }}
+{{- if gt $minimum $replicas }}
+{{- fail (printf "%s.config sets min.insync.replicas=%d, which is more than the replicas of a new topic (%d). Lower it, or raise default.replication.factor there and broker.replicas." $role $minimum $replicas) }}
+{{- end }}
 {{- end }}
 
 {{- $fixed := list "node.id" "broker.id" "broker.rack" "log.dir" "log.dirs" "metadata.log.dir" "mirror.salvage.dir"

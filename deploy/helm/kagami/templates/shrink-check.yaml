@@ -12,6 +12,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
+  # A pod that cannot start would otherwise hold up the upgrade. Helm itself waits 300 s by default.
+  activeDeadlineSeconds: 240
   template:
     {{- include "kagami.jobPod" (dict "root" . "component" "shrink-check" "command" $command) | nindent 4 }}
 {{- end }}

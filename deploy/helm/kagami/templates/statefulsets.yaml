@@ -34,7 +34,15 @@ spec:
       {{- with $values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      {{- with $values.affinity }}
+      {{- $affinity := deepCopy ($values.affinity | default dict) }}
+      {{- if $values.onePerMachine }}
+      {{- $rule := dict "topologyKey" "kubernetes.io/hostname"
+        "labelSelector" (dict "matchLabels" (include "kagami.selector" $node | fromYaml)) }}
+      {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+      {{- $rules := append (dig "podAntiAffinity" $required list $affinity) $rule }}
+      {{- $affinity = mergeOverwrite $affinity (dict "podAntiAffinity" (dict $required $rules)) }}
+      {{- end }}
+      {{- with $affinity }}
       affinity: {{ toJson . }}
       {{- end }}
       {{- with $values.topologySpreadConstraints }}
