@@ -352,6 +352,9 @@ impl Status for StatusPages {
         if let Some(reason) = self.context.founding.lost_quorum()
             && self.context.raft.status().log_end_index == 0
         {
+            if raft_log::recovery::is_prepared(&self.context.config.log_dir) {
+                return Err("a restore is prepared. Restart this controller to apply it".to_owned());
+            }
             return Err(reason);
         }
         ready(&self.context.controller.status().borrow(), self.context.raft.has_contact())?;

@@ -31,7 +31,7 @@ use uuid::Uuid;
 
 pub use plan::{Plan, Position, RecoveryError, StoppedVoter, TERMS_SKIPPED, check};
 pub(crate) use prepared::adopt_prepared;
-pub use prepared::prepare;
+pub use prepared::{is_prepared, prepare};
 pub use replay::replay;
 pub use restore::{Beginning, check_all_lost, check_no_log, restore};
 pub use separation::{check_address, separate};

@@ -2,7 +2,7 @@
 
 mod moves;
 mod plan;
-mod preview;
+pub mod preview;
 pub mod survey;
 
 use std::collections::BTreeSet;
@@ -88,7 +88,8 @@ pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
     match command {
         BrokerCommand::List { target } => {
             let mut session = target.session()?;
-            preview::list(&Survey::take(&mut session).await?.with_marks(&mut session).await?)
+            let survey = Survey::take_even_without_quorum(&mut session).await?;
+            preview::list(&survey.with_marks(&mut session).await?)
         }
         BrokerCommand::Drain { node_id, undo: true, options } => undo(node_id, &options).await,
         BrokerCommand::Drain { node_id, options, .. } => drain(node_id, &options).await,
@@ -113,13 +114,14 @@ async fn drain(id: i32, options: &Options) -> Result<(), Failure> {
         return Err(Failure::refused(format!("there is no broker {id}. The brokers are {known}")));
     };
     let plan = plan::plan(&survey.brokers, &survey.partitions, Goal::Drain(id));
-    preview::show(&survey, &plan);
     if !plan.stuck.is_empty() {
-        let why = preview::obstacles(&survey, &plan);
+        let why = preview::obstacles(&survey, &plan, &flags);
+        preview::show(&survey, &Plan { stuck: plan.stuck, ..Plan::default() });
         return Err(Failure::refused(format!(
-            "broker {id} cannot be drained, and nothing was changed. {why}"
+            "broker {id} cannot be drained, and nothing was changed.\n{why}"
         )));
     }
+    preview::show(&survey, &plan);
     if broker.is_registered {
         let mark = (DRAINED_BROKERS, Edit::Append, &*id.to_string());
         if let Err(too_old) = moves::configure(&mut session, mark, options.dry_run).await? {
@@ -185,8 +187,8 @@ async fn balance(options: &Options) -> Result<(), Failure> {
     let plan = plan::plan(&survey.brokers, &survey.partitions, Goal::Balance);
     preview::show(&survey, &plan);
     if !plan.stuck.is_empty() {
-        let why = preview::obstacles(&survey, &plan);
-        eprintln!("warning: some replicas stay on drained or unregistered brokers. {why}");
+        let why = preview::obstacles(&survey, &plan, &session.site().flags());
+        eprintln!("warning: some replicas stay on drained or unregistered brokers.\n{why}");
     }
     if plan.moves.is_empty() && survey.moving.is_empty() {
         return output::done("No move would improve the balance.", json!({}));

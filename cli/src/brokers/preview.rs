@@ -25,6 +25,12 @@ pub fn list(survey: &Survey) -> Result<(), Failure> {
     if let Err(failure) = survey.require_all_topics() {
         eprintln!("warning: {failure}");
     }
+    if !survey.knows_moves {
+        eprintln!(
+            "warning: it is not known whether partitions are moving, because no active controller has reported it. \
+             The brokers' states may be out of date. `kagami status` shows whether the quorum works"
+        );
+    }
     let (mut rows, mut objects) = (Vec::new(), Vec::new());
     for broker in &survey.brokers {
         let held = survey.held_by(broker.id);
@@ -67,29 +73,53 @@ pub fn list(survey: &Survey) -> Result<(), Failure> {
     Ok(())
 }
 
-/// One sentence for each cause. Empty if all replicas can move.
-pub fn obstacles(survey: &Survey, plan: &Plan) -> String {
+/// Indented lines for each cause. Empty if all replicas can move.
+pub fn obstacles(survey: &Survey, plan: &Plan, flags: &str) -> String {
     let mut causes: BTreeMap<Obstacle, Vec<usize>> = BTreeMap::new();
     for (at, obstacle) in &plan.stuck {
         causes.entry(*obstacle).or_default().push(*at);
     }
-    let sentences = causes.iter().map(|(obstacle, partitions)| {
-        let (cause, fix) = match obstacle {
-            Obstacle::NoLeader => {
-                ("There is no leader to copy from", "Start the brokers of these partitions")
-            }
-            Obstacle::UnknownSize => {
-                ("No broker has reported the size", "Check that this command reaches each broker")
-            }
-            Obstacle::NoBroker => (
-                "No other running broker in a suitable rack can take a replica",
-                "Start or add a broker, or lower the replication factor",
-            ),
-            Obstacle::NoRoom => ("No suitable broker has enough free space", "Add a broker or disk space"),
+    let lines = causes.iter().map(|(obstacle, partitions)| {
+        let could_help = |broker: &&Broker| {
+            broker.is_drained
+                && broker.is_running
+                && partitions.iter().any(|at| !survey.partitions[*at].replicas.contains(&broker.id))
         };
-        format!("{cause} ({}). {fix}", survey.names(partitions))
+        let (cause, fix) = match (obstacle, survey.brokers.iter().find(could_help)) {
+            (Obstacle::NoLeader, _) => ("There is no leader to copy from", without_leader(flags)),
+            (Obstacle::UnknownSize, _) => (
+                "The leader has not reported the size",
+                "If that broker has just died, try again when `kagami broker list` shows it as fenced.\n  \
+                 Otherwise check that this command reaches it."
+                    .to_owned(),
+            ),
+            (Obstacle::NoBroker, Some(Broker { id, .. })) => (
+                "No other broker can take a replica",
+                format!(
+                    "Broker {id} is marked as drained. To let it take replicas, run: kagami broker drain {flags} \
+                     --node-id {id} --undo"
+                ),
+            ),
+            (Obstacle::NoBroker, None) => (
+                "No other running broker in a suitable rack can take a replica",
+                "Start or add a broker, or lower the replication factor.".to_owned(),
+            ),
+            (Obstacle::NoRoom, _) => {
+                ("No suitable broker has enough free space", "Add a broker or disk space.".to_owned())
+            }
+        };
+        format!("  {cause} ({}).\n  {fix}", survey.names(partitions))
     });
-    sentences.collect::<Vec<_>>().join(". ")
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// What to do about partitions that cannot move, because they have no leader.
+pub fn without_leader(flags: &str) -> String {
+    format!(
+        "Start the brokers of these partitions. If a broker's disk is gone for good, the records that only it had are \
+         lost.\n  In that case, unregister the broker. Then `kagami broker balance {flags}` moves its other \
+         replicas.\n  Delete each topic that has lost a partition's only replica, and create it again."
+    )
 }
 
 #[derive(Clone, Copy)]

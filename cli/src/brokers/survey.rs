@@ -12,7 +12,7 @@ use protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
     DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::plan::{Broker, Partition};
 use crate::failure::Failure;
@@ -44,6 +44,7 @@ pub struct Survey {
     /// Of the brokers that have answered.
     pub disks: BTreeMap<i32, Disks>,
     pub moving: BTreeMap<Key, OngoingPartitionReassignment>,
+    pub knows_moves: bool,
     /// The partitions of each broker, also those that it is about to give away.
     pub held: BTreeMap<i32, Vec<usize>>,
     /// Brokers store topics that this user may not describe.
@@ -52,7 +53,19 @@ pub struct Survey {
 
 impl Survey {
     pub async fn take(session: &mut Session) -> Result<Survey, Failure> {
-        let mut survey = Survey::take_once(session).await?;
+        Survey::take_settled(session, true).await
+    }
+
+    /// Only the active controller knows the moves. The brokers can report all the rest without it.
+    pub async fn take_even_without_quorum(session: &mut Session) -> Result<Survey, Failure> {
+        session.go_on_until(Instant::now() + session.time_left() / 4);
+        let knows_moves = moving(session).await.is_ok();
+        session.renew();
+        Survey::take_settled(session, knows_moves).await
+    }
+
+    async fn take_settled(session: &mut Session, knows_moves: bool) -> Result<Survey, Failure> {
+        let mut survey = Survey::take_once(session, knows_moves).await?;
         for _ in 1..TRIES {
             let lacks_size = |one: &Partition| {
                 one.bytes.is_none() && one.leader.is_some_and(|leader| survey.disks.contains_key(&leader))
@@ -62,13 +75,16 @@ impl Survey {
             }
             sleep(PAUSE).await;
             session.renew();
-            survey = Survey::take_once(session).await?;
+            survey = Survey::take_once(session, knows_moves).await?;
         }
         Ok(survey)
     }
 
-    async fn take_once(session: &mut Session) -> Result<Survey, Failure> {
-        let mut survey = Survey { moving: moving(session).await?, ..Survey::default() };
+    async fn take_once(session: &mut Session, knows_moves: bool) -> Result<Survey, Failure> {
+        let mut survey = Survey { knows_moves, ..Survey::default() };
+        if knows_moves {
+            survey.moving = moving(session).await?;
+        }
         let cluster =
             session.call(DescribeClusterRequest::default().with_include_fenced_brokers(true)).await?;
         Failure::check("the brokers", cluster.error_code, cluster.error_message.as_deref())?;
@@ -165,7 +181,9 @@ impl Survey {
     }
 
     pub fn names(&self, partitions: &[usize]) -> String {
-        words::some_of(partitions.iter().map(|at| self.partitions[*at].name()))
+        let mut sorted: Vec<&Partition> = partitions.iter().map(|at| &self.partitions[*at]).collect();
+        sorted.sort_by(|one, other| one.topic.cmp(&other.topic).then(one.index.cmp(&other.index)));
+        words::some_of(sorted.into_iter().map(Partition::name))
     }
 }
 

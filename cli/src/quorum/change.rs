@@ -164,7 +164,15 @@ pub async fn unregister(node_id: i32, target: AnyTarget, consent: Consent) -> Re
         consent.ask(&mut session, ("the broker's id", &node_id.to_string()), replicas, look_again).await?;
     }
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node_id));
-    change(&mut session, request, format!("broker {node_id} unregistered")).await
+    let response: Response = session.call(request).await?.into();
+    match first_error(&response).unwrap_or((ErrorCode::None.code(), None)) {
+        (code, Some(why)) if code == ErrorCode::InvalidRequest.code() => {
+            Err(Failure::refused(why.to_string()))
+        }
+        error => {
+            conclude(UnregisterBrokerRequest::KEY.name(), error, &format!("broker {node_id} unregistered"))
+        }
+    }
 }
 
 async fn change<R: ApiRequest>(session: &mut Session, request: R, done: String) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::describe;
+use crate::brokers::preview::without_leader;
 use crate::brokers::survey::{self, Survey};
 use crate::failure::Failure;
 use crate::session::Session;
@@ -46,12 +47,17 @@ pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
     let mut reasons = Vec::new();
     for id in brokers {
         let held = survey.held_by(id);
-        reasons.push(format!(
-            "Broker {id} still has {} ({}). First run: {}",
-            words::count(held.len(), "replica"),
-            survey.names(held),
-            output::next(format!("kagami broker drain {flags} --node-id {id}"))
-        ));
+        let count = words::count(held.len(), "replica");
+        reasons.push(format!("Broker {id} still has {count} ({}).", survey.names(held)));
+        let leaderless =
+            Vec::from_iter(held.iter().copied().filter(|at| survey.partitions[*at].leader.is_none()));
+        if leaderless.is_empty() {
+            let next = output::next(format!("kagami broker drain {flags} --node-id {id}"));
+            reasons.push(format!("First run: {next}"));
+        } else {
+            reasons.push(format!("It cannot be drained without a leader for {}.", survey.names(&leaderless)));
+            reasons.push(without_leader(&flags));
+        }
     }
     for id in controllers {
         let next = output::next(format!("kagami quorum remove {flags} --node-id {id}"));
@@ -60,7 +66,10 @@ pub async fn check(arguments: ShrinkArgs) -> Result<(), Failure> {
     if reasons.is_empty() {
         return output::done("No other broker has a replica, and no other controller votes.", json!({}));
     }
-    Err(Failure::refused(format!("the cluster cannot shrink to these nodes yet. {}", reasons.join(". "))))
+    Err(Failure::refused(format!(
+        "the cluster cannot shrink to these nodes yet.\n  {}",
+        reasons.join("\n  ")
+    )))
 }
 
 /// The partitions that name a broker.
@@ -70,6 +79,7 @@ pub struct Replicas {
     only: Vec<String>,
     /// Why the lists are not known.
     unknown: Option<String>,
+    is_running: bool,
 }
 
 impl AtStake for Replicas {
@@ -88,7 +98,7 @@ impl AtStake for Replicas {
 impl Replicas {
     /// This never fails: the key of a stolen broker must be revoked even if no broker answers.
     pub async fn of(session: &mut Session, id: i32) -> Replicas {
-        let mut replicas = Replicas { all: Vec::new(), only: Vec::new(), unknown: None };
+        let mut replicas = Replicas { all: Vec::new(), only: Vec::new(), unknown: None, is_running: false };
         let answer = if session.are_controllers() {
             Err(Failure::refused("only brokers list them, so give --bootstrap-server to see them"))
         } else {
@@ -97,6 +107,7 @@ impl Replicas {
         };
         session.renew();
         replicas.unknown = answer.as_ref().err().map(Failure::to_string);
+        replicas.is_running = answer.iter().flat_map(|answer| &answer.brokers).any(|one| one.node_id.0 == id);
         for topic in answer.iter().flat_map(|answer| &answer.topics) {
             let Some(name) = &topic.name else { continue };
             for one in topic.partitions.iter().filter(|one| survey::ids(&one.replica_nodes).contains(&id)) {
@@ -118,6 +129,12 @@ impl Replicas {
         if let Some(why) = &self.unknown {
             eprintln!("warning: it is not known whether broker {id} still has replicas: {why}");
             return;
+        }
+        if self.is_running {
+            eprintln!(
+                "warning: broker {id} is running. Drain it and stop it first. The controller unregisters a running \
+                 broker only if it has a node certificate, whose keys it then blocks"
+            );
         }
         output::fields(json!({ "replicas": self.all, "only_replicas": self.only }));
         if !self.all.is_empty() {

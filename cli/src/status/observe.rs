@@ -15,7 +15,7 @@ use common::service::api_versions::{PROGRAM_VERSION_TAG, STATUS_SOFTWARE};
 use futures::future::join_all;
 use protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, MetadataRequest, MetadataResponse,
+    DescribeLogDirsResponse, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
 };
 use protocol::mirror::DescribeMirrorsRequest;
 use protocol::mirror::alter_fence::ListedFence;
@@ -44,6 +44,8 @@ pub fn now_ms() -> i64 {
 
 /// `Err`: why the node could not be asked.
 type Asked<T> = Result<T, String>;
+/// The brokers that each running reassignment adds, by `topic-index`.
+type Adding = BTreeMap<String, Vec<i32>>;
 
 /// Keeps its connections from one look to the next.
 pub struct Observer {
@@ -120,11 +122,28 @@ impl Observer {
             self.ask(&entry, MetadataRequest::default().with_topics(None)),
             self.fences(&entry),
         );
-        let partitions = metadata.ok().flatten().as_ref().map(partitions);
+        let mut partitions = metadata.ok().flatten().map(|answer| partitions(&answer, &Adding::new()));
+        if voters.is_ok() && partitions.as_ref().is_some_and(|counted| !counted.small_isr.is_empty()) {
+            partitions = Box::pin(self.partitions_with_moves(&entry)).await.or(partitions);
+        }
         let mut report =
             ClusterReport { id: cluster.cluster_id.to_string(), partitions, ..Default::default() };
         brokers.into_iter().for_each(|(node, mirrors, at_ms)| report.add_broker(node, mirrors, at_ms));
         Ok((entry, completed(report, voters, fences)))
+    }
+
+    /// The metadata is read after the moves, so that a move that ends in between does not look like a fault.
+    async fn partitions_with_moves(&self, entry: &str) -> Option<Partitions> {
+        let moves = self.ask(entry, ListPartitionReassignmentsRequest::default()).await.ok().flatten()?;
+        let mut adding = Adding::new();
+        for topic in &moves.topics {
+            for one in &topic.partitions {
+                let name = format!("{}-{}", topic.name.0.as_str(), one.partition_index);
+                adding.insert(name, one.adding_replicas.iter().map(|id| id.0).collect());
+            }
+        }
+        let metadata = self.ask(entry, MetadataRequest::default().with_topics(None)).await.ok().flatten()?;
+        Some(partitions(&metadata, &adding))
     }
 
     /// `--bootstrap-controller`: the active controller asks the brokers, so the command needs no way to them.
@@ -361,16 +380,19 @@ fn disks(answer: DescribeLogDirsResponse) -> Vec<Disk> {
     disks.collect()
 }
 
-fn partitions(answer: &MetadataResponse) -> Partitions {
-    let mut counted = Partitions::default();
+fn partitions(answer: &MetadataResponse, adding: &Adding) -> Partitions {
+    let mut counted = Partitions { moving: adding.len(), ..Partitions::default() };
     for topic in &answer.topics {
         for partition in &topic.partitions {
             let topic = topic.name.as_ref().map_or("", |name| name.as_str());
             let name = || format!("{topic}-{}", partition.partition_index);
+            let is_added = |id: i32| adding.get(&name()).is_some_and(|added| added.contains(&id));
+            let replicas = &partition.replica_nodes;
             counted.all += 1;
+            counted.brokers_with_replicas.extend(replicas.iter().map(|id| id.0));
             if partition.leader_id.0 < 0 {
                 counted.without_leader.push(name());
-            } else if partition.isr_nodes.len() < partition.replica_nodes.len() {
+            } else if replicas.iter().any(|id| !partition.isr_nodes.contains(id) && !is_added(id.0)) {
                 counted.small_isr.push(name());
             }
         }

@@ -220,6 +220,20 @@ fn lost_redundancy_is_one_finding_and_leaves_the_cluster_ready() {
 }
 
 #[test]
+fn moves_are_no_fault_and_an_unregistered_broker_with_replicas_is_named() {
+    let moving = status(vec![copying()], |report| report.partitions.as_mut().unwrap().moving = 2);
+    assert!(moving.is_healthy());
+    assert!(moving.findings().iter().any(|found| found.code == "partitions_moving"));
+    let left = status(vec![copying()], |report| {
+        let partitions = report.partitions.as_mut().unwrap();
+        partitions.small_isr.push("orders-0".into());
+        partitions.brokers_with_replicas.extend([1, 4]);
+    });
+    assert_eq!((left.findings().len(), left.is_healthy()), (1, false));
+    assert!(page::text(&left).contains("--node-id 4"));
+}
+
+#[test]
 fn case_04_ten_thousand_partitions_fit_on_one_screen() {
     let healthy = status(vec![copying(); 10_000], |_| {});
     assert_eq!((healthy.is_healthy(), page::text(&healthy).lines().count()), (true, 4));

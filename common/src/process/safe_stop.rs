@@ -54,7 +54,9 @@ pub async fn wait<Answer: Future<Output = StopAnswer>>(
                     reason = why;
                 }
                 StopAnswer::Unanswered if answered_at.elapsed() >= CONTROLLER_PATIENCE => {
-                    warn!("stopping without a permit: no controller is active, or it runs an older release");
+                    warn!(
+                        "stopping although it may not be safe: no controller is active to check that, or it runs an older release"
+                    );
                     return;
                 }
                 StopAnswer::Unanswered => {}
@@ -66,7 +68,7 @@ pub async fn wait<Answer: Future<Output = StopAnswer>>(
     if outcome.is_err() {
         warn!(
             event = "daemon.stop_unsafe",
-            "stopping without a permit, because controlled.shutdown.wait.ms ({} ms) has passed: {reason}",
+            "stopping although it may not be safe, because controlled.shutdown.wait.ms ({} ms) has passed: {reason}",
             limit.as_millis()
         );
     }

@@ -132,10 +132,13 @@ fn overview(call: &Call) -> ClusterReport {
     for topic in call.image.topics.by_id.values().filter(|topic| call.sees(Resource::Topic(&topic.name))) {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let name = || StrBytes::from_string(format!("{}-{index}", topic.name));
+            let registration = &partition.registration;
+            let is_missing =
+                |id: &BrokerId| !registration.isr.contains(id) && !registration.adding_replicas.contains(id);
             report.partitions += 1;
             if partition.registration.leader.is_none() {
                 report.without_leader.push(name());
-            } else if partition.registration.isr.len() < partition.registration.replicas.len() {
+            } else if registration.replicas.iter().any(is_missing) {
                 report.small_isr.push(name());
             }
         }

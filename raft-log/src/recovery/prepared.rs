@@ -36,9 +36,14 @@ pub fn prepare(data_dir: &Path, beginning: Beginning) -> BoxFuture<'_, Result<()
     })
 }
 
+/// Whether a restore waits for the next start.
+pub fn is_prepared(data_dir: &Path) -> bool {
+    quorum_directory(&data_dir.join(PREPARED)).exists()
+}
+
 /// Before the store is opened. Much time may have passed since the command, so its checks are made again.
 pub(crate) async fn adopt_prepared(config: &RaftLogConfig) -> Result<(), OpenError> {
-    if !quorum_directory(&config.data_dir.join(PREPARED)).exists() {
+    if !is_prepared(&config.data_dir) {
         return Ok(());
     }
     let mut others = config.voters.clone();

@@ -8,7 +8,7 @@ use kagami_tests::http::get;
 use crate::support::{LIMIT, Side, batch};
 
 const WAIT: &str = "controlled.shutdown.wait.ms";
-const NO_PERMIT: &str = "stopping without a permit";
+const NO_PERMIT: &str = "stopping although it may not be safe";
 
 async fn await_page(side: &Side, id: i32, path: &str, is_ok: bool, words: &str) -> Result<()> {
     let address = side.cluster.metrics_address(id);

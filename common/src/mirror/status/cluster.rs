@@ -223,6 +223,15 @@ fn refused_commits(told: &RefusedCommits, now_ms: i64) -> Option<Finding> {
     })
 }
 
+fn unregistered(id: i32) -> Finding {
+    let problem = format!("broker {id} is unregistered, but still has replicas");
+    Finding::new("unregistered_broker", Severity::Attention, problem)
+        .of_nodes([id])
+        .so("These replicas cannot catch up, so their partitions survive fewer broker failures.")
+        .fix("move the replicas to other brokers, or start the broker again.")
+        .run(Command::kagami("broker drain").option("--node-id", &id.to_string()).to("moves the replicas"))
+}
+
 fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
     let Some(partitions) = &report.partitions else {
         return found.push(not_known(
@@ -238,6 +247,19 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
             .of_topics(topics(&partitions.without_leader))
             .run(Command::runbook("node-down"))
     }));
+    if partitions.moving > 0 {
+        found.push(
+            Finding::new("partitions_moving", Severity::Note, "partitions are moving to other brokers")
+                .detail(count(partitions.moving, "partition"))
+                .so("Their new replicas join the ISR when they have copied the records."),
+        );
+    }
+    // An older Apache Kafka, which has no metadata level, does not list its stopped brokers either.
+    if report.level().is_some() {
+        let is_registered = |id: i32| report.nodes.iter().any(|node| node.id == id);
+        let gone = partitions.brokers_with_replicas.iter().copied().filter(|id| !is_registered(*id));
+        found.extend(gone.map(unregistered));
+    }
     let names = &partitions.small_isr;
     if names.is_empty() {
         return;
@@ -245,7 +267,8 @@ fn of_partitions(report: &ClusterReport, found: &mut Vec<Finding>) {
     let detail = format!("{} under-replicated: {}", count(names.len(), "partition"), some_of(names));
     let down = report.nodes.iter().find(|node| node.role == Role::Broker && node.trouble.is_some());
     let is_cause = |finding: &Finding| {
-        finding.code == "node_down" && down.is_some_and(|node| finding.nodes.contains(&node.id))
+        finding.code == "unregistered_broker"
+            || (finding.code == "node_down" && down.is_some_and(|node| finding.nodes.contains(&node.id)))
     };
     match found.iter().position(is_cause) {
         Some(place) => found[place] = found[place].clone().detail(detail).of_topics(topics(names)),

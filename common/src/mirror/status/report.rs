@@ -125,7 +125,11 @@ pub struct Told {
 pub struct Partitions {
     pub all: usize,
     pub without_leader: Vec<String>,
+    /// Replicas that a reassignment adds do not count.
     pub small_isr: Vec<String>,
+    /// So many partitions are known to be moving. A controller does not report this or the next field.
+    pub moving: usize,
+    pub brokers_with_replicas: std::collections::BTreeSet<i32>,
 }
 
 #[derive(Clone, Debug)]
@@ -167,6 +171,7 @@ impl ClusterReport {
                 all: usize::try_from(gathered.partitions).unwrap_or(0).max(gathered.without_leader.len()),
                 without_leader: texts(&gathered.without_leader),
                 small_isr: texts(&gathered.small_isr),
+                ..Partitions::default()
             }),
             mirrors: gathered.mirror_names.iter().map(|name| (name.to_string(), Vec::new())).collect(),
             hidden_mirrors: gathered.hidden_mirrors,
