@@ -121,8 +121,14 @@ impl Service for BrokerContext {
         if call.spec.key == ApiKey::Produce {
             self.node.quotas.charge(call, Quota::ProducedBytes, frame.body.len());
             // Its batches are patched where they lie in the frame.
-            let produced = produce::handle(call, self, frame).await;
-            return old_metadata::confirm_refusals(self, produced).await;
+            let confirming = {
+                let produced = produce::handle(call, self, frame).await;
+                if !old_metadata::has_final_refusal(&produced) {
+                    return produced;
+                }
+                Box::pin(old_metadata::confirm_refusals(self, produced))
+            };
+            return confirming.await;
         }
         let Frame { body, share } = frame;
         let body = body.freeze();
@@ -164,9 +170,16 @@ impl Service for BrokerContext {
             };
             return fetching.await;
         };
-        let response = handling.await;
-        let answer = or_close(response.map(|response| admitted.complete(response)));
-        old_metadata::confirm_refusals(self, answer).await
+        // No `Answer` lives across an await either.
+        let confirming = {
+            let response = handling.await;
+            let answer = or_close(response.map(|response| admitted.complete(response)));
+            if !old_metadata::has_final_refusal(&answer) {
+                return answer;
+            }
+            Box::pin(old_metadata::confirm_refusals(self, answer))
+        };
+        confirming.await
     }
 }
 

@@ -27,12 +27,15 @@ const BETWEEN_QUESTIONS: Duration = Duration::from_millis(10);
 /// A topic by its name or else by its id, and a partition.
 type Refused = (TopicName, Uuid, i32);
 
-/// Sees the answer to each request. It waits only if that answer has a final refusal.
+pub fn has_final_refusal(answer: &Answer) -> bool {
+    matches!(answer, Answer::Response(response) if !read_only_partitions(response).is_empty())
+}
+
+/// Turns the final refusals into errors that clients retry, unless current metadata agrees with them.
 pub async fn confirm_refusals(broker: &BrokerContext, mut answer: Answer) -> Answer {
     if let Answer::Response(response) = &mut answer {
         let refused = read_only_partitions(response);
-        // Boxed: every request allocates the size of the largest handler.
-        if !refused.is_empty() && !Box::pin(are_still_read_only(broker, refused)).await {
+        if !are_still_read_only(broker, refused).await {
             ask_to_retry(response);
         }
     }

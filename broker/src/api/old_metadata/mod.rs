@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 use common::ids::MetadataOffset;
 use tokio::time::Instant;
 
-pub(super) use self::final_refusals::confirm_refusals;
+pub(super) use self::final_refusals::{confirm_refusals, has_final_refusal};
 pub use self::left_behind::keep_watching;
 pub(super) use self::left_behind::{amend_fetch, amend_metadata, refusal, sends_away, without_this_broker};
 
