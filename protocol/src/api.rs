@@ -364,7 +364,7 @@ mod tests {
             assert!(!spec.forwarded || spec.controller, "{} is forwarded to nobody", spec.name);
         }
         // Kafka 4.4 has no gap from 0 to 94.
-        assert_eq!(ApiKey::ALL.len(), 95 + 29);
+        assert_eq!(ApiKey::ALL.len(), 95 + 32);
         assert_eq!(spec(95), None);
         assert_eq!(spec(12798), None);
     }

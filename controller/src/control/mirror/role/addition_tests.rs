@@ -39,6 +39,7 @@ fn listener_after(mut image: MetadataImage, mirror: &str, verb: &str) -> Listene
         id: topic_id(9).0,
         mirror: mirror.to_owned(),
         verb: verb.to_owned(),
+        released: Some(Vec::new()),
         ..Default::default()
     };
     records.push(MetadataRecord::MirrorCommand { command });
