@@ -188,7 +188,6 @@ reason_codes! {
     TwoProductionSites "two_production_sites" Fails "two clusters claim production",
     SourceSuperseded "source_superseded" Fails "another cluster has taken over from the source",
     ListenerFollowsNothing "listener_follows_nothing" Fails "a bootstrap listener names a mirror that this cluster does not have",
-    ListenerLeftOpen "listener_left_open" Fails "the bootstrap listener of a deleted mirror is open, although this cluster copies from the old source",
     SourceListenerClosed "source_listener_closed" Fails "this cluster is a source, but its bootstrap listener is closed",
     SourceStaysOpen "source_stays_open" Warns "a failover would not close the bootstrap listener of the source",
     OldSourceNotTold "old_source_not_told" Warns "the old source does not know of the failover",

@@ -214,7 +214,11 @@ impl Batch<'_> {
         });
         let (Some(role), None) = (emptied.next(), emptied.next()) else { return None };
         let has_outlived_its_mirror = |id: TopicId| {
-            before.topic_by_id(id).is_some_and(|topic| super::has_outlived_its_mirror(before, topic, peer))
+            before.topic_by_id(id).is_some_and(|topic| {
+                let release = topic.partitions.front().and_then(|first| first.mirror.release.as_ref());
+                topic.mirror.as_ref().is_none_or(|of| !before.mirrors.contains_key(&of.mirror))
+                    && release.is_some_and(|release| *release.source_cluster_id == *peer)
+            })
         };
         (mirrors_of(before, role).next().is_none() && topics.any(has_outlived_its_mirror)).then_some(&**role)
     }

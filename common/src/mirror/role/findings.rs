@@ -4,11 +4,11 @@ use protocol::mirror::roles::{DescribedRole, ListenerFacts, ListenerState};
 
 use super::asking::{notifies, present_answer, rival};
 use super::{
-    copies, has_outlived_its_mirror, heard_by, keeps_roles, listener, living, mirrors_of, role_of, source_of,
-    taken_over, text, unstored,
+    copies, heard_by, keeps_roles, listener, living, mirrors_of, role_of, source_of, taken_over, text,
+    unstored,
 };
 use crate::metadata::MetadataImage;
-use crate::metadata::roles::{Cause, PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
+use crate::metadata::roles::{PeerKind, PeerListener, ROLES_LEVEL, Role, SiteRole};
 use crate::mirror::reason::{CLUSTER_FLAGS, Reason, ReasonCode};
 use crate::mirror_summary::NAMED;
 use crate::words::flag;
@@ -85,7 +85,6 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
         Reason::new(ReasonCode::ListenerFollowsNothing, detail)
     }));
     if is_copy {
-        reasons.extend(left_open(image, mirror, listeners));
         reasons.extend(heard_by(image, mirror).and_then(|heard| heard.successor.as_ref()).map(|successor| {
             let detail =
                 format!("cluster {} at {}", successor.cluster_id.as_str(), successor.address.as_str());
@@ -103,33 +102,6 @@ pub fn reasons(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts])
     }
     reasons.extend(role.into_iter().flat_map(|role| of_other_topics(image, mirror, role)));
     reasons
-}
-
-/// The open listeners of deleted mirrors that took over from the source of `mirror`. If there are several, nothing
-/// tells whose topics have gone back, so no change of sides closes them.
-fn left_open(image: &MetadataImage, mirror: &str, listeners: &[ListenerFacts]) -> Vec<Reason> {
-    let (own, peer) = (role_of(image, mirror), source_of(image, mirror));
-    let is_orphan = |role: &SiteRole| {
-        role.has_taken_over()
-            && *role.peer_cluster_id == *peer
-            && mirrors_of(image, role).next().is_none()
-            && own.is_none_or(|own| own.name != role.name)
-    };
-    // Otherwise `mirror` copies unrelated topics, and this cluster is still production for the deleted mirror.
-    let may_have_gone_back = || {
-        own.is_some_and(|own| own.has_handed_over || own.cause == Cause::Seal)
-            || !image.topics.by_id.values().any(|topic| has_outlived_its_mirror(image, topic, peer))
-    };
-    let open = listeners.iter().filter(|one| {
-        listener::followed(image, one).is_some_and(is_orphan)
-            && listener::by_role(image, one) == ListenerState::Open
-            && may_have_gone_back()
-    });
-    let reason = |one: &ListenerFacts| {
-        let detail = format!("mirror.bootstrap.listeners names '{}'", one.mirror_name.as_str());
-        Reason::new(ReasonCode::ListenerLeftOpen, detail)
-    };
-    open.map(reason).collect()
 }
 
 pub fn lacking_permission(code: ReasonCode, mirror: &str) -> Reason {

@@ -58,13 +58,6 @@ pub fn taken_over<'a>(image: &'a MetadataImage, mirror: &'a str) -> impl Iterato
     living(image, mirror).filter(move |topic| is_taken_over(image, topic))
 }
 
-/// This cluster has taken the topic over from `peer`, and the mirror was deleted since.
-fn has_outlived_its_mirror(image: &MetadataImage, topic: &TopicImage, peer: &str) -> bool {
-    let release = topic.partitions.front().and_then(|first| first.mirror.release.as_ref());
-    topic.mirror.as_ref().is_none_or(|of| !image.mirrors.contains_key(&of.mirror))
-        && release.is_some_and(|release| *release.source_cluster_id == *peer)
-}
-
 /// The role of a site without a record: a source is production, and a copy is standby.
 pub fn unstored(image: &MetadataImage, mirror: &str) -> Role {
     let is_copy = image.mirrors.contains_key(mirror) && copies(image, mirror).next().is_some();

@@ -319,13 +319,6 @@ pub fn explanation(code: ReasonCode) -> [&'static str; 3] {
             "correct the name in mirror.bootstrap.listeners, and restart the brokers. If the name is right, create that \
              mirror.",
         ],
-        ListenerLeftOpen => [
-            code.text(),
-            "If the topics of that mirror have gone back under another name, the listeners of both clusters are open, \
-             and clients can reach read-only copies.",
-            "in mirror.bootstrap.listeners, name the mirror that copies these topics now, and restart the brokers. If \
-             this cluster is still production for them, create the deleted mirror again.",
-        ],
         SourceListenerClosed => [
             code.text(),
             "Clients that list the bootstrap listeners find no cluster.",

@@ -8,7 +8,6 @@ use common::metadata::fences::{Fence, FenceStage};
 use common::metadata::operations::{Kind, MirrorOperation, OperationTopic, Step};
 use common::metadata::roles::{Role, RoleChange};
 use common::metadata::synchronous::SyncRequest;
-use common::mirror::reason::ReasonCode;
 use common::mirror_state::MIRROR_NAME_CONFIG;
 use common::security::acl::Operation;
 use protocol::mirror::CommandNote;
@@ -337,12 +336,7 @@ fn the_role_of_a_deleted_mirror_follows_its_topics_under_other_names() {
 }
 
 #[test]
-fn a_listener_that_two_deleted_mirrors_leave_open_fails_the_check() {
-    let fails = |site: &Site| {
-        let listeners = std::slice::from_ref(&site.listener);
-        let reasons = common::mirror::role::findings::reasons(&site.image, "from-paris", listeners);
-        reasons.iter().any(|reason| reason.code == ReasonCode::ListenerLeftOpen)
-    };
+fn a_failback_closes_the_listener_also_beside_a_second_deleted_mirror() {
     let (_, mut berlin) = sites();
     berlin.fail_over(&BOTH);
     berlin.commit(delete_mirror(&berlin.image, DR).unwrap().records);
@@ -350,14 +344,9 @@ fn a_listener_that_two_deleted_mirrors_leave_open_fails_the_check() {
     second.name = "second".into();
     berlin.commit(vec![second.record()]);
     add_mirror(&mut berlin.image, "from-paris", Some("paris"));
-    add_topic(&mut berlin.image, "unrelated", topic_id(3), vec![registration(&[1], &[1], Some(1))]);
-    set_mirror_name(&mut berlin.image, "unrelated", "from-paris");
-    assert!(berlin.is_open() && !fails(&berlin));
-
+    assert!(berlin.is_open());
     berlin.add("failback", "from-paris", &BOTH);
-    assert!(berlin.is_open() && fails(&berlin));
-    berlin.listener.mirror_name = "from-paris".into();
-    assert!(!fails(&berlin));
+    assert!(!berlin.is_open());
 }
 
 #[test]
