@@ -1,5 +1,5 @@
-//! The keys for an IAM login: this machine's AWS identity, or a role. reqsign finds them, with our files, HTTP and
-//! hashes.
+//! The keys for an IAM login and for the object store: this machine's AWS identity, or a role. reqsign finds them, with
+//! our files, HTTP and hashes.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -62,6 +62,30 @@ impl IamAccount {
         };
         message
             .ok_or_else(|| IssuerError::Refused(format!("no request for {host} in {region} can be signed")))
+    }
+}
+
+/// The keys of this machine, renewed before they end. Only `keys` asks anybody.
+pub struct MachineIdentity(Lease<AwsKeys>);
+
+impl Default for MachineIdentity {
+    fn default() -> MachineIdentity {
+        MachineIdentity(Lease::new())
+    }
+}
+
+impl MachineIdentity {
+    pub async fn keys(&self) -> Result<AwsKeys, String> {
+        let config = IamConfig { as_bearer: false, profile: None, role: None };
+        self.0.get(new_keys(config, None)).await.map_err(|error| match error {
+            IssuerError::Away(why) | IssuerError::Refused(why) => why,
+            IssuerError::Forbidden { address, reason } => format!("{address}: {reason}"),
+        })
+    }
+
+    /// A server has refused the keys.
+    pub fn doubt(&self) {
+        self.0.doubt();
     }
 }
 

@@ -129,11 +129,7 @@ impl Dialer {
 }
 
 /// Tries each address the name resolves to within one timeout.
-pub(super) async fn open(
-    address: &str,
-    reach: Option<&Reach>,
-    timeout: Duration,
-) -> Result<TcpStream, ClientError> {
+pub async fn open(address: &str, reach: Option<&Reach>, timeout: Duration) -> Result<TcpStream, ClientError> {
     let deadline = Instant::now() + timeout;
     let timed_out = || ClientError::ConnectTimeout { address: address.to_owned(), timeout };
     let candidates = timeout_at(deadline, resolve(address, reach)).await.map_err(|_| timed_out())??;

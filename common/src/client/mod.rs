@@ -20,10 +20,11 @@ mod security;
 mod staggered;
 mod token;
 
+pub use aws::MachineIdentity;
 pub use cluster::{CallError, Changed, Cluster, NodeKind, QUICK, Reasons};
 pub use connection::Connection;
 pub use current::find_current;
-pub use dialer::{Dialer, Timeouts};
+pub use dialer::{Dialer, Timeouts, open as open_socket};
 pub use error::ClientError;
 pub use identity::NodeIdentity;
 pub use login::LoginFailure;

@@ -17,6 +17,7 @@ use super::listener::{
 };
 use super::properties::Properties;
 use super::reader::{Reader, find};
+use super::remote_store::StoreConfig;
 use super::resolve::BrokerLevels;
 use super::security::{NodeFile, SecurityConfig, tls};
 use super::topic::TopicConfig;
@@ -54,6 +55,7 @@ pub struct BrokerConfig {
     pub controlled_shutdown_wait_ms: u64,
     pub metrics_topic_bytes: bool,
     pub security: SecurityConfig,
+    pub remote_store: Option<StoreConfig>,
 
     pub auto_create_topics_enable: bool,
     pub delete_topic_enable: bool,
@@ -143,6 +145,7 @@ impl BrokerConfig {
         };
         let config = BrokerConfig {
             security: SecurityConfig::read(&node, &mut warnings)?,
+            remote_store: StoreConfig::read(&reader, properties, &mut warnings)?,
             node_id: BrokerId(node_id(&reader)?),
             broker_rack: reader.non_empty_text("broker.rack")?.map(str::to_owned),
             inter_broker_listener_name: listeners.inter_broker,

@@ -16,6 +16,7 @@ const WHOLE_NAMES: &[&str] = &[
     "private.key.passphrase",
     "credentials.client.secret",
     "delegation.token.secret.key",
+    "store.secret.access.key",
 ];
 
 /// What follows each of the names in the text.
@@ -51,8 +52,8 @@ pub fn names_a_secret(word: &str) -> bool {
 /// If a separator is missing, the secret is the end of the key. `line` is from `Properties::doubtful_line`.
 pub(super) fn without_secret(key: &str, line: Option<usize>) -> String {
     let is_honest = KNOWN_UNUSED.binary_search(&key).is_ok() || key.starts_with("config.providers.");
-    // `ssl.keystore.key.location` names a file.
-    let rests = behind(key, SECRET_ENDINGS).filter(|rest| *rest != ".location");
+    // `ssl.keystore.key.location` names a file, and `.secret.access.key` begins with another ending.
+    let rests = behind(key, SECRET_ENDINGS).filter(|rest| ![".location", ".access.key"].contains(rest));
     match (line, rests.map(str::len).max().filter(|_| !is_honest)) {
         (Some(line), _) => format!("[hidden: line {line} may be part of a secret]"),
         (None, None | Some(0)) => key.to_owned(),

@@ -24,6 +24,7 @@ mod misplaced;
 pub mod properties;
 pub mod pulses;
 mod reader;
+pub mod remote_store;
 mod resolve;
 mod review;
 pub mod security;

@@ -5,6 +5,7 @@ use super::broker::{BROKER_CONFIGS, Listeners, check_role, log_dirs, metrics_lis
 use super::controller::{self, CONTROLLER_CONFIGS, QUORUM_LISTENER};
 use super::listener::{parse_address, parse_voters};
 use super::reader::Reader;
+use super::remote_store::StoreConfig;
 use super::security::{self, NodeFile};
 use super::{ConfigDef, ConfigError, HostPort, ListenerEndpoint, Properties, QuorumVoter, Warning};
 
@@ -31,6 +32,7 @@ impl Review {
         let mut review = Review::default();
         let shared = review.shared(properties, "broker", [BROKER_CONFIGS, CONTROLLER_CONFIGS]);
         review.take(log_dirs(&shared.reader));
+        review.take(StoreConfig::read(&shared.reader, properties, &mut Vec::new()));
         if let Some(Listeners { bound, inter_broker, .. }) = review.take(Listeners::read(&shared.reader)) {
             review.listeners(properties, &bound, Some(&inter_broker), &shared.warnings);
         }

@@ -53,6 +53,7 @@ pub const SECRET_ENDINGS: &[&str] = &[
     ".passphrase",
     ".secret",
     ".secret.key",
+    ".secret.access.key",
     "sasl.jaas.config",
     "ssl.keystore.key",
     "ssl.key.pem",

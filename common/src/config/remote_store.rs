@@ -1,0 +1,323 @@
+//! The keys that tell a broker where its object store is, and how to authenticate there.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use super::definition::ValueType::{Boolean, Password, String as Text};
+use super::definition::{ConfigDef, types};
+use super::error::{ConfigError, Warning};
+use super::properties::Properties;
+use super::reader::Reader;
+use crate::security::endpoint::{Endpoint, Url};
+use crate::security::sasl::iam::AwsKeys;
+use crate::security::tls::TlsSettings;
+use crate::security::{Secret, Settings};
+
+pub const URL: &str = "remote.log.store.url";
+pub const ENDPOINT: &str = "remote.log.store.endpoint";
+pub const REGION: &str = "remote.log.store.region";
+pub const KEY_ID: &str = "remote.log.store.access.key.id";
+pub const SECRET_KEY: &str = "remote.log.store.secret.access.key";
+pub const MACHINE_IDENTITY: &str = "remote.log.store.machine.identity.enable";
+pub const TRUSTSTORE: &str = "remote.log.store.ssl.truststore.location";
+const TIMEOUT: &str = "remote.log.store.timeout.ms";
+const MEMORY: &str = "remote.log.memory.bytes";
+const KEY_PREFIX: &str = "remote.log.store.";
+/// S3 allows 1,024 bytes for the whole name of an object.
+const LONGEST_URL_BYTES: usize = 512;
+
+pub(super) const KEYS: &[ConfigDef] = &[
+    ConfigDef::new(
+        MEMORY,
+        types::long_from(1 << 20),
+        Some("536870912"),
+        "Memory for object storage: half for uploads, and half for reads and their caches.",
+    ),
+    ConfigDef::new(
+        KEY_ID,
+        Text,
+        None,
+        "The access key with which this broker authenticates at the object store.",
+    ),
+    ConfigDef::new(
+        ENDPOINT,
+        Text,
+        None,
+        "The object store's server, as https://HOST:PORT, or as http://HOST:PORT without TLS. If it is not set, the \
+         broker uses Amazon S3.",
+    ),
+    ConfigDef::new(
+        MACHINE_IDENTITY,
+        Boolean,
+        Some("false"),
+        "The broker authenticates at the object store with the AWS identity of its machine or pod, and not with an \
+         access key.",
+    ),
+    ConfigDef::new(REGION, Text, Some("us-east-1"), "The region of the bucket."),
+    ConfigDef::new(SECRET_KEY, Password, None, "The secret of the object store's access key."),
+    ConfigDef::new(
+        "remote.log.store.ssl.truststore.certificates",
+        Password,
+        None,
+        "The CAs of the object store as PEM.",
+    ),
+    ConfigDef::new(
+        TRUSTSTORE,
+        Text,
+        None,
+        "The file with the CAs of the object store. Without a truststore, the broker trusts the system's CAs.",
+    ),
+    ConfigDef::new(
+        "remote.log.store.ssl.truststore.password",
+        Password,
+        None,
+        "Opens the truststore for the object store.",
+    ),
+    ConfigDef::new(
+        "remote.log.store.ssl.truststore.type",
+        Text,
+        Some("JKS"),
+        "PEM, PKCS12 or JKS. The first bytes of a file decide.",
+    ),
+    ConfigDef::new(
+        TIMEOUT,
+        types::int_range(100, 600_000),
+        Some("10000"),
+        "A request to the object store fails if no byte has moved for this time.",
+    ),
+    ConfigDef::new(URL, Text, None, "The bucket and the folder for tiered logs, as s3://BUCKET/PREFIX."),
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreConfig {
+    pub url: StoreUrl,
+    pub endpoint: Endpoint,
+    pub region: String,
+    pub credentials: StoreCredentials,
+    /// For a request without progress.
+    pub timeout: Duration,
+    pub memory_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StoreCredentials {
+    Keys(AwsKeys),
+    MachineIdentity,
+}
+
+/// Prints in one spelling, so two texts are equal if they name the same folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreUrl {
+    pub bucket: String,
+    /// Empty, or ends with a slash.
+    pub prefix: String,
+}
+
+impl StoreUrl {
+    pub fn parse(text: &str) -> Option<StoreUrl> {
+        let rest = text.strip_prefix("s3://").filter(|_| text.len() <= LONGEST_URL_BYTES)?;
+        let rest = rest.strip_suffix('/').unwrap_or(rest);
+        if !rest.split('/').all(|part| is_made_of(part, "._-") && part != "." && part != "..") {
+            return None;
+        }
+        Some(match rest.split_once('/') {
+            Some((bucket, prefix)) => StoreUrl { bucket: bucket.to_owned(), prefix: format!("{prefix}/") },
+            None => StoreUrl { bucket: rest.to_owned(), prefix: String::new() },
+        })
+    }
+}
+
+impl fmt::Display for StoreUrl {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.prefix.strip_suffix('/') {
+            Some(prefix) => write!(formatter, "s3://{}/{prefix}", self.bucket),
+            None => write!(formatter, "s3://{}", self.bucket),
+        }
+    }
+}
+
+impl StoreConfig {
+    /// `None`: the file names no bucket.
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        properties: &Properties,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Option<StoreConfig>, ConfigError> {
+        // Also without a bucket: `--check` prints the endpoint, which must hold no password.
+        let endpoint = reader.non_empty_text(ENDPOINT)?.map(endpoint_url).transpose()?;
+        let Some(text) = reader.non_empty_text(URL)? else {
+            if endpoint.is_some() {
+                let text = format!("the key has no effect without {URL}");
+                warnings.push(Warning::About { key: ENDPOINT.to_owned(), text });
+            }
+            return Ok(None);
+        };
+        let url = StoreUrl::parse(text).ok_or_else(|| {
+            let allowed = "allowed is s3://BUCKET or s3://BUCKET/PREFIX, of at most 512 letters, digits, dots, \
+                           hyphens, underscores and slashes";
+            invalid_url(URL, text, allowed)
+        })?;
+        let region = reader.text(REGION)?;
+        if !is_made_of(region, "-_") || region.len() > 63 {
+            return Err(ConfigError::invalid(REGION, region, "allowed is a name such as eu-central-1"));
+        }
+        let server = match endpoint {
+            Some(server) => server,
+            None => endpoint_url(&format!("https://s3.{region}.amazonaws.com"))?,
+        };
+        let tls = tls_settings(properties)?;
+        if tls.has_truststore() && !server.uses_tls() {
+            let reason = "a truststore is set for the object store, but http:// uses no TLS. Write https://";
+            return Err(ConfigError::inconsistent(ENDPOINT, &server, reason));
+        }
+        Ok(Some(StoreConfig {
+            url,
+            endpoint: Endpoint { tls: server.uses_tls().then_some(tls), url: server },
+            region: region.to_owned(),
+            credentials: credentials(reader)?,
+            timeout: Duration::from_millis(reader.number(TIMEOUT)?),
+            memory_bytes: reader.number(MEMORY)?,
+        }))
+    }
+}
+
+fn is_made_of(text: &str, signs: &str) -> bool {
+    !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric() || signs.contains(letter))
+}
+
+/// Some tools take the credentials as a part of the URL.
+fn invalid_url(key: &str, text: &str, allowed: &str) -> ConfigError {
+    ConfigError::invalid(key, if text.contains(['@', '?']) { "[hidden]" } else { text }, allowed)
+}
+
+/// In the spelling that a signature uses: lower case, and without the default port.
+fn endpoint_url(text: &str) -> Result<Url, ConfigError> {
+    let normalised = || {
+        let url = Url::parse(text).filter(|url| url.path_and_query() == "/")?;
+        let host = match url.host().parse() {
+            Ok(IpAddr::V6(address)) => format!("[{address}]"),
+            _ => Some(url.host().to_ascii_lowercase()).filter(|host| is_host(host))?,
+        };
+        let address = url.address();
+        let (_, port) = address.rsplit_once(':')?;
+        Url::parse(&match (url.uses_tls(), port) {
+            (true, "443") => format!("https://{host}"),
+            (true, port) => format!("https://{host}:{port}"),
+            (false, "80") => format!("http://{host}"),
+            (false, port) => format!("http://{host}:{port}"),
+        })
+    };
+    let allowed = "allowed is https://HOST or https://HOST:PORT, with no path and no user name. For a store \
+                   without TLS, write http://";
+    normalised().ok_or_else(|| invalid_url(ENDPOINT, text, allowed))
+}
+
+/// The signer reads a name that ends in a number as an address, and knows no international names.
+fn is_host(host: &str) -> bool {
+    let name = host.strip_suffix('.').unwrap_or(host);
+    let last = name.rsplit('.').next().unwrap_or_default();
+    host.parse::<Ipv4Addr>().is_ok()
+        || (name.split('.').all(|label| is_made_of(label, "-_") && !label.starts_with("xn--"))
+            && !last.starts_with("0x")
+            && last.contains(|letter: char| !letter.is_ascii_digit()))
+}
+
+/// Only the keys of the table count: the broker has warned that it ignores any other.
+fn tls_settings(properties: &Properties) -> Result<TlsSettings, ConfigError> {
+    let known = KEYS.iter().filter_map(|def| Some((def.name, properties.get(def.name)?)));
+    TlsSettings::read(&Settings::prefixed(&Properties::from_iter(known), KEY_PREFIX))
+}
+
+fn credentials(reader: &Reader<'_>) -> Result<StoreCredentials, ConfigError> {
+    let missing = |key: &str, allowed: String| Err(ConfigError::Missing { key: key.to_owned(), allowed });
+    let secret = reader.non_empty_text(SECRET_KEY)?.map(str::trim);
+    match (reader.boolean(MACHINE_IDENTITY)?, reader.non_empty_text(KEY_ID)?, secret) {
+        (true, None, None) => Ok(StoreCredentials::MachineIdentity),
+        (true, _, _) => {
+            let reason = format!("set either this key, or {KEY_ID} with its secret");
+            Err(ConfigError::inconsistent(MACHINE_IDENTITY, true, reason))
+        }
+        (false, None, _) => missing(KEY_ID, format!("{URL} needs an access key, or {MACHINE_IDENTITY}=true")),
+        (false, Some(_), None) => missing(SECRET_KEY, format!("{KEY_ID} needs its secret")),
+        // The id becomes a part of a header.
+        (false, Some(id), Some(_)) if !id.bytes().all(|byte| byte.is_ascii_graphic()) => {
+            Err(ConfigError::invalid(KEY_ID, "[hidden]", "allowed are ASCII characters without spaces"))
+        }
+        (false, Some(id), Some(secret)) => Ok(StoreCredentials::Keys(AwsKeys {
+            id: id.to_owned(),
+            secret: Secret::new(secret),
+            session_token: None,
+        })),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::broker::BROKER_CONFIGS;
+    use crate::config::{BrokerConfig, in_force};
+
+    /// Each line gets the prefix of the store's keys, and wins over the usual lines.
+    fn file(lines: &[&str]) -> Properties {
+        let usual = ["url=s3://tier/a/b/", "access.key.id=kagami", "secret.access.key=canary"];
+        let lines = String::from_iter(usual.iter().chain(lines).map(|line| format!("{KEY_PREFIX}{line}\n")));
+        Properties::parse(&format!("node.id=1\nlog.dirs=/data\ncontroller.quorum.voters=9@h:1\n{lines}"))
+            .unwrap()
+    }
+
+    fn store(lines: &[&str]) -> Result<StoreConfig, ConfigError> {
+        BrokerConfig::from_properties(&file(lines)).map(|(config, _)| config.remote_store.unwrap())
+    }
+
+    #[test]
+    fn the_server_is_amazons_unless_the_endpoint_names_another() {
+        let amazon = store(&["region=eu-west-1"]).unwrap();
+        assert_eq!((amazon.url.to_string().as_str(), amazon.url.prefix.as_str()), ("s3://tier/a/b", "a/b/"));
+        assert_eq!(amazon.endpoint.url.authority(), "s3.eu-west-1.amazonaws.com");
+        assert!(amazon.endpoint.tls.is_some());
+        for (written, authority, uses_tls) in [
+            ("https://Store.Example:443/", "store.example", true),
+            ("https://store:80", "store:80", true),
+            ("http://127.0.0.1:9000", "127.0.0.1:9000", false),
+            ("http://[0::1]", "[::1]", false),
+        ] {
+            let endpoint = store(&[&format!("endpoint={written}")]).unwrap().endpoint;
+            assert_eq!((endpoint.url.authority(), endpoint.tls.is_some()), (authority, uses_tls));
+        }
+    }
+
+    #[test]
+    fn a_store_that_cannot_work_is_refused_by_its_key() {
+        let cases: &[(&[&str], &str)] = &[
+            (&["url=tier/a"], URL),
+            (&["url=s3://tier//a"], URL),
+            (&["url=s3://tier/../a"], URL),
+            (&["url=s3://kagami:canary@tier"], URL),
+            (&["endpoint=store:9000"], ENDPOINT),
+            (&["endpoint=https://store/tier"], ENDPOINT),
+            (&["endpoint=https://127.0.0.999"], ENDPOINT),
+            (&["endpoint=https://kagami:canary@store", "url="], ENDPOINT),
+            (&["endpoint=http://store", "ssl.truststore.location=ca.pem"], ENDPOINT),
+            (&["region=a/b"], REGION),
+            (&["access.key.id="], KEY_ID),
+            (&["access.key.id=kagami canary"], KEY_ID),
+            (&["secret.access.key="], SECRET_KEY),
+            (&["secret.access.key=${env:canary}"], SECRET_KEY),
+        ];
+        for (lines, key) in cases {
+            let error = store(lines).unwrap_err();
+            assert!(error.key() == *key && !error.to_string().contains("canary"), "{lines:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_secret_is_neither_shown_nor_taken_as_an_argument() {
+        let mut file = file(&[]);
+        let config = BrokerConfig::from_properties(&file).unwrap().0;
+        let refusal = file.set_override(&format!("{SECRET_KEY}=canary")).unwrap_err().to_string();
+        for shown in [format!("{config:?}"), in_force(BROKER_CONFIGS, &file), refusal] {
+            assert!(shown.contains(SECRET_KEY) && !shown.contains("canary"), "{shown}");
+        }
+    }
+}
